@@ -1,4 +1,4 @@
-//! The Kubernetes scheduler as a pure function, with a thin driver around it.
+//! Public crate: the Kubernetes scheduler as a pure function, with a thin driver around it.
 //!
 //! A [`Simulation`] is a cluster as a value. It places pods with their volumes, devices and preemption, adds and
 //! drains nodes, and forks in O(1). It uses no I/O, clock or client, so it can be embedded in autoscalers, simulators
@@ -46,17 +46,48 @@
 //! Objects that no API server has stored, such as these, get the defaults that a server would give them: see
 //! [`simulation`].
 //!
+//! # Placing jobs on GPUs
+//! [`PodInfo::builder`] and [`NodeInfo::builder`] need no manifests, [`Simulation::place_group`] places all pods or
+//! none, and a [`framework::Reason`] says why in a form that a program can match:
+//! ```
+//! use kube_sched::framework::{Profile, Reason};
+//! use kube_sched::{NodeInfo, PodInfo, Simulation};
+//!
+//! const GPU: &str = "nvidia.com/gpu";
+//!
+//! fn job(name: &str, workers: u32, gpus: u32) -> Result<Vec<PodInfo>, kube_sched::Error> {
+//!     let worker = |i| PodInfo::builder(format!("{name}-{i}")).cpu(8).resource(GPU, gpus).build();
+//!     (0..workers).map(worker).collect()
+//! }
+//!
+//! fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let mut fleet = Simulation::default().with_profiles(&[Profile::bin_packing(&[GPU])]);
+//!     for name in ["a", "b"] {
+//!         fleet.add_node(NodeInfo::builder(name).cpu(64).memory("512Gi").resource(GPU, 8).build()?);
+//!     }
+//!
+//!     // Small workers share a node, which keeps the other one free.
+//!     let small = fleet.place_group(&job("small", 3, 2)?)?;
+//!     assert!(small.iter().all(|worker| worker.node == small[0].node));
+//!
+//!     // Only one of these workers fits, so none is placed.
+//!     let refused = fleet.place_group(&job("large", 2, 8)?).unwrap_err();
+//!     assert_eq!(refused.unplaced.reasons_on("a"), [Reason::insufficient(GPU)]);
+//!     assert!(fleet.place_group(&job("medium", 1, 8)?).is_ok());
+//!     Ok(())
+//! }
+//! ```
+//!
 //! # Plugins
 //! The default profile has the features that Kubernetes v1.37 enables by default. Those that need an API field have
 //! no effect if the server drops the field; the others [follow the server's version](Snapshot::set_minor_version).
-//! The repository's manual lists the differences from upstream (`examples/docs/reference/differences.md`).
+//! The manual's page of differences lists those from upstream.
 //!
 //! To write a plugin, start at [`framework::Plugin`]. Each extension point has an example.
 //!
 //! # Features
 //! | Cargo feature | Enables |
 //! |---|---|
-//! | `driver` (default) | Nothing; it remains for compatibility. For a build without an HTTP client, use `kube-sched-core`. |
 //! | `testing` | The `testing` module |
 //!
 //! # Map
@@ -64,18 +95,17 @@
 //!
 //! | layer | what belongs there |
 //! |---|---|
-//! | [`resources`], [`selector`], [`terms`] | requests as integers; selectors and tolerations; affinity terms and spread constraints |
+//! | [`resources`], [`selector`] | requests as integers; selectors and tolerations |
 //! | [`snapshot`] | cluster state as a structure of arrays, forked in O(1) |
 //! | [`framework`] | extension points, the plugin registry and profiles |
-//! | [`queue`], [`mod@schedule`] | the scheduling queue and the scheduling cycle |
+//! | [`queue`], [`mod@schedule`] | the scheduling queue's settings, and the scheduling cycle |
 //! | [`plugins`] | the in-tree plugins |
 //! | [`simulation`] | what-if scheduling on a live cluster, a dump or manifests |
 //! | `extender`, `metrics`, `waiting` | HTTP extenders, Prometheus metrics, and the pods that wait at Permit |
 //! | `config` | the settings, and the parsing and validation of a `KubeSchedulerConfiguration` |
 //! | `driver` | all I/O with the API server: watches, bindings, evictions and events |
 //!
-//! The public modules are those of `kube-sched-core`. Its `testing` module has test fixtures, and the workloads of
-//! upstream's scheduler_perf.
+//! The public modules are those of `kube-sched-core`. Its `testing` module has test fixtures.
 
 mod config;
 mod driver;
@@ -83,18 +113,18 @@ mod extender;
 mod metrics;
 mod waiting;
 
-use kube_sched_core::{field_error, has_metadata, request, shared, slice_tracker, workload};
-
 pub use config::{ClientConnection, Config, LeaderElection, Settings};
 pub use driver::Scheduler;
 pub use extender::{Extender, ExtenderConfig, ExtenderTls};
 pub use kube_ctrl_informer::Clock;
+#[doc(hidden)]
+pub use kube_sched_core::internal;
 #[cfg(feature = "testing")]
 pub use kube_sched_core::testing;
 pub use kube_sched_core::{
-    Decision, EquivalenceCache, Error, FieldError, HostPort, NodeId, NodeInfo, Outcome, Phase, PodAdmission,
-    PodInfo, PodTemplate, Simulation, Snapshot, framework, plugins, queue, resources, schedule, selector,
-    simulation, snapshot, takes_part, terms,
+    Decision, EquivalenceCache, Error, FieldError, NodeBuilder, NodeId, NodeInfo, Outcome, Phase,
+    PodAdmission, PodBuilder, PodInfo, PodTemplate, Simulation, Snapshot, framework, plugins, queue,
+    resources, schedule, selector, simulation, snapshot, takes_part,
 };
 pub use metrics::Metrics;
 pub use waiting::{WaitingPod, WaitingPods};

@@ -14,8 +14,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::exponential_buckets;
 use prometheus_client::registry::{Metric, Registry};
 
-use crate::framework::{Code, Verdict};
-use crate::queue::{QueueArrival, QueueSizes};
+use crate::framework::Code;
+use crate::internal::{QueueArrival, QueueSizes};
 
 use alpha::AlphaMetrics;
 pub(crate) use alpha::{ApiCallType, CacheSizes};
@@ -295,7 +295,7 @@ pub(crate) const WAIT: &str = "Wait";
 pub(crate) const ERROR: &str = "Error";
 
 /// Returns upstream's `status` label value for the result of a plugin or extension point.
-pub(crate) fn status(verdict: Verdict) -> &'static str {
+pub(crate) fn status(verdict: Option<Code>) -> &'static str {
     match verdict {
         None => SUCCESS,
         Some(Code::Unschedulable) => "Unschedulable",

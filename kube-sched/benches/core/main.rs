@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube_sched::framework::Profile;
-use kube_sched::testing::{BenchWorkload, Replay, ReplayStats, SHAPES};
+use kube_sched::internal::{BenchWorkload, Replay, ReplayStats, SHAPES};
 use kube_sched::{EquivalenceCache, Error, NodeInfo, PodInfo, Snapshot};
 use serde_json::{from_value, json};
 use tokio::time::Instant;

@@ -39,6 +39,10 @@ pub enum Error {
     /// A simulation was asked about a node that it does not have.
     #[error("there is no node {0:?}")]
     UnknownNode(String),
+    /// A simulation needs a copy of a plugin that may have state; implement
+    /// [`Plugin::fork`](crate::framework::Plugin::fork).
+    #[error("plugin {0:?} may have state, and provides no copy for a fork; implement `Plugin::fork`")]
+    UnforkablePlugin(&'static str),
     /// The object no longer exists; do not retry.
     #[error("{0} no longer exists")]
     Gone(String),

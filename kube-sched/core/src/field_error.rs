@@ -4,7 +4,6 @@ use std::fmt;
 use std::fmt::Display;
 
 /// A validation error for one field.
-#[doc(alias = "Complaint")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FieldError {
     /// The field path, such as `scoringStrategy.resources[0].weight`; empty for the whole document.
@@ -45,6 +44,7 @@ pub fn format_errors(errors: &[FieldError]) -> String {
 #[derive(Debug, Default)]
 pub struct FieldErrors(Vec<FieldError>);
 
+#[expect(missing_docs, reason = "internal")]
 impl FieldErrors {
     fn push(&mut self, field: impl Display, reason: String) {
         self.0.push(FieldError { field: field.to_string(), reason });

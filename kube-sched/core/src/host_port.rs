@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 /// A container's `hostPort`, with its protocol and host IP.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct HostPort {
+pub(crate) struct HostPort {
     /// The protocol: `TCP`, `UDP` or `SCTP`.
     pub protocol: Arc<str>,
     /// The host IP; `0.0.0.0` means all addresses.
@@ -16,7 +16,7 @@ pub struct HostPort {
 impl HostPort {
     /// Whether the two host ports conflict on one node.
     #[must_use]
-    pub fn conflicts(&self, other: &Self) -> bool {
+    pub(crate) fn conflicts(&self, other: &Self) -> bool {
         const ANY: &str = "0.0.0.0";
         self.port == other.port
             && self.protocol == other.protocol

@@ -1,4 +1,4 @@
-//! The Kubernetes scheduling cycle and what-if simulation, without an HTTP client.
+//! Public crate: the Kubernetes scheduling cycle and what-if simulation, without an HTTP client.
 //!
 //! The crate watches no cluster and reads no `KubeSchedulerConfiguration`. `kube-sched` does both, and re-exports
 //! everything here at the same paths; its front page is the introduction to both crates.
@@ -19,6 +19,7 @@
 //!
 //! # Start here
 //! - [`Simulation`] places pods, and adds and drains nodes, in a cluster that is a value.
+//! - [`PodInfo::builder`] and [`NodeInfo::builder`] create its pods and nodes without manifests.
 //! - [`schedule()`] returns a [`Decision`] for one [`PodInfo`] and a [`Snapshot`].
 //! - [`framework::Plugin`] is the trait of plugins, and a [`framework::Profile`] enables them.
 //!
@@ -29,13 +30,14 @@
 //! |---|---|
 //! | `error`, `field_error`, `request`, `has_metadata` | errors, untyped API requests, access to metadata |
 //! | `defaults`, [`resources`], `admission` | what an API server adds to a new object; quantities and requests as integers |
-//! | [`selector`], [`terms`], `host_port`, `phase` | selectors and tolerations, affinity and spread terms, host ports, pod phases |
-//! | `shared`, `node`, `pod`, `workload` | parsed nodes and pods, the data that they share, and pod groups |
+//! | [`selector`], `terms`, `host_port`, `phase` | selectors and tolerations, affinity and spread terms, host ports, pod phases |
+//! | `shared`, `node`, `pod`, `builder`, `workload` | parsed nodes and pods, the data that they share, their builders, and pod groups |
 //! | [`snapshot`], `slice_tracker` | the cluster state that a cycle reads, with its indexes, volumes and devices |
 //! | [`framework`] | extension points, the plugin registry and profiles |
 //! | [`queue`], [`mod@schedule`] | the order and backoff of pending pods; the cycle that filters and scores nodes |
 //! | [`plugins`] | the in-tree plugins, preemption among them, and the default profile |
 //! | [`simulation`] | what-if scheduling: loading, placing, draining and consolidating |
+//! | `internal` | no API: what the crates that are released with this one need of it |
 
 #![cfg_attr(
     not(feature = "client"),
@@ -47,49 +49,46 @@
 )]
 
 mod admission;
+mod builder;
 mod defaults;
 mod error;
+mod field_error;
 pub mod framework;
+#[expect(missing_docs, reason = "internal")]
+mod has_metadata;
 mod host_port;
 mod node;
 mod phase;
 pub mod plugins;
 mod pod;
 pub mod queue;
+#[cfg(feature = "client")]
+#[expect(missing_docs, reason = "internal")]
+mod request;
 pub mod resources;
 pub mod schedule;
 pub mod selector;
+mod shared;
 pub mod simulation;
+#[expect(missing_docs, reason = "internal")]
+mod slice_tracker;
 pub mod snapshot;
-pub mod terms;
+mod terms;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod workload;
 
-// Hidden items are shared with `kube-sched`, which is released together with this crate. They are not a public API.
 #[doc(hidden)]
-pub mod field_error;
-#[doc(hidden)]
-pub mod has_metadata;
-#[cfg(feature = "client")]
-#[doc(hidden)]
-pub mod request;
-#[doc(hidden)]
-pub mod shared;
-#[doc(hidden)]
-pub mod slice_tracker;
-#[doc(hidden)]
-pub mod workload;
+pub mod internal;
 
 pub use admission::PodAdmission;
+pub use builder::{NodeBuilder, PodBuilder};
 pub use error::Error;
-#[doc(inline)]
 pub use field_error::FieldError;
-pub use host_port::HostPort;
 pub use node::NodeInfo;
 pub use phase::Phase;
 pub use pod::PodInfo;
 pub use schedule::{Decision, EquivalenceCache, Outcome, schedule};
-#[doc(inline)]
 pub use shared::PodTemplate;
 pub use simulation::Simulation;
 pub use snapshot::{NodeId, Snapshot};
@@ -98,3 +97,7 @@ pub use snapshot::{NodeId, Snapshot};
 #[cfg(feature = "client")]
 pub use {async_trait::async_trait, kube};
 pub use {fastrand, jiff, k8s_openapi, serde_json};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

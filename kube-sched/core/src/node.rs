@@ -41,8 +41,7 @@ impl NodeInfo {
     }
 
     /// Parses a node, interning its image and feature names in `names`.
-    #[doc(hidden)]
-    pub fn parse_interned(node: &Node, names: &mut NameInterner) -> Result<Self, Error> {
+    pub(crate) fn parse_interned(node: &Node, names: &mut NameInterner) -> Result<Self, Error> {
         let spec = node.spec.as_ref();
         let status = node.status.as_ref();
         let allocatable = status.and_then(|s| s.allocatable.as_ref()).filter(|list| !list.is_empty());

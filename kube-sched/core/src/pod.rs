@@ -82,8 +82,7 @@ impl PodInfo {
 
     /// Parses an admitted pod, sharing its spec and common metadata with identical pods that were parsed through the
     /// interner `templates`.
-    #[doc(hidden)]
-    pub fn parse_interned(mut object: Pod, templates: &mut TemplateInterner) -> Result<Self, Error> {
+    pub(crate) fn parse_interned(mut object: Pod, templates: &mut TemplateInterner) -> Result<Self, Error> {
         let mut requests = requests_of_defaulted(&object)?;
         let nonzero = nonzero_requests_of_defaulted(&object)?.base;
         requests.base.pods = 1;
@@ -175,7 +174,7 @@ impl PodInfo {
 
     /// The pod's affinity terms and topology spread constraints, if any.
     #[must_use]
-    pub fn terms(&self) -> Option<&PodTerms> {
+    pub(crate) fn terms(&self) -> Option<&PodTerms> {
         self.template.terms.as_ref()
     }
 
@@ -211,7 +210,6 @@ impl PodInfo {
 
     /// Whether an update is irrelevant to the scheduling of other pods: the node, requests, terminating
     /// state, spec, shared metadata such as labels, and annotations are unchanged.
-    #[doc(hidden)]
     pub fn is_equivalent_for_scheduling(&self, updated: &Self) -> bool {
         self.node_name == updated.node_name
             && self.requests == updated.requests

@@ -12,6 +12,7 @@ k8s_openapi::k8s_if_1_35! {
         pod.spec()?.workload_ref.clone()
     }
 
+    /// Does nothing, because the Pod type has the field.
     pub fn preserve_workload_ref(_: &mut Pod, _: &str) {}
 }
 

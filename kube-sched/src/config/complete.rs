@@ -5,10 +5,11 @@ use serde_json::{Map, Value, json};
 use super::document::{API_VERSION, KubeSchedulerConfiguration, KubeSchedulerProfile, PluginConfigSection};
 use super::extension_point::ExtensionPoint;
 use super::profile::multi_point_plugins;
-use crate::plugins::{
-    DefaultPreemption, DynamicResources, InterPodAffinity, NodeAffinity, NodeResourcesBalancedAllocation,
-    NodeResourcesFit, PodTopologySpread, VolumeBinding,
+use crate::internal::{
+    DefaultPreemption, InterPodAffinity, NodeAffinity, NodeResourcesBalancedAllocation, NodeResourcesFit,
+    PodTopologySpread, VolumeBinding,
 };
+use crate::plugins::DynamicResources;
 
 /// Fills in the default plugins and plugin arguments of every profile.
 pub(super) fn complete(document: &mut KubeSchedulerConfiguration) {

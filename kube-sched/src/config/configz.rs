@@ -4,7 +4,7 @@
 use serde_json::{Map, Value, json};
 
 use super::document::KubeSchedulerConfiguration;
-use crate::plugins::{NodeAffinity, NodeResourcesFit, PodTopologySpread, VolumeBinding};
+use crate::internal::{NodeAffinity, NodeResourcesFit, PodTopologySpread, VolumeBinding};
 
 /// Fields whose Go name is not just the capitalized JSON name.
 const GO_FIELD_NAMES: [(&str, &str); 6] = [

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::document::{ExtenderSection, ExtenderTlsSection, KubeSchedulerProfile, PluginConfigSection};
-use crate::plugins::NodeResourcesFit;
+use crate::internal::NodeResourcesFit;
 use crate::{ExtenderConfig, ExtenderTls};
 
 impl ExtenderSection {

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use super::document::{ExtensionPointPlugins, PluginSet};
 use crate::framework::{
-    ACCESSORS, Bind, Filter, Permit, Plugin, PostBind, PostFilter, PreBind, PreEnqueue, PreFilter, QueueSort,
+    Bind, Filter, Permit, Plugin, PostBind, PostFilter, PreBind, PreEnqueue, PreFilter, QueueSort,
     QueueingHints, Reserve, Score,
 };
+use crate::internal::{ACCESSORS, fork_plugin};
 
 /// A bit set of extension points.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -28,6 +29,22 @@ impl ExtensionPointSet {
 pub(super) struct PartiallyEnabledPlugin {
     pub(super) plugin: Arc<dyn Plugin>,
     pub(super) points: ExtensionPointSet,
+    /// Whether the profile has the plugin more than once, because the orders of its extension points conflict.
+    pub(super) is_split: bool,
+}
+
+impl PartiallyEnabledPlugin {
+    fn forked(self: Arc<Self>) -> Option<Arc<dyn Plugin>> {
+        let plugin = fork_plugin(&self.plugin)?;
+        if Arc::ptr_eq(&plugin, &self.plugin) {
+            return Some(self);
+        }
+        // Each part would get a copy of its own, and miss what the others reserve.
+        if self.is_split {
+            return None;
+        }
+        Some(Arc::new(Self { plugin, ..*self }))
+    }
 }
 
 macro_rules! points {
@@ -61,6 +78,10 @@ macro_rules! points {
         impl Plugin for PartiallyEnabledPlugin {
             fn name(&self) -> &'static str {
                 self.plugin.name()
+            }
+
+            fn fork(self: Arc<Self>) -> Option<Arc<dyn Plugin>> {
+                self.forked()
             }
 
             $(fn $method(&self) -> Option<&dyn $point> {

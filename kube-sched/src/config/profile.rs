@@ -24,11 +24,14 @@ pub(super) fn build_profile(section: &KubeSchedulerProfile, registry: &Registry)
     validate_weights(section, &multi_point, &instances)?;
     validate_required_plugins(name, &lists)?;
     let mut profile = Profile::new(name, registry, &[])?;
-    for (plugin, points) in merge_orders(&lists) {
+    let merged = merge_orders(&lists);
+    for (plugin, points) in &merged {
+        let is_split = merged.iter().filter(|(other, _)| other == plugin).count() > 1;
         let scores = points.contains(ExtensionPoint::Score);
-        let weight = if scores { score_weight(&plugin, section, &multi_point) } else { 0 };
-        if let Some(plugin) = find_instance(&instances, &plugin) {
-            profile.plugins.push(EnabledPlugin { plugin: restrict_to_points(plugin, points), weight });
+        let weight = if scores { score_weight(plugin, section, &multi_point) } else { 0 };
+        if let Some(plugin) = find_instance(&instances, plugin) {
+            let restricted = PartiallyEnabledPlugin { plugin: Arc::clone(plugin), points: *points, is_split };
+            profile.plugins.push(EnabledPlugin { plugin: unwrap_if_unrestricted(restricted), weight });
         }
     }
     Ok(profile)
@@ -204,14 +207,10 @@ fn merge_orders(lists: &[(ExtensionPoint, Vec<String>)]) -> Vec<(String, Extensi
     }
 }
 
-/// Restricts a plugin to `points`. Returns it unwrapped if it is enabled at every extension point that it
-/// implements.
-fn restrict_to_points(plugin: &Arc<dyn Plugin>, points: ExtensionPointSet) -> Arc<dyn Plugin> {
+/// Returns the plugin itself if it is enabled at every extension point that it implements.
+fn unwrap_if_unrestricted(restricted: PartiallyEnabledPlugin) -> Arc<dyn Plugin> {
+    let PartiallyEnabledPlugin { plugin, points, .. } = &restricted;
     let is_unrestricted =
         ExtensionPoint::ALL.iter().all(|point| points.contains(*point) == point.implemented_by(&**plugin));
-    if is_unrestricted {
-        Arc::clone(plugin)
-    } else {
-        Arc::new(PartiallyEnabledPlugin { plugin: Arc::clone(plugin), points })
-    }
+    if is_unrestricted { restricted.plugin } else { Arc::new(restricted) }
 }

@@ -12,8 +12,8 @@ use super::document::{
     LeaderElectionConfiguration,
 };
 use super::{complete, configz, profile, schema, validation};
-use crate::field_error::{FieldErrors, format_errors};
 use crate::framework::{Profile, Registry};
+use crate::internal::{FieldErrors, format_errors};
 use crate::queue::QueueConfig;
 use crate::{Config, Error, ExtenderConfig};
 

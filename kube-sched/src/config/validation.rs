@@ -9,8 +9,8 @@ use super::document::{
 };
 use super::extension_point::ExtensionPoint;
 use crate::Error;
-use crate::field_error::FieldErrors;
 use crate::framework::Registry;
+use crate::internal::FieldErrors;
 
 /// Plugins from earlier API versions that this version rejects.
 const REMOVED_PLUGINS: [&str; 4] = ["AzureDiskLimits", "CinderLimits", "EBSLimits", "GCEPDLimits"];

@@ -11,9 +11,9 @@ use super::run::UNSCHEDULABLE;
 use crate::Error;
 use crate::extender::Extender;
 use crate::framework::{Binding, Profile};
+use crate::internal::UntypedApi;
 use crate::metrics::{ApiCallType, ERROR, Metrics, SUCCESS};
 use crate::plugins::DefaultBinder;
-use crate::request::UntypedApi;
 use crate::waiting::PermitWaiter;
 
 /// A failed binding: the error, and the reason and message for the `PodScheduled` condition.

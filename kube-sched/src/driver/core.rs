@@ -19,13 +19,15 @@ use super::watches::ObjectChange;
 use crate::Config;
 use crate::NodeInfo;
 use crate::PodInfo;
-use crate::framework::{Binding, ClusterEvent, Cycle, POD_ADDED, Preemption, Profile};
-use crate::metrics::{CacheSizes, Metrics, WAIT, status};
-use crate::queue::{QueuedPod, SchedulingQueue};
-use crate::schedule::{
-    Decision, Engine, EquivalenceCache, Outcome, PermitTimeouts, ProfileWithCache, ReserveEvent,
+use crate::framework::{Binding, ClusterEvent, Cycle, Preemption, Profile};
+use crate::internal::{
+    DevicePlan, Engine, GangKey, POD_ADDED, PermitTimeouts, PodVolumeBindings, ProfileWithCache,
+    ReserveEvent, SchedulingQueue, gangs, gangs_mut,
 };
-use crate::snapshot::{DevicePlan, GangKey, GateView, PodVolumeBindings, Snapshot};
+use crate::metrics::{CacheSizes, Metrics, WAIT, status};
+use crate::queue::QueuedPod;
+use crate::schedule::{Decision, EquivalenceCache, Outcome};
+use crate::snapshot::{GateView, Snapshot};
 use crate::waiting::{PermitWaiter, WaitingPods};
 
 #[cfg(test)]
@@ -204,15 +206,15 @@ impl SchedulerCore {
         if !counts {
             return self.remove_gang_member(&pod.key);
         }
-        if !self.engine.snapshot.gangs().has(&pod.key) && self.engine.snapshot.gangs_mut().join(pod) {
+        if !gangs(&self.engine.snapshot).has(&pod.key) && gangs_mut(&mut self.engine.snapshot).join(pod) {
             self.queue.set_gate_view(self.engine.snapshot.gate_view());
             self.queue.on_event(&ClusterEvent::GangMemberArrived(Arc::clone(pod)), now);
         }
     }
 
     fn remove_gang_member(&mut self, key: &str) {
-        if self.engine.snapshot.gangs().has(key) {
-            self.engine.snapshot.gangs_mut().leave(key);
+        if gangs(&self.engine.snapshot).has(key) {
+            gangs_mut(&mut self.engine.snapshot).leave(key);
             self.queue.set_gate_view(self.engine.snapshot.gate_view());
         }
     }
@@ -321,9 +323,9 @@ impl SchedulerCore {
     /// phases separately.
     pub(super) fn cycle_context<'a>(&'a mut self, pod: &'a PodInfo) -> Option<SchedulingCycleInputs<'a>> {
         let index = self.engine.profile_index(pod)?;
+        self.engine.profiles[index].prepare(&self.engine.snapshot, pod);
         let ProfileWithCache { profile, reuse } = &mut self.engine.profiles[index];
         let cycle = Cycle { snapshot: &self.engine.snapshot, pod };
-        reuse.prepare(cycle.snapshot, pod, profile);
         let timer = self.sampling.timer(&self.metrics, &profile.scheduler_name, &self.evaluations[index]);
         Some(SchedulingCycleInputs { cycle, profile, reuse, rng: &mut self.engine.rng, timer })
     }
@@ -363,8 +365,8 @@ impl SchedulerCore {
         }
         let wait = || self.waiting.add(Arc::clone(&queued.pod), Arc::clone(&node), waits, now);
         let waiter = (!waits.is_empty()).then(wait);
-        let volumes = self.engine.snapshot.storage().plan(&queued.pod.key).cloned();
-        let devices = self.engine.snapshot.devices().plan(&queued.pod.key).cloned();
+        let volumes = self.engine.volume_plan(&queued.pod.key);
+        let devices = self.engine.device_plan(&queued.pod.key);
         AssumedPod { queued, node, profile, volumes, devices, waiter }
     }
 

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::workload::Workload;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::resource::v1::{DeviceClass, ResourceClaim, ResourceSlice};
@@ -15,10 +14,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use serde::Deserialize;
 
 use crate::framework::ClusterEvent;
-use crate::has_metadata::HasMetadata;
-use crate::snapshot::{
-    DisruptionBudget, ResourceClaimChange, SelectingKind, Snapshot, allocation, extended_claim_owner,
+use crate::internal::{
+    HasMetadata, ResourceClaimChange, SelectingKind, Workload, allocation, apply_claim, extended_claim_owner,
+    gangs_mut, upsert_selecting,
 };
+use crate::snapshot::Snapshot;
 
 /// A Namespace, reduced to its metadata.
 #[derive(Debug, Deserialize)]
@@ -114,7 +114,7 @@ pub(super) fn device_claim(
             status: true,
         });
     };
-    let ResourceClaimChange { created, deallocated, status } = snapshot.devices_mut().apply_claim(claim);
+    let ResourceClaimChange { created, deallocated, status } = apply_claim(snapshot, claim);
     let changed = created || deallocated || status;
     changed.then(|| ClusterEvent::ClaimChanged { key: key.into(), created, deallocated, status })
 }
@@ -151,10 +151,10 @@ pub(super) fn workload(
     workload: Option<Workload>,
 ) -> Option<ClusterEvent> {
     let Some(workload) = workload else {
-        snapshot.gangs_mut().remove_workload(key);
+        gangs_mut(snapshot).remove_workload(key);
         return None;
     };
-    snapshot.gangs_mut().upsert_workload(key, workload);
+    gangs_mut(snapshot).upsert_workload(key, workload);
     Some(ClusterEvent::WorkloadChanged { key: key.into() })
 }
 
@@ -181,7 +181,7 @@ pub(super) fn budget(
 ) -> Option<ClusterEvent> {
     let (namespace, name) = key.split_once('/')?;
     match budget {
-        Some(budget) => snapshot.upsert_budget(namespace, name, DisruptionBudget::parse(&budget)),
+        Some(budget) => snapshot.upsert_budget(namespace, name, &budget),
         None => snapshot.remove_budget(namespace, name),
     }
     None
@@ -244,7 +244,7 @@ fn upsert_selector(
     selector: Option<LabelSelector>,
 ) -> Option<ClusterEvent> {
     let (namespace, name) = key.split_once('/')?;
-    snapshot.upsert_selecting(kind, namespace, name, selector.as_ref());
+    upsert_selecting(snapshot, kind, namespace, name, selector.as_ref());
     None
 }
 
@@ -291,7 +291,7 @@ mod tests {
         for (selector, spreads) in [(json!({"app": "web"}), true), (json!(null), false), (json!({}), false)] {
             for (object, spreads) in [(Some(selecting(selector)), spreads), (None, false)] {
                 service(&mut snapshot, "ns/web", object);
-                assert_eq!(!snapshot.default_constraints(&pod).is_empty(), spreads);
+                assert_eq!(crate::internal::has_default_constraints(&snapshot, &pod), spreads);
             }
         }
     }

@@ -8,10 +8,9 @@ use serde_json::value::RawValue;
 use super::core::SchedulingCycleInputs;
 use crate::PodInfo;
 use crate::extender::{Extender, ExtenderNode, NodePreemptionVictims};
-use crate::framework::{Code, NodeStatus, ObserverHandle, Preemption, Reason, Status};
-use crate::schedule::{
-    FailedAt, Outcome, PluginScores, find_feasible_nodes, run_post_filter, score_and_select,
-};
+use crate::framework::{Code, NodeStatus, Preemption, Status};
+use crate::internal::{ObserverHandle, find_feasible_nodes, run_post_filter, score_and_select};
+use crate::schedule::{FailedAt, Outcome, PluginScores};
 use crate::snapshot::{NodeId, Snapshot};
 use crate::{Decision, Error};
 
@@ -108,7 +107,7 @@ impl<'a> ExtenderCycle<'a> {
                 let unresolvable = message_for(&filtered.unresolvable, node);
                 let code = if unresolvable.is_some() { Code::Unresolvable } else { Code::Unschedulable };
                 let reason = unresolvable.or_else(|| message_for(&filtered.failed, node)).unwrap_or_default();
-                let status = Status { code, reasons: Reason::from(reason).into() };
+                let status = Status::new(code, reason);
                 decision.refused.push(NodeStatus { node, plugin: NAME, status });
             }
         }

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use crate::PodInfo;
-use crate::snapshot::claim_key;
+use crate::internal::claim_key;
 
 /// The backoff after the first failed write; it doubles with each further failure.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::mpsc;
 
 use super::watches::{DecodedObject, WatchedChange, WatchedKind, WatchedResource};
-use crate::shared::Interners;
+use crate::internal::Interners;
 
 /// The discovery retry intervals: when the server does not serve the kind, and after a failed request.
 const DISCOVERY_RETRY_INTERVALS: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(1)];

@@ -19,9 +19,8 @@ use tokio_util::sync::CancellationToken;
 use super::outbox::{ApiWrite, NominatedNodeUpdate, Outbox, WriteOutcome};
 use crate::Clock;
 use crate::PodInfo;
+use crate::internal::{UntypedApi, extended_claim_owner};
 use crate::metrics::{ApiCallType, Metrics};
-use crate::request::UntypedApi;
-use crate::snapshot::extended_claim_owner;
 
 /// The maximum number of concurrent requests.
 const CONCURRENCY: usize = 16;

@@ -25,9 +25,9 @@ use crate::Clock;
 use crate::PodInfo;
 use crate::extender::Extender;
 use crate::framework::{Binding, Profile};
+use crate::internal::ResourceSliceTracker;
 use crate::metrics::{ApiCallType, Metrics, SchedulingAttemptResult};
 use crate::queue::QueuedPod;
-use crate::slice_tracker::ResourceSliceTracker;
 use crate::waiting::WaitingPods;
 use crate::{Config, Error};
 

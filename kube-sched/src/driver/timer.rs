@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 use super::metric_handles::ProfileEvaluationCounters;
-use crate::framework::{CycleExtensionPoint, Observer, Verdict};
+use crate::framework::{Code, CycleExtensionPoint, Observer};
 use crate::metrics::{Metrics, status};
 
 /// Plugins are timed in one out of this many cycles: two clock reads per node would cost more than some plugins do.
@@ -44,7 +44,7 @@ pub(super) struct CycleTimer<'a> {
 }
 
 impl Observer for CycleTimer<'_> {
-    fn hears_plugins(&self) -> bool {
+    fn observes_plugins(&self) -> bool {
         self.times_plugins
     }
 
@@ -52,7 +52,7 @@ impl Observer for CycleTimer<'_> {
         self.point_start = Instant::now();
     }
 
-    fn point_ends(&mut self, point: CycleExtensionPoint, verdict: Verdict) {
+    fn point_ends(&mut self, point: CycleExtensionPoint, verdict: Option<Code>) {
         self.metrics.record_extension_point(
             point.as_str(),
             status(verdict),
@@ -69,7 +69,7 @@ impl Observer for CycleTimer<'_> {
         self.plugin_start = Instant::now();
     }
 
-    fn plugin_ends(&mut self, point: CycleExtensionPoint, plugin: &'static str, verdict: Verdict) {
+    fn plugin_ends(&mut self, point: CycleExtensionPoint, plugin: &'static str, verdict: Option<Code>) {
         self.metrics.record_plugin(plugin, point.as_str(), status(verdict), self.plugin_start.elapsed());
     }
 }

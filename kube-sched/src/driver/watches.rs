@@ -21,9 +21,7 @@ use crate::Config;
 use crate::NodeInfo;
 use crate::PodInfo;
 use crate::framework::{ClusterEvent, Registry};
-use crate::has_metadata::HasMetadata;
-use crate::shared::Interners;
-use crate::slice_tracker::TaintRule;
+use crate::internal::{HasMetadata, Interners, TaintRule, parse_node, parse_pod, preserve_workload_ref};
 use crate::snapshot::Snapshot;
 
 /// The capacity of the channel of decoded changes. Watches block when it is full.
@@ -220,7 +218,7 @@ fn decode_fast<K: DeserializeOwned>(projection: &JsonProjection, text: &str) -> 
 fn decode_node(text: &str, shared: &mut Interners) -> Result<DecodedObject, ReadError> {
     let node: Node = decode_fast(&ANY, text)?;
     let (key, version) = key_and_version(&node.metadata);
-    let info = NodeInfo::parse_interned(&node, &mut shared.names)?;
+    let info = parse_node(&node, shared)?;
     Ok(DecodedObject {
         key,
         version,
@@ -238,9 +236,9 @@ fn decode_projected_pod(
     shared: &mut Interners,
 ) -> Result<DecodedObject, ReadError> {
     let mut pod: Pod = decode_fast(projection, text)?;
-    crate::workload::preserve_workload_ref(&mut pod, text);
+    preserve_workload_ref(&mut pod, text);
     let (key, version) = key_and_version(&pod.metadata);
-    let info = PodInfo::parse_interned(pod, &mut shared.templates)?;
+    let info = parse_pod(pod, shared)?;
     Ok(DecodedObject { key, version, observed: WatchedChange::Pod(Arc::new(info)) })
 }
 
@@ -344,7 +342,10 @@ mod tests {
         let WatchedChange::Object(change) = decoded.observed else { panic!("an object") };
         let mut snapshot = Snapshot::new();
         change.apply(&mut snapshot);
-        assert_eq!(snapshot.storage().claim("ns/web").unwrap().object.metadata.managed_fields, None);
+        assert_eq!(
+            snapshot.storage().persistent_volume_claim("ns/web").unwrap().metadata.managed_fields,
+            None
+        );
     }
 
     #[test]

@@ -12,7 +12,7 @@ use super::{
     latency_histogram, plugin_histogram, pod_latency_histogram,
 };
 use crate::framework::{CycleExtensionPoint, Hint};
-use crate::queue::HintMetrics;
+use crate::internal::HintMetrics;
 
 #[derive(Debug)]
 pub(super) struct AlphaMetrics {

@@ -11,6 +11,8 @@ mod gang;
 mod malformed;
 mod metrics;
 mod permit;
+mod placing;
+mod plugins;
 mod preemption;
 mod related_objects;
 mod sim;

@@ -9,8 +9,8 @@ use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::runtime::wait::await_condition;
 use kube_sched::framework::{Binding, PreBind};
-use kube_sched::plugins::VolumeBinding;
-use kube_sched::snapshot::{PodVolumeBindings, Storage};
+use kube_sched::internal::{PodVolumeBindings, VolumeBinding, parsed_claim};
+use kube_sched::snapshot::Storage;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, from_value, json};
 
@@ -125,7 +125,7 @@ async fn pre_bind_after(change: Value) -> String {
     storage.upsert_claim(cluster.claims().get("data").await.expect("it is there"));
     cluster.claims().patch("data", &PatchParams::default(), &Patch::Merge(change)).await.expect("patched");
     let plan = PodVolumeBindings {
-        provisions: storage.claim("default/data").cloned().into_iter().collect(),
+        provisions: parsed_claim(&storage, "default/data").cloned().into_iter().collect(),
         bindings: Vec::new(),
     };
     let pod = kube_sched::testing::pod("p", json!({}));

@@ -20,9 +20,9 @@ pub struct Binding<'a> {
     pub pod: &'a PodInfo,
     /// The name of the chosen node.
     pub node: &'a str,
-    /// The PVCs to bind or provision before the pod is bound; `None` during Reserve.
+    /// What Reserve has planned for the `VolumeBinding` plugin; of no use to other plugins.
     pub volumes: Option<&'a PodVolumeBindings>,
-    /// The ResourceClaims to allocate and reserve before the pod is bound; `None` during Reserve.
+    /// What Reserve has planned for the `DynamicResources` plugin; of no use to other plugins.
     pub devices: Option<&'a DevicePlan>,
 }
 
@@ -30,7 +30,8 @@ pub struct Binding<'a> {
 /// affects later scheduling cycles belongs in the snapshot, so that each cycle remains a pure function of the
 /// snapshot.
 ///
-/// This plugin tracks the pods that have been given a node, for a report that does not affect scheduling:
+/// This plugin tracks the pods that have been given a node, for a report that does not affect scheduling. A fork of a
+/// simulation runs it on the copy that [`Plugin::fork`](super::Plugin::fork) returns:
 /// ```
 /// # use kube_sched_core as kube_sched;
 /// # use std::collections::BTreeSet;
@@ -46,6 +47,10 @@ pub struct Binding<'a> {
 /// impl Plugin for Ledger {
 ///     fn name(&self) -> &'static str { "Ledger" }
 ///     kube_sched::takes_part!(Reserve);
+///
+///     fn fork(self: Arc<Self>) -> Option<Arc<dyn Plugin>> {
+///         Some(Arc::new(Self(Mutex::new(self.0.lock().unwrap().clone()))))
+///     }
 /// }
 ///
 /// impl Reserve for Ledger {
@@ -63,7 +68,8 @@ pub struct Binding<'a> {
 /// let mut cluster = Simulation::default().with_profiles(&[Profile::default().with(ledger.clone(), 0)]);
 /// cluster.add_node(node("a", json!({})));
 /// cluster.place(&pod("web", json!({})));
-/// assert!(ledger.0.lock().unwrap().contains("ns/web"));
+/// assert!(cluster.fork().place(&pod("trial", json!({}))).node.is_some());
+/// assert_eq!(*ledger.0.lock().unwrap(), BTreeSet::from(["ns/web".into()]));
 /// ```
 #[doc(alias = "ReservePlugin")]
 pub trait Reserve {

@@ -70,7 +70,6 @@ pub enum ClusterEvent {
 }
 
 /// Upstream's event label for the addition of an unscheduled pod.
-#[doc(hidden)]
 pub const POD_ADDED: &str = "UnschedulablePodAdd";
 
 /// The kinds of [`ClusterEvent`]s.

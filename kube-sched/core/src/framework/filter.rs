@@ -277,6 +277,7 @@ pub trait PostFilter {
     /// Runs [`post_filter`](Self::post_filter) with a cache: if the pod differs from the previously scheduled
     /// pod only in name, `memo` holds the value that the plugin cached for that pod. The cache must not
     /// change the outcome. Default: nothing is cached.
+    #[doc(hidden)]
     fn post_filter_again(
         &self,
         cycle: &Cycle<'_>,

@@ -1,7 +1,7 @@
 //! The scheduling framework: extension points, the plugin registry and profiles.
 //!
-//! A plugin is one type that implements [`Plugin`] and the traits of its extension points, which it declares
-//! through the accessors of [`Plugin`]. Adding it to a [`Registry`] makes it available to profiles.
+//! A plugin is one type that implements [`Plugin`] and the traits of its extension points, which
+//! [`takes_part!`](crate::takes_part) enables. Adding it to a [`Registry`] makes it available to profiles.
 //!
 //! The examples take `node` and `pod` from the `testing` module, which requires the `testing` feature.
 //!
@@ -22,39 +22,39 @@
 #[cfg(not(feature = "client"))]
 mod bind_markers;
 mod binding;
-mod event;
+pub(crate) mod event;
 mod filter;
-mod memo;
-mod observer;
-mod plugin;
+pub(crate) mod memo;
+pub(crate) mod observer;
+pub(crate) mod plugin;
 mod profile;
 pub(crate) mod queued_pod;
 mod queueing;
+mod reason;
 mod registry;
 mod score;
 mod status;
+mod text;
 
 #[cfg(not(feature = "client"))]
 pub use bind_markers::{Bind, PreBind};
 #[cfg(feature = "client")]
 pub use binding::{Bind, PreBind};
 pub use binding::{Binding, Permit, PermitDecision, PostBind, Reserve};
-#[doc(hidden)]
-pub use event::POD_ADDED;
 pub use event::{ClusterEvent, EventKind};
 pub use filter::{
     Cycle, FeasibleNodes, Filter, NodeFilter, NodeStatus, PostFilter, PostFilterOutcome, PreFilter,
     Preemption, ResultDependencies,
 };
-pub use memo::PluginCache;
-#[doc(hidden)]
-pub use observer::ObserverHandle;
-pub use observer::{CycleExtensionPoint, Observer, Verdict};
-#[doc(hidden)]
-pub use plugin::ACCESSORS;
+pub(crate) use memo::PluginCache;
+pub(crate) use observer::ObserverHandle;
+pub use observer::{CycleExtensionPoint, Observer};
 pub use plugin::Plugin;
 pub use profile::{EnabledPlugin, Profile};
 pub use queueing::{Hint, PreEnqueue, QueueSort, QueueingHints};
-pub use registry::{PluginArgs, Registry};
+pub use reason::Reason;
+pub(crate) use registry::PluginArgs;
+pub use registry::Registry;
 pub use score::{MAX_NODE_SCORE, NodeScore, Score, normalize};
-pub use status::{Code, Reason, Reasons, Status};
+pub use status::{Code, Status};
+pub use text::Text;

@@ -35,9 +35,6 @@ impl CycleExtensionPoint {
     }
 }
 
-/// The result of an extension point or plugin; `None` is success.
-pub type Verdict = Option<Code>;
-
 /// Receives progress callbacks from a scheduling cycle, so that callers can time it: the cycle itself has no clock, and
 /// an observer cannot affect it. `()` is a zero-cost no-op observer.
 ///
@@ -75,7 +72,7 @@ pub type Verdict = Option<Code>;
 /// ```
 pub trait Observer {
     /// Whether to receive per-plugin callbacks; queried once per cycle.
-    fn hears_plugins(&self) -> bool {
+    fn observes_plugins(&self) -> bool {
         false
     }
 
@@ -84,14 +81,14 @@ pub trait Observer {
         let _ = point;
     }
 
-    /// Called after the plugins of an extension point have run.
-    fn point_ends(&mut self, point: CycleExtensionPoint, verdict: Verdict) {
+    /// Called after the plugins of an extension point have run; a `verdict` of `None` is success.
+    fn point_ends(&mut self, point: CycleExtensionPoint, verdict: Option<Code>) {
         let _ = (point, verdict);
     }
 
     /// Reports how often the plugin at this index of the profile was evaluated: once in PreFilter and PreScore if it
     /// applies to the pod, and once per evaluated node in Filter and Score. Called in every cycle, regardless of
-    /// [`hears_plugins`](Self::hears_plugins).
+    /// [`observes_plugins`](Self::observes_plugins).
     fn evaluated(&mut self, point: CycleExtensionPoint, index: usize, times: usize) {
         let _ = (point, index, times);
     }
@@ -102,7 +99,7 @@ pub trait Observer {
     }
 
     /// Called after a plugin has run at an extension point.
-    fn plugin_ends(&mut self, point: CycleExtensionPoint, plugin: &'static str, verdict: Verdict) {
+    fn plugin_ends(&mut self, point: CycleExtensionPoint, plugin: &'static str, verdict: Option<Code>) {
         let _ = (point, plugin, verdict);
     }
 }
@@ -110,7 +107,6 @@ pub trait Observer {
 impl Observer for () {}
 
 /// Wraps an observer, and caches whether it wants per-plugin callbacks.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct ObserverHandle<'o, O: ?Sized> {
     observer: &'o mut O,
@@ -118,9 +114,9 @@ pub struct ObserverHandle<'o, O: ?Sized> {
 }
 
 impl<'o, O: Observer + ?Sized> ObserverHandle<'o, O> {
-    #[doc(hidden)]
+    /// Asks the observer once whether it wants per-plugin callbacks.
     pub fn new(observer: &'o mut O) -> Self {
-        Self { observes_plugins: observer.hears_plugins(), observer }
+        Self { observes_plugins: observer.observes_plugins(), observer }
     }
 
     /// Runs `work` between the observer's begin and end callbacks for an extension point.
@@ -128,7 +124,7 @@ impl<'o, O: Observer + ?Sized> ObserverHandle<'o, O> {
         &mut self,
         point: CycleExtensionPoint,
         work: impl FnOnce(&mut Self) -> T,
-        verdict: impl FnOnce(&T) -> Verdict,
+        verdict: impl FnOnce(&T) -> Option<Code>,
     ) -> T {
         self.observer.point_begins(point);
         let result = work(self);
@@ -149,7 +145,7 @@ impl<'o, O: Observer + ?Sized> ObserverHandle<'o, O> {
         point: CycleExtensionPoint,
         plugin: &'static str,
         work: impl FnOnce() -> T,
-        verdict: impl FnOnce(&T) -> Verdict,
+        verdict: impl FnOnce(&T) -> Option<Code>,
     ) -> T {
         if !self.observes_plugins {
             return work();

@@ -1,6 +1,7 @@
 //! The root trait of all plugins.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use super::{
     Bind, Filter, Permit, PostBind, PostFilter, PreBind, PreEnqueue, PreFilter, QueueSort, QueueingHints,
@@ -11,9 +12,10 @@ macro_rules! points {
     ($($(#[$doc:meta])* $method:ident: $point:ident),+ $(,)?) => {
         /// A scheduling plugin: a name and the extension points that it implements.
         ///
-        /// Declare the extension points that the type implements with [`takes_part!`](crate::takes_part), or
-        /// override their accessors with `Some(self)`. Plugins are shared between threads and called from the
-        /// scheduling loop, so they must not block.
+        /// Write [`takes_part!`](crate::takes_part) in the `impl`, and the plugin runs at every extension point that
+        /// the type implements. A plugin without any is refused: by [`Profile::validate`](super::Profile::validate),
+        /// and by each scheduling cycle. Plugins are shared between threads and called from the scheduling loop, so
+        /// they must not block. One with state also implements [`fork`](Self::fork).
         ///
         /// A plugin runs once it is in a [`Profile`](super::Profile). To let a configuration file enable it, add it
         /// to a [`Registry`](super::Registry). This one stops all scheduling:
@@ -47,11 +49,54 @@ macro_rules! points {
         pub trait Plugin: Debug + Send + Sync + 'static {
             /// The plugin's name in profiles, decisions and metrics.
             fn name(&self) -> &'static str;
-            $($(#[$doc])* fn $method(&self) -> Option<&dyn $point> { None })+
+
+            /// Returns the plugin for a [fork](crate::Simulation::fork) of a simulation, and for the trials inside
+            /// one: a copy with its own state, or `Some(self)` if scheduling changes nothing in the plugin.
+            /// [`Reserve`] has an example.
+            ///
+            /// With the default, `None`, forks share the plugin, unless it has fields and takes part in Reserve or
+            /// Permit. Such a plugin is taken to have state, and a fork refuses to place pods with it. So change state
+            /// only at those two points, and never in a `static`.
+            fn fork(self: Arc<Self>) -> Option<Arc<dyn Plugin>> {
+                None
+            }
+
+            $($(#[$doc])* fn $method(&self) -> Option<&dyn $point> { self.implemented_points().$method })+
+
+            /// Written by `takes_part!`.
+            #[doc(hidden)]
+            fn implemented_points(&self) -> ImplementedPoints<'_> {
+                ImplementedPoints::default()
+            }
         }
 
+        /// A plugin as each of the extension points that its type implements.
+        #[derive(Default)]
+        #[expect(missing_docs, missing_debug_implementations, reason = "only `takes_part!` uses it")]
+        pub struct ImplementedPoints<'a> {
+            $(pub $method: Option<&'a dyn $point>,)+
+        }
+
+        /// Finds out which extension points a concrete type implements. An inherent method takes precedence over that
+        /// of [`NotImplemented`], but only where its bound holds.
+        #[derive(Debug)]
+        pub struct Probe<'a, T>(pub &'a T);
+
+        $(impl<'a, T: $point> Probe<'a, T> {
+            $(#[$doc])*
+            pub fn $method(&self) -> Option<&'a dyn $point> {
+                Some(self.0)
+            }
+        })+
+
+        /// The answers of a [`Probe`] for the extension points that its type lacks.
+        pub trait NotImplemented<'a> {
+            $($(#[$doc])* fn $method(&self) -> Option<&'a dyn $point> { None })+
+        }
+
+        impl<'a, T> NotImplemented<'a> for Probe<'a, T> {}
+
         /// The number of `as_*` accessors on `Plugin`, for wrappers that must forward all of them.
-        #[doc(hidden)]
         pub const ACCESSORS: usize = [$(stringify!($method)),+].len();
     };
 }
@@ -84,25 +129,56 @@ points! {
     as_queueing_hints: QueueingHints,
 }
 
-/// Within an `impl` of [`Plugin`](crate::framework::Plugin), declares which extension points the type implements.
+/// Within an `impl` of [`Plugin`](crate::framework::Plugin), enables every extension point that the type implements.
+///
+/// Write it once. Naming points is optional, and makes the compiler check that the type implements those. To turn a
+/// point off, override its accessor, such as `as_score`, with `None`.
 #[macro_export]
 macro_rules! takes_part {
-    (@ $method:ident $point:ident) => {
-        fn $method(&self) -> Option<&dyn $crate::framework::$point> {
-            Some(self)
+    (@probe $($point:ident)*; $($method:ident)+) => {
+        fn implemented_points(&self) -> $crate::internal::ImplementedPoints<'_> {
+            use $crate::internal::NotImplemented as _;
+            $(let _: &dyn $crate::framework::$point = self;)*
+            let probe = $crate::internal::Probe(self);
+            $crate::internal::ImplementedPoints { $($method: probe.$method()),+ }
         }
     };
-    (QueueSort) => { $crate::takes_part!(@ as_queue_sort QueueSort); };
-    (PreEnqueue) => { $crate::takes_part!(@ as_pre_enqueue PreEnqueue); };
-    (PreFilter) => { $crate::takes_part!(@ as_pre_filter PreFilter); };
-    (Filter) => { $crate::takes_part!(@ as_filter Filter); };
-    (PostFilter) => { $crate::takes_part!(@ as_post_filter PostFilter); };
-    (Score) => { $crate::takes_part!(@ as_score Score); };
-    (Reserve) => { $crate::takes_part!(@ as_reserve Reserve); };
-    (Permit) => { $crate::takes_part!(@ as_permit Permit); };
-    (PreBind) => { $crate::takes_part!(@ as_pre_bind PreBind); };
-    (Bind) => { $crate::takes_part!(@ as_bind Bind); };
-    (PostBind) => { $crate::takes_part!(@ as_post_bind PostBind); };
-    (QueueingHints) => { $crate::takes_part!(@ as_queueing_hints QueueingHints); };
-    ($($point:ident),+ $(,)?) => { $($crate::takes_part!($point);)+ };
+    ($($point:ident),* $(,)?) => {
+        $crate::takes_part!(
+            @probe $($point)*;
+            as_queue_sort as_pre_enqueue as_pre_filter as_filter as_post_filter as_score as_reserve as_permit
+            as_pre_bind as_bind as_post_bind as_queueing_hints
+        );
+    };
+}
+
+/// Why a plugin that [takes no part](has_extension_point) is refused; follows its name.
+pub(crate) const NO_EXTENSION_POINT: &str =
+    "runs at no extension point; implement one, and write `takes_part!();` in its `impl Plugin`";
+
+/// Whether the plugin is ever called. Queueing hints do not count: they apply only to pods that it has rejected.
+pub(crate) fn has_extension_point(plugin: &dyn Plugin) -> bool {
+    plugin.as_filter().is_some()
+        || plugin.as_score().is_some()
+        || plugin.as_pre_enqueue().is_some()
+        || plugin.as_queue_sort().is_some()
+        || plugin.as_post_filter().is_some()
+        || plugin.as_bind().is_some()
+        || plugin.as_pre_filter().is_some()
+        || plugin.as_reserve().is_some()
+        || plugin.as_permit().is_some()
+        || plugin.as_pre_bind().is_some()
+        || plugin.as_post_bind().is_some()
+}
+
+/// Returns the plugin that a fork runs: a copy, or the same one if it has no state. `None` if it may have state, and
+/// provides no copy.
+pub fn fork_plugin(plugin: &Arc<dyn Plugin>) -> Option<Arc<dyn Plugin>> {
+    if let Some(forked) = Arc::clone(plugin).fork() {
+        return Some(forked);
+    }
+
+    let has_fields = size_of_val(&**plugin) > 0;
+    let changes_state = plugin.as_reserve().is_some() || plugin.as_permit().is_some();
+    if has_fields && changes_state { None } else { Some(Arc::clone(plugin)) }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::plugin::{NO_EXTENSION_POINT, has_extension_point};
 use super::{Plugin, PluginArgs, QueueSort, Registry};
 use crate::Error;
 
@@ -42,7 +43,8 @@ pub struct Profile {
     /// The plugins, in the order in which they run.
     pub plugins: Vec<EnabledPlugin>,
     /// How many feasible nodes to find before scoring, as a percentage of all nodes, 1 to 100; `None` adapts to the
-    /// cluster's size (all nodes up to 100 nodes, 50 % shrinking to 5 % for larger clusters).
+    /// cluster's size (all nodes up to 100 nodes, 50 % shrinking to 5 % for larger clusters). In a
+    /// [`Simulation`](crate::Simulation::with_live_sampling), `None` means all nodes.
     pub percentage_of_nodes_to_score: Option<u8>,
 }
 
@@ -77,8 +79,14 @@ impl Profile {
     /// Validates the profile.
     ///
     /// # Errors
-    /// [`Error::Config`] unless there is exactly one QueueSort plugin, a Bind plugin, and a percentage of at most 100.
+    /// [`Error::Config`] unless there is exactly one QueueSort plugin, a Bind plugin, and a percentage of at most 100,
+    /// and each plugin has an extension point.
     pub fn validate(&self) -> Result<(), Error> {
+        if let Some(plugin) = self.plugin_without_extension_point() {
+            let profile = &self.scheduler_name;
+            return Err(Error::Config(format!("profile {profile}: plugin {plugin:?} {NO_EXTENSION_POINT}")));
+        }
+
         let count = |has: fn(&dyn Plugin) -> bool| self.plugins.iter().filter(|p| has(&*p.plugin)).count();
         let reason = if count(|p| p.as_queue_sort().is_some()) != 1 {
             "needs exactly one plugin that sorts the queue"
@@ -96,6 +104,11 @@ impl Profile {
     #[must_use]
     pub fn plugin(&self, name: &str) -> Option<&Arc<dyn Plugin>> {
         self.plugins.iter().map(|enabled| &enabled.plugin).find(|plugin| plugin.name() == name)
+    }
+
+    pub(crate) fn plugin_without_extension_point(&self) -> Option<&'static str> {
+        let enabled = self.plugins.iter().find(|enabled| !has_extension_point(&*enabled.plugin))?;
+        Some(enabled.plugin.name())
     }
 
     /// Returns the profile's QueueSort plugin.

@@ -14,10 +14,8 @@ use crate::snapshot::GateView;
 /// # use kube_sched_core as kube_sched;
 /// # use std::cmp::Ordering;
 /// # use std::sync::Arc;
-/// # use serde_json::json;
 /// use kube_sched::framework::{Plugin, Profile, QueueSort};
-/// use kube_sched::queue::{QueueConfig, QueuedPod, SchedulingQueue};
-/// use kube_sched::testing::pod;
+/// use kube_sched::queue::QueuedPod;
 ///
 /// #[derive(Debug)]
 /// struct OldestFirst;
@@ -35,14 +33,8 @@ use crate::snapshot::GateView;
 ///
 /// let mut profile = Profile::default();
 /// profile.plugins.retain(|enabled| enabled.plugin.as_queue_sort().is_none());
-/// let profile = profile.with(Arc::new(OldestFirst), 0);
-///
-/// let mut queue = SchedulingQueue::new(QueueConfig::default(), [Arc::new(profile)]);
-/// let now = tokio::time::Instant::now();
-/// for (name, created) in [("new", "2026-02-01T00:00:00Z"), ("old", "2026-01-01T00:00:00Z")] {
-///     queue.upsert(Arc::new(pod(name, json!({"metadata": {"creationTimestamp": created}}))), now);
-/// }
-/// assert_eq!(queue.pop(now).unwrap().pod.name(), "old");
+/// profile.with(Arc::new(OldestFirst), 0).validate()?;
+/// # Ok::<(), kube_sched::Error>(())
 /// ```
 #[doc(alias = "QueueSortPlugin")]
 pub trait QueueSort {
@@ -86,8 +78,7 @@ pub trait QueueSort {
 /// ```
 #[doc(alias = "PreEnqueuePlugin")]
 pub trait PreEnqueue {
-    /// Checks whether the pod may enter the active queue, based on the pod and the DRA and gang scheduling
-    /// state in `view`.
+    /// Checks whether the pod may enter the active queue, based on the pod and the state in `view`.
     ///
     /// # Errors
     /// A [`Status`] with the reason when the pod is gated.

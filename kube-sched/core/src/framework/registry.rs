@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use serde_json::Value;
+
 use super::Plugin;
+use super::plugin::{NO_EXTENSION_POINT, has_extension_point};
 use crate::Error;
 
 /// Arguments of a plugin, as in `pluginConfig[].args`; `Null` when there are none.
-pub type PluginArgs = serde_json::Value;
+pub(crate) type PluginArgs = Value;
 
 type PluginFactoryFn = Arc<dyn Fn(&PluginArgs) -> Result<Arc<dyn Plugin>, Error> + Send + Sync>;
 
@@ -26,7 +29,7 @@ type PluginFactoryFn = Arc<dyn Fn(&PluginArgs) -> Result<Arc<dyn Plugin>, Error>
 ///
 /// impl Plugin for Blue {
 ///     fn name(&self) -> &'static str { "Blue" }
-///     fn as_filter(&self) -> Option<&dyn Filter> { Some(self) }
+///     kube_sched::takes_part!();
 /// }
 /// impl Filter for Blue {
 ///     fn compile<'a>(&'a self, _: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> { Some(Box::new(Self)) }
@@ -53,10 +56,11 @@ impl Registry {
         Self { factories: BTreeMap::new() }
     }
 
-    /// Registers a plugin factory, replacing any with the same name.
+    /// Registers a plugin factory, replacing any with the same name. It gets the plugin's `pluginConfig[].args`, or
+    /// `Null` if there are none.
     pub fn register<F>(&mut self, name: impl Into<String>, factory: F)
     where
-        F: Fn(&PluginArgs) -> Result<Arc<dyn Plugin>, Error> + Send + Sync + 'static,
+        F: Fn(&Value) -> Result<Arc<dyn Plugin>, Error> + Send + Sync + 'static,
     {
         self.factories.insert(name.into(), Arc::new(factory));
     }
@@ -71,10 +75,14 @@ impl Registry {
     ///
     /// # Errors
     /// [`Error::UnknownPlugin`] when the name is not registered, [`Error::PluginArgs`] when the plugin
-    /// rejects its arguments.
-    pub fn build(&self, name: &str, args: &PluginArgs) -> Result<Arc<dyn Plugin>, Error> {
+    /// rejects its arguments, [`Error::Config`] when it has no extension point.
+    pub fn build(&self, name: &str, args: &Value) -> Result<Arc<dyn Plugin>, Error> {
         let factory = self.factories.get(name).ok_or_else(|| Error::UnknownPlugin(name.to_owned()))?;
-        factory(args)
+        let plugin = factory(args)?;
+        if !has_extension_point(&*plugin) {
+            return Err(Error::Config(format!("plugin {name:?} {NO_EXTENSION_POINT}")));
+        }
+        Ok(plugin)
     }
 }
 

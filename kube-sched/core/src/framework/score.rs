@@ -100,7 +100,8 @@ pub trait NodeScore {
     /// Writes the raw score of each node in `nodes` to the same index of `scores`; both have the same length.
     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]);
 
-    /// Normalizes raw scores to 0..=[`MAX_NODE_SCORE`]; a no-op where they are already in range.
+    /// Normalizes raw scores to 0..=[`MAX_NODE_SCORE`]; the default leaves them as they are. A score outside that
+    /// range fails the cycle.
     #[doc(alias = "NormalizeScore")]
     fn normalize(&mut self, scores: &mut [i64]) {
         let _ = scores;

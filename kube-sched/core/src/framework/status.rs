@@ -1,89 +1,26 @@
 //! The status that a plugin returns on rejection or error.
 
-use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// The reason for rejecting a pod or node. It is shared or static, so that repeating it for thousands of
-/// nodes is cheap.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Reason {
-    /// A static string.
-    Static(&'static str),
-    /// A reference-counted string, formatted during the scheduling cycle.
-    Shared(Arc<str>),
-}
-
-impl Reason {
-    /// Returns the reason as a string slice.
-    #[must_use]
-    pub fn as_str(&self) -> &str {
-        match self {
-            Self::Static(text) => text,
-            Self::Shared(text) => text,
-        }
-    }
-}
-
-impl From<&'static str> for Reason {
-    fn from(text: &'static str) -> Self {
-        Self::Static(text)
-    }
-}
-
-impl From<String> for Reason {
-    fn from(text: String) -> Self {
-        Self::Shared(text.into())
-    }
-}
-
-impl From<Cow<'static, str>> for Reason {
-    fn from(text: Cow<'static, str>) -> Self {
-        match text {
-            Cow::Borrowed(text) => text.into(),
-            Cow::Owned(text) => text.into(),
-        }
-    }
-}
+use super::Reason;
 
 /// One or more rejection reasons. The usual single reason needs no allocation, because thousands of nodes may
 /// be rejected per pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Reasons(ReasonsRepr);
-
-/// The storage of `Reasons`. A single reason is always `One`, so that equal lists compare equal.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum ReasonsRepr {
+enum Reasons {
+    /// A single reason is always stored as this, so that equal lists compare equal.
     One(Reason),
     Many(Arc<[Reason]>),
-}
-
-impl Reasons {
-    /// Collects reasons; returns `None` if the iterator is empty.
-    #[must_use]
-    pub fn new(reasons: impl IntoIterator<Item = Reason>) -> Option<Self> {
-        let mut reasons = reasons.into_iter();
-        let first = reasons.next()?;
-        Some(match reasons.next() {
-            None => first.into(),
-            Some(second) => Self(ReasonsRepr::Many([first, second].into_iter().chain(reasons).collect())),
-        })
-    }
-}
-
-impl From<Reason> for Reasons {
-    fn from(reason: Reason) -> Self {
-        Self(ReasonsRepr::One(reason))
-    }
 }
 
 impl Deref for Reasons {
     type Target = [Reason];
 
     fn deref(&self) -> &[Reason] {
-        match &self.0 {
-            ReasonsRepr::One(reason) => std::slice::from_ref(reason),
-            ReasonsRepr::Many(reasons) => reasons,
+        match self {
+            Self::One(reason) => std::slice::from_ref(reason),
+            Self::Many(reasons) => reasons,
         }
     }
 }
@@ -107,27 +44,44 @@ pub enum Code {
 pub struct Status {
     /// The status code.
     pub code: Code,
-    /// The reasons, in upstream's wording because users read them and tools match on them.
-    pub reasons: Reasons,
+    reasons: Reasons,
 }
 
 impl Status {
+    /// A status with one reason.
+    #[must_use]
+    pub fn new(code: Code, reason: impl Into<Reason>) -> Self {
+        Self { code, reasons: Reasons::One(reason.into()) }
+    }
+
+    /// A status with any number of reasons; `None` if there is none.
+    #[must_use]
+    pub fn from_reasons(code: Code, reasons: impl IntoIterator<Item = Reason>) -> Option<Self> {
+        let mut reasons = reasons.into_iter();
+        let first = reasons.next()?;
+        let reasons = match reasons.next() {
+            None => Reasons::One(first),
+            Some(second) => Reasons::Many([first, second].into_iter().chain(reasons).collect()),
+        };
+        Some(Self { code, reasons })
+    }
+
     /// A rejection that preemption might resolve.
     #[must_use]
     pub fn unschedulable(reason: impl Into<Reason>) -> Self {
-        Self { code: Code::Unschedulable, reasons: reason.into().into() }
+        Self::new(Code::Unschedulable, reason)
     }
 
     /// A rejection that preemption cannot resolve.
     #[must_use]
     pub fn unresolvable(reason: impl Into<Reason>) -> Self {
-        Self { code: Code::Unresolvable, reasons: reason.into().into() }
+        Self::new(Code::Unresolvable, reason)
     }
 
     /// An internal error of the plugin.
     #[must_use]
     pub fn error(reason: impl Into<Reason>) -> Self {
-        Self { code: Code::Error, reasons: reason.into().into() }
+        Self::new(Code::Error, reason)
     }
 
     /// Whether this is a rejection rather than an error.
@@ -136,10 +90,16 @@ impl Status {
         self.code != Code::Error
     }
 
+    /// The reasons; at least one.
+    #[must_use]
+    pub fn reasons(&self) -> &[Reason] {
+        &self.reasons
+    }
+
     /// The reasons, separated by commas.
     #[must_use]
     pub fn message(&self) -> String {
-        let texts: Vec<_> = self.reasons.iter().map(Reason::as_str).collect();
+        let texts: Vec<_> = self.reasons.iter().map(Reason::to_string).collect();
         texts.join(", ")
     }
 }
@@ -149,12 +109,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reasons_compare_equal_across_constructors() {
-        let reasons = |texts: &[&'static str]| Reasons::new(texts.iter().map(|text| Reason::from(*text)));
-        assert_eq!(reasons(&[]), None);
-        assert_eq!(reasons(&["a"]), Some(Reason::from("a").into()));
-        assert_ne!(reasons(&["a"]), reasons(&["a", "b"]));
-        let several = Status { code: Code::Unschedulable, reasons: reasons(&["a", "b", "c"]).unwrap() };
-        assert_eq!((several.message().as_str(), several.reasons.len()), ("a, b, c", 3));
+    fn statuses_compare_equal_across_constructors() {
+        let status = |texts: &[&'static str]| {
+            Status::from_reasons(Code::Unschedulable, texts.iter().map(|text| Reason::from(*text)))
+        };
+        assert_eq!(status(&[]), None);
+        assert_eq!(status(&["a"]), Some(Status::unschedulable("a".to_owned())));
+        assert_ne!(status(&["a"]), status(&["a", "b"]));
+        let several = status(&["a", "b", "c"]).unwrap();
+        assert_eq!((several.message().as_str(), several.reasons().len()), ("a, b, c", 3));
+    }
+
+    /// A status is copied for each node that is rejected.
+    #[test]
+    fn status_size_is_at_most_32_bytes() {
+        assert!(size_of::<Status>() <= 32, "{} bytes", size_of::<Status>());
     }
 }

@@ -17,7 +17,7 @@ use crate::snapshot::{NodeId, Snapshot};
 #[serde(default)]
 pub struct NodeResourcesBalancedAllocation {
     /// The resources to balance, each with weight 1. Default: CPU and memory.
-    pub resources: Vec<ResourceWeight>,
+    pub(crate) resources: Vec<ResourceWeight>,
 }
 
 impl Default for NodeResourcesBalancedAllocation {

@@ -17,7 +17,6 @@ pub struct DefaultBinder;
 
 impl DefaultBinder {
     /// The plugin's name.
-    #[doc(hidden)]
     pub const NAME: &str = "DefaultBinder";
 }
 

@@ -4,7 +4,7 @@
 use k8s_openapi::api::core::v1::PodSpec;
 
 use crate::framework::{
-    ClusterEvent, Cycle, Filter, Hint, NodeFilter, Plugin, QueueingHints, ResultDependencies, Status,
+    ClusterEvent, Cycle, Filter, Hint, NodeFilter, Plugin, QueueingHints, Reason, ResultDependencies, Status,
 };
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
@@ -13,7 +13,7 @@ use crate::snapshot::NodeView;
 /// Rejects nodes whose `status.declaredFeatures` lacks a feature that the pod needs.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
-pub struct NodeDeclaredFeatures;
+pub(crate) struct NodeDeclaredFeatures;
 
 /// A feature's name, and the predicate for whether a pod requires it.
 type DeclaredFeature = (&'static str, fn(&PodSpec) -> bool);
@@ -69,7 +69,7 @@ impl NodeFilter for RequiredFeatures {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         match node.info().is_some_and(|node| self.is_satisfied_by(node)) {
             true => Ok(()),
-            false => Err(Status::unresolvable("node(s) didn't match Pod's required features")),
+            false => Err(Status::unresolvable(Reason::MissingNodeFeature)),
         }
     }
 

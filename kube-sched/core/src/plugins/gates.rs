@@ -1,12 +1,12 @@
 //! The `SchedulingGates` plugin, which keeps gated pods out of the active queue.
 
-use crate::framework::{ClusterEvent, EventKind, Hint, Plugin, PreEnqueue, QueueingHints, Status};
+use crate::framework::{ClusterEvent, EventKind, Hint, Plugin, PreEnqueue, QueueingHints, Reason, Status};
 use crate::pod::PodInfo;
 use crate::snapshot::GateView;
 
 /// Keeps a pod gated while `spec.schedulingGates` is not empty.
 #[derive(Debug, Clone, Copy)]
-pub struct SchedulingGates;
+pub(crate) struct SchedulingGates;
 
 impl Plugin for SchedulingGates {
     fn name(&self) -> &'static str {
@@ -22,7 +22,7 @@ impl PreEnqueue for SchedulingGates {
         if names.is_empty() {
             return Ok(());
         }
-        Err(Status::unresolvable(format!("waiting for scheduling gates: [{}]", names.join(" "))))
+        Err(Status::unresolvable(Reason::SchedulingGates(names.join(" ").into())))
     }
 }
 

@@ -14,7 +14,7 @@ const MAX_CONTAINER_THRESHOLD: i64 = 1000 * MB;
 /// Prefers nodes that have the pod's images, weighted by image size and by the fraction of nodes that have
 /// each image.
 #[derive(Debug, Clone, Copy)]
-pub struct ImageLocality;
+pub(crate) struct ImageLocality;
 
 impl Plugin for ImageLocality {
     fn name(&self) -> &'static str {

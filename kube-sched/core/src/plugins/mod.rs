@@ -1,7 +1,10 @@
 //! The in-tree scheduler plugins. Each has its own module and one entry in the table behind [`defaults`].
+//!
+//! They have upstream's names and arguments, with which [`Registry::build`] creates them. Only those that your own
+//! plugins may build on are types here.
 
 mod args;
-mod balanced;
+pub(crate) mod balanced;
 #[cfg(not(feature = "client"))]
 mod bind_markers;
 mod binder;
@@ -10,14 +13,14 @@ mod dynamic_resources;
 mod gang;
 mod gates;
 mod image_locality;
-mod node_affinity;
-mod node_fit;
+pub(crate) mod node_affinity;
+pub(crate) mod node_fit;
 mod node_name;
 mod node_ports;
-mod pod_affinity;
-mod preemption;
+pub(crate) mod pod_affinity;
+pub(crate) mod preemption;
 mod priority_sort;
-mod spread;
+pub(crate) mod spread;
 mod taints;
 mod unschedulable;
 pub(crate) mod volumes;
@@ -32,27 +35,27 @@ use std::sync::Arc;
 use crate::Error;
 use crate::framework::{EnabledPlugin, Plugin, PluginArgs, Profile, Registry};
 
-pub use balanced::NodeResourcesBalancedAllocation;
+pub(crate) use balanced::NodeResourcesBalancedAllocation;
 pub use binder::DefaultBinder;
-pub use declared_features::NodeDeclaredFeatures;
+pub(crate) use declared_features::NodeDeclaredFeatures;
 pub use dynamic_resources::{
-    BuiltinSelectors, DeviceFeatures, DeviceSelector, DynamicResources, MAX_SELECTOR_COST,
-    MAX_SELECTOR_LENGTH, SelectorCompiler,
+    BuiltinSelectors, DeviceSelector, DynamicResources, MAX_SELECTOR_COST, MAX_SELECTOR_LENGTH,
+    SelectorCompiler,
 };
-pub use gang::GangScheduling;
-pub use gates::SchedulingGates;
-pub use image_locality::ImageLocality;
-pub use node_affinity::NodeAffinity;
-pub use node_fit::{NodeResourcesFit, ResourceWeight, ScoringStrategy};
-pub use node_name::NodeName;
-pub use node_ports::NodePorts;
-pub use pod_affinity::InterPodAffinity;
-pub use preemption::DefaultPreemption;
-pub use priority_sort::PrioritySort;
-pub use spread::{Defaulting, PodTopologySpread};
-pub use taints::TaintToleration;
-pub use unschedulable::NodeUnschedulable;
-pub use volumes::{NodeVolumeLimits, VolumeBinding, VolumeRestrictions, VolumeZone};
+pub(crate) use gang::GangScheduling;
+pub(crate) use gates::SchedulingGates;
+pub(crate) use image_locality::ImageLocality;
+pub(crate) use node_affinity::NodeAffinity;
+pub(crate) use node_fit::{NodeResourcesFit, ResourceWeight, ScoringStrategy};
+pub(crate) use node_name::NodeName;
+pub(crate) use node_ports::NodePorts;
+pub(crate) use pod_affinity::InterPodAffinity;
+pub(crate) use preemption::DefaultPreemption;
+pub(crate) use priority_sort::PrioritySort;
+pub(crate) use spread::PodTopologySpread;
+pub(crate) use taints::TaintToleration;
+pub(crate) use unschedulable::NodeUnschedulable;
+pub(crate) use volumes::{NodeVolumeLimits, VolumeBinding, VolumeRestrictions, VolumeZone};
 
 type PluginConstructor = fn() -> Arc<dyn Plugin>;
 
@@ -141,5 +144,30 @@ impl Default for Profile {
             plugins: defaults(),
             percentage_of_nodes_to_score: None,
         }
+    }
+}
+
+impl Profile {
+    /// The default profile, but it fills the nodes that have the least left of these resources, instead of spreading
+    /// pods. That keeps whole nodes free, for example for jobs that need all GPUs of one.
+    #[must_use]
+    pub fn bin_packing(resources: &[&str]) -> Self {
+        let weighted = |name: &&str| ResourceWeight { name: (*name).to_owned(), weight: 1 };
+        let fit: Arc<dyn Plugin> = Arc::new(NodeResourcesFit {
+            strategy: ScoringStrategy::MostAllocated,
+            resources: resources.iter().map(weighted).collect(),
+            ..NodeResourcesFit::default()
+        });
+
+        let mut profile = Self::default();
+        for enabled in &mut profile.plugins {
+            match enabled.plugin.name() {
+                NodeResourcesFit::NAME => enabled.plugin = Arc::clone(&fit),
+                // Its score for CPU and memory could outweigh that for the packed resources.
+                NodeResourcesBalancedAllocation::NAME => enabled.weight = 0,
+                _ => {}
+            }
+        }
+        profile
     }
 }

@@ -9,7 +9,7 @@ use crate::Error;
 use crate::field_error::FieldErrors;
 use crate::framework::{
     ClusterEvent, Cycle, FeasibleNodes, Filter, Hint, NodeFilter, NodeScore, Plugin, PluginArgs, PreFilter,
-    QueueingHints, ResultDependencies, Score, Status, normalize,
+    QueueingHints, Reason, ResultDependencies, Score, Status, normalize,
 };
 use crate::node::NodeInfo;
 use crate::plugins::args::{check_affinity, decode, errors_to_result};
@@ -63,9 +63,6 @@ impl Plugin for NodeAffinity {
 
     crate::takes_part!(PreFilter, Filter, Score, QueueingHints);
 }
-
-const REASON_ENFORCED: &str = "node(s) didn't match scheduler-enforced node affinity";
-const REASON_POD: &str = "node(s) didn't match Pod's node affinity/selector";
 
 fn required_terms(pod: &PodInfo) -> Option<&[NodeSelectorTerm]> {
     let affinity = pod.spec()?.affinity.as_ref()?.node_affinity.as_ref()?;
@@ -219,12 +216,12 @@ impl Filter for NodeAffinity {
 impl NodeFilter for NodeAffinityFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         if self.enforced.as_ref().is_some_and(|terms| !terms.iter().any(|term| term.matches(node))) {
-            return Err(Status::unresolvable(REASON_ENFORCED));
+            return Err(Status::unresolvable(Reason::EnforcedNodeAffinity));
         }
         if self.own.as_ref().is_none_or(|own| own.matches(node)) {
             Ok(())
         } else {
-            Err(Status::unresolvable(REASON_POD))
+            Err(Status::unresolvable(Reason::NodeAffinity))
         }
     }
 

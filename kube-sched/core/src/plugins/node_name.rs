@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use crate::framework::{
-    ClusterEvent, Cycle, Filter, Hint, NodeFilter, Plugin, QueueingHints, ResultDependencies, Status,
+    ClusterEvent, Cycle, Filter, Hint, NodeFilter, Plugin, QueueingHints, Reason, ResultDependencies, Status,
 };
 use crate::pod::PodInfo;
 use crate::snapshot::NodeView;
 
 /// Rejects every node but the one in `spec.nodeName`.
 #[derive(Debug, Clone, Copy)]
-pub struct NodeName;
+pub(crate) struct NodeName;
 
 impl Plugin for NodeName {
     fn name(&self) -> &'static str {
@@ -30,11 +30,7 @@ impl Filter for NodeName {
 
 impl NodeFilter for NodeNameFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
-        if node.name() == &**self.0 {
-            Ok(())
-        } else {
-            Err(Status::unresolvable("node(s) didn't match the requested node name"))
-        }
+        if node.name() == &**self.0 { Ok(()) } else { Err(Status::unresolvable(Reason::NodeName)) }
     }
 
     fn reach(&self) -> ResultDependencies {

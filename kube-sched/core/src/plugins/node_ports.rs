@@ -1,8 +1,8 @@
 //! The `NodePorts` plugin, which prevents host port conflicts.
 
 use crate::framework::{
-    ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, ResultDependencies,
-    Status,
+    ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, Reason,
+    ResultDependencies, Status,
 };
 use crate::host_port::HostPort;
 use crate::pod::PodInfo;
@@ -10,7 +10,7 @@ use crate::snapshot::NodeView;
 
 /// Rejects nodes on which a requested `hostPort` is in use.
 #[derive(Debug, Clone, Copy)]
-pub struct NodePorts;
+pub(crate) struct NodePorts;
 
 impl Plugin for NodePorts {
     fn name(&self) -> &'static str {
@@ -36,7 +36,7 @@ impl Filter for NodePorts {
 impl NodeFilter for HostPortsFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         if has_conflict(self.0, node.ports()) {
-            Err(Status::unschedulable("node(s) didn't have free ports for the requested pod ports"))
+            Err(Status::unschedulable(Reason::HostPortConflict))
         } else {
             Ok(())
         }

@@ -7,7 +7,7 @@ use crate::queue::QueuedPod;
 
 /// The default QueueSort plugin: orders pods by priority.
 #[derive(Debug, Clone, Copy)]
-pub struct PrioritySort;
+pub(crate) struct PrioritySort;
 
 impl Plugin for PrioritySort {
     fn name(&self) -> &'static str {

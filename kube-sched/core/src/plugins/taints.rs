@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 
 use crate::framework::{
-    ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, NodeScore, Plugin, QueueingHints,
+    ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, NodeScore, Plugin, QueueingHints, Reason,
     ResultDependencies, Score, Status, normalize,
 };
 use crate::pod::PodInfo;
@@ -12,7 +12,7 @@ use crate::snapshot::{NodeId, NodeView, Snapshot};
 
 /// Rejects nodes with untolerated `NoSchedule` and `NoExecute` taints; prefers those with fewer untolerated `PreferNoSchedule` ones.
 #[derive(Debug, Clone, Copy)]
-pub struct TaintToleration;
+pub(crate) struct TaintToleration;
 
 impl Plugin for TaintToleration {
     fn name(&self) -> &'static str {
@@ -47,10 +47,12 @@ impl Filter for TaintToleration {
 impl NodeFilter for TaintFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         let evaluate = || {
-            let taints = node.taints().map_or(&[][..], |set| set.taints());
-            find_untolerated_taint(self.tolerations, taints).map_or(Ok(()), |taint| {
-                let value = taint.value.as_deref().unwrap_or_default();
-                Err(Status::unresolvable(format!("node(s) had untolerated taint {{{}: {value}}}", taint.key)))
+            find_untolerated_taint(self.tolerations, node.taints()).map_or(Ok(()), |taint| {
+                let text = match taint.value.as_deref() {
+                    None | Some("") => taint.key.clone(),
+                    Some(value) => format!("{}={value}", taint.key),
+                };
+                Err(Status::unresolvable(Reason::UntoleratedTaint(text.into())))
             })
         };
         match self.by_set.get_mut(node.taint_set() as usize) {

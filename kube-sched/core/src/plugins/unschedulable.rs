@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Taint;
 
 use crate::framework::{
-    ClusterEvent, Cycle, Filter, Hint, NodeFilter, Plugin, QueueingHints, ResultDependencies, Status,
+    ClusterEvent, Cycle, Filter, Hint, NodeFilter, Plugin, QueueingHints, Reason, ResultDependencies, Status,
 };
 use crate::pod::PodInfo;
 use crate::selector::tolerated;
@@ -11,7 +11,7 @@ use crate::snapshot::NodeView;
 
 /// Rejects nodes with `spec.unschedulable`.
 #[derive(Debug, Clone, Copy)]
-pub struct NodeUnschedulable;
+pub(crate) struct NodeUnschedulable;
 
 impl Plugin for NodeUnschedulable {
     fn name(&self) -> &'static str {
@@ -38,7 +38,7 @@ impl Filter for NodeUnschedulable {
 
 impl NodeFilter for NodeUnschedulable {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
-        if node.unschedulable() { Err(Status::unresolvable("node(s) were unschedulable")) } else { Ok(()) }
+        if node.unschedulable() { Err(Status::unresolvable(Reason::NodeUnschedulable)) } else { Ok(()) }
     }
 
     fn reach(&self) -> ResultDependencies {

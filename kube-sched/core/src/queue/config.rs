@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::Error;
 
-/// Configuration of a [`SchedulingQueue`](super::SchedulingQueue).
+/// Configuration of the scheduling queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueConfig {
     /// Backoff after the first failed attempt; doubles with each further one. Default 1 s.

@@ -11,7 +11,6 @@ use crate::framework::{ClusterEvent, Hint};
 const HINT_SAMPLE_INTERVAL: u32 = 10;
 
 /// Receives the sampled latencies.
-#[doc(hidden)]
 pub trait HintMetrics: std::fmt::Debug + Send + Sync {
     fn record_hint(&self, plugin: &'static str, event: &'static str, hint: Hint, duration: Duration);
 }

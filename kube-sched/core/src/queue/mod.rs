@@ -1,21 +1,18 @@
-//! The scheduling queue: an ordered active queue, a backoff queue, and a pool of unschedulable pods that events
-//! requeue. Time is passed as an argument, so the queue is as testable as a map.
+//! The settings of the live scheduler's queue, and the pods in it as a QueueSort plugin compares them.
+//!
+//! The queue has an ordered active part, a backoff part, and a pool of unschedulable pods that events requeue.
 
 mod active_entry;
 mod active_queue;
-mod arrivals;
+pub(crate) mod arrivals;
 mod config;
-mod hints;
-mod rejections;
-mod scheduling_queue;
+#[expect(missing_docs, reason = "internal")]
+pub(crate) mod hints;
+pub(crate) mod rejections;
+pub(crate) mod scheduling_queue;
 
 #[cfg(test)]
 mod tests;
 
 pub use crate::framework::queued_pod::QueuedPod;
-pub use arrivals::QueueArrival;
 pub use config::QueueConfig;
-#[doc(hidden)]
-pub use hints::HintMetrics;
-pub use rejections::Rejection;
-pub use scheduling_queue::{QueueSizes, SchedulingQueue};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// The number of queued pods that one plugin of a profile rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Rejection {
+pub struct RejectedPods {
     /// The profile's index among the queue's profiles.
     pub profile: usize,
     /// The plugin's name.
@@ -41,9 +41,9 @@ impl UnschedulablePodCounts {
 
     /// Returns the unschedulable pod counts of all plugins, including zeros, if any has changed since the
     /// last call.
-    pub(super) fn take_changed(&mut self) -> impl Iterator<Item = Rejection> {
+    pub(super) fn take_changed(&mut self) -> impl Iterator<Item = RejectedPods> {
         let changed = std::mem::take(&mut self.changed);
         let all = self.pods.iter().filter(move |_| changed);
-        all.map(|((profile, plugin), pods)| Rejection { profile: *profile, plugin, pods: *pods })
+        all.map(|((profile, plugin), pods)| RejectedPods { profile: *profile, plugin, pods: *pods })
     }
 }

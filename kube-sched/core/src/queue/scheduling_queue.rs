@@ -8,10 +8,12 @@ use tokio::time::Instant;
 use super::active_entry::ActiveQueueEntry;
 use super::active_queue::ActiveQueue;
 use super::arrivals::IncomingPodCounts;
+use super::arrivals::QueueArrival;
 use super::hints::{HintMetrics, QueueingHintTimer};
-use super::rejections::{Rejection, UnschedulablePodCounts};
-use super::{QueueArrival, QueueConfig, QueuedPod};
-use crate::framework::{ClusterEvent, EventKind, Hint, POD_ADDED, Profile};
+use super::rejections::{RejectedPods, UnschedulablePodCounts};
+use super::{QueueConfig, QueuedPod};
+use crate::framework::event::POD_ADDED;
+use crate::framework::{ClusterEvent, EventKind, Hint, Profile};
 use crate::pod::PodInfo;
 use crate::snapshot::GateView;
 
@@ -139,7 +141,6 @@ impl SchedulingQueue {
     }
 
     /// Records the latency of queueing hints in `metrics`.
-    #[doc(hidden)]
     pub fn with_metrics(self, metrics: Box<dyn HintMetrics>) -> Self {
         Self { hints: QueueingHintTimer::new(metrics), ..self }
     }
@@ -364,7 +365,7 @@ impl SchedulingQueue {
     }
 
     /// Returns the number of queued pods that each plugin rejected, if any count has changed since the last call.
-    pub fn take_rejections(&mut self) -> impl Iterator<Item = Rejection> {
+    pub fn take_rejections(&mut self) -> impl Iterator<Item = RejectedPods> {
         self.rejections.take_changed()
     }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::scheduling_queue::{QueueSizes, SchedulingQueue};
 use super::*;
 use crate::framework::{ClusterEvent, Profile};
 use crate::{NodeInfo, PodInfo};

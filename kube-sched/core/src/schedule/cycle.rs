@@ -2,13 +2,14 @@
 
 use fastrand::Rng;
 
-use super::filters::{CompiledFilters, PluginRejection, status_code};
+use super::filters::{CompiledFilters, PluginRejection, rejection_code, status_code};
 use super::score::score_nodes;
 use super::search::{FeasibleNodeFinder, check_filters};
 use super::{Decision, EquivalenceCache, FailedAt, Outcome, PluginScores};
+use crate::framework::plugin::NO_EXTENSION_POINT;
 use crate::framework::{
     Code, Cycle, CycleExtensionPoint, FeasibleNodes, Observer, ObserverHandle, PostFilterOutcome, Profile,
-    Status, Verdict,
+    Status,
 };
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeId, Snapshot};
@@ -24,8 +25,7 @@ const TERM_LIMIT_PLUGIN: &str = "InterPodAffinity";
 /// random. The result cache [`EquivalenceCache`] gives the same decisions faster for many equivalent pods.
 ///
 /// A pod that a PreEnqueue plugin holds back, such as one with scheduling gates, is unschedulable, with that plugin
-/// in [`Decision::refused_pod`]. To see where it would go, use a profile without that plugin. With gang scheduling,
-/// first add the Workload and the gang's pods to [`Snapshot::gangs_mut`].
+/// in [`Decision::refused_pod`]. To see where it would go, use a profile without that plugin.
 #[doc(alias = "schedulePod")]
 #[must_use]
 pub fn schedule(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile, rng: &mut Rng) -> Decision {
@@ -33,8 +33,14 @@ pub fn schedule(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile, rng: &mut
         .unwrap_or_else(|| decide(snapshot, pod, profile, rng, None, &mut ObserverHandle::new(&mut ())))
 }
 
-/// Runs the PreEnqueue plugins for a caller without a scheduling queue, and returns the decision if the pod is gated.
+/// Checks the profile's plugins and runs PreEnqueue, for a caller without a validated configuration and a scheduling
+/// queue. Returns the decision if the cycle must not begin.
 pub(super) fn run_pre_enqueue(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile) -> Option<Decision> {
+    if let Some(plugin) = profile.plugin_without_extension_point() {
+        let message = format!("plugin {plugin:?} {NO_EXTENSION_POINT}");
+        return Some(Decision::invalid_profile(snapshot.node_count(), plugin, message));
+    }
+
     let view = snapshot.gate_view();
     let refusal = profile.plugins.iter().map(|enabled| &enabled.plugin).find_map(|plugin| {
         let status = plugin.as_pre_enqueue()?.pre_enqueue(pod, &view).err()?;
@@ -62,7 +68,6 @@ pub(super) fn decide<O: Observer + ?Sized>(
 }
 
 /// The first phase: runs PreFilter and Filter to find the feasible nodes.
-#[doc(hidden)]
 pub fn find_feasible_nodes<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
@@ -123,13 +128,8 @@ fn run_pre_filter<'a, O: Observer + ?Sized>(
     observer.run_point(CycleExtensionPoint::PreFilter, work, rejection_code)
 }
 
-fn rejection_code<T>(result: &Result<T, PluginRejection>) -> Verdict {
-    result.as_ref().err().map(|(_, status)| status.code)
-}
-
 /// The second phase if any node is feasible: scores the nodes and selects the best. `extra_scores` are the
 /// extenders' scores, in node order.
-#[doc(hidden)]
 pub fn score_and_select<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
@@ -139,7 +139,11 @@ pub fn score_and_select<O: Observer + ?Sized>(
     decision: &mut Decision,
     observer: &mut ObserverHandle<'_, O>,
 ) {
-    score_nodes(cycle, profile, reuse, decision, observer);
+    if let Err((plugin, status)) = score_nodes(cycle, profile, reuse, decision, observer) {
+        decision.outcome = Outcome::Failed { stage: FailedAt::Score, plugin, status };
+        decision.totals.clear();
+        return;
+    }
     for scores in &extra_scores {
         decision.totals.iter_mut().zip(&scores.weighted).for_each(|(total, score)| *total += score);
     }
@@ -202,7 +206,6 @@ fn select_host(cycle: &Cycle<'_>, rng: &mut Rng, decision: &mut Decision) {
 }
 
 /// The second phase if no node is feasible: runs the PostFilter extension point.
-#[doc(hidden)]
 pub fn run_post_filter<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,

@@ -59,11 +59,16 @@ pub enum Outcome {
 
 /// The stage at which a plugin's failure aborted the cycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum FailedAt {
+    /// Before the cycle: the plugin cannot run as the profile has it.
+    Profile,
     /// The PreFilter extension point.
     PreFilter,
     /// The Filter extension point.
     Filter,
+    /// The Score extension point: a normalized score is out of range.
+    Score,
     /// The Reserve extension point.
     Reserve,
     /// The Permit extension point.
@@ -103,6 +108,12 @@ impl Decision {
         }
     }
 
+    /// The decision for a cycle that cannot begin, because of a plugin in its profile.
+    pub(super) fn invalid_profile(total_nodes: usize, plugin: &'static str, message: String) -> Self {
+        let outcome = Outcome::Failed { stage: FailedAt::Profile, plugin, status: Status::error(message) };
+        Self { outcome, ..Self::new(total_nodes) }
+    }
+
     /// Creates an empty `Decision` that reuses the vector allocations of an earlier one.
     pub(super) fn from_recycled(recycled: Self, total_nodes: usize) -> Self {
         let Self { mut refused, mut feasible, mut scores, mut totals, .. } = recycled;
@@ -122,7 +133,6 @@ impl Decision {
     }
 
     /// Whether PostFilter should run: the cluster has nodes, no plugin failed, and no node is feasible.
-    #[doc(hidden)]
     pub fn needs_post_filter(&self) -> bool {
         let failed = matches!(self.outcome, Outcome::Failed { .. });
         self.total_nodes > 0 && !failed && self.feasible.is_empty()
@@ -163,7 +173,7 @@ impl Decision {
             let text = status.message();
             return match stage {
                 FailedAt::Filter => format!("running {plugin:?} filter plugin: {text}"),
-                FailedAt::Extender => text,
+                FailedAt::Profile | FailedAt::Extender => text,
                 stage => format!("running {stage:?} plugin {plugin:?}: {text}"),
             };
         }
@@ -179,30 +189,27 @@ impl Decision {
             message = format!("{message} {cause}.");
         }
         if !self.post_filter.is_empty() {
-            let reasons: Vec<_> = self.post_filter.iter().map(Reason::as_str).collect();
+            let reasons: Vec<_> = self.post_filter.iter().map(Reason::to_string).collect();
             message = format!("{message} {}", reasons.join(", "));
         }
         message
     }
 
     fn reason_summary(&self) -> String {
-        let reasons = self
-            .refused
-            .iter()
-            .flat_map(|refused| refused.status.reasons.iter())
-            .map(|reason| (reason.as_str(), 1));
+        let reasons =
+            self.refused.iter().flat_map(|refused| refused.status.reasons()).map(|reason| (reason, 1));
         let absent = self.total_nodes.saturating_sub(self.refused.len());
         let mut narrowed_by = self.narrowed_by.clone();
         narrowed_by.sort_unstable();
-        let narrowed = format!("node(s) didn't satisfy plugin(s) [{}]", narrowed_by.join(" "));
-        let ruled_out = (!self.narrowed_by.is_empty()).then_some((narrowed.as_str(), absent));
+        let narrowed = Reason::from(format!("node(s) didn't satisfy plugin(s) [{}]", narrowed_by.join(" ")));
+        let ruled_out = (!self.narrowed_by.is_empty()).then_some((&narrowed, absent));
         count_reasons(reasons.chain(ruled_out))
     }
 }
 
 /// Formats the node count of each reason, sorted as text: `1 node(s) were unschedulable, 2 Insufficient cpu`.
-pub(crate) fn count_reasons<'a>(reasons: impl Iterator<Item = (&'a str, usize)>) -> String {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+pub(crate) fn count_reasons<'a>(reasons: impl Iterator<Item = (&'a Reason, usize)>) -> String {
+    let mut counts: BTreeMap<&Reason, usize> = BTreeMap::new();
     for (reason, count) in reasons {
         *counts.entry(reason).or_default() += count;
     }

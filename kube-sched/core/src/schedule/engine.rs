@@ -5,43 +5,42 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
+use super::plugin_forker::PluginForker;
 use super::{Decision, EquivalenceCache, FailedAt, Outcome};
-use crate::framework::{Binding, NodeStatus, Observer, PermitDecision, Profile, Reserve, Status, Verdict};
+use crate::framework::{Binding, Code, NodeStatus, Observer, PermitDecision, Profile, Reserve, Status};
 use crate::pod::PodInfo;
-use crate::snapshot::Snapshot;
+use crate::snapshot::{DevicePlan, PodVolumeBindings, Snapshot};
 
 /// Runs scheduling cycles for both the driver and a simulation. They differ in what follows a cycle: the driver
 /// binds and evicts through an API server, and a simulation in the snapshot.
-#[derive(Debug, Clone)]
-#[doc(hidden)]
+#[derive(Debug)]
 pub struct Engine {
     pub snapshot: Snapshot,
     pub profiles: Vec<ProfileWithCache>,
     pub rng: Rng,
+    /// A plugin that may have state, and is shared with the engine that this one was cloned from.
+    pub(crate) shared_plugin: Option<&'static str>,
 }
 
 /// A profile and the results cached from its last scheduling cycle, since identical pods tend to arrive together.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct ProfileWithCache {
     pub profile: Arc<Profile>,
     pub reuse: EquivalenceCache,
 }
 
 /// The Permit plugins that delay a pod, each with its timeout.
-#[doc(hidden)]
 pub type PermitTimeouts = Vec<(&'static str, Duration)>;
 
 /// The progress of [`Engine::reserve`].
 #[derive(Debug)]
-#[doc(hidden)]
 pub enum ReserveEvent<'a> {
     /// The Reserve plugins have run.
-    Reserved(Verdict),
+    Reserved(Option<Code>),
     /// A Permit plugin allows another pod that waits for it.
     Allowed { pod: &'a str, plugin: &'static str },
     /// The Permit plugins have run.
-    Permitted { verdict: Verdict, waits: bool },
+    Permitted { verdict: Option<Code>, waits: bool },
 }
 
 struct PluginFailure {
@@ -53,7 +52,7 @@ struct PluginFailure {
 impl Engine {
     pub fn new(snapshot: Snapshot, profiles: &[Profile], rng: Rng) -> Self {
         let profiles = profiles.iter().cloned().map(Arc::new).map(ProfileWithCache::new).collect();
-        Self { snapshot, profiles, rng }
+        Self { snapshot, profiles, rng, shared_plugin: None }
     }
 
     /// Returns the index of the profile for the pod's `schedulerName`, which the other methods take.
@@ -108,6 +107,16 @@ impl Engine {
         reserve_plugins(profile).for_each(|(_, plugin)| plugin.unreserve(&mut self.snapshot, binding));
     }
 
+    /// Returns the volume bindings that Reserve has planned for a pod.
+    pub fn volume_plan(&self, pod: &str) -> Option<Arc<PodVolumeBindings>> {
+        self.snapshot.storage().plan(pod).cloned()
+    }
+
+    /// Returns the device allocations that Reserve has planned for a pod.
+    pub fn device_plan(&self, pod: &str) -> Option<Arc<DevicePlan>> {
+        self.snapshot.devices().plan(pod).cloned()
+    }
+
     /// Forgets the volume bindings and device allocations that were planned for a pod, once they are written.
     pub fn drop_plans(&mut self, pod: &str) {
         if self.snapshot.storage().plan(pod).is_some() {
@@ -138,15 +147,27 @@ impl Engine {
 }
 
 impl ProfileWithCache {
+    /// Prepares the cache for a caller that runs the phases of a cycle separately.
+    pub fn prepare(&mut self, snapshot: &Snapshot, pod: &PodInfo) {
+        self.reuse.prepare(snapshot, pod, &self.profile);
+    }
+
     fn new(profile: Arc<Profile>) -> Self {
         Self { profile, reuse: EquivalenceCache::default() }
     }
 }
 
-impl Clone for ProfileWithCache {
-    /// Starts with an empty cache, which gives the same decisions.
+impl Clone for Engine {
+    /// Forks the snapshot and the plugins. The caches start empty, which gives the same decisions.
     fn clone(&self) -> Self {
-        Self::new(Arc::clone(&self.profile))
+        let mut forker = PluginForker::default();
+        let profiles = self.profiles.iter().map(|state| forker.fork_profile(&state.profile));
+        Self {
+            profiles: profiles.map(ProfileWithCache::new).collect(),
+            snapshot: self.snapshot.fork(),
+            rng: self.rng.clone(),
+            shared_plugin: self.shared_plugin.or(forker.shared_plugin),
+        }
     }
 }
 

@@ -180,3 +180,7 @@ impl<'a> CompiledFilters<'a> {
 pub(super) fn status_code<T>(verdict: &Result<T, Status>) -> Option<Code> {
     verdict.as_ref().err().map(|status| status.code)
 }
+
+pub(super) fn rejection_code<T>(result: &Result<T, PluginRejection>) -> Option<Code> {
+    result.as_ref().err().map(|(_, status)| status.code)
+}

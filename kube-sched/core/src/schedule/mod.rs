@@ -1,9 +1,12 @@
 //! The scheduling cycle: a pure function of a snapshot, a pod, a profile and a seeded RNG.
 
-mod cycle;
+pub(crate) mod cycle;
 mod decision;
-mod engine;
+#[expect(missing_docs, reason = "internal")]
+pub(crate) mod engine;
 mod filters;
+mod plugin_forker;
+mod rejection;
 mod result_cache;
 mod score;
 mod search;
@@ -13,12 +16,9 @@ mod tests;
 
 pub use cycle::{check_node, schedule};
 pub use decision::{Decision, FailedAt, Outcome, PluginScores};
+pub use rejection::Rejection;
 pub use result_cache::EquivalenceCache;
-pub use search::feasible_nodes_to_find;
 
-#[doc(hidden)]
-pub use cycle::{find_feasible_nodes, run_post_filter, score_and_select};
 pub(crate) use decision::count_reasons;
-#[doc(hidden)]
-pub use engine::{Engine, PermitTimeouts, ProfileWithCache, ReserveEvent};
+pub(crate) use engine::Engine;
 pub(crate) use filters::CompiledFilters;

@@ -137,8 +137,8 @@ impl EquivalenceCache {
         self.memos.get_mut(plugin)
     }
 
-    #[doc(hidden)]
-    pub fn prepare(&mut self, snapshot: &Snapshot, pod: &PodInfo, profile: &Profile) {
+    /// Drops the results that do not apply to this cycle.
+    pub(super) fn prepare(&mut self, snapshot: &Snapshot, pod: &PodInfo, profile: &Profile) {
         if !self.key.as_ref().is_some_and(|key| key.is_valid_for(snapshot, pod, profile)) {
             self.verdicts.clear();
             self.nominated_verdicts.clear();

@@ -1,9 +1,10 @@
 //! The PreScore and Score phases of the scheduling cycle.
 
+use super::filters::{PluginRejection, rejection_code};
 use super::{Decision, EquivalenceCache, PluginScores};
 use crate::framework::{
-    Cycle, CycleExtensionPoint, EnabledPlugin, NodeScore, Observer, ObserverHandle, Profile,
-    ResultDependencies,
+    Cycle, CycleExtensionPoint, EnabledPlugin, MAX_NODE_SCORE, NodeScore, Observer, ObserverHandle, Profile,
+    ResultDependencies, Status,
 };
 use crate::snapshot::NodeId;
 
@@ -15,19 +16,19 @@ struct CompiledScorePlugin<'a> {
     score: Box<dyn NodeScore + 'a>,
 }
 
-/// Scores the feasible nodes. Scoring is skipped if there is only one.
+/// Scores the feasible nodes. Scoring is skipped if there is only one. Fails if a normalized score is out of range.
 pub(super) fn score_nodes<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
     mut reuse: Option<&mut EquivalenceCache>,
     decision: &mut Decision,
     observer: &mut ObserverHandle<'_, O>,
-) {
+) -> Result<(), PluginRejection> {
     let Decision { feasible: nodes, scores, totals, .. } = decision;
     totals.clear();
     totals.resize(nodes.len(), 0);
     if nodes.len() < 2 {
-        return;
+        return Ok(());
     }
 
     let prepare = |observer: &mut ObserverHandle<'_, O>| compile(cycle, profile, nodes, observer);
@@ -35,12 +36,13 @@ pub(super) fn score_nodes<O: Observer + ?Sized>(
 
     let score = |observer: &mut ObserverHandle<'_, O>| {
         for mut compiled in compiled {
-            let plugin_scores = compiled.apply(cycle, nodes, reuse.as_deref_mut(), observer);
+            let plugin_scores = compiled.apply(cycle, nodes, reuse.as_deref_mut(), observer)?;
             totals.iter_mut().zip(&plugin_scores.weighted).for_each(|(total, score)| *total += score);
             scores.push(plugin_scores);
         }
+        Ok(())
     };
-    observer.run_point(CycleExtensionPoint::Score, score, |()| None);
+    observer.run_point(CycleExtensionPoint::Score, score, rejection_code)
 }
 
 fn compile<'a, O: Observer + ?Sized>(
@@ -70,7 +72,7 @@ impl CompiledScorePlugin<'_> {
         nodes: &[NodeId],
         mut reuse: Option<&mut EquivalenceCache>,
         observer: &mut ObserverHandle<'_, O>,
-    ) -> PluginScores {
+    ) -> Result<PluginScores, PluginRejection> {
         let Self { index, enabled, score } = self;
         let plugin = enabled.plugin.name();
         let weight = enabled.weight;
@@ -100,8 +102,22 @@ impl CompiledScorePlugin<'_> {
             || score.normalize(&mut weighted),
             |()| None,
         );
+        check_range(cycle, nodes, &weighted).map_err(|status| (plugin, status))?;
         weighted.iter_mut().for_each(|score| *score *= weight);
 
-        PluginScores { plugin, weight, raw, weighted }
+        Ok(PluginScores { plugin, weight, raw, weighted })
     }
+}
+
+/// Refuses a score that would outweigh those of all other plugins, whatever their weights.
+fn check_range(cycle: &Cycle<'_>, nodes: &[NodeId], scores: &[i64]) -> Result<(), Status> {
+    let Some(index) = scores.iter().position(|score| !(0..=MAX_NODE_SCORE).contains(score)) else {
+        return Ok(());
+    };
+
+    let score = scores[index];
+    let node = cycle.snapshot.view(nodes[index]).name();
+    Err(Status::error(format!(
+        "invalid score {score} for node {node}, it must be in the range [0, {MAX_NODE_SCORE}] after normalizing"
+    )))
 }

@@ -15,7 +15,7 @@ const MIN_FEASIBLE_NODES_PERCENTAGE: usize = 5;
 /// The number of feasible nodes at which the search stops, given the profile's percentage and the number of
 /// `nodes` in the cluster.
 #[must_use]
-pub fn feasible_nodes_to_find(percentage: Option<u8>, nodes: usize) -> usize {
+pub(crate) fn feasible_nodes_to_find(percentage: Option<u8>, nodes: usize) -> usize {
     if nodes < MIN_FEASIBLE_NODES {
         return nodes;
     }

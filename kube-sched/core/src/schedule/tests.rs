@@ -2,8 +2,9 @@ use fastrand::Rng;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
+use super::search::feasible_nodes_to_find;
 use super::*;
-use crate::framework::{CycleExtensionPoint, Observer, Profile, Verdict};
+use crate::framework::{Code, CycleExtensionPoint, Observer, Profile};
 use crate::{NodeInfo, PodInfo, Snapshot};
 use std::sync::Arc;
 
@@ -247,7 +248,7 @@ proptest! {
 struct RecordingObserver(Vec<(CycleExtensionPoint, &'static str)>, Vec<(CycleExtensionPoint, usize, usize)>);
 
 impl Observer for RecordingObserver {
-    fn hears_plugins(&self) -> bool {
+    fn observes_plugins(&self) -> bool {
         true
     }
 
@@ -255,7 +256,7 @@ impl Observer for RecordingObserver {
         self.0.push((point, "begins"));
     }
 
-    fn point_ends(&mut self, point: CycleExtensionPoint, _: Verdict) {
+    fn point_ends(&mut self, point: CycleExtensionPoint, _: Option<Code>) {
         self.0.push((point, "ends"));
     }
 
@@ -263,7 +264,7 @@ impl Observer for RecordingObserver {
         self.1.push((point, index, times));
     }
 
-    fn plugin_ends(&mut self, point: CycleExtensionPoint, plugin: &'static str, _: Verdict) {
+    fn plugin_ends(&mut self, point: CycleExtensionPoint, plugin: &'static str, _: Option<Code>) {
         self.0.push((point, plugin));
     }
 }

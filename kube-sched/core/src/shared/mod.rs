@@ -9,16 +9,16 @@ mod template;
 
 pub use template::PodTemplate;
 
-pub use names::NameInterner;
+pub(crate) use names::NameInterner;
 pub(crate) use names::normalized_image;
-pub use template::TemplateInterner;
+pub(crate) use template::TemplateInterner;
 pub(crate) use template::remove_token_volume;
 
 /// The interners used while parsing a cluster's objects.
 #[derive(Debug, Default)]
 pub struct Interners {
     /// The interner for the spec and metadata that the pods of one workload share.
-    pub templates: TemplateInterner,
+    pub(crate) templates: TemplateInterner,
     /// The interned image and feature names of nodes.
-    pub names: NameInterner,
+    pub(crate) names: NameInterner,
 }

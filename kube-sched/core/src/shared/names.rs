@@ -8,8 +8,7 @@ use super::sweep::InternerGcThreshold;
 
 /// Interns strings, and periodically drops those that have no other reference.
 #[derive(Debug, Default)]
-#[doc(hidden)]
-pub struct NameInterner {
+pub(crate) struct NameInterner {
     interned: HashSet<Arc<str>>,
     sweep: InternerGcThreshold,
 }

@@ -31,11 +31,11 @@ pub struct PodTemplate {
     /// The pod's spec, without the per-pod fields.
     pub spec: Option<PodSpec>,
     /// The host ports that the pod requests.
-    pub host_ports: Vec<HostPort>,
+    pub(crate) host_ports: Vec<HostPort>,
     /// The images of the pod's containers and image volumes, with `:latest` added where there is no tag.
     pub images: Vec<Arc<str>>,
     /// The pod's affinity terms and topology spread constraints, if any.
-    pub terms: Option<PodTerms>,
+    pub(crate) terms: Option<PodTerms>,
 }
 
 impl fmt::Debug for PodTemplate {
@@ -71,8 +71,7 @@ impl PodTemplate {
 /// The interner holds only weak references. Templates are looked up by a hash of a few fields, and only the
 /// latest template is kept for each hash, which bounds the size.
 #[derive(Debug, Default)]
-#[doc(hidden)]
-pub struct TemplateInterner {
+pub(crate) struct TemplateInterner {
     entries: HashMap<u64, InternedTemplate>,
     sweep: InternerGcThreshold,
 }

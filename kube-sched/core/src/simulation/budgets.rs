@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::Simulation;
 use super::objects::key_of;
-use super::state::Undo;
+use super::transaction::Undo;
 use super::workloads::controller;
 use crate::defaults::is_stored;
 use crate::selector::labels_match;
@@ -167,7 +167,7 @@ impl Simulation {
     pub(super) fn publish_budget(&mut self, budget: &Budget) {
         let allowed = self.budget_status(budget).disruptions_allowed;
         let (namespace, name) = budget.key.split_once('/').unwrap_or_default();
-        self.snapshot_mut().upsert_budget(namespace, name, budget.for_preemption.clone().allowing(allowed));
+        self.snapshot_mut().set_budget(namespace, name, budget.for_preemption.clone().allowing(allowed));
     }
 
     pub(super) fn budgets_of(&self, pod: &PodInfo) -> Vec<Arc<Budget>> {

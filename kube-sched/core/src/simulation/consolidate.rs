@@ -56,6 +56,7 @@ impl Simulation {
             return Err(format!("it holds the PersistentVolume {volume}"));
         }
 
+        self.check_forkable().map_err(|error| error.to_string())?;
         let attempt = |simulation: &mut Self| {
             let drain = simulation.drain(&[&node.name]).map_err(|error| error.to_string())?;
             obstacle(&drain).map_or(Ok(drain), Err)

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::place::Moves;
 use super::workloads::{controller, replacement};
-use super::{Placement, Simulation, WorkloadTemplate};
-use crate::PodInfo;
+use super::{Objects, Placement, Simulation, WorkloadTemplate};
+use crate::{Error, PodInfo};
 
 /// The workload controllers and the admission of a simulated cluster.
 ///
@@ -53,6 +53,44 @@ pub struct Changes {
     pub deleted: Vec<Arc<str>>,
 }
 
+/// The methods of a [`Simulation`] for the author of a [`ControlPlane`].
+pub trait SimulationExt: Sized {
+    /// [Loads](Simulation::load) a simulation whose new pods come from a control plane.
+    ///
+    /// # Errors
+    /// As from [`Simulation::load`].
+    fn load_with(objects: &Objects, control_plane: Box<dyn ControlPlane>) -> Result<Self, Error>;
+
+    /// The first pod of each loaded workload that the control plane has not admitted.
+    fn rejected(&self) -> &[Placement];
+
+    /// Adds a [warning](Simulation::warnings).
+    fn warn(&mut self, cause: &'static str, object: &str);
+
+    /// Shuffles things that happen at the same time, if the [order is random](Simulation::with_random_order).
+    fn shuffle<T>(&mut self, items: &mut [T]);
+}
+
+impl SimulationExt for Simulation {
+    fn load_with(objects: &Objects, control_plane: Box<dyn ControlPlane>) -> Result<Self, Error> {
+        Self { control_plane: Some(control_plane), ..Self::default() }.load_objects(objects)
+    }
+
+    fn rejected(&self) -> &[Placement] {
+        &self.rejected
+    }
+
+    fn warn(&mut self, cause: &'static str, object: &str) {
+        self.warnings.add(cause, object);
+    }
+
+    fn shuffle<T>(&mut self, items: &mut [T]) {
+        if self.has_random_order {
+            self.engine.rng.shuffle(items);
+        }
+    }
+}
+
 impl Clone for Box<dyn ControlPlane> {
     fn clone(&self) -> Self {
         self.fork()
@@ -66,14 +104,14 @@ impl Simulation {
         workload: &WorkloadTemplate,
         draft: PodInfo,
         index: usize,
-    ) -> Result<PodInfo, Placement> {
+    ) -> Result<PodInfo, Box<Placement>> {
         let replica = Replica { workload: &workload.object, index };
         match self
             .with_control_plane(|control_plane, cluster| control_plane.create_replica(cluster, &replica))
         {
             None => Ok(draft),
             Some(Ok(pod)) => Ok(PodInfo { key: draft.key, node_name: draft.node_name, ..pod }),
-            Some(Err(message)) => Err(Placement { message, ..Placement::new(Arc::new(draft)) }),
+            Some(Err(message)) => Err(Box::new(Placement::refused(draft, message))),
         }
     }
 

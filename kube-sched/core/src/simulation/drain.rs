@@ -6,8 +6,9 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::{PodSpec, Taint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use super::control_plane::SimulationExt;
 use super::place::Moves;
-use super::state::Undo;
+use super::transaction::Undo;
 use super::workloads::{controller, is_static, is_tied_to_node};
 use super::{Placement, Simulation};
 use crate::plugins::volumes::{claims, volumes_of};
@@ -210,8 +211,9 @@ impl Simulation {
     /// Returns the result of a [drain](Self::drain), and undoes it. For many trials, this is cheaper than a fork each.
     ///
     /// # Errors
-    /// [`Error::UnknownNode`] if a node does not exist.
+    /// [`Error::UnknownNode`] if a node does not exist, and [`Error::UnforkablePlugin`].
     pub fn try_drain(&mut self, nodes: &[&str]) -> Result<Drain, Error> {
+        self.check_forkable()?;
         self.transaction(|simulation| simulation.drain(nodes), |_| false)
     }
 
@@ -229,7 +231,7 @@ impl Simulation {
         self.snapshot_mut().upsert_node(Arc::new(cordoned));
         self.record(Undo::RestoreNode(node));
 
-        // In reverse, so that an undo restores their order, which breaks ties between preemption victims.
+        // The pod that was placed last is evicted first.
         pods.into_iter().rev().filter(|pod| !is_tied_to_node(pod)).collect()
     }
 

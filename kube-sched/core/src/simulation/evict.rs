@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Simulation;
+use super::control_plane::SimulationExt;
 use super::place::Moves;
 use crate::PodInfo;
 

@@ -24,8 +24,9 @@ impl Simulation {
     /// DaemonSet gets one for each node that lacks it. Only the [warnings](Self::warnings) change.
     ///
     /// # Errors
-    /// [`Error::Rejected`] or [`Error::Quantity`] if the workload's pods are invalid.
+    /// [`Error::Rejected`] or [`Error::Quantity`] if the workload's pods are invalid, and [`Error::UnforkablePlugin`].
     pub fn fit(&mut self, workload: &WorkloadTemplate, limit: usize) -> Result<Fit, Error> {
+        self.check_forkable()?;
         let mut fork = self.fork();
         fork.register_selector(workload);
         let mut replicas = fork.replicas_of(workload)?;
@@ -36,7 +37,7 @@ impl Simulation {
         while fit.count < limit.min(MAX_PODS)
             && let Some(pod) = replicas.create(&mut fork, &pending)
         {
-            let placement = pod.map_or_else(|rejected| rejected, |pod| fork.run_cycles(&pod));
+            let placement = pod.map_or_else(|rejected| *rejected, |pod| fork.run_cycles(&pod));
             if let Some(node) = placement.node {
                 fit.count += 1;
                 *fit.nodes.entry(node).or_default() += 1;

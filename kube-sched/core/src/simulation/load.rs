@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::objects::Object;
 use super::state::Catalog;
 use super::workloads::controller;
-use super::{ControlPlane, Objects, Simulation, WorkloadTemplate};
+use super::{Objects, Simulation, WorkloadTemplate};
 use crate::plugins::volumes::pvc_references;
 use crate::shared::Interners;
 use crate::slice_tracker::ResourceSliceTracker;
@@ -32,16 +32,7 @@ impl Simulation {
         Self::default().load_objects(objects)
     }
 
-    /// [Loads](Self::load) a simulation whose new pods come from a control plane.
-    ///
-    /// # Errors
-    /// As from [`load`](Self::load).
-    #[doc(hidden)]
-    pub fn load_with(objects: &Objects, control_plane: Box<dyn ControlPlane>) -> Result<Self, Error> {
-        Self { control_plane: Some(control_plane), ..Self::default() }.load_objects(objects)
-    }
-
-    fn load_objects(self, objects: &Objects) -> Result<Self, Error> {
+    pub(super) fn load_objects(self, objects: &Objects) -> Result<Self, Error> {
         let has_stored_pods =
             objects.all.values().any(|object| object.kind.name == "Pod" && object.is_stored);
         let mut loader = Loader { simulation: self, has_stored_pods, ..Loader::default() };
@@ -274,7 +265,7 @@ impl Loader {
                 Ok(Some(created))
             }
             Err(rejected) => {
-                Arc::make_mut(&mut self.simulation.rejected).push(rejected);
+                Arc::make_mut(&mut self.simulation.rejected).push(*rejected);
                 Ok(None)
             }
         }

@@ -9,6 +9,8 @@
 //! devices, and replaces evicted pods that have a controller. A replacement keeps the name and spec of the old pod,
 //! with a warning where its controller may do otherwise. `cluster plan` runs the real controllers and admission instead.
 //!
+//! Every feasible node is scored, unless the simulation [predicts a live scheduler](Simulation::with_live_sampling).
+//!
 //! No time passes: every placed pod is healthy, no Job ends, and terminating pods keep their resources. Pods are
 //! ordered by priority, whatever the QueueSort plugin. Extenders, admission webhooks and policies, autoscalers and the
 //! binding conditions of devices do not apply. [`Simulation::warnings`] names the gaps that the input touches.
@@ -44,12 +46,13 @@
 mod apply;
 mod budgets;
 mod consolidate;
-mod control_plane;
+pub(crate) mod control_plane;
 mod devices;
 mod documents;
 mod drain;
 mod evict;
 mod fit;
+mod group;
 mod kinds;
 #[cfg(feature = "client")]
 mod list;
@@ -57,7 +60,9 @@ mod load;
 mod nodes;
 mod objects;
 mod place;
+mod placement;
 mod state;
+mod transaction;
 mod volumes;
 mod warnings;
 mod workloads;
@@ -66,12 +71,11 @@ mod workloads;
 mod tests;
 
 pub use consolidate::Consolidation;
-// Not a public API: only for the crates that are released together with this one.
-#[doc(hidden)]
-pub use control_plane::{Changes, ControlPlane, Replica};
+use control_plane::ControlPlane;
 pub use drain::{Drain, DrainOptions};
 pub use fit::Fit;
+pub use group::GroupError;
 pub use objects::Objects;
-pub use place::Placement;
+pub use placement::Placement;
 pub use state::Simulation;
 pub use workloads::WorkloadTemplate;

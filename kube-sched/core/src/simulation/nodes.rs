@@ -15,8 +15,10 @@ use crate::{Error, NodeInfo, PodInfo};
 impl Simulation {
     /// Adds or updates a node, and places the DaemonSet pods that it lacks.
     pub fn add_node(&mut self, node: NodeInfo) -> Vec<Placement> {
-        self.forget_pending_on(&node.name);
+        // The node's pending DaemonSet pods are created again below, if it still needs them.
         let name = Arc::clone(&node.name);
+        Arc::make_mut(&mut self.pending)
+            .retain(|pod| pod.node_name.as_ref() != Some(&name) || !is_tied_to_node(pod));
         self.snapshot_mut().upsert_node(Arc::new(node));
 
         let pods = self.create_daemon_pods(&name, &HashSet::new());
@@ -65,7 +67,7 @@ impl Simulation {
             self.add_pending(new);
         }
 
-        self.forget_pending_on(name);
+        Arc::make_mut(&mut self.pending).retain(|pod| pod.node_name.as_deref() != Some(name));
         self.snapshot_mut().remove_node(name);
         Ok(())
     }
@@ -97,7 +99,7 @@ impl Simulation {
             let Some(draft) = draft.filter(|pod| !pending.contains(&pod.key)) else { continue };
             match self.create_replica(workload, draft, 0) {
                 Ok(pod) => pods.push(Arc::new(pod)),
-                Err(rejected) => Arc::make_mut(&mut self.rejected).push(rejected),
+                Err(rejected) => Arc::make_mut(&mut self.rejected).push(*rejected),
             }
         }
         pods
@@ -124,9 +126,5 @@ impl Simulation {
 
         let pod = renamed(daemon, format!("{}-{}", daemon.key, node.name()));
         Some(pod.bound_to(&node.info()?.name))
-    }
-
-    fn forget_pending_on(&mut self, node: &str) {
-        Arc::make_mut(&mut self.pending).retain(|pod| pod.node_name.as_deref() != Some(node));
     }
 }

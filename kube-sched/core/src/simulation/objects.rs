@@ -70,7 +70,6 @@ impl Objects {
     }
 
     /// Returns the objects of a kind in a namespace, or in all if `namespace` is empty.
-    #[doc(hidden)]
     pub fn of_kind<'a>(&'a self, kind: &str, namespace: &str) -> impl Iterator<Item = Value> + use<'a> {
         let position = position_of(kind);
         let prefix = if namespace.is_empty() { String::new() } else { format!("{namespace}/") };
@@ -80,21 +79,18 @@ impl Objects {
     }
 
     /// Returns an object. The namespace of a cluster-scoped one is empty.
-    #[doc(hidden)]
     #[must_use]
     pub fn get(&self, kind: &str, namespace: &str, name: &str) -> Option<Value> {
         self.all.get(&index_key(kind, namespace, name))?.decode().ok()
     }
 
     /// Whether there is such an object. The namespace of a cluster-scoped one is empty.
-    #[doc(hidden)]
     #[must_use]
     pub fn contains(&self, kind: &str, namespace: &str, name: &str) -> bool {
         self.all.contains_key(&index_key(kind, namespace, name))
     }
 
     /// Whether an object of a kind has a `resourceVersion`.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_stored(&self, kind: &str) -> bool {
         let position = position_of(kind);

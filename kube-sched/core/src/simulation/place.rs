@@ -4,30 +4,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
 
-use super::Simulation;
-use super::state::Undo;
-use crate::{Decision, Phase, PodInfo};
+use super::control_plane::SimulationExt;
+use super::transaction::{PluginState, Undo};
+use super::{Placement, Simulation};
+use crate::{Decision, Error, Phase, PodInfo};
 
 /// The most cycles for one pod, and the most passes over a list of pods. Each must have changed the cluster.
 const MAX_ROUNDS: usize = 64;
 /// The most steps of the controllers after one change. An ordered StatefulSet takes one for each pod.
 const MAX_RECONCILES: usize = 10_000;
-
-/// The result of placing one pod.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct Placement {
-    /// The pod, as it was scheduled.
-    pub pod: Arc<PodInfo>,
-    /// The pod's node; `None` if it stays Pending.
-    pub node: Option<Arc<str>>,
-    /// The pods that were preempted for it.
-    pub victims: Vec<Arc<PodInfo>>,
-    /// Why the pod stays Pending, as in its `PodScheduled` condition; empty if it has a node.
-    pub message: String,
-    /// The number of nodes that rejected the pod, for each reason; empty if it has a node.
-    pub reasons: BTreeMap<String, usize>,
-}
 
 /// The pods that one operation has placed and deleted so far, and those that it has yet to place.
 #[derive(Default)]
@@ -42,18 +27,47 @@ pub(super) struct Moves {
 impl Simulation {
     /// Runs the whole scheduling cycle for a pod, and binds it with its volumes and devices.
     ///
-    /// The pod replaces any pod of the same name. Preemption victims are removed, and the replacements of those with a
-    /// controller become [pending](Self::pending). The pod itself is not kept if it finds no node.
+    /// If the pod finds a node, it replaces any placed or pending pod of the same name. Preemption victims are removed,
+    /// and the replacements of those with a controller become [pending](Self::pending). If it finds none, nothing
+    /// changes: it is not kept, and no other pod is removed.
     ///
     /// A pod with a [`node_name`](PodInfo::node_name) is tried on that node only. Clear it to move a placed pod.
     pub fn place(&mut self, pod: &PodInfo) -> Placement {
-        self.remove(&pod.key);
-        let placement = self.run_cycles(pod);
+        let replaces = self.snapshot().pod(&pod.key).is_some();
+        let placement = if replaces && self.plugin_state == PluginState::Forkable {
+            // After a refusal, Unreserve would also release what plugins hold for the placed pod of this name.
+            self.transaction(|simulation| simulation.try_place(pod), |placement| placement.node.is_some())
+        } else {
+            self.try_place(pod)
+        };
+
+        if placement.node.is_some() {
+            self.remove_pending(&pod.key);
+            self.replace_victims(&placement);
+        }
+        placement
+    }
+
+    /// Places a pod instead of the placed one of its name, and undoes that if it finds no node.
+    pub(super) fn try_place(&mut self, pod: &PodInfo) -> Placement {
+        let attempt = |simulation: &mut Self| {
+            simulation.remove_placed(&pod.key);
+            simulation.run_cycles(pod)
+        };
+        let placement = self.undo_unless(attempt, |placement| placement.node.is_some());
+        if placement.node.is_some() {
+            return placement;
+        }
+
+        // The victims are back, and the claims that were generated for the pod are gone.
+        Placement { pod: Arc::new(pod.clone()), victims: Vec::new(), ..placement }
+    }
+
+    pub(super) fn replace_victims(&mut self, placement: &Placement) {
         for victim in &placement.victims {
             let new = self.disrupt(victim);
             self.add_pending(new);
         }
-        placement
     }
 
     /// Places the [pending](Self::pending) pods, highest priority first, until no more fit. Returns a result for each
@@ -76,13 +90,20 @@ impl Simulation {
     /// Deletes the placed or pending pod `namespace/name`, and returns it. Its devices are freed and its ephemeral
     /// PVCs deleted; other PVCs stay bound.
     pub fn remove(&mut self, key: &str) -> Option<Arc<PodInfo>> {
-        let Some(pod) = self.snapshot().pod(key).cloned() else {
-            let position = self.pending.iter().position(|pod| *pod.key == *key)?;
-            return Some(Arc::make_mut(&mut self.pending).remove(position));
-        };
+        self.remove_placed(key).or_else(|| self.remove_pending(key))
+    }
+
+    fn remove_pending(&mut self, key: &str) -> Option<Arc<PodInfo>> {
+        let position = self.pending.iter().position(|pod| *pod.key == *key)?;
+        Some(Arc::make_mut(&mut self.pending).remove(position))
+    }
+
+    fn remove_placed(&mut self, key: &str) -> Option<Arc<PodInfo>> {
+        let pod = Arc::clone(self.snapshot().pod(key)?);
+        let position = self.snapshot().position_on_node(key)?;
 
         self.snapshot_mut().remove_pod(key);
-        self.record(Undo::RestorePod(Arc::clone(&pod)));
+        self.record(Undo::RestorePod { pod: Arc::clone(&pod), position });
         self.count_healthy(&pod, -1);
         if self.unhealthy.get(key).is_some() {
             self.unhealthy.remove(key);
@@ -137,11 +158,13 @@ impl Simulation {
 
         let mut pass = VecDeque::from(std::mem::take(queue));
         let mut has_changed = false;
+        let mut last_rejections = Arc::default();
 
         while let Some(pod) = pass.pop_front() {
-            let placement = self.run_cycles(&pod);
+            let mut placement = self.run_cycles(&pod);
             has_changed |= placement.node.is_some() || !placement.victims.is_empty();
             if placement.node.is_none() {
+                placement.share_rejections(&mut last_rejections);
                 queue.push(Arc::clone(&placement.pod));
             }
 
@@ -176,6 +199,13 @@ impl Simulation {
             return placement;
         };
 
+        if let Some(plugin) = self.engine.shared_plugin {
+            self.warnings.add("forks place no pods, because plugins with state provide no copy", plugin);
+            placement.message = Error::UnforkablePlugin(plugin).to_string();
+            placement.failed_plugin = Some(plugin);
+            return placement;
+        }
+
         let mut decision = self.decide_with_post_filter(index, &pod, &mut placement.victims);
         match self.engine.reserve(index, &pod, &mut decision, &mut |_| {}) {
             Some((node, waits)) => {
@@ -185,7 +215,7 @@ impl Simulation {
                 self.bind(&pod, &node);
                 placement.node = Some(node);
             }
-            None => placement.record_failure(&decision),
+            None => placement.record_failure(&decision, self.snapshot()),
         }
 
         self.engine.recycle(index, decision);
@@ -240,34 +270,5 @@ impl Simulation {
         self.count_healthy(&running, 1);
         self.snapshot_mut().upsert_pod(Arc::new(running));
         self.record(Undo::RemovePod(Arc::clone(&pod.key)));
-    }
-}
-
-impl Placement {
-    pub(super) fn new(pod: Arc<PodInfo>) -> Self {
-        Self { pod, node: None, victims: Vec::new(), message: String::new(), reasons: BTreeMap::new() }
-    }
-
-    /// Replaces the pod's earlier result, and marks the results of its victims as preempted.
-    fn merge_into(mut self, results: &mut BTreeMap<Arc<str>, Self>) {
-        for victim in &self.victims {
-            if let Some(earlier) = results.get_mut(&victim.key) {
-                earlier.node = None;
-                earlier.message = format!("preempted by {}", self.pod.key);
-            }
-        }
-
-        self.victims.extend(results.remove(&self.pod.key).into_iter().flat_map(|earlier| earlier.victims));
-        results.insert(Arc::clone(&self.pod.key), self);
-    }
-
-    fn record_failure(&mut self, decision: &Decision) {
-        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        for reason in decision.refused.iter().flat_map(|refused| refused.status.reasons.iter()) {
-            *counts.entry(reason.as_str()).or_default() += 1;
-        }
-
-        self.reasons = counts.into_iter().map(|(reason, count)| (reason.to_owned(), count)).collect();
-        self.message = decision.message();
     }
 }

@@ -1,4 +1,4 @@
-//! The state of a simulation, with fork and undo.
+//! The state of a simulation, its options and its fork.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,16 +9,18 @@ use kube_api_values::eviction::Health;
 
 use super::budgets::Budget;
 use super::drain::DrainOptions;
+use super::transaction::{PluginState, Undo};
 use super::warnings::Warnings;
 use super::{ControlPlane, Placement, WorkloadTemplate};
 use crate::framework::Profile;
 use crate::schedule::Engine;
 use crate::snapshot::CowMap;
-use crate::{NodeInfo, PodAdmission, PodInfo, Snapshot};
+use crate::{Error, PodAdmission, PodInfo, Snapshot};
 
 /// A cluster on which pods are placed as a running scheduler would place them, with volumes, devices and preemption.
 ///
-/// The same input and calls give the same results. See the [module](super) for what is modelled.
+/// The same input and calls give the same results, and a call that fails changes only the [warnings](Self::warnings).
+/// See the [module](super) for what is modelled.
 ///
 /// ```
 /// # use kube_sched_core as kube_sched;
@@ -52,9 +54,14 @@ pub struct Simulation {
     pub(super) control_plane: Option<Box<dyn ControlPlane>>,
     pub(super) rejected: Arc<Vec<Placement>>,
     pub(super) has_random_order: bool,
+    /// Whether the search for nodes stops as early as that of a live scheduler.
+    pub(super) has_live_sampling: bool,
+    /// The `percentage_of_nodes_to_score` of each profile, as the caller gave it.
+    pub(super) given_percentages: Arc<[Option<u8>]>,
+    pub(super) plugin_state: PluginState,
     pub(super) drain_options: DrainOptions,
     pub(super) warnings: Warnings,
-    /// The changes to pods and nodes since the start of a [transaction](Self::transaction).
+    /// The changes to pods, nodes and volumes since the start of a [transaction](Self::transaction).
     pub(super) journal: Option<Vec<Undo>>,
 }
 
@@ -74,19 +81,11 @@ pub(super) struct Catalog {
     pub(super) local_volumes: BTreeMap<String, String>,
 }
 
-#[derive(Debug, Clone)]
-pub(super) enum Undo {
-    RemovePod(Arc<str>),
-    RestorePod(Arc<PodInfo>),
-    RestoreNode(Arc<NodeInfo>),
-    PublishBudget(Arc<Budget>),
-}
-
 impl Default for Simulation {
     /// An empty cluster with the default profile.
     fn default() -> Self {
-        Self {
-            engine: Engine::new(Snapshot::new(), &[Profile::default()], Rng::with_seed(0)),
+        let empty = Self {
+            engine: Engine::new(Snapshot::new(), &[], Rng::with_seed(0)),
             catalog: Arc::default(),
             pending: Arc::default(),
             reservations: CowMap::default(),
@@ -96,10 +95,14 @@ impl Default for Simulation {
             control_plane: None,
             rejected: Arc::default(),
             has_random_order: false,
+            has_live_sampling: false,
+            given_percentages: Arc::default(),
+            plugin_state: PluginState::InSnapshot,
             drain_options: DrainOptions::default(),
             warnings: Warnings::default(),
             journal: None,
-        }
+        };
+        empty.with_profiles(&[Profile::default()])
     }
 }
 
@@ -107,7 +110,34 @@ impl Simulation {
     /// Replaces the default profile. A pod whose `schedulerName` has no profile is never placed.
     #[must_use]
     pub fn with_profiles(self, profiles: &[Profile]) -> Self {
-        Self { engine: Engine::new(self.engine.snapshot, profiles, self.engine.rng), ..self }
+        let mut simulation = Self {
+            engine: Engine::new(self.engine.snapshot, profiles, self.engine.rng),
+            given_percentages: profiles.iter().map(|profile| profile.percentage_of_nodes_to_score).collect(),
+            plugin_state: PluginState::of(profiles),
+            ..self
+        };
+        simulation.set_percentages();
+        simulation
+    }
+
+    /// Predicts a live scheduler, which scores only a sample of the feasible nodes in a cluster of more than 100. That
+    /// is also faster. By default all are scored, unless the profile has a
+    /// [percentage](Profile::percentage_of_nodes_to_score).
+    #[must_use]
+    pub fn with_live_sampling(mut self) -> Self {
+        self.has_live_sampling = true;
+        self.set_percentages();
+        self
+    }
+
+    fn set_percentages(&mut self) {
+        for (state, given) in self.engine.profiles.iter_mut().zip(self.given_percentages.iter()) {
+            let percentage = match given {
+                None | Some(0) if !self.has_live_sampling => Some(100),
+                given => *given,
+            };
+            Arc::make_mut(&mut state.profile).percentage_of_nodes_to_score = percentage;
+        }
     }
 
     /// Seeds the tie-break between nodes with equal scores. Default 0.
@@ -131,10 +161,20 @@ impl Simulation {
         Self { drain_options, ..self }
     }
 
-    /// An independent copy-on-write clone; O(1).
+    /// An independent copy-on-write clone; O(1), besides the [copies of plugins](crate::framework::Plugin::fork).
+    ///
+    /// If a plugin may have state and provides no copy, the fork places no pod, and its message names the plugin.
     #[must_use]
     pub fn fork(&self) -> Self {
         self.clone()
+    }
+
+    /// Fails if a fork, or a trial that is undone, could not place pods.
+    pub(super) fn check_forkable(&self) -> Result<(), Error> {
+        match self.plugin_state {
+            PluginState::Unforkable(plugin) => Err(Error::UnforkablePlugin(plugin)),
+            PluginState::InSnapshot | PluginState::Forkable => Ok(()),
+        }
     }
 
     /// The nodes, the placed pods, and the volumes and devices.
@@ -164,74 +204,5 @@ impl Simulation {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         self.warnings.lines()
-    }
-
-    /// The first pod of each loaded workload that the control plane has not admitted.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn rejected(&self) -> &[Placement] {
-        &self.rejected
-    }
-
-    /// Adds a [warning](Self::warnings).
-    #[doc(hidden)]
-    pub fn warn(&mut self, cause: &'static str, object: &str) {
-        self.warnings.add(cause, object);
-    }
-
-    /// Shuffles things that happen at the same time, if the [order is random](Self::with_random_order).
-    #[doc(hidden)]
-    pub fn shuffle<T>(&mut self, items: &mut [T]) {
-        if self.has_random_order {
-            self.engine.rng.shuffle(items);
-        }
-    }
-
-    /// Runs `change`, and undoes it unless `keep` accepts its result. A fork would copy a shard of each index for
-    /// every pod that moves.
-    pub(super) fn transaction<T>(
-        &mut self,
-        change: impl FnOnce(&mut Self) -> T,
-        keep: impl FnOnce(&T) -> bool,
-    ) -> T {
-        let storage = Arc::clone(&self.engine.snapshot.storage);
-        let devices = Arc::clone(&self.engine.snapshot.devices);
-        let seed = self.engine.rng.get_seed();
-        let pending = Arc::clone(&self.pending);
-        let reservations = self.reservations.clone();
-        let unhealthy = self.unhealthy.clone();
-        let healthy_changes = self.healthy_changes.clone();
-        let control_plane = self.control_plane.clone();
-
-        self.journal = Some(Vec::new());
-        let result = change(self);
-        let journal = self.journal.take().unwrap_or_default();
-        if keep(&result) {
-            return result;
-        }
-
-        self.healthy_changes = healthy_changes;
-        for undo in journal.into_iter().rev() {
-            match undo {
-                Undo::RemovePod(key) => self.engine.snapshot.remove_pod(&key),
-                Undo::RestorePod(pod) => self.engine.snapshot.upsert_pod(pod),
-                Undo::RestoreNode(node) => _ = self.engine.snapshot.upsert_node(node),
-                Undo::PublishBudget(budget) => self.publish_budget(&budget),
-            }
-        }
-        self.engine.snapshot.storage = storage;
-        self.engine.snapshot.devices = devices;
-        self.engine.rng.seed(seed);
-        self.pending = pending;
-        self.reservations = reservations;
-        self.unhealthy = unhealthy;
-        self.control_plane = control_plane;
-        result
-    }
-
-    pub(super) fn record(&mut self, undo: Undo) {
-        if let Some(journal) = &mut self.journal {
-            journal.push(undo);
-        }
     }
 }

@@ -75,6 +75,20 @@ fn one_device_serves_one_pod_until_that_is_removed() {
 }
 
 #[test]
+fn failed_group_releases_its_volumes_and_devices() {
+    let claims = "resourceClaims: [{name: gpu, resourceClaimTemplateName: gpu}]";
+    let database = workload("StatefulSet", "db", &format!("replicas: 2, {CLAIM_TEMPLATES}"), claims);
+    let text = [&node("a"), LOCAL_DISK, ONE_GPU, &database].join("\n---\n");
+    let mut simulation = Simulation::from_yaml(&text).unwrap();
+    let pods: Vec<_> = simulation.pending().iter().map(|pod| crate::PodInfo::clone(pod)).collect();
+
+    assert_eq!(simulation.place_group(&pods).unwrap_err().fitting, 1);
+    assert_eq!(simulation.pending().len(), 2);
+    assert!(!simulation.snapshot().storage().claim("default/data-db-0").unwrap().is_bound());
+    assert!(simulation.place(&pods[1]).node.is_some());
+}
+
+#[test]
 fn preemption_in_fork_leaves_original_unchanged() {
     let simulation = cluster(&[&web(8)]);
     let mut urgent = crate::PodInfo::clone(simulation.snapshot().pod("default/web-0").unwrap());

@@ -1,11 +1,15 @@
 //! The life cycle of PVCs, which PreBind, the volume controllers and provisioners drive in a cluster.
 
+use std::sync::Arc;
+
 use k8s_openapi::api::core::v1::{
     CSIPersistentVolumeSource, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, ObjectReference,
     PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeNodeAffinity,
 };
 
 use super::Simulation;
+use super::objects::key_of;
+use super::transaction::Undo;
 use crate::PodInfo;
 use crate::defaults::is_stored;
 use crate::plugins::volumes::matching::{NO_PROVISIONER, find_immediate_volume, is_delayed_binding};
@@ -38,13 +42,14 @@ impl Simulation {
 
     /// Adds a PVC unless it exists.
     pub(super) fn create_claim(&mut self, claim: PersistentVolumeClaim) {
-        if self.snapshot().storage().claim(&super::objects::key_of(&claim.metadata)).is_none() {
-            self.snapshot_mut().storage_mut().upsert_claim(claim);
+        if self.snapshot().storage().claim(&key_of(&claim.metadata)).is_none() {
+            self.store_claim(claim);
         }
     }
 
     pub(super) fn delete_ephemeral_claims(&mut self, pod: &PodInfo) {
         for reference in pvc_references(pod).filter(|reference| reference.ephemeral) {
+            self.record_claim(&reference.key);
             self.snapshot_mut().storage_mut().remove_claim(&reference.key);
         }
     }
@@ -120,7 +125,7 @@ impl Simulation {
     fn select_node(&mut self, claim: &Claim, node: &str) {
         self.warnings
             .add("new volumes are assumed to be local to their node, for the StorageClasses", &claim.class);
-        self.snapshot_mut().storage_mut().upsert_claim(annotated(claim, SELECTED_NODE, node));
+        self.store_claim(annotated(claim, SELECTED_NODE, node));
     }
 
     fn bind_claim(&mut self, claim: &Claim, mut volume: PersistentVolume) {
@@ -134,9 +139,30 @@ impl Simulation {
             ..ObjectReference::default()
         });
 
-        let storage = self.snapshot_mut().storage_mut();
-        storage.upsert_volume(volume);
-        storage.upsert_claim(bound);
+        self.store_volume(volume);
+        self.store_claim(bound);
+    }
+
+    fn store_claim(&mut self, claim: PersistentVolumeClaim) {
+        self.record_claim(&key_of(&claim.metadata));
+        self.snapshot_mut().storage_mut().upsert_claim(claim);
+    }
+
+    fn store_volume(&mut self, volume: PersistentVolume) {
+        let name = volume.metadata.name.as_deref().unwrap_or_default();
+        self.record(match self.snapshot().storage().volume(name) {
+            Some(old) => Undo::RestoreVolume(Arc::clone(&old.object)),
+            None => Undo::RemoveVolume(name.into()),
+        });
+        self.snapshot_mut().storage_mut().upsert_volume(volume);
+    }
+
+    /// Records how to undo the change that is about to be made to a PVC.
+    fn record_claim(&mut self, key: &str) {
+        self.record(match self.snapshot().storage().claim(key) {
+            Some(old) => Undo::RestoreClaim(Arc::clone(&old.object)),
+            None => Undo::RemoveClaim(key.into()),
+        });
     }
 }
 

@@ -135,7 +135,7 @@ impl Replicas<'_> {
         &mut self,
         simulation: &mut Simulation,
         pending: &HashSet<Arc<str>>,
-    ) -> Option<Result<Arc<PodInfo>, Placement>> {
+    ) -> Option<Result<Arc<PodInfo>, Box<Placement>>> {
         let mut draft = self.draft(simulation, pending)?;
         if simulation.control_plane.is_none() {
             for template in &self.workload.claims {
@@ -221,7 +221,7 @@ impl Simulation {
                         self.add_pending([pod]);
                     }
                     Some(Err(rejected)) => {
-                        Arc::make_mut(&mut self.rejected).push(rejected);
+                        Arc::make_mut(&mut self.rejected).push(*rejected);
                         break;
                     }
                     None => break,
@@ -258,7 +258,6 @@ impl Simulation {
     }
 
     /// Returns the pods on nodes, and then the pending ones.
-    #[doc(hidden)]
     pub fn all_pods(&self) -> impl Iterator<Item = &Arc<PodInfo>> {
         self.snapshot().nodes().flat_map(|node| node.pods()).chain(self.pending())
     }

@@ -11,9 +11,8 @@ use crate::pod::PodInfo;
 use crate::terms::LabelQuery;
 
 /// A PodDisruptionBudget (PDB), as used by preemption.
-#[doc(alias("PodDisruptionBudget", "PDB"))]
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct DisruptionBudget {
+pub(crate) struct DisruptionBudget {
     query: Option<LabelQuery>,
     allowed: i64,
     /// The names in `status.disruptedPods`, whose eviction the PDB has already counted.
@@ -23,7 +22,7 @@ pub struct DisruptionBudget {
 impl DisruptionBudget {
     /// Parses a PDB. One with a missing or empty selector covers no pod.
     #[must_use]
-    pub fn parse(budget: &PodDisruptionBudget) -> Self {
+    pub(crate) fn parse(budget: &PodDisruptionBudget) -> Self {
         let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
         let status = budget.status.as_ref();
         let allowed = status.and_then(|status| Option::<&i32>::from(&status.disruptions_allowed));
@@ -50,7 +49,11 @@ pub(super) type PdbsByNamespace = CowMap<Arc<str>, Arc<BTreeMap<Arc<str>, Disrup
 
 impl Snapshot {
     /// Adds or replaces a PodDisruptionBudget.
-    pub fn upsert_budget(&mut self, namespace: &str, name: &str, budget: DisruptionBudget) {
+    pub fn upsert_budget(&mut self, namespace: &str, name: &str, budget: &PodDisruptionBudget) {
+        self.set_budget(namespace, name, DisruptionBudget::parse(budget));
+    }
+
+    pub(crate) fn set_budget(&mut self, namespace: &str, name: &str, budget: DisruptionBudget) {
         let mut budgets = self.budgets.remove(namespace).unwrap_or_default();
         Arc::make_mut(&mut budgets).insert(name.into(), budget);
         self.budgets_stamp = next_stamp();
@@ -68,7 +71,6 @@ impl Snapshot {
     }
 
     /// Returns, for each of `pods`, whether evicting it after the preceding pods would violate a PDB.
-    #[doc(hidden)]
     pub fn pdb_violations(&self, pods: &[Arc<PodInfo>]) -> Vec<bool> {
         let mut disruptions: BTreeMap<(&str, &str), i64> = BTreeMap::new();
         let mut violations = Vec::with_capacity(pods.len());

@@ -60,7 +60,7 @@ impl Snapshot {
     /// their own.
     ///
     /// Pass a Service's selector as `matchLabels`.
-    pub fn upsert_selecting(
+    pub(crate) fn upsert_selecting(
         &mut self,
         kind: SelectingKind,
         namespace: &str,
@@ -78,7 +78,7 @@ impl Snapshot {
     }
 
     /// Removes the selector of a Service or workload.
-    pub fn remove_selecting(&mut self, kind: SelectingKind, namespace: &str, name: &str) {
+    pub(crate) fn remove_selecting(&mut self, kind: SelectingKind, namespace: &str, name: &str) {
         let key = (kind, format!("{namespace}/{name}").into());
         let Some(query) = self.default_selectors.all.remove(&key) else { return };
         self.default_selectors.count -= 1;
@@ -107,8 +107,7 @@ impl Snapshot {
     }
 
     /// Returns the system default constraints, which spread the pods of one selector across hosts and zones.
-    #[doc(hidden)]
-    pub fn default_constraints(&self, pod: &PodInfo) -> Vec<SpreadConstraint> {
+    pub(crate) fn default_constraints(&self, pod: &PodInfo) -> Vec<SpreadConstraint> {
         let Some(query) = self.default_query(pod) else { return Vec::new() };
         let itself = query.matches(pod.labels());
         let query = spread_query(pod.namespace(), Some(query));

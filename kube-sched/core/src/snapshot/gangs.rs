@@ -135,7 +135,7 @@ impl GateView {
 
     /// Workloads and their pods.
     #[must_use]
-    pub fn gangs(&self) -> &Gangs {
+    pub(crate) fn gangs(&self) -> &Gangs {
         &self.gangs
     }
 }
@@ -143,12 +143,12 @@ impl GateView {
 impl Snapshot {
     /// Workloads and their pods.
     #[must_use]
-    pub fn gangs(&self) -> &Gangs {
+    pub(crate) fn gangs(&self) -> &Gangs {
         &self.gangs
     }
 
     /// Returns mutable access to Workloads and their pods. Copies of the snapshot are unaffected.
-    pub fn gangs_mut(&mut self) -> &mut Gangs {
+    pub(crate) fn gangs_mut(&mut self) -> &mut Gangs {
         Arc::make_mut(&mut self.gangs)
     }
 

@@ -9,17 +9,17 @@
 
 mod budgets;
 mod column;
-mod default_selectors;
-mod devices;
+pub(crate) mod default_selectors;
+pub(crate) mod devices;
 mod domains;
-mod gangs;
+pub(crate) mod gangs;
 mod interner;
 mod label_index;
 mod map;
 mod nodes;
 mod pods;
 mod selector_index;
-mod storage;
+pub(crate) mod storage;
 mod tallies;
 pub(crate) mod topology_labels;
 mod view;
@@ -50,25 +50,22 @@ use domains::TopologyDomains;
 use interner::Interner;
 use label_index::PodLabelIndex;
 pub(crate) use map::CowMap;
+use nodes::TaintSet;
 use tallies::TopologyDomainPodCounts;
 
-pub use budgets::DisruptionBudget;
-pub use default_selectors::SelectingKind;
+pub(crate) use budgets::DisruptionBudget;
+pub(crate) use default_selectors::SelectingKind;
 pub(crate) use devices::{
-    ConsumableCapacity, DeviceShares, EXTENDED_CLAIM_ANNOTATION, class_spec, device_claim,
-    node_selector_matches,
+    ConsumableCapacity, Counters, Device, DeviceId, DeviceNodeAccess, DevicePlan, DeviceShares,
+    EXTENDED_CLAIM_ANNOTATION, PlannedClaim, Pool, PoolId, Slice, allocation, claim_key, class_spec,
+    device_claim, extended_claim_owner, node_selector_matches,
 };
-pub use devices::{
-    Counters, Device, DeviceAttributeMap, DeviceAttributeValue, DeviceFacts, DeviceId, DeviceNodeAccess,
-    DevicePlan, Devices, PlannedClaim, Pool, PoolId, Slice,
-};
-#[doc(hidden)]
-pub use devices::{ResourceClaimChange, allocation, claim_key, extended_claim_owner};
-pub use gangs::{GangKey, Gangs, GateView};
-pub use nodes::TaintSet;
+pub use devices::{DeviceAttributeMap, DeviceAttributeValue, DeviceFacts, Devices};
+pub use gangs::GateView;
+pub(crate) use gangs::{GangKey, Gangs};
 pub(crate) use pods::DryRunUpdateScope;
-pub(crate) use storage::{BIND_COMPLETED, SELECTED_NODE};
-pub use storage::{Claim, PodVolumeBindings, Storage, Volume};
+pub use storage::Storage;
+pub(crate) use storage::{BIND_COMPLETED, Claim, PodVolumeBindings, SELECTED_NODE, Volume};
 pub(crate) use tallies::{TopologyPodCounts, WeightedDomainSums};
 pub use view::{LabelKey, LabelValue, NodeView};
 
@@ -222,7 +219,6 @@ impl Snapshot {
     }
 
     /// Whether the cluster runs Kubernetes 1.`minor` or later.
-    #[doc(hidden)]
     pub fn is_at_least(&self, minor: u32) -> bool {
         self.minor_version.is_none_or(|version| version >= minor)
     }
@@ -264,7 +260,6 @@ impl Snapshot {
     }
 
     /// Returns the number of assigned pods, and how many of those are only assumed.
-    #[doc(hidden)]
     pub fn pod_counts(&self) -> (usize, usize) {
         (self.assigned, self.assumed)
     }

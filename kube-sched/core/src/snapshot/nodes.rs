@@ -10,12 +10,12 @@ use crate::node::NodeInfo;
 
 /// An interned list of taints, shared by all nodes with the same taints.
 #[derive(Debug, Clone, PartialEq)]
-pub struct TaintSet(pub(crate) Arc<Vec<Taint>>);
+pub(crate) struct TaintSet(pub(crate) Arc<Vec<Taint>>);
 
 impl TaintSet {
     /// The taints, in the order of the node object.
     #[must_use]
-    pub fn taints(&self) -> &[Taint] {
+    pub(crate) fn taints(&self) -> &[Taint] {
         &self.0
     }
 }

@@ -54,6 +54,24 @@ impl Snapshot {
         }
     }
 
+    /// Returns the position of an assigned pod among the pods of its node.
+    pub(crate) fn position_on_node(&self, key: &str) -> Option<usize> {
+        let node = self.pods_by_key.get(key)?.node;
+        self.view(node).pods().iter().position(|pod| *pod.key == *key)
+    }
+
+    /// Adds a pod that was removed, at its earlier [position](Self::position_on_node).
+    pub(crate) fn restore_pod(&mut self, pod: Arc<PodInfo>, position: usize) {
+        let key = Arc::clone(&pod.key);
+        self.upsert_pod(pod);
+        let Some(node) = self.pods_by_key.get(&key).map(|assigned| assigned.node) else { return };
+
+        let pods = Arc::make_mut(self.pods.make_mut(node.index()));
+        if position < pods.len() {
+            pods[position..].rotate_right(1);
+        }
+    }
+
     /// Nominates `pod` to `node` after preemption, so that lower-priority pods do not take the freed resources.
     pub fn nominate(&mut self, pod: Arc<PodInfo>, node: Arc<str>) {
         self.withdraw_nomination(&pod.key);

@@ -203,6 +203,18 @@ impl fmt::Debug for Storage {
 }
 
 impl Storage {
+    /// The PersistentVolumeClaim with the key `namespace/name`.
+    #[must_use]
+    pub fn persistent_volume_claim(&self, key: &str) -> Option<&PersistentVolumeClaim> {
+        Some(&self.claim(key)?.object)
+    }
+
+    /// The PersistentVolume with this name.
+    #[must_use]
+    pub fn persistent_volume(&self, name: &str) -> Option<&PersistentVolume> {
+        Some(&self.volume(name)?.object)
+    }
+
     /// Adds or replaces a PVC. One without a `resourceVersion` and a StorageClass gets the default class, even if that is
     /// added later.
     pub fn upsert_claim(&mut self, mut claim: PersistentVolumeClaim) {
@@ -298,18 +310,18 @@ impl Storage {
 
     /// The PVC `namespace/name`.
     #[must_use]
-    pub fn claim(&self, key: &str) -> Option<&Claim> {
+    pub(crate) fn claim(&self, key: &str) -> Option<&Claim> {
         self.claims.get(key)
     }
 
     /// The PV with this name.
     #[must_use]
-    pub fn volume(&self, name: &str) -> Option<&Volume> {
+    pub(crate) fn volume(&self, name: &str) -> Option<&Volume> {
         self.volumes.get(name)
     }
 
     /// The PVs of a StorageClass, by name.
-    pub fn volumes_of(&self, class: &str) -> impl Iterator<Item = &Volume> {
+    pub(crate) fn volumes_of(&self, class: &str) -> impl Iterator<Item = &Volume> {
         self.by_class.get(class).into_iter().flatten().filter_map(|name| self.volumes.get(name))
     }
 
@@ -338,13 +350,13 @@ impl Storage {
 
     /// Returns the PVCs to bind or provision for the pod with this key.
     #[must_use]
-    pub fn plan(&self, pod: &str) -> Option<&Arc<PodVolumeBindings>> {
+    pub(crate) fn plan(&self, pod: &str) -> Option<&Arc<PodVolumeBindings>> {
         self.plans.get(pod)
     }
 
     /// Assumes the volume bindings of the pod with this key: the chosen PVs count as taken, and the PVCs to
     /// provision get `node` as their selected node.
-    pub fn set_plan(&mut self, pod: Arc<str>, node: &str, plan: PodVolumeBindings) {
+    pub(crate) fn set_plan(&mut self, pod: Arc<str>, node: &str, plan: PodVolumeBindings) {
         for claim in &plan.provisions {
             if let Some(claim) = self.claims.get_mut(&claim.key) {
                 claim.selected_node = Some(node.to_owned());
@@ -354,7 +366,7 @@ impl Storage {
     }
 
     /// Forgets a pod's assumed volume bindings, whether they were cancelled or written to the API server.
-    pub fn drop_plan(&mut self, pod: &str) {
+    pub(crate) fn drop_plan(&mut self, pod: &str) {
         let Some(plan) = self.plans.remove(pod) else { return };
         for claim in &plan.provisions {
             if let Some(claim) = self.claims.get_mut(&claim.key) {
@@ -366,7 +378,7 @@ impl Storage {
 
     /// Whether the PV is assumed to be bound to some pod's PVC.
     #[must_use]
-    pub fn is_planned(&self, volume: &str) -> bool {
+    pub(crate) fn is_planned(&self, volume: &str) -> bool {
         let mut bindings = self.plans.values().flat_map(|plan| &plan.bindings);
         bindings.any(|(_, planned)| &*planned.name == volume)
     }

@@ -48,7 +48,7 @@ fn visible_state(
             .map(|(k, v)| (text(&snapshot.label_keys, *k), text(&snapshot.label_values, *v)))
             .collect();
         labels.sort();
-        assert_eq!(view.taints().unwrap().taints(), view.info().unwrap().taints);
+        assert_eq!(view.taints(), view.info().unwrap().taints);
         assert_eq!(view.allocatable(), view.info().unwrap().allocatable.base);
         assert_eq!(view.unschedulable(), view.info().unwrap().unschedulable);
         let info = view.info().map(|info| (**info).clone());

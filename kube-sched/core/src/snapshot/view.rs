@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use k8s_openapi::api::core::v1::Taint;
+
 use super::{NodeId, Snapshot, TaintSet};
 use crate::host_port::HostPort;
 use crate::node::NodeInfo;
@@ -75,10 +77,10 @@ impl<'a> NodeView<'a> {
         self.snapshot.unschedulable.at(self.id.index())
     }
 
-    /// The node's taints, shared with all nodes that have the same taints.
+    /// The node's taints.
     #[must_use]
-    pub fn taints(&self) -> Option<&'a TaintSet> {
-        self.snapshot.taints.value(self.taint_set())
+    pub fn taints(&self) -> &'a [Taint] {
+        self.snapshot.taints.value(self.taint_set()).map_or(&[], TaintSet::taints)
     }
 
     /// Returns the interned ID of the node's list of taints.
@@ -101,7 +103,7 @@ impl<'a> NodeView<'a> {
 
     /// The host ports in use.
     #[must_use]
-    pub fn ports(&self) -> &'a [HostPort] {
+    pub(crate) fn ports(&self) -> &'a [HostPort] {
         self.snapshot.ports.get(self.id.index()).map_or(&[], |ports| ports)
     }
 

@@ -53,12 +53,12 @@ impl LabelRequirement {
 /// A normalized label selector: the same requirements compare equal in any order. The empty one matches everything.
 #[doc(alias = "LabelSelector")]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct LabelQuery(Vec<LabelRequirement>);
+pub(crate) struct LabelQuery(Vec<LabelRequirement>);
 
 impl LabelQuery {
     /// Parses a selector; `None` for one that is absent or has an unknown operator, which matches nothing.
     #[must_use]
-    pub fn parse(selector: Option<&LabelSelector>) -> Option<Self> {
+    pub(crate) fn parse(selector: Option<&LabelSelector>) -> Option<Self> {
         let selector = selector?;
         let equal = selector.match_labels.iter().flatten();
         let equal = equal
@@ -110,13 +110,13 @@ impl LabelQuery {
 
     /// Whether the labels satisfy every requirement.
     #[must_use]
-    pub fn matches(&self, labels: Option<&LabelMap>) -> bool {
+    pub(crate) fn matches(&self, labels: Option<&LabelMap>) -> bool {
         self.0.iter().all(|requirement| requirement.matches(labels))
     }
 
     /// Whether the selector has no requirements, and so matches everything.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 

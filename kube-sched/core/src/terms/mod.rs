@@ -5,17 +5,15 @@ mod label_query;
 mod pod_query;
 mod pod_terms;
 
-pub use label_query::LabelQuery;
+pub(crate) use label_query::LabelQuery;
 pub(crate) use pod_query::NamespacedLabel;
-pub use pod_query::{NamespacedPodSelector, PodQuery};
+pub(crate) use pod_query::{NamespacedPodSelector, PodQuery};
 pub(crate) use pod_terms::MAX_TERMS;
 pub(crate) use pod_terms::spread_query;
-pub use pod_terms::{
-    AffinityTerm, NodeInclusionPolicy, PodTerms, SpreadConstraint, TallyKey, TopologyCountKind, WeightedTerm,
-};
+pub(crate) use pod_terms::{NodeInclusionPolicy, PodTerms, SpreadConstraint, TallyKey, TopologyCountKind};
 
 /// The topology key for which each node is its own domain; no label can have this key.
-pub const PER_NODE: &str = "";
+pub(crate) const PER_NODE: &str = "";
 
 /// The well-known node label for the hostname.
 pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";

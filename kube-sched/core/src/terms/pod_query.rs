@@ -10,7 +10,7 @@ pub(crate) type NamespacedLabel<'a> = (Option<&'a str>, &'a str, &'a str);
 
 /// Selects pods by label selector within a set of namespaces.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct NamespacedPodSelector {
+pub(crate) struct NamespacedPodSelector {
     /// The explicitly named namespaces, sorted.
     pub namespaces: Vec<Arc<str>>,
     /// The `namespaceSelector`, which adds to the named namespaces; `None` adds none.
@@ -22,7 +22,7 @@ pub struct NamespacedPodSelector {
 impl NamespacedPodSelector {
     /// Whether a pod in `namespace` with `labels` matches; `namespace_labels` is called only when the
     /// namespace's name alone does not decide the match.
-    pub fn matches<'a>(
+    pub(crate) fn matches<'a>(
         &self,
         namespace: &str,
         labels: Option<&BTreeMap<String, String>>,
@@ -39,7 +39,7 @@ impl NamespacedPodSelector {
 
 /// Selects the pods that match all of several terms.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct PodQuery {
+pub(crate) struct PodQuery {
     /// The terms; a pod has to match all of them.
     pub terms: Vec<NamespacedPodSelector>,
     /// Whether terminating pods are excluded.

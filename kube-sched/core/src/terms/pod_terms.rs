@@ -14,7 +14,7 @@ pub(crate) const MAX_TERMS: usize = 100;
 
 /// The kind of value that the snapshot sums in each topology domain: matching pods, or pods with an affinity term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum TopologyCountKind {
+pub(crate) enum TopologyCountKind {
     /// The number of pods that match the selector.
     Matching,
     /// The number of pods that have a required anti-affinity term with this selector.
@@ -28,7 +28,7 @@ pub enum TopologyCountKind {
 /// Identifies a pod count that the snapshot keeps per topology domain, by pod selector, topology key and kind
 /// of count.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct TallyKey {
+pub(crate) struct TallyKey {
     /// The query that selects the matching pods.
     pub query: Arc<PodQuery>,
     /// The topology key, or [`PER_NODE`].
@@ -40,7 +40,7 @@ pub struct TallyKey {
 /// One pod affinity or anti-affinity term.
 #[doc(alias = "PodAffinityTerm")]
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AffinityTerm {
+pub(crate) struct AffinityTerm {
     /// The query for the pods that the term selects.
     pub query: Arc<PodQuery>,
     /// The topology key: the node label that defines co-location.
@@ -50,7 +50,7 @@ pub struct AffinityTerm {
 impl AffinityTerm {
     /// Returns the key of the per-domain pod count of the given kind for this term.
     #[must_use]
-    pub fn tally(&self, role: TopologyCountKind) -> TallyKey {
+    pub(crate) fn tally(&self, role: TopologyCountKind) -> TallyKey {
         TallyKey { query: Arc::clone(&self.query), topology: Arc::clone(&self.topology), role }
     }
 }
@@ -58,7 +58,7 @@ impl AffinityTerm {
 /// A preferred pod affinity or anti-affinity term.
 #[doc(alias = "WeightedPodAffinityTerm")]
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WeightedTerm {
+pub(crate) struct WeightedTerm {
     /// The pod affinity term.
     pub term: AffinityTerm,
     /// The term's weight; negative for anti-affinity.
@@ -66,9 +66,8 @@ pub struct WeightedTerm {
 }
 
 /// A node inclusion policy: whether nodes that a pod cannot use count when its skew is computed.
-#[doc(alias = "Inclusion")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum NodeInclusionPolicy {
+pub(crate) enum NodeInclusionPolicy {
     /// Only nodes that the pod can use count.
     Honor,
     /// All nodes count.
@@ -78,7 +77,7 @@ pub enum NodeInclusionPolicy {
 /// A topology spread constraint.
 #[doc(alias = "TopologySpreadConstraint")]
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SpreadConstraint {
+pub(crate) struct SpreadConstraint {
     /// The query for the pods that count towards the skew.
     pub query: Arc<PodQuery>,
     /// Whether the constraint's selector matches its own pod.
@@ -130,13 +129,13 @@ impl SpreadConstraint {
 
     /// Returns the key under which the snapshot counts this constraint's matching pods per topology domain.
     #[must_use]
-    pub fn by_domain(&self) -> TallyKey {
+    pub(crate) fn by_domain(&self) -> TallyKey {
         self.tally(Arc::clone(&self.topology))
     }
 
     /// Returns the key under which the snapshot counts this constraint's matching pods per node.
     #[must_use]
-    pub fn by_node(&self) -> TallyKey {
+    pub(crate) fn by_node(&self) -> TallyKey {
         self.tally(PER_NODE.into())
     }
 
@@ -155,7 +154,7 @@ pub(crate) fn spread_query(namespace: &str, query: Option<LabelQuery>) -> Arc<Po
 
 /// A pod's affinity and anti-affinity terms and topology spread constraints.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct PodTerms {
+pub(crate) struct PodTerms {
     /// The query for pods that match all required affinity terms at once.
     pub company: Option<Arc<PodQuery>>,
     /// The required pod affinity terms.
@@ -176,7 +175,7 @@ pub struct PodTerms {
 impl PodTerms {
     /// Parses a pod's terms; `None` if it has none, as is true of most pods.
     #[must_use]
-    pub fn parse(pod: &Pod) -> Option<Self> {
+    pub(crate) fn parse(pod: &Pod) -> Option<Self> {
         let spec = pod.spec.as_ref()?;
         if count_terms(spec) > MAX_TERMS {
             return Some(Self { is_over_limit: true, ..Self::default() });
@@ -193,7 +192,7 @@ impl PodTerms {
 
     /// Returns the keys of the per-domain pod counts for checking required affinity, one for each term's
     /// topology key.
-    pub fn company_tallies(&self) -> impl Iterator<Item = TallyKey> {
+    pub(crate) fn company_tallies(&self) -> impl Iterator<Item = TallyKey> {
         let tally = |query: &Arc<PodQuery>, term: &AffinityTerm| TallyKey {
             query: Arc::clone(query),
             topology: Arc::clone(&term.topology),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 
-use super::BenchWorkload;
+use super::bench_workload::BenchWorkload;
 use crate::framework::Profile;
 use crate::{Decision, EquivalenceCache, Error, NodeInfo, PodInfo, Snapshot};
 

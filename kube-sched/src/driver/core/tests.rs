@@ -1,7 +1,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::framework::{Filter, NodeFilter, Plugin};
+use crate::NodeId;
+use crate::framework::{Filter, NodeFilter, NodeScore, Plugin, Score};
 
 /// A Filter plugin that panics on the pod `bad`.
 #[derive(Debug)]
@@ -41,4 +42,42 @@ fn panic_in_cycle_fails_only_its_pod() {
     assert!(failure.message.ends_with("the scheduling cycle panicked: boom"), "{}", failure.message);
     let Some(DriverCommand::Bind(assumed)) = core.schedule_one(now) else { panic!("no binding") };
     assert_eq!(assumed.queued.pod.name(), "good");
+}
+
+#[derive(Debug)]
+struct HugeScore;
+
+impl Plugin for HugeScore {
+    fn name(&self) -> &'static str {
+        "Huge"
+    }
+
+    crate::takes_part!(Score);
+}
+
+impl Score for HugeScore {
+    fn compile<'a>(&'a self, _: &Cycle<'a>, _: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
+        Some(Box::new(Self))
+    }
+}
+
+impl NodeScore for HugeScore {
+    fn score(&mut self, _: &[NodeId], scores: &mut [i64]) {
+        scores.fill(4000);
+    }
+}
+
+#[test]
+fn score_out_of_range_is_a_scheduler_error() {
+    let profiles = vec![Profile::default().with(Arc::new(HugeScore), 1)];
+    let mut core = SchedulerCore::new(&Config { profiles, ..Config::default() });
+    let now = Instant::now();
+    for name in ["a", "b"] {
+        core.node_applied(Arc::new(NodeInfo::builder(name).build().unwrap()), now);
+    }
+    core.pod_applied(Arc::new(PodInfo::builder("web").build().unwrap()), now);
+
+    let Some(DriverCommand::HandleFailure(failure)) = core.schedule_one(now) else { panic!("no failure") };
+    assert_eq!(failure.reason, "SchedulerError");
+    assert!(failure.message.contains(r#"plugin "Huge": invalid score 4000"#), "{}", failure.message);
 }

@@ -26,7 +26,7 @@ const FEATURE_GATES: [&str; 2] = ["DRADeviceTaints", "DRAPartitionableDevices"];
 
 /// Dynamic resource allocation (DRA) feature gates. [`DynamicResources::default`] has all of them on, as Kubernetes has since v1.36.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct DeviceFeatures {
+pub(crate) struct DeviceFeatures {
     /// `DRADeviceTaints`: tainted devices are allocated only to requests that tolerate them. Default false: taints are
     /// ignored.
     pub device_taints: bool,
@@ -48,7 +48,8 @@ struct DynamicResourcesArgs {
 
 impl DynamicResources {
     /// Parses `DynamicResourcesArgs`: `filterTimeout` (zero for none), `bindingTimeout` (default ten minutes), and
-    /// `featureGates` as in [`DeviceFeatures`], which upstream takes from the command line.
+    /// `featureGates` (`DRADeviceTaints` and `DRAPartitionableDevices`, both on by default), which upstream takes from
+    /// the command line.
     ///
     /// Unlike upstream, `bindingTimeout` counts from the start of each binding attempt, not from the allocation.
     ///

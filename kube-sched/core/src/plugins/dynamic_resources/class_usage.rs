@@ -36,9 +36,9 @@ impl<'a> ClassDevices<'a> {
             let taken = self.devices.taken_of(id);
             for slice in pool.slices() {
                 let is_per_device = slice.reachable == DeviceNodeAccess::PerDevice;
-                let is_accessible = slice.reachable.from_node(node);
+                let is_accessible = slice.reachable.is_reachable_from(node);
                 for device in &slice.devices {
-                    if (is_accessible || is_per_device && device.reachable.from_node(node))
+                    if (is_accessible || is_per_device && device.reachable.is_reachable_from(node))
                         && self.selects(device)?
                     {
                         total += 1;

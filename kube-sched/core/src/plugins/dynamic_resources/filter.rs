@@ -7,7 +7,7 @@ use k8s_openapi::api::resource::v1::{AllocationResult, ResourceClaim};
 use super::allocate::{AllocationError, Allocator};
 use super::extended::ExtendedResourceClaim;
 use super::{DynamicResources, claims, extended};
-use crate::framework::{Cycle, Filter, NodeFilter, Status};
+use crate::framework::{Cycle, Filter, NodeFilter, Reason, Status};
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeView, Snapshot, allocation, node_selector_matches};
@@ -37,7 +37,9 @@ impl<'a> PodResourceClaims<'a> {
         snapshot: &'a Snapshot,
         pod: &'a PodInfo,
     ) -> Result<Option<Self>, Status> {
-        let all = claims::pod_claims(pod, snapshot.devices()).map_err(Status::unresolvable)?;
+        let all = claims::pod_claims(pod, snapshot.devices())
+            .map_err(Reason::device)
+            .map_err(Status::unresolvable)?;
         if all.is_empty() && !extended::uses_classes(snapshot, pod) {
             return Ok(None);
         }
@@ -53,7 +55,7 @@ impl<'a> PodResourceClaims<'a> {
     fn check_node(&mut self, node: &NodeInfo) -> Result<(), Status> {
         let extended = ExtendedResourceClaim::for_node(self.snapshot, self.pod, node);
         match self.search(extended.as_ref(), |allocator| allocator.fits(node))? {
-            Some(false) => Err(Status::unresolvable(CANNOT_ALLOCATE)),
+            Some(false) => Err(Status::unresolvable(Reason::device(CANNOT_ALLOCATE))),
             _ => self.check_accessible(node),
         }
     }
@@ -65,7 +67,7 @@ impl<'a> PodResourceClaims<'a> {
         extended: Option<&ExtendedResourceClaim>,
     ) -> Result<Vec<AllocationResult>, Status> {
         match self.search(extended, |allocator| allocator.allocate(node))? {
-            Some(None) => Err(Status::unresolvable(CANNOT_ALLOCATE)),
+            Some(None) => Err(Status::unresolvable(Reason::device(CANNOT_ALLOCATE))),
             found => self.check_accessible(node).map(|()| found.flatten().unwrap_or_default()),
         }
     }
@@ -92,7 +94,7 @@ impl<'a> PodResourceClaims<'a> {
 
     fn check_accessible(&self, node: &NodeInfo) -> Result<(), Status> {
         match self.all.iter().any(|claim| is_unavailable_on(claim, node)) {
-            true => Err(Status::unresolvable(CLAIM_UNAVAILABLE)),
+            true => Err(Status::unresolvable(Reason::device(CLAIM_UNAVAILABLE))),
             false => Ok(()),
         }
     }
@@ -111,8 +113,10 @@ pub(super) fn is_unavailable_on(claim: &ResourceClaim, node: &NodeInfo) -> bool 
 fn failure_status(failure: AllocationError) -> Status {
     match failure {
         AllocationError::Fatal(reason) => Status::error(reason),
-        AllocationError::OnNode(reason) => Status::unresolvable(reason),
-        AllocationError::BudgetExceeded => Status::unresolvable("timed out trying to allocate devices"),
+        AllocationError::OnNode(reason) => Status::unresolvable(Reason::device(reason)),
+        AllocationError::BudgetExceeded => {
+            Status::unresolvable(Reason::device("timed out trying to allocate devices"))
+        }
     }
 }
 

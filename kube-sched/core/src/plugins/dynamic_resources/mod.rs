@@ -28,7 +28,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use args::DeviceFeatures;
+pub(crate) use args::DeviceFeatures;
 pub(crate) use class_usage::ClassDevices;
 pub use selector::{
     BuiltinSelectors, DeviceSelector, MAX_SELECTOR_COST, MAX_SELECTOR_LENGTH, SelectorCompiler,
@@ -49,7 +49,7 @@ use selector::SelectorCache;
 #[derive(Debug, Clone)]
 pub struct DynamicResources {
     /// The enabled feature gates.
-    pub features: DeviceFeatures,
+    pub(crate) features: DeviceFeatures,
     /// The allocator's cost budget for one scheduling attempt, across all nodes.
     budget: u64,
     /// How long a pod waits for its devices' binding conditions.
@@ -75,4 +75,9 @@ impl Plugin for DynamicResources {
     }
 
     crate::takes_part!(PreEnqueue, PreFilter, Filter, PostFilter, Score, Reserve, PreBind, QueueingHints);
+
+    fn fork(self: Arc<Self>) -> Option<Arc<dyn Plugin>> {
+        // Its reservations are in the snapshot.
+        Some(self)
+    }
 }

@@ -31,7 +31,7 @@ impl PostFilter for DynamicResources {
         }
         let ours = refused.iter().filter(|refused| {
             refused.plugin == self.name()
-                && refused.status.reasons.iter().map(Reason::as_str).any(|r| r == CLAIM_UNAVAILABLE)
+                && refused.status.reasons().contains(&Reason::device(CLAIM_UNAVAILABLE))
         });
         let nodes: Vec<_> = ours.filter_map(|refused| cycle.snapshot.view(refused.node).info()).collect();
         let is_blocking = |claim: &&&Arc<ResourceClaim>| {

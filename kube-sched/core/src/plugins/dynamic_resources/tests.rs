@@ -182,7 +182,7 @@ fn dra_reserve_prevents_double_allocation() {
     assert!(decide(&snapshot, &third).node().is_some(), "the device is free again");
     assert_eq!(decide(&fork, &third).node(), None, "a fork has its own devices");
     let late = plugin.reserve(&mut fork.fork(), &binding(&third, "a"));
-    assert_eq!(late, Err(Status::unresolvable("cannot allocate all claims")));
+    assert_eq!(late, Err(Status::unresolvable(Reason::device("cannot allocate all claims"))));
 }
 
 #[test]

@@ -28,14 +28,14 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Gang scheduling: enqueues the pods of a group with a `gang` policy once `minCount` of them exist, and permits
 /// binding once that many have a node.
 #[derive(Debug, Default)]
-pub struct GangScheduling {
+pub(crate) struct GangScheduling {
     /// The Permit deadline of each waiting gang.
     deadlines: Mutex<HashMap<GangKey, Instant>>,
 }
 
 impl GangScheduling {
     /// The plugin's name.
-    pub const NAME: &str = "GangScheduling";
+    pub(crate) const NAME: &str = "GangScheduling";
 
     /// Returns the Permit timeout for a pod of the gang. All its pods share one deadline.
     fn permit_timeout(&self, gang: GangKey) -> Duration {
@@ -53,6 +53,11 @@ impl Plugin for GangScheduling {
     }
 
     crate::takes_part!(PreEnqueue, Permit, QueueingHints);
+
+    fn fork(self: Arc<Self>) -> Option<Arc<dyn Plugin>> {
+        let deadlines = self.deadlines.lock().clone();
+        Some(Arc::new(Self { deadlines: Mutex::new(deadlines) }))
+    }
 }
 
 fn workload_key(pod: &PodInfo, reference: &WorkloadReference) -> String {

@@ -1,7 +1,7 @@
 //! The `NodeResourcesFit` Filter: checks that a node has enough free resources for the pod.
 
 use super::NodeResourcesFit;
-use crate::framework::{Code, Cycle, Filter, NodeFilter, Reason, Reasons, ResultDependencies, Status};
+use crate::framework::{Code, Cycle, Filter, NodeFilter, Reason, ResultDependencies, Status};
 use crate::resources::{Amounts, Resources};
 use crate::snapshot::NodeView;
 
@@ -75,32 +75,28 @@ impl<'a> ResourceFitFilter<'a> {
         let used = node.requested();
         let Amounts { milli_cpu, memory, ephemeral_storage, .. } = self.base;
         let base = [
-            ("Insufficient cpu", milli_cpu, total.milli_cpu, used.milli_cpu),
-            ("Insufficient memory", memory, total.memory, used.memory),
-            (
-                "Insufficient ephemeral-storage",
-                ephemeral_storage,
-                total.ephemeral_storage,
-                used.ephemeral_storage,
-            ),
+            ("cpu", milli_cpu, total.milli_cpu, used.milli_cpu),
+            ("memory", memory, total.memory, used.memory),
+            ("ephemeral-storage", ephemeral_storage, total.ephemeral_storage, used.ephemeral_storage),
         ];
         let is_insufficient =
             |(request, total, used): (i64, i64, i64)| request > 0 && request > total.saturating_sub(used);
         let extended = self.extended_on(node).filter_map(|(name, request)| {
             let (total, used) = node.extended(name);
-            is_insufficient((*request, total, used)).then(|| Reason::from(format!("Insufficient {name}")))
+            is_insufficient((*request, total, used)).then(|| Reason::insufficient((*name).to_owned()))
         });
         let insufficient =
             base.into_iter().filter(|(_, request, total, used)| is_insufficient((*request, *total, *used)));
-        let too_many_pods = (used.pods + 1 > total.pods).then(|| Reason::from("Too many pods"));
-        let reasons =
-            too_many_pods.into_iter().chain(insufficient.map(|(reason, ..)| reason.into())).chain(extended);
-        // The generic fallback reason should be unreachable: the comparisons that rejected the node also
-        // produce a specific reason.
-        let reasons = Reasons::new(reasons).unwrap_or_else(|| Reason::from("Insufficient resources").into());
+        let too_many_pods = (used.pods + 1 > total.pods).then(|| Reason::insufficient("pods"));
+        let reasons = too_many_pods
+            .into_iter()
+            .chain(insufficient.map(|(name, ..)| Reason::insufficient(name)))
+            .chain(extended);
         let unresolvable = base.iter().any(|(_, request, total, _)| request > total)
             || self.extended_on(node).any(|(name, request)| *request > node.extended(name).0);
         let code = if unresolvable { Code::Unresolvable } else { Code::Unschedulable };
-        Status { code, reasons }
+        // The generic fallback reason should be unreachable: the comparisons that rejected the node also
+        // produce a specific reason.
+        Status::from_reasons(code, reasons).unwrap_or_else(|| Status::new(code, "Insufficient resources"))
     }
 }

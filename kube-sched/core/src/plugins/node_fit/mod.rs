@@ -11,7 +11,7 @@ mod tests;
 
 use crate::framework::Plugin;
 
-pub use strategy::{ResourceWeight, ScoringStrategy};
+pub(crate) use strategy::{ResourceWeight, ScoringStrategy};
 pub(super) use strategy::{ScoredResource, cpu_and_memory, interpolate};
 
 /// Rejects nodes without enough free resources, and scores the others by their utilization with the pod added.
@@ -22,9 +22,9 @@ pub struct NodeResourcesFit {
     /// Groups of extended resources to ignore, by the part of the name before the slash. Default: none.
     pub ignored_resource_groups: Vec<String>,
     /// The scoring strategy. Default: `LeastAllocated`.
-    pub strategy: ScoringStrategy,
+    pub(crate) strategy: ScoringStrategy,
     /// The resources that are scored. Default: CPU and memory, with equal weights.
-    pub resources: Vec<ResourceWeight>,
+    pub(crate) resources: Vec<ResourceWeight>,
 }
 
 impl Default for NodeResourcesFit {

@@ -12,7 +12,7 @@ const MAX_SHAPE_SCORE: i64 = 10;
 
 /// A resource and its scoring weight.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct ResourceWeight {
+pub(crate) struct ResourceWeight {
     /// The resource's name.
     pub name: String,
     /// The resource's weight, 1 to 100. Defaults to 1 in plugin arguments.
@@ -27,7 +27,7 @@ pub(crate) fn cpu_and_memory() -> Vec<ResourceWeight> {
 
 /// The scoring strategy of `NodeResourcesFit`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub enum ScoringStrategy {
+pub(crate) enum ScoringStrategy {
     /// Prefers nodes with more free resources.
     #[default]
     LeastAllocated,

@@ -1,13 +1,9 @@
 //! The `InterPodAffinity` Filter: required pod affinity and anti-affinity.
 
 use super::InterPodAffinity;
-use crate::framework::{Cycle, Filter, NodeFilter, Status};
+use crate::framework::{Cycle, Filter, NodeFilter, Reason, Status};
 use crate::snapshot::{NodeView, Snapshot, TopologyPodCounts, WeightedDomainSums};
 use crate::terms::{PodTerms, TopologyCountKind};
-
-const REASON_AFFINITY: &str = "node(s) didn't match pod affinity rules";
-const REASON_ANTI_AFFINITY: &str = "node(s) didn't match pod anti-affinity rules";
-const REASON_EXISTING_ANTI_AFFINITY: &str = "node(s) didn't satisfy existing pods anti-affinity rules";
 
 /// The required terms of the incoming pod, and the required anti-affinity of existing pods.
 #[derive(Default)]
@@ -75,14 +71,14 @@ impl PodAffinityFilter {
 impl NodeFilter for PodAffinityFilter {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         if !self.satisfies_affinity(node) {
-            return Err(Status::unresolvable(REASON_AFFINITY));
+            return Err(Status::unresolvable(Reason::PodAffinity));
         }
         if self.anti_affinity_counts.iter().any(|counts| counts.at(node.id()).is_some_and(|count| count > 0))
         {
-            return Err(Status::unschedulable(REASON_ANTI_AFFINITY));
+            return Err(Status::unschedulable(Reason::PodAntiAffinity));
         }
         if self.existing_anti_affinity_counts.iter().any(|sums| sums.at(node.id()) > 0) {
-            return Err(Status::unschedulable(REASON_EXISTING_ANTI_AFFINITY));
+            return Err(Status::unschedulable(Reason::ExistingPodAntiAffinity));
         }
         Ok(())
     }

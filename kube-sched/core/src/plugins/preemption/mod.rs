@@ -201,8 +201,9 @@ fn is_terminating_by_preemption(pod: &PodInfo) -> bool {
 /// Summarizes in upstream's wording why preemption failed on all nodes.
 fn failure_message(snapshot: &Snapshot, statuses: &[&Status]) -> Reason {
     let total = snapshot.node_count();
-    let reasons = statuses.iter().flat_map(|status| status.reasons.iter()).map(|reason| (reason.as_str(), 1));
-    let unresolvable = ("Preemption is not helpful for scheduling", total.saturating_sub(statuses.len()));
+    let reasons = statuses.iter().flat_map(|status| status.reasons()).map(|reason| (reason, 1));
+    let not_helpful = Reason::from("Preemption is not helpful for scheduling");
+    let unresolvable = (&not_helpful, total.saturating_sub(statuses.len()));
     let counts = count_reasons(reasons.chain([unresolvable]));
     format!("preemption: 0/{total} nodes are available: {counts}.").into()
 }

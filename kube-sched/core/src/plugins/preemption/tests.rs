@@ -91,16 +91,16 @@ fn preemption_avoids_pdb_violations() {
     let mut snapshot = cluster(&["a", "b"], &[("x1", 1, "2", "a"), ("y1", 50, "2", "b")]);
     let preemptor = pod("p", 100, "1", json!({}));
     check(&snapshot, &preemptor, "a", &["x1"]);
-    snapshot.upsert_budget("ns", "x", budget("x", 0));
+    snapshot.set_budget("ns", "x", budget("x", 0));
     check(&snapshot, &preemptor, "b", &["y1"]);
-    snapshot.upsert_budget("ns", "y", budget("y", 0));
+    snapshot.set_budget("ns", "y", budget("y", 0));
     check(&snapshot, &preemptor, "a", &["x1"]);
-    snapshot.upsert_budget("ns", "x", budget("x", 1));
+    snapshot.set_budget("ns", "x", budget("x", 1));
     snapshot.remove_budget("ns", "y");
     check(&snapshot, &preemptor, "a", &["x1"]);
     // Within a node, the pod covered by a PDB is reprieved even though the other has higher priority.
     let mut snapshot = cluster(&["a"], &[("x1", 1, "1", "a"), ("y1", 50, "1", "a")]);
-    snapshot.upsert_budget("ns", "x", budget("x", 0));
+    snapshot.set_budget("ns", "x", budget("x", 0));
     check(&snapshot, &preemptor, "a", &["y1"]);
 }
 
@@ -117,7 +117,7 @@ fn preemption_cache_invalidates_on_pdb_or_nomination_change() {
         assert_eq!(node, expected, "{name}");
     };
     check(&snapshot, "p1", Some("a"));
-    snapshot.upsert_budget("ns", "x", budget("x", 0));
+    snapshot.set_budget("ns", "x", budget("x", 0));
     check(&snapshot, "p2", Some("b"));
     snapshot.remove_budget("ns", "x");
     check(&snapshot, "p3", Some("a"));
@@ -155,7 +155,7 @@ fn preemption_respects_nominated_pods() {
     snapshot.nominate(Arc::new(first.clone()), "a".into());
     check(&snapshot, &pod("second", 100, "2", json!({})), "b", &["y1"]);
     // A higher-priority pod may take the nominated node.
-    snapshot.upsert_budget("ns", "y", budget("y", 0));
+    snapshot.set_budget("ns", "y", budget("y", 0));
     check(&snapshot, &pod("third", 101, "2", json!({})), "a", &["x1"]);
     snapshot.withdraw_nomination("ns/first");
     check(&snapshot, &pod("second", 100, "2", json!({})), "a", &["x1"]);

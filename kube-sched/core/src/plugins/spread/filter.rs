@@ -2,13 +2,9 @@
 
 use super::PodTopologySpread;
 use super::inclusion::{DomainPodCounts, NodeInclusionPolicies};
-use crate::framework::{Cycle, Filter, NodeFilter, Status};
+use crate::framework::{Cycle, Filter, NodeFilter, Reason, Status};
 use crate::snapshot::{NodeView, TopologyPodCounts};
 use crate::terms::SpreadConstraint;
-
-const REASON_MISSING_LABEL: &str =
-    "node(s) didn't match pod topology spread constraints (missing required label)";
-const REASON_SKEW: &str = "node(s) didn't match pod topology spread constraints";
 
 /// The maximum number of matching pods that a domain may have for the incoming pod to fit.
 struct MaxPodsPerDomain {
@@ -49,8 +45,10 @@ impl NodeFilter for TopologySpreadFilter {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         for MaxPodsPerDomain { counts, max_count } in &self.0 {
             match counts.at(node.id()) {
-                None => return Err(Status::unresolvable(REASON_MISSING_LABEL)),
-                Some(count) if count > *max_count => return Err(Status::unschedulable(REASON_SKEW)),
+                None => return Err(Status::unresolvable(Reason::MissingTopologyLabel)),
+                Some(count) if count > *max_count => {
+                    return Err(Status::unschedulable(Reason::TopologySpread));
+                }
                 Some(_) => {}
             }
         }

@@ -21,9 +21,8 @@ use crate::plugins::args::{decode, errors_to_result};
 use crate::terms::SpreadConstraint;
 
 /// The source of default topology spread constraints, for pods that have none.
-#[doc(alias = "PodTopologySpreadConstraintsDefaulting")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Defaulting {
+pub(crate) enum Defaulting {
     /// Pods of one service or workload are spread over hosts and zones, as a preference.
     #[default]
     System,
@@ -39,7 +38,7 @@ pub struct PodTopologySpread {
     /// none.
     pub default_constraints: Vec<TopologySpreadConstraint>,
     /// Whether `default_constraints` or the system constraints apply by default. Default: `System`.
-    pub defaulting_type: Defaulting,
+    pub(crate) defaulting_type: Defaulting,
 }
 
 #[derive(Default, Deserialize)]

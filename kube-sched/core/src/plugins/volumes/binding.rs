@@ -1,5 +1,6 @@
 //! The `VolumeBinding` plugin, which schedules a pod where its PVCs are bound or can be bound.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -10,7 +11,7 @@ use crate::Error;
 use crate::field_error::FieldErrors;
 use crate::framework::{
     Binding, ClusterEvent, Code, Cycle, EventKind, FeasibleNodes, Filter, Hint, NodeFilter, Plugin,
-    PluginArgs, PreFilter, QueueingHints, Reason, Reasons, Reserve, Status,
+    PluginArgs, PreFilter, QueueingHints, Reason, Reserve, Status,
 };
 use crate::plugins::args::{UtilizationShapePoint, check_shape, decode, errors_to_result};
 use crate::pod::PodInfo;
@@ -85,19 +86,28 @@ impl Plugin for VolumeBinding {
     }
 
     crate::takes_part!(PreFilter, Filter, Score, Reserve, PreBind, QueueingHints);
+
+    fn fork(self: Arc<Self>) -> Option<Arc<dyn Plugin>> {
+        // Its reservations are in the snapshot.
+        Some(self)
+    }
 }
 
 impl PreFilter for VolumeBinding {
     fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<FeasibleNodes, Status> {
         let storage = cycle.snapshot.storage();
         for reference in pvc_references(cycle.pod) {
-            check_claim(storage, cycle.pod, &reference).map_err(Status::unresolvable)?;
+            check_claim(storage, cycle.pod, &reference)
+                .map_err(Reason::volume)
+                .map_err(Status::unresolvable)?;
         }
         let immediate = |claim: &&Claim| {
             !claim.is_bound() && (claim.volume.is_some() || !is_delayed_binding(storage, claim))
         };
         match super::claims(cycle.snapshot, cycle.pod).find(immediate) {
-            Some(_) => Err(Status::unresolvable("pod has unbound immediate PersistentVolumeClaims")),
+            Some(_) => {
+                Err(Status::unresolvable(Reason::volume("pod has unbound immediate PersistentVolumeClaims")))
+            }
             None => Ok(FeasibleNodes::All),
         }
     }
@@ -164,9 +174,9 @@ impl<'a> PodVolumeClaims<'a> {
     pub(super) fn plan(&self, node: NodeView<'_>) -> Result<PodVolumeBindings, Status> {
         let bound_conflict = self.check_bound_claims(node);
         let plan = self.match_unbound(node);
-        let reasons = bound_conflict.into_iter().chain(plan.as_ref().err().copied()).map(Reason::from);
-        match Reasons::new(reasons) {
-            Some(reasons) => Err(Status { code: Code::Unresolvable, reasons }),
+        let reasons = bound_conflict.into_iter().chain(plan.as_ref().err().copied()).map(Reason::volume);
+        match Status::from_reasons(Code::Unresolvable, reasons) {
+            Some(status) => Err(status),
             None => Ok(plan.unwrap_or_default()),
         }
     }

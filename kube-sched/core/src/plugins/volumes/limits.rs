@@ -4,7 +4,7 @@ use k8s_openapi::api::storage::v1::CSIDriver;
 
 use super::{pvc_references, storage_hint};
 use crate::framework::{
-    ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, Status,
+    ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, Reason, Status,
 };
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeView, Snapshot, Storage};
@@ -14,7 +14,7 @@ const REASON_MAX_VOLUME_COUNT: &str = "node(s) exceed max volume count";
 /// Rejects nodes on which a CSI driver has reached the attach limit in the node's `CSINode`, or is not
 /// installed although its `CSIDriver` sets `preventPodSchedulingIfMissing`.
 #[derive(Debug, Clone, Copy)]
-pub struct NodeVolumeLimits;
+pub(crate) struct NodeVolumeLimits;
 
 impl Plugin for NodeVolumeLimits {
     fn name(&self) -> &'static str {
@@ -82,7 +82,9 @@ impl NodeFilter for VolumeLimitsFilter<'_> {
                 && drivers.iter().all(|driver| driver.name != name)
         };
         if let Some((driver, _)) = self.pod_volumes.iter().find(|(driver, _)| is_missing(driver)) {
-            return Err(Status::unschedulable(format!("{driver} CSI driver is not installed on the node")));
+            return Err(Status::unschedulable(Reason::volume(format!(
+                "{driver} CSI driver is not installed on the node"
+            ))));
         }
         let limits: Vec<_> = drivers
             .iter()
@@ -106,7 +108,7 @@ impl NodeFilter for VolumeLimitsFilter<'_> {
             let after = attached.iter().filter(of_driver).count() + new;
             new > 0 && after > usize::try_from(*limit).unwrap_or_default()
         });
-        if full { Err(Status::unschedulable(REASON_MAX_VOLUME_COUNT)) } else { Ok(()) }
+        if full { Err(Status::unschedulable(Reason::volume(REASON_MAX_VOLUME_COUNT))) } else { Ok(()) }
     }
 }
 

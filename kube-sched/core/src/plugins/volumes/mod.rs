@@ -13,9 +13,9 @@ mod zone;
 mod tests;
 
 pub use binding::VolumeBinding;
-pub use limits::NodeVolumeLimits;
-pub use restrictions::VolumeRestrictions;
-pub use zone::VolumeZone;
+pub(crate) use limits::NodeVolumeLimits;
+pub(crate) use restrictions::VolumeRestrictions;
+pub(crate) use zone::VolumeZone;
 
 use k8s_openapi::api::core::v1::Volume as PodVolume;
 

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::Volume as PodVolume;
 
 use super::{claims, pvc_references, storage_hint, volumes_of};
 use crate::framework::{
-    ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, Status,
+    ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, Reason, Status,
 };
 use crate::pod::PodInfo;
 use crate::snapshot::NodeView;
@@ -17,7 +17,7 @@ const REASON_DISK_CONFLICT: &str = "node(s) had no available disk";
 /// If two pods already use one such PVC, it is free only once both would be preempted. Upstream considers it free
 /// after the first.
 #[derive(Debug, Clone, Copy)]
-pub struct VolumeRestrictions;
+pub(crate) struct VolumeRestrictions;
 
 impl Plugin for VolumeRestrictions {
     fn name(&self) -> &'static str {
@@ -60,9 +60,13 @@ impl NodeFilter for VolumeRestrictionsFilter<'_> {
                 .any(|ours| volumes_of(other).iter().any(|theirs| is_disk_conflict(ours, theirs)))
         };
         if self.has_disks && node.pods().iter().any(|other| conflict(other)) {
-            return Err(Status::unschedulable(REASON_DISK_CONFLICT));
+            return Err(Status::unschedulable(Reason::volume(REASON_DISK_CONFLICT)));
         }
-        if self.in_use { Err(Status::unschedulable(REASON_READ_WRITE_ONCE_POD)) } else { Ok(()) }
+        if self.in_use {
+            Err(Status::unschedulable(Reason::volume(REASON_READ_WRITE_ONCE_POD)))
+        } else {
+            Ok(())
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{claims, matching::is_delayed_binding, storage_hint};
 use crate::framework::{
     ClusterEvent, Cycle, EventKind, FeasibleNodes, Filter, Hint, NodeFilter, Plugin, PreFilter,
-    QueueingHints, Status,
+    QueueingHints, Reason, Status,
 };
 use crate::pod::PodInfo;
 use crate::snapshot::NodeView;
@@ -17,7 +17,7 @@ const TOPOLOGY_LABELS: [(&str, &str); 2] = [
 
 /// Rejects nodes outside the zone or region that a bound PV is labelled with.
 #[derive(Debug, Clone, Copy)]
-pub struct VolumeZone;
+pub(crate) struct VolumeZone;
 
 impl Plugin for VolumeZone {
     fn name(&self) -> &'static str {
@@ -33,12 +33,14 @@ impl PreFilter for VolumeZone {
         for claim in claims(cycle.snapshot, cycle.pod) {
             match claim.volume.as_deref() {
                 Some(volume) if storage.volume(volume).is_none() => {
-                    return Err(Status::unresolvable(format!("persistentvolume {volume:?} not found")));
+                    return Err(Status::unresolvable(Reason::volume(format!(
+                        "persistentvolume {volume:?} not found"
+                    ))));
                 }
                 None if claim.class.is_empty() && !is_delayed_binding(storage, claim) => {
-                    return Err(Status::unresolvable(
+                    return Err(Status::unresolvable(Reason::volume(
                         "PersistentVolumeClaim had no pv name and storageClass name",
-                    ));
+                    )));
                 }
                 _ => {}
             }
@@ -79,7 +81,11 @@ impl NodeFilter for VolumeZoneFilter<'_> {
         let is_allowed = |(label, beta_label, values): &(&str, &str, Vec<&str>)| {
             node_label(label, beta_label).is_some_and(|value| values.contains(&value.as_str()))
         };
-        if self.0.iter().all(is_allowed) { Ok(()) } else { Err(Status::unresolvable(REASON_ZONE_CONFLICT)) }
+        if self.0.iter().all(is_allowed) {
+            Ok(())
+        } else {
+            Err(Status::unresolvable(Reason::volume(REASON_ZONE_CONFLICT)))
+        }
     }
 }
 

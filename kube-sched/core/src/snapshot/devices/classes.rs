@@ -62,7 +62,6 @@ impl Snapshot {
 }
 
 /// Returns the name and UID of the pod for whose extended resources a claim was created.
-#[doc(hidden)]
 pub fn extended_claim_owner(claim: &ResourceClaim) -> Option<(&str, &str)> {
     claim.metadata.annotations.as_ref()?.get(EXTENDED_CLAIM_ANNOTATION).filter(|value| *value == "true")?;
     let owner =

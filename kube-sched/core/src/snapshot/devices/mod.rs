@@ -26,13 +26,13 @@ pub(crate) use classes::EXTENDED_CLAIM_ANNOTATION;
 pub use classes::extended_claim_owner;
 pub use plan::{DevicePlan, PlannedClaim};
 pub(crate) use pool::node_selector_matches;
-pub use pool::{Counters, Device, DeviceNodeAccess, Pool, PoolId, Slice};
+pub(crate) use pool::{Counters, Device, DeviceNodeAccess, Pool, PoolId, Slice};
 pub use state::Devices;
 pub use state::ResourceClaimChange;
 
 /// Identifies a device by its pool and name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct DeviceId {
+pub(crate) struct DeviceId {
     /// The device's resource pool.
     pub pool: PoolId,
     /// The device's name.
@@ -46,7 +46,6 @@ impl fmt::Display for DeviceId {
 }
 
 /// A claim's key, `namespace/name`.
-#[doc(hidden)]
 pub fn claim_key(claim: &ResourceClaim) -> Arc<str> {
     let metadata = &claim.metadata;
     let namespace = metadata.namespace.as_deref().unwrap_or("default");
@@ -63,7 +62,6 @@ pub(crate) fn class_spec(class: &DeviceClass) -> Option<&DeviceClassSpec> {
 }
 
 /// Returns a claim's `status.allocation`, if it is allocated.
-#[doc(hidden)]
 pub fn allocation(claim: &ResourceClaim) -> Option<&AllocationResult> {
     claim.status.as_ref()?.allocation.as_ref()
 }

@@ -16,7 +16,7 @@ use crate::selector::term_matches;
 
 /// Identifies a resource pool: pool names are scoped to their driver.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct PoolId {
+pub(crate) struct PoolId {
     /// The name of the pool's driver.
     pub driver: Arc<str>,
     /// The pool's name.
@@ -31,7 +31,7 @@ impl fmt::Display for PoolId {
 
 /// The nodes that can access a device.
 #[derive(Debug, Clone, PartialEq)]
-pub enum DeviceNodeAccess {
+pub(crate) enum DeviceNodeAccess {
     /// Only the named node has access.
     Node(Arc<str>),
     /// The nodes that match this selector have access.
@@ -56,7 +56,7 @@ impl DeviceNodeAccess {
 
     /// Whether `node` has access to the device.
     #[must_use]
-    pub fn from_node(&self, node: &NodeInfo) -> bool {
+    pub(crate) fn is_reachable_from(&self, node: &NodeInfo) -> bool {
         match self {
             Self::Node(name) => *name == node.name,
             Self::Selector(selector) => node_selector_matches(selector, node),
@@ -72,11 +72,11 @@ pub(crate) fn node_selector_matches(selector: &NodeSelector, node: &NodeInfo) ->
 }
 
 /// Shared counters by counter set and name, in nano-units.
-pub type Counters = BTreeMap<(Arc<str>, Arc<str>), i128>;
+pub(crate) type Counters = BTreeMap<(Arc<str>, Arc<str>), i128>;
 
 /// A parsed device from a ResourceSlice.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Device {
+pub(crate) struct Device {
     /// The device's name, unique within its pool.
     pub name: Arc<str>,
     /// The driver, attributes and capacities that CEL selectors can read.
@@ -123,7 +123,7 @@ fn parse_counter(text: &str) -> i128 {
 /// A parsed ResourceSlice.
 #[doc(alias = "ResourceSlice")]
 #[derive(Debug, Clone, PartialEq)]
-pub struct Slice {
+pub(crate) struct Slice {
     /// The ResourceSlice's name.
     pub name: Arc<str>,
     /// The pool that the slice belongs to.
@@ -143,7 +143,7 @@ pub struct Slice {
 impl Slice {
     /// Parses a ResourceSlice.
     #[must_use]
-    pub fn parse(slice: &ResourceSlice) -> Self {
+    pub(crate) fn parse(slice: &ResourceSlice) -> Self {
         let spec = &slice.spec;
         let driver: Arc<str> = spec.driver.as_str().into();
         let reachable =
@@ -172,7 +172,7 @@ impl Slice {
 /// A resource pool: the ResourceSlices of its newest generation, and older ones that the driver has not
 /// removed yet.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Pool {
+pub(crate) struct Pool {
     slices: BTreeMap<Arc<str>, Arc<Slice>>,
     newest: i64,
     complete: bool,
@@ -182,25 +182,25 @@ pub struct Pool {
 
 impl Pool {
     /// The slices of the newest generation, sorted by name. Only these are used for allocation.
-    pub fn slices(&self) -> impl Iterator<Item = &Arc<Slice>> {
+    pub(crate) fn slices(&self) -> impl Iterator<Item = &Arc<Slice>> {
         self.slices.values().filter(|slice| slice.generation == self.newest)
     }
 
     /// Whether all slices of the newest generation have been observed.
     #[must_use]
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.complete
     }
 
     /// Why the pool is invalid and cannot be allocated from, if so.
     #[must_use]
-    pub fn fault(&self) -> Option<&str> {
+    pub(crate) fn fault(&self) -> Option<&str> {
         self.fault.as_deref()
     }
 
     /// The counters that the pool's devices share.
     #[must_use]
-    pub fn counters(&self) -> &Counters {
+    pub(crate) fn counters(&self) -> &Counters {
         &self.counters
     }
 

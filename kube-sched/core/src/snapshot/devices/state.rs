@@ -61,7 +61,6 @@ impl fmt::Debug for Devices {
 
 /// The aspects of a ResourceClaim update that matter to queueing hints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[doc(hidden)]
 pub struct ResourceClaimChange {
     /// Whether the claim is new.
     pub created: bool,
@@ -78,8 +77,7 @@ impl Devices {
         self.apply_claim(claim);
     }
 
-    #[doc(hidden)]
-    pub fn apply_claim(&mut self, claim: ResourceClaim) -> ResourceClaimChange {
+    pub(crate) fn apply_claim(&mut self, claim: ResourceClaim) -> ResourceClaimChange {
         let key = claim_key(&claim);
         if self.pending.get(&*key).is_some_and(|pending| pending.is_superseded_by(&claim)) {
             self.clear_pending(&key);
@@ -179,7 +177,7 @@ impl Devices {
 
     /// The pools that may have devices for a node: first those with node-local slices, then the others, each
     /// sorted by name.
-    pub fn pools_for(&self, node: &str) -> impl Iterator<Item = (&PoolId, &Arc<Pool>)> {
+    pub(crate) fn pools_for(&self, node: &str) -> impl Iterator<Item = (&PoolId, &Arc<Pool>)> {
         let local = self.local.get(node).map(|pools| &**pools);
         let shared = self.shared.keys().filter(move |id| local.is_none_or(|pools| !pools.contains_key(*id)));
         let ids = local.into_iter().flat_map(|pools| pools.keys()).chain(shared);
@@ -187,7 +185,7 @@ impl Devices {
     }
 
     /// A pool's allocated or about-to-be-allocated devices, each with its number of claims.
-    pub fn taken_of(&self, pool: &PoolId) -> Option<&BTreeMap<Arc<str>, u32>> {
+    pub(crate) fn taken_of(&self, pool: &PoolId) -> Option<&BTreeMap<Arc<str>, u32>> {
         self.allocated.get(pool).map(|ref_counts| &**ref_counts)
     }
 
@@ -198,19 +196,19 @@ impl Devices {
 
     /// Whether the ResourceClaim `namespace/name` has a pending allocation that is not in its status yet.
     #[must_use]
-    pub fn is_pending(&self, claim: &str) -> bool {
+    pub(crate) fn is_pending(&self, claim: &str) -> bool {
         self.counts.pending > 0 && self.pending.get(claim).is_some()
     }
 
     /// Returns the ResourceClaims to allocate and reserve for the pod with this key.
     #[must_use]
-    pub fn plan(&self, pod: &str) -> Option<&Arc<DevicePlan>> {
+    pub(crate) fn plan(&self, pod: &str) -> Option<&Arc<DevicePlan>> {
         self.plans.get(pod)
     }
 
     /// Stores the ResourceClaims to allocate and reserve for the pod with this key, and marks their devices
     /// as allocated.
-    pub fn set_plan(&mut self, pod: &Arc<str>, plan: DevicePlan) {
+    pub(crate) fn set_plan(&mut self, pod: &Arc<str>, plan: DevicePlan) {
         self.drop_plan(pod);
         for planned in &plan.claims {
             let Some(allocation) = &planned.allocation else { continue };
@@ -225,7 +223,7 @@ impl Devices {
 
     /// Forgets a pod's planned allocations, whether or not they were written to the API server. Devices whose
     /// allocation was written but not yet observed stay allocated.
-    pub fn drop_plan(&mut self, pod: &str) {
+    pub(crate) fn drop_plan(&mut self, pod: &str) {
         let Some(plan) = self.plans.remove(pod) else { return };
         for planned in &plan.claims {
             let key = claim_key(&planned.claim);

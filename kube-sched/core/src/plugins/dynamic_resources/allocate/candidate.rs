@@ -124,9 +124,9 @@ fn accessible_devices<'a>(
     node: &NodeInfo,
 ) -> Option<Vec<&'a Device>> {
     if slice.reachable != DeviceNodeAccess::PerDevice {
-        return slice.reachable.from_node(node).then(|| slice.devices.iter().collect());
+        return slice.reachable.is_reachable_from(node).then(|| slice.devices.iter().collect());
     }
-    let accessible = slice.devices.iter().filter(|device| device.reachable.from_node(node));
+    let accessible = slice.devices.iter().filter(|device| device.reachable.is_reachable_from(node));
     let accessible: Vec<_> = accessible.filter(|_| features.partitionable_devices).collect();
     (!accessible.is_empty()).then_some(accessible)
 }
