@@ -5,12 +5,11 @@
 
 mod dump;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Parser;
 use kube_cluster::Failure;
-use kube_sched::{Decision, PodInfo, Simulation, Snapshot};
+use kube_sched::{PodInfo, Simulation};
 
 /// Explain why each pending pod in a cluster dump is not scheduled. Each is tried alone.
 #[derive(Parser)]
@@ -56,7 +55,9 @@ fn explain(cluster: &Simulation, larger: Option<&Simulation>, pod: &PodInfo) -> 
         return lines;
     }
 
-    lines.extend(rejections_by_reason(cluster.snapshot(), &decision));
+    for rejection in decision.rejections(cluster.snapshot()) {
+        lines.push(format!("  {}: {}: {}", rejection.plugin, rejection.reason, rejection.nodes.join(", ")));
+    }
     if let Some(preemption) = &decision.preemption {
         let node = cluster.snapshot().view(preemption.node).name();
         lines.push(format!("  would run on {node} once {} are evicted", preemption.victims.join(", ")));
@@ -65,19 +66,6 @@ fn explain(cluster: &Simulation, larger: Option<&Simulation>, pod: &PodInfo) -> 
     let with_node = larger.and_then(|larger| larger.explain(pod));
     lines.extend(with_node.map(|decision| format!("  with one more node: {}", decision.message())));
     lines
-}
-
-/// Groups the rejected nodes by filter plugin and reason.
-fn rejections_by_reason(snapshot: &Snapshot, decision: &Decision) -> Vec<String> {
-    let mut nodes: BTreeMap<(&str, String), Vec<&str>> = BTreeMap::new();
-    for refused in &decision.refused {
-        let name = snapshot.view(refused.node).name();
-        nodes.entry((refused.plugin, refused.status.message())).or_default().push(name);
-    }
-    let line = |((plugin, reason), names): ((&str, String), Vec<&str>)| {
-        format!("  {plugin}: {reason}: {}", names.join(", "))
-    };
-    nodes.into_iter().map(line).collect()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use kube_cluster::Failure;
 use kube_sched::Simulation;
 use kube_sched::simulation::Objects;
 
-/// Loads a dump from a file, or from stdin if `path` is `-`.
+/// Loads a dump from a file, or from stdin if `path` is `-`, to predict what the scheduler of that cluster would do.
 pub(crate) fn load(path: &Path) -> Result<Simulation, Failure> {
     let mut contents = Vec::new();
     if path == Path::new("-") {
@@ -18,7 +18,7 @@ pub(crate) fn load(path: &Path) -> Result<Simulation, Failure> {
 
     let mut objects = Objects::default();
     objects.read(contents)?;
-    Ok(Simulation::load(&objects)?)
+    Ok(Simulation::load(&objects)?.with_live_sampling())
 }
 
 /// Prints an answer, and what the simulation could not model.
