@@ -21,12 +21,11 @@ use crate::node::CONTROL_PLANE_LABEL;
 
 /// The node label that is `true` on nodes that serve Ingresses, and `false` on the others.
 const INGRESS_LABEL: &str = "cluster.local/ingress";
-/// The node annotation with the comma-separated [`Peer::confirmed_listeners`]. Older releases do not set it.
+/// The node annotation with the comma-separated [`Peer::confirmed_listeners`].
 const CONFIRMED_ANNOTATION: &str = "cluster.local/confirmed-listeners";
-/// The node annotation with the build that wrote [`CONFIRMED_ANNOTATION`].
+/// The node annotation with the build that wrote [`CONFIRMED_ANNOTATION`]. Only a leader at 0.1.3 reads it, and
+/// ignores confirmations without it.
 const CONFIRMED_BY_ANNOTATION: &str = "cluster.local/confirmed-by";
-/// The node annotation whose field `build` names the build that the machine runs now.
-const HEALTH_ANNOTATION: &str = "cluster.local/health";
 const LEASE_NAME: &str = "cluster-ingress";
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const RESYNC_PERIOD: Duration = Duration::from_secs(60);
@@ -72,22 +71,14 @@ fn node_patch(serves: bool, confirmed: Option<&Confirmations>) -> Value {
     json!({"metadata": {"labels": {INGRESS_LABEL: serves.to_string()}, "annotations": annotations}})
 }
 
-/// Returns a node's confirmations, unless it now runs another build, which may never update them. A heartbeat would
-/// show that too, but at the cost of constant writes to every Node.
 fn confirmed_listeners(node: &Node) -> Option<BTreeSet<String>> {
-    let annotation = |key| node.annotations().get(key).map(String::as_str);
-    let ids = annotation(CONFIRMED_ANNOTATION)?;
-    let health: Value = annotation(HEALTH_ANNOTATION).and_then(|text| text.parse().ok()).unwrap_or_default();
-
-    let is_current = annotation(CONFIRMED_BY_ANNOTATION) == health["build"].as_str();
-    is_current.then(|| ids.split_terminator(',').map(str::to_owned).collect())
+    let ids = node.annotations().get(CONFIRMED_ANNOTATION)?;
+    Some(ids.split_terminator(',').map(str::to_owned).collect())
 }
 
+/// A node that serves Ingresses.
 #[derive(Clone, PartialEq)]
 struct IngressNode {
-    /// The value of the node's `cluster.local/ingress` label. `None` on a node that runs an older release,
-    /// which does not set the label.
-    serves_ingress: Option<bool>,
     is_control_plane: bool,
     peer: Peer,
 }
@@ -106,12 +97,7 @@ fn ingress_node(node: &Node) -> Option<IngressNode> {
         .flatten()
         .any(|condition| condition.type_ == "Ready" && condition.status == "True");
     peer.confirmed_listeners = confirmed_listeners(node);
-    let serves = node.labels().get(INGRESS_LABEL).map(|value| value == "true");
-    Some(IngressNode {
-        serves_ingress: serves,
-        is_control_plane: node.labels().contains_key(CONTROL_PLANE_LABEL),
-        peer,
-    })
+    Some(IngressNode { is_control_plane: node.labels().contains_key(CONTROL_PLANE_LABEL), peer })
 }
 
 /// Tracks the ingress proxies of all nodes. Runs on each control plane node.
@@ -130,8 +116,7 @@ impl IngressNodeTracker {
     pub(super) async fn run(self, admin: Client, shutdown: CancellationToken) -> Result<(), Failure> {
         let (elected, mut is_elected) = watch::channel(!self.is_ha);
         let source = Source::all::<Node>(admin.clone(), seed_for(&self.node));
-        let mut node_cache =
-            WatchedMap::of(if self.is_ha { source } else { source.labels(INGRESS_LABEL) }, ingress_node);
+        let mut node_cache = WatchedMap::of(source.labels(format!("{INGRESS_LABEL}=true")), ingress_node);
         let mut members = None;
         let watch_nodes = async {
             loop {
@@ -172,22 +157,16 @@ impl IngressNodeTracker {
 
     fn publish(&self, members: &BTreeMap<String, IngressNode>, is_elected: bool) {
         let others = || members.iter().filter(|(node, _)| **node != self.node);
-        let serving = || others().filter(|(_, member)| member.serves_ingress == Some(true));
         let mut peers = Peers::default();
         let mut local = Peer::default();
-        // During an upgrade, a control plane node with an older release may still write statuses without
-        // leader election.
-        let has_older_release = others().any(|(_, member)| {
-            member.is_control_plane && member.serves_ingress.is_none() && member.peer.ready
-        });
         local.addresses = self.addresses.clone();
         local.ready = true;
-        peers.leads = is_elected && !has_older_release;
-        peers.nodes = serving()
+        peers.leads = is_elected;
+        peers.nodes = others()
             .map(|(node, member)| (node.clone(), self.peer(member)))
             .chain([(self.node.clone(), local)])
             .collect();
-        let has_workers = peers.leads.then(|| serving().any(|(_, member)| !member.is_control_plane));
+        let has_workers = peers.leads.then(|| others().any(|(_, member)| !member.is_control_plane));
         self.has_workers.send_if_modified(|current| std::mem::replace(current, has_workers) != has_workers);
         self.peers.send_if_modified(|current| std::mem::replace(current, peers) != *current);
     }
@@ -198,14 +177,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gateway_confirmations_count_only_while_their_build_runs() {
+    fn gateway_confirmations_round_trip_and_name_their_build() {
         let ids = BTreeSet::from(["a".to_owned(), "b".to_owned()]);
         let confirmed = Confirmations { listeners: watch::channel(ids.clone()).1, build: Some("new".into()) };
-        let mut node: Node = serde_json::from_value(node_patch(true, Some(&confirmed))).unwrap();
+        let node: Node = serde_json::from_value(node_patch(true, Some(&confirmed))).unwrap();
 
-        for (running, expected) in [("new", Some(ids)), ("old", None)] {
-            node.annotations_mut().insert(HEALTH_ANNOTATION.into(), json!({"build": running}).to_string());
-            assert_eq!(confirmed_listeners(&node), expected);
-        }
+        assert_eq!(confirmed_listeners(&node), Some(ids));
+        assert_eq!(node.annotations()[CONFIRMED_BY_ANNOTATION], "new");
     }
 }
