@@ -112,7 +112,7 @@ impl Builder {
     }
 
     /// Sets the Kubernetes minor version to serve; see [`kube_api::Builder::level`]. Default: the version
-    /// recorded in the store, or 1.35.
+    /// of the cluster in the store, or the newest for a new one.
     pub fn level(self, level: Level) -> Self {
         self.api_server(move |api| api.level(level))
     }
@@ -383,15 +383,16 @@ impl Builder {
     }
 }
 
-/// Add-on options. All add-ons are disabled by default.
+/// Add-on options.
 impl Builder {
-    /// Runs cluster DNS, and makes it the nameserver of the pods on every node.
+    /// Runs cluster DNS, and makes it the nameserver of the pods on every node. The nodes and the ingress
+    /// controller take its domain, unless they have their own. Default: none.
     pub fn dns(self, dns: ClusterDnsServer) -> Self {
         Self { dns: Some(dns), ..self }
     }
 
     /// Runs the ingress controller for Ingresses and Gateways. Their statuses report the addresses of the
-    /// first [node](Self::node).
+    /// first [node](Self::node). The pod and Service CIDRs are added to its `cluster_networks`. Default: none.
     ///
     /// Requires the `ingress` feature.
     #[cfg(feature = "ingress")]
@@ -399,14 +400,13 @@ impl Builder {
         Self { ingress: Some(ingress), ..self }
     }
 
-    /// Enforces NetworkPolicies on every node that has a [dataplane](Node::dataplane). To delay new pods
-    /// until their policies are enforced, use [`NetworkPolicyEnforcer::guard`](crate::NetworkPolicyEnforcer::guard) and
-    /// [`Node::network_policies`].
+    /// Also applies NetworkPolicies to the [dataplanes](Node::dataplane) of simulated nodes, for example to test
+    /// one. Nodes with real containers [enforce them](Node#networkpolicies) in any case.
     pub fn network_policies(self) -> Self {
         Self { network_policies: true, ..self }
     }
 
-    /// Serves `metrics.k8s.io` from the kubelets' metrics, for `kubectl top` and autoscalers.
+    /// Serves `metrics.k8s.io` from the kubelets' metrics, for `kubectl top` and autoscalers. Default: not served.
     pub fn metrics_api(self) -> Self {
         Self { metrics_api: true, ..self }
     }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -18,9 +17,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::clients::InProcessTransport;
 use crate::component_status::ComponentStatuses;
+use crate::defaults::ClusterDefaults;
 use crate::kubelets::{self, KubeletConnector, RemoteKubeletConnector};
 use crate::node::registration;
-use crate::{ComponentAssembler, Error, NetworkPolicyEnforcer, Node, Result, RunningNode, clients, rbac};
+use crate::{ComponentAssembler, Error, Node, Result, RunningNode, clients, rbac};
 
 /// An in-process Kubernetes cluster. Cheap to clone. The cluster stops when the last clone is dropped,
 /// and its clients then get 503.
@@ -33,20 +33,13 @@ pub struct Cluster {
     pub(crate) kubelets: Arc<KubeletConnector<RemoteKubeletConnector>>,
     pub(crate) roles: ComponentStatuses,
     pub(crate) seed: Option<u64>,
-    pub(crate) node_defaults: NodeDefaults,
+    pub(crate) defaults: Arc<ClusterDefaults>,
     pub(crate) addon_roles: Arc<OnceCell<()>>,
     pub(crate) metrics_api: Arc<OnceCell<()>>,
     /// The stop token of each node that has been started, by name.
     pub(crate) running_nodes: Arc<Mutex<BTreeMap<String, CancellationToken>>>,
     /// Stops the cluster when the last clone is dropped. `None` if the caller provided the supervisor.
     pub(crate) _stop: Option<Arc<[DropGuard; 2]>>,
-}
-
-/// The defaults that the builder applies to every node.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct NodeDefaults {
-    pub(crate) cluster_dns: Option<IpAddr>,
-    pub(crate) network_policies: bool,
 }
 
 impl Cluster {
@@ -167,14 +160,11 @@ impl Cluster {
 
     async fn start_node(&self, mut node: Node) -> Result<CancellationToken> {
         node.config.seed ^= self.seed.unwrap_or_default();
-        if node.config.cluster_dns.is_empty() {
-            node.config.cluster_dns.extend(self.node_defaults.cluster_dns);
+        self.defaults.configure_node(&mut node);
+        if self.serves("networking.k8s.io", "networkpolicies") {
+            self.defaults.configure_policies(&mut node);
         }
-        if self.node_defaults.network_policies && node.policies.is_none() {
-            node.policies =
-                node.proxy.as_ref().map(|(dataplane, _)| NetworkPolicyEnforcer::new(dataplane.clone()));
-        }
-        if node.policies.is_some() || node.dns.is_some() {
+        if node.policies.needs_roles() || node.dns.is_some() {
             self.grant_addon_roles().await;
         }
         let name = node.config.node_name.clone();

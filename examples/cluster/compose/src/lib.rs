@@ -1,7 +1,7 @@
-//! An internal crate: use `kube-cluster`, which re-exports it and documents its use.
+//! Internal crate, without a stable API: the Kubernetes components composed in one process, with pluggable backends.
 //!
-//! This crate composes the Kubernetes components in one process, with pluggable backends. It parses no command
-//! line, and installs no log subscriber or signal handler.
+//! `kube-cluster` re-exports what users need of it. It parses no command line, and installs no log subscriber or
+//! signal handler.
 //!
 //! # Start here
 //! | Item | Purpose |
@@ -20,7 +20,7 @@
 //! | `error`, `objects`, `clients`, `client_metrics`, `rbac`, `certificates`, `wrap` | Errors, API access, and the components' identities and permissions |
 //! | `blocking_pool`, `cores`, `background_runtime`, `supervisor`, `assembly`, `built_in` | Threads and tasks; the [`TaskSupervisor`] stops all components when one fails |
 //! | `store`, `compaction`, `component_status`, `kubelets`, `volumes` | Services of the control plane: the store's limits and compaction, the path to kubelets, and local volumes |
-//! | `endpoint_address`, `policy_gate`, `policies`, `dns`, `node`, `ingress` | A node and its add-ons |
+//! | `endpoint_address`, `policies`, `dns`, `node`, `ingress`, `defaults` | A node, its add-ons, and what they take from their cluster |
 //! | `cluster`, `serve`, `builder` | The running cluster, its TLS listener, and its startup |
 //! | `testing` | The test cluster |
 
@@ -36,6 +36,7 @@ mod cluster;
 mod compaction;
 mod component_status;
 pub mod cores;
+mod defaults;
 mod dns;
 mod endpoint_address;
 mod error;
@@ -43,13 +44,10 @@ mod error;
 pub mod ingress;
 pub mod kubelets;
 mod node;
-#[doc(hidden)]
 pub mod objects;
 mod policies;
-mod policy_gate;
 pub mod rbac;
 mod serve;
-#[doc(hidden)]
 pub mod store;
 mod supervisor;
 #[cfg(any(feature = "testing", feature = "test-cluster"))]
@@ -58,12 +56,9 @@ pub mod volumes;
 pub mod wrap;
 
 pub use assembly::ComponentAssembler;
-#[doc(hidden)]
 pub use background_runtime::BackgroundRuntime;
-#[doc(hidden)]
 pub use blocking_pool::keep_blocking_thread;
 pub use builder::{Builder, StartingCluster};
-#[doc(hidden)]
 pub use client_metrics::{MeasuredService, PendingRequest};
 pub use cluster::Cluster;
 pub use dns::{ClusterDnsServer, DNS_ADDRESS_INDEX, configure_dns, nth_address};
@@ -72,5 +67,7 @@ pub use error::{Error, Failure, Result, explained};
 pub use ingress::IngressController;
 pub use k8s_openapi;
 pub use node::{CONTROL_PLANE_LABEL, Node, READY_TIMEOUT, RunningNode};
+#[cfg(target_os = "linux")]
+pub use policies::BridgeCheck;
 pub use policies::NetworkPolicyEnforcer;
 pub use supervisor::TaskSupervisor;

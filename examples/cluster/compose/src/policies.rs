@@ -1,5 +1,10 @@
 //! Enforces NetworkPolicies on a node.
 
+#[cfg(target_os = "linux")]
+mod bridge_check;
+mod fail_closed;
+mod gate;
+
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,9 +17,66 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::assembly::NetworkComponent;
-use crate::policy_gate::{GatedNetwork, GatedRuntime, PolicyGate};
 use crate::wrap::WrapperAdapter;
 use crate::{ComponentAssembler, rbac};
+use fail_closed::FailClosedRuntime;
+use gate::{GatedNetwork, GatedRuntime, PolicyGate};
+
+#[cfg(target_os = "linux")]
+pub use bridge_check::BridgeCheck;
+
+const COMPONENT: &str = "network policies";
+
+/// How a node treats NetworkPolicies.
+#[derive(Debug, Default)]
+pub(crate) enum PolicyEnforcement {
+    /// A [`Cluster`](crate::Cluster) decides. Without one the node ignores policies, as a kubelet does.
+    #[default]
+    Unset,
+    Enforcer(NetworkPolicyEnforcer),
+    /// The pods that a policy selects do not run.
+    FailClosed,
+    /// The pod network enforces policies itself.
+    External,
+}
+
+impl PolicyEnforcement {
+    pub(crate) fn of_real_node(dataplane: Option<&Arc<dyn Dataplane>>) -> Self {
+        match dataplane {
+            // A dataplane without this capability enforces no policies, or only a part of them.
+            Some(dataplane) if dataplane.honours_egress_to_node() => {
+                Self::Enforcer(NetworkPolicyEnforcer::new(dataplane.clone()))
+            }
+            _ => Self::FailClosed,
+        }
+    }
+
+    pub(crate) fn needs_roles(&self) -> bool {
+        matches!(self, Self::Enforcer(_) | Self::FailClosed)
+    }
+
+    /// Returns the component that watches the policies, and makes `runtime` depend on it.
+    pub(crate) fn install(
+        self,
+        runtime: &mut Arc<dyn Runtime>,
+        assembly: &ComponentAssembler,
+        node: &str,
+        stop: CancellationToken,
+    ) -> Option<NetworkComponent> {
+        match self {
+            Self::Unset | Self::External => None,
+            Self::Enforcer(enforcer) => {
+                *runtime = enforcer.guard_runtime(runtime.clone());
+                Some(enforcer.component(assembly, node, stop))
+            }
+            Self::FailClosed => {
+                let guarded = FailClosedRuntime::new(runtime.clone());
+                *runtime = Arc::new(WrapperAdapter(guarded.clone()));
+                Some(guarded.component(assembly.addon_client(rbac::POLICIES), node, stop))
+            }
+        }
+    }
+}
 
 /// A node's NetworkPolicy enforcer. Pass it to [`Node::network_policies`](crate::Node::network_policies).
 ///
@@ -56,7 +118,7 @@ impl NetworkPolicyEnforcer {
     }
 
     /// Makes containers wait for their pod's policies, unless the pod's network does already.
-    pub(crate) fn guard_runtime(&self, runtime: Arc<dyn Runtime>) -> Arc<dyn Runtime> {
+    fn guard_runtime(&self, runtime: Arc<dyn Runtime>) -> Arc<dyn Runtime> {
         let is_network_guarded = self.gate.receiver_count() > 0;
         if is_network_guarded {
             return runtime;
@@ -64,7 +126,7 @@ impl NetworkPolicyEnforcer {
         Arc::new(WrapperAdapter(GatedRuntime { runtime, gate: PolicyGate(self.gate.subscribe()) }))
     }
 
-    pub(crate) fn component(
+    fn component(
         self,
         assembly: &ComponentAssembler,
         node: &str,
@@ -79,7 +141,7 @@ impl NetworkPolicyEnforcer {
 
         self.gate.send_replace(Some(enforcer.gate()));
         NetworkComponent {
-            name: "network policies",
+            name: COMPONENT,
             ready: enforcer.ready(),
             run: enforcer.run(stop).err_into().boxed(),
         }

@@ -27,6 +27,56 @@ async fn dns_resolves_service_cluster_ip() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(start_paused = true)]
+async fn dns_answers_only_the_cluster_unless_clients_are_set() -> Result<()> {
+    let cluster_clients = ["10.244.0.0/16", "127.0.0.0/8", "::1/128", "127.0.0.1/32", "198.18.0.1/32"];
+    for (clients, expected) in [(None, &cluster_clients[..]), (Some("192.0.2.0/24"), &["192.0.2.0/24"])] {
+        let mut config = kube_netproxy::dns::Config::default();
+        if let Some(clients) = clients {
+            config.clients = vec![clients.parse().unwrap()];
+        }
+        let (sender, snapshots) = tokio::sync::watch::channel(Vec::new());
+        let dns = ClusterDnsServer::bind(([127, 0, 0, 1], 0).into(), config).await?;
+        let dns = dns.configure(|server| server.with_snapshots(sender));
+
+        let _cluster = TestCluster::builder().with(|cluster| cluster.dns(dns)).start().await?;
+        tokio::time::sleep(TIMEOUT).await;
+        let snapshot: serde_json::Value = serde_json::from_slice(&snapshots.borrow()).unwrap();
+        assert_eq!(snapshot["clients"], serde_json::json!(expected));
+    }
+    Ok(())
+}
+
+#[cfg(feature = "ingress")]
+#[tokio::test(start_paused = true)]
+async fn ingress_refuses_unclaimed_address_in_the_pod_cidr() -> Result<()> {
+    use kube_cluster::k8s_openapi::api::core::v1::Event;
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let ingress = kube_cluster::IngressController::new(Some(listener), None);
+    let cluster = TestCluster::builder().with(|cluster| cluster.ingress(ingress)).start().await?;
+
+    for manifest in [
+        "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: deny, namespace: kube-public},
+            spec: {podSelector: {}}}",
+        "{apiVersion: v1, kind: Service, metadata: {name: manual}, spec: {ports: [{port: 80}]}}",
+        "{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, addressType: IPv4,
+            metadata: {name: manual, labels: {kubernetes.io/service-name: manual}},
+            endpoints: [{addresses: [10.244.77.7]}], ports: [{port: 80}]}",
+        "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web},
+            spec: {defaultBackend: {service: {name: manual, port: {number: 80}}}}}",
+    ] {
+        cluster.apply(manifest).await?;
+    }
+    tokio::time::sleep(TIMEOUT).await;
+
+    let warnings = kube::api::ListParams::default().fields("type=Warning");
+    let events = kube::Api::<Event>::all(cluster.admin()).list(&warnings).await?.items;
+    let messages = Vec::from_iter(events.into_iter().filter_map(|event| event.message));
+    assert!(messages.iter().any(|message| message.contains("10.244.77.7")), "{messages:?}");
+    Ok(())
+}
+
 #[cfg(feature = "ingress")]
 #[tokio::test]
 async fn ingress_routes_host_with_default_class() -> Result<()> {

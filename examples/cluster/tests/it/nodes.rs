@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Node as NodeObject, Pod};
 use kube::Api;
-use kube_cluster::testing::NodeConfig;
+use kube_cluster::testing::{Level, NodeConfig};
 use kube_cluster::{Cluster, Node, Result, TestCluster};
 use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::Runtime;
@@ -91,5 +91,15 @@ async fn start_removes_only_initial_not_ready_taint() -> Result<()> {
         let node = cluster.object("v1", "Node", "gpu").get().await?;
         assert_eq!(node["spec"]["taints"], json!([{"key": "ml", "value": "yes", "effect": "NoSchedule"}]));
     }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn kubelet_reports_the_version_that_the_cluster_serves() -> Result<()> {
+    let cluster = TestCluster::builder().level(Level::V1_36).start().await?;
+
+    let node = cluster.object("v1", "Node", "node-1").get().await?;
+    let served = cluster.admin().apiserver_version().await?;
+    assert_eq!(node["status"]["nodeInfo"]["kubeletVersion"], served.git_version);
     Ok(())
 }

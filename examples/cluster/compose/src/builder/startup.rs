@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 use super::Builder;
 use super::election::ElectedComponent;
 use crate::clients::{self, ADMIN_ACCOUNT, ClientFactory};
-use crate::cluster::NodeDefaults;
 use crate::component_status::ComponentStatuses;
+use crate::defaults::ClusterDefaults;
 use crate::kubelets::{KubeletConnector, RemoteKubeletConnector};
 use crate::{Cluster, ClusterDnsServer, ComponentAssembler, Error, Node, Result, compaction, node, volumes};
 
@@ -63,7 +63,7 @@ impl StartingCluster {
         let privileged = builder.privileged || !has_roles;
         let clients = ClientFactory::InProcess { transport: transport.clone(), privileged };
         let assembly = ComponentAssembler::new(clients, supervisor, clock);
-        let node_defaults = node_defaults(&mut builder);
+        let defaults = Arc::new(cluster_defaults(&mut builder));
         let cluster = Cluster {
             api,
             store,
@@ -72,7 +72,7 @@ impl StartingCluster {
             kubelets,
             roles,
             seed,
-            node_defaults,
+            defaults,
             addon_roles: Arc::default(),
             metrics_api: Arc::default(),
             running_nodes: Arc::default(),
@@ -143,7 +143,6 @@ impl StartingCluster {
     ///
     /// # Errors
     /// Returns an error if the scheduler's configuration is invalid.
-    #[doc(hidden)]
     pub fn spawn_scheduler(&mut self) -> Result<()> {
         if !replace(&mut self.remaining.no_scheduler, true) {
             self.spawned_scheduler = Some(self.cluster.spawn_scheduler(take(&mut self.remaining.scheduler))?);
@@ -187,7 +186,8 @@ impl StartingCluster {
             cluster.start_metrics_api().await;
         }
         #[cfg(feature = "ingress")]
-        if let Some(ingress) = builder.ingress {
+        if let Some(mut ingress) = builder.ingress {
+            cluster.defaults.configure_ingress(&mut ingress.config);
             cluster.grant_addon_roles().await;
             if let Some(ready) =
                 cluster.assembly.start_ingress(ingress, &first.node_name, first.node_ips).await?
@@ -218,19 +218,38 @@ async fn api_builder(builder: &mut Builder, store: Arc<dyn Store>) -> Result<kub
     for (host, webhook) in take(&mut builder.webhooks) {
         config.webhooks.insert(host, webhook);
     }
+    builder.api = config.clone();
     Ok(api)
 }
 
-fn node_defaults(builder: &mut Builder) -> NodeDefaults {
-    let default_dns_ip = crate::nth_address(builder.api.service_cidr, crate::DNS_ADDRESS_INDEX);
-    let cluster_dns = builder.dns.as_mut().and_then(|dns| {
-        dns.service_ip = dns.service_ip.or(default_dns_ip);
-        dns.service_ip
-    });
-    NodeDefaults { cluster_dns, network_policies: builder.network_policies }
+fn cluster_defaults(builder: &mut Builder) -> ClusterDefaults {
+    let mut defaults = ClusterDefaults {
+        // The controller manager reports a CIDR that is invalid.
+        pod_cidrs: builder
+            .controllers
+            .cluster_cidr
+            .split(',')
+            .filter_map(|cidr| cidr.trim().parse().ok())
+            .collect(),
+        service_cidrs: [builder.api.service_cidr]
+            .into_iter()
+            .chain(builder.api.secondary_service_cidr)
+            .collect(),
+        has_simulated_policies: builder.network_policies,
+        ..ClusterDefaults::default()
+    };
+
+    if let Some(dns) = &mut builder.dns {
+        dns.service_ip =
+            dns.service_ip.or(crate::nth_address(builder.api.service_cidr, crate::DNS_ADDRESS_INDEX));
+        defaults.dns_ip = dns.service_ip;
+        defaults.domain = Some(dns.config.cluster_domain.clone());
+    }
+    defaults
 }
 
-async fn start_dns(cluster: &Cluster, dns: ClusterDnsServer, node: &str) -> Result<()> {
+async fn start_dns(cluster: &Cluster, mut dns: ClusterDnsServer, node: &str) -> Result<()> {
+    cluster.defaults.configure_dns(&mut dns);
     cluster.grant_addon_roles().await;
     let supervisor = cluster.assembly.supervisor();
     let dns = dns.component(&cluster.assembly, node, supervisor.shutdown())?;

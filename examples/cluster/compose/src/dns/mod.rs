@@ -1,5 +1,6 @@
 //! Cluster DNS: a per-node DNS server behind the Service `kube-system/kube-dns`.
 
+mod clients;
 mod endpoints;
 mod rbac;
 
@@ -10,10 +11,11 @@ use futures::FutureExt;
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Service;
 use kube::Client;
+use kube_ctrl_informer::seed_for;
 use kube_netproxy::dns::{Config, Dns as Server};
 use serde_json::json;
 use tokio::net::{TcpListener, UdpSocket};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::assembly::{CustomizeFn, NetworkComponent};
@@ -22,11 +24,9 @@ use crate::{ComponentAssembler, Error, Failure, Result, objects};
 use endpoints::DnsEndpointsReconciler;
 
 /// The index of the DNS Service's cluster IP in the Service CIDR, as in kubeadm.
-#[doc(hidden)]
 pub const DNS_ADDRESS_INDEX: u32 = 10;
 
 /// Returns the `n`th address of a CIDR, or `None` if that is out of range.
-#[doc(hidden)]
 pub fn nth_address(range: IpNet, n: u32) -> Option<IpAddr> {
     let address = match range.network() {
         IpAddr::V4(first) => IpAddr::V4(u32::from(first).checked_add(n)?.into()),
@@ -37,6 +37,9 @@ pub fn nth_address(range: IpNet, n: u32) -> Option<IpAddr> {
 
 /// A DNS server for the cluster domain. Pass it to [`Builder::dns`](crate::Builder::dns) or
 /// [`Node::dns`](crate::Node::dns).
+///
+/// In a [`Cluster`](crate::Cluster) it answers only the pod CIDRs, the nodes and its own host, unless
+/// [`Config::clients`] names others.
 ///
 /// ```
 /// # use kube_cluster_compose as kube_cluster;
@@ -61,7 +64,9 @@ pub struct ClusterDnsServer {
     udp: UdpSocket,
     tcp: TcpListener,
     address: SocketAddr,
-    config: Config,
+    pub(crate) config: Config,
+    /// Whether the addresses of all Nodes are clients too.
+    answers_nodes: bool,
     pub(crate) service_ip: Option<IpAddr>,
     pod_selector: Option<String>,
     /// The mutex exists only to keep [`Node`](crate::Node) `Sync`.
@@ -96,6 +101,7 @@ impl ClusterDnsServer {
             tcp,
             address,
             config,
+            answers_nodes: false,
             service_ip: None,
             pod_selector: None,
             customizers: Mutex::default(),
@@ -126,6 +132,14 @@ impl ClusterDnsServer {
         self
     }
 
+    /// Restricts the server to the cluster's own clients, unless the caller has chosen some.
+    pub(crate) fn default_to_cluster_clients(&mut self, pod_cidrs: &[IpNet]) {
+        if self.config.clients == Config::default().clients {
+            self.config.clients = clients::cluster_networks(pod_cidrs, self.address.ip());
+            self.answers_nodes = true;
+        }
+    }
+
     /// Returns the node label through which the control plane discovers this DNS server.
     pub(crate) fn node_label(&self) -> (String, String) {
         (endpoints::DNS_PORT_LABEL.to_owned(), self.address.port().to_string())
@@ -137,10 +151,16 @@ impl ClusterDnsServer {
         node: &str,
         stop: CancellationToken,
     ) -> Result<NetworkComponent> {
-        let Self { udp, tcp, address, config, service_ip, pod_selector, customizers: changes } = self;
+        let Self { udp, tcp, address, config, answers_nodes, service_ip, pod_selector, customizers } = self;
         let (assembly, client) = (assembly.clone(), assembly.addon_client("coredns"));
-        let server = Server::new(client.clone(), config).map_err(Error::for_component("cluster DNS"))?;
-        let server = changes.into_inner().into_iter().fold(server, |server, change| change(server));
+        let mut server = Server::new(client.clone(), config).map_err(Error::for_component("cluster DNS"))?;
+        let mut node_tracker = None;
+        if answers_nodes {
+            let (sender, addresses) = watch::channel(Vec::new());
+            server = server.with_clients(addresses);
+            node_tracker = Some(clients::track_nodes(assembly.admin(), seed_for(node), sender));
+        }
+        let server = customizers.into_inner().into_iter().fold(server, |server, change| change(server));
         let server = configure_dns(server, node);
         // Every node finds the same problems in the ConfigMaps, so workers only log them.
         let server = if assembly.is_control_plane() { server.with_events() } else { server };
@@ -150,6 +170,10 @@ impl ClusterDnsServer {
             .filter(|_| is_valid_endpoint_address(address.ip()))
             .map(|ip| dns_service(ip, address.port()));
         let run = async move {
+            if let Some(tracker) = node_tracker {
+                let tracker = stop.clone().run_until_cancelled_owned(tracker);
+                assembly.supervisor.spawn_infallible("cluster DNS", tracker.map(drop));
+            }
             if assembly.is_control_plane() {
                 let installed = async {
                     install(&assembly, service, endpoints).await;
@@ -164,7 +188,6 @@ impl ClusterDnsServer {
 }
 
 /// Makes a server on `node` follow that node's pods and the cluster's ConfigMaps.
-#[doc(hidden)]
 pub fn configure_dns(server: Server, node: &str) -> Server {
     let server = server.with_pods_of(node).with_config_map("kube-system", rbac::CONFIG_MAP);
     server.with_custom_config_map("kube-system", rbac::CUSTOM_CONFIG_MAP)

@@ -17,6 +17,7 @@ use kube_node::{Capacity, Clock, Config, Kubelet, PodFilesMode};
 use tokio::net::TcpListener;
 
 use crate::assembly::CustomizeFn;
+use crate::policies::PolicyEnforcement;
 use crate::volumes::FOLDERS;
 use crate::{ClusterDnsServer, Failure, NetworkPolicyEnforcer};
 
@@ -58,13 +59,24 @@ const SIMULATED_CAPACITY: Capacity =
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # NetworkPolicies
+/// | Node | A pod that a policy selects |
+/// |---|---|
+/// | Has a [dataplane](Self::dataplane) that enforces policies, such as nftables | Starts once its rules apply |
+/// | Has another dataplane, or none | Does not start, and is stopped if it runs; an Event names the policy |
+/// | Is [simulated](Self::simulated), or its runtime is | Runs, since it has no traffic |
+///
+/// [`network_policies`](Self::network_policies) and [`without_network_policies`](Self::without_network_policies)
+/// override this.
 #[must_use]
 pub struct Node {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) config: Config,
     pub(crate) storage: Vec<Arc<dyn StoragePlugin>>,
     pub(crate) proxy: Option<(Arc<dyn Dataplane>, kube_netproxy::Config)>,
-    pub(crate) policies: Option<NetworkPolicyEnforcer>,
+    pub(crate) policies: PolicyEnforcement,
+    pub(crate) is_simulated: bool,
     pub(crate) dns: Option<ClusterDnsServer>,
     #[cfg(feature = "embedded")]
     routes: Option<kube_node::network::mesh::Mesh>,
@@ -95,11 +107,12 @@ impl Node {
     /// Creates a node from a complete kubelet configuration.
     pub fn with_config(runtime: Arc<dyn Runtime>, config: Config) -> Self {
         Self {
+            is_simulated: runtime.is_simulated(),
             runtime,
             config,
             storage: Vec::new(),
             proxy: None,
-            policies: None,
+            policies: PolicyEnforcement::Unset,
             dns: None,
             #[cfg(feature = "embedded")]
             routes: None,
@@ -120,7 +133,7 @@ impl Node {
             node_ips: vec![IpAddr::from([192, 0, 2, 1])],
             ..Config::default()
         };
-        Self::with_config(runtime, config)
+        Self { is_simulated: true, ..Self::with_config(runtime, config) }
     }
 
     /// Creates the builder's `n`th simulated node, counting from 1. Its pods' PVCs are provisioned in memory.
@@ -163,8 +176,8 @@ impl Node {
         self
     }
 
-    /// Runs a kube-proxy that programs `dataplane`. The node's name and IPs are filled into `config`.
-    /// Default: no kube-proxy.
+    /// Runs a kube-proxy that programs `dataplane`, which also gets the [NetworkPolicies](Self#networkpolicies).
+    /// The node's name and IPs are filled into `config`. Default: no kube-proxy.
     pub fn dataplane(self, dataplane: Arc<dyn Dataplane>, config: kube_netproxy::Config) -> Self {
         Self { proxy: Some((dataplane, config)), ..self }
     }
@@ -186,15 +199,19 @@ impl Node {
     }
 
     /// Wraps the kubelet's API client, for example to hold its requests back.
-    #[doc(hidden)]
     pub fn wrap_client(mut self, wrap: impl FnOnce(kube::Client) -> kube::Client + Send + 'static) -> Self {
         self.hooks.get_mut().kubelet_client.push(Box::new(wrap));
         self
     }
 
-    /// Enforces NetworkPolicies for the node's pods. Default: not enforced.
+    /// Enforces NetworkPolicies with `policies`, instead of the node's [dataplane](Self::dataplane).
     pub fn network_policies(self, policies: NetworkPolicyEnforcer) -> Self {
-        Self { policies: Some(policies), ..self }
+        Self { policies: PolicyEnforcement::Enforcer(policies), ..self }
+    }
+
+    /// Leaves NetworkPolicies to a pod network that enforces them itself, such as Calico or Cilium.
+    pub fn without_network_policies(self) -> Self {
+        Self { policies: PolicyEnforcement::External, ..self }
     }
 
     /// Runs a cluster DNS server on this node. Default: none.
@@ -216,7 +233,6 @@ impl Node {
     }
 
     /// Sets the connection limits and the reloadable TLS configuration of the listener of [`Node::listen`].
-    #[doc(hidden)]
     pub fn serve_config(mut self, config: ServeConfig) -> Self {
         self.hooks.get_mut().serve_config = config;
         self

@@ -34,14 +34,13 @@ pub struct RunningNode {
 
 impl ComponentAssembler {
     /// Starts a node's components without waiting for their readiness. Must be called within a tokio runtime.
+    /// Unlike [`Cluster::add_node`](crate::Cluster::add_node), it adds no defaults: only a node with
+    /// [an enforcer](Node::network_policies) applies NetworkPolicies.
     ///
     /// # Errors
     /// Returns an error if the node's configuration is invalid, in which case no component has started.
     pub fn start_node(&self, mut node: Node) -> Result<RunningNode> {
         let stop = self.supervisor.shutdown().child_token();
-        if let Some(policies) = &node.policies {
-            node.runtime = policies.guard_runtime(node.runtime);
-        }
         let components = node.network_components(self, &stop)?;
         let Node { runtime, config, storage, listener, hooks, .. } = node;
         let hooks = hooks.into_inner();
@@ -105,8 +104,8 @@ impl Node {
             let proxy = self.hooks.get_mut().proxy.drain(..).fold(proxy, |proxy, change| change(proxy));
             components.push(proxy_component(proxy, stop.clone()));
         }
-        components
-            .extend(self.policies.take().map(|policies| policies.component(assembly, &name, stop.clone())));
+        let policies = std::mem::take(&mut self.policies);
+        components.extend(policies.install(&mut self.runtime, assembly, &name, stop.clone()));
         #[cfg(feature = "embedded")]
         components.extend(self.routes.take().map(|mesh| {
             let ready = mesh.ready();
