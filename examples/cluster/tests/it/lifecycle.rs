@@ -41,7 +41,7 @@ async fn cluster_with_only_own_kinds_starts() -> Result<()> {
 
 #[tokio::test(start_paused = true)]
 async fn kind_of_later_version_says_how_to_select_it() -> Result<()> {
-    let cluster = start_cluster().await;
+    let cluster = TestCluster::builder().level(Level::V1_35).start().await?;
     let manifest = "{apiVersion: certificates.k8s.io/v1, kind: ClusterTrustBundle, metadata: {name: b}}";
     for error in [
         cluster.apply(manifest).await.unwrap_err(),

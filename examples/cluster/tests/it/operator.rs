@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolumeClaim, Pod};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
 use kube::runtime::controller::{Action, Controller};
 use kube::{Api, Client, Resource, ResourceExt};
+use kube_cluster::testing::Fault;
 use kube_cluster::{Result, TestCluster};
 use serde_json::Value;
 
@@ -128,4 +129,28 @@ async fn apply_rejects_invalid_manifest_with_cause() {
         let error = cluster.apply(manifest).await.unwrap_err().to_string();
         assert!(error.contains(cause), "{manifest}: {error}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn wait_timeout_reports_each_refused_request_once() -> Result<()> {
+    let cluster = TestCluster::builder().timeout(Duration::from_secs(5)).start().await?;
+    let maps = Api::<ConfigMap>::default_namespaced(cluster.service_account_client("default", "operator"));
+    for name in ["a", "b", "c"] {
+        let mut map = ConfigMap::default();
+        map.metadata.name = Some(name.into());
+        let error = maps.create(&Default::default(), &map).await.unwrap_err();
+        assert!(error.to_string().contains("cannot create resource"), "{error}");
+    }
+
+    // Neither an absent object nor an injected fault is a refusal.
+    let pods = Api::<Pod>::default_namespaced(cluster.client());
+    cluster.inject(Fault::unavailable().on("pods"));
+    assert!(pods.get_opt("p").await.is_err());
+    assert!(pods.get_opt("p").await?.is_none());
+
+    let report = cluster.wait_for("a", |_: &ConfigMap| true).await.unwrap_err().to_string();
+    let refusals = Vec::from_iter(report.lines().filter(|line| line.starts_with("  ")));
+    let expected = "  create configmaps by system:serviceaccount:default:operator, 3 times: 403 Forbidden: ";
+    assert!(matches!(refusals[..], [line] if line.starts_with(expected)), "{report}");
+    Ok(())
 }

@@ -1,43 +1,47 @@
 //! Tests an operator that uses kube 4 with a `TestCluster`, which uses a later major version.
 
 use futures::StreamExt;
-use k8s_openapi::api::core::v1::Pod;
-use kube::api::{DeleteParams, Patch, PatchParams};
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::{Patch, PatchParams};
 use kube::runtime::{WatchStreamExt, watcher};
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, Client, CustomResource, CustomResourceExt, Resource, ResourceExt};
 use kube_cluster::TestCluster;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-const POD: &str = "
-apiVersion: v1
-kind: Pod
-metadata: {name: web}
-spec: {containers: [{name: web, image: web}]}
-";
-
-#[tokio::main(flavor = "current_thread", start_paused = true)]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let cluster = TestCluster::builder().start().await?;
-    let pods = Api::<Pod>::default_namespaced(Client::new(cluster.service(), "default"));
-    cluster.spawn(label_pods(pods.clone()));
-
-    cluster.apply(POD).await?;
-    let web = cluster.object("v1", "Pod", "web");
-    web.wait_for(|pod| pod["metadata"]["labels"]["seen"] == "true").await?;
-
-    let ready: Pod = serde_json::from_value(web.wait_ready().await?)?;
-    pods.delete(&ready.name_any(), &DeleteParams::default()).await?;
-    Ok(web.wait_deleted().await?)
+#[derive(Clone, Debug, CustomResource, Deserialize, JsonSchema, Serialize)]
+#[kube(group = "example.com", version = "v1", kind = "Website", namespaced)]
+struct WebsiteSpec {
+    text: String,
 }
 
-/// The operator, which labels each new pod.
-async fn label_pods(pods: Api<Pod>) {
-    let label = Patch::Merge(json!({"metadata": {"labels": {"seen": "true"}}}));
-    let config = watcher::Config::default().labels("!seen");
-    let mut unlabelled = watcher(pods.clone(), config).applied_objects().boxed();
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn main() -> kube_cluster::Result<()> {
+    let cluster = TestCluster::builder().install(&Website::crd()).start().await?;
+    cluster.spawn(operator(Client::new(cluster.service(), "default")));
 
-    while let Some(pod) = unlabelled.next().await {
-        let name = pod.expect("the test injects no faults").name_any();
-        pods.patch(&name, &PatchParams::default(), &label).await.expect("the pod exists");
+    let site = cluster.apply_object(&Website::new("home", WebsiteSpec { text: "Hello".into() })).await?;
+    let page = cluster.object_of::<ConfigMap>("home");
+    page.wait_for(|page| page.data.as_ref().is_some_and(|data| data["index.html"] == "Hello")).await?;
+    assert_eq!(site.get().await?.spec.text, "Hello");
+
+    site.delete().await?;
+    page.wait_deleted().await
+}
+
+/// Keeps a ConfigMap with the text of each Website.
+async fn operator(client: Client) {
+    let pages = Api::<ConfigMap>::default_namespaced(client.clone());
+    let sites = Api::<Website>::default_namespaced(client);
+    let mut changes = watcher(sites, Default::default()).applied_objects().boxed();
+
+    while let Some(site) = changes.next().await {
+        let site = site.expect("the test injects no faults");
+        let data = [("index.html".to_owned(), site.spec.text.clone())];
+        let mut page = ConfigMap { data: Some(data.into()), ..ConfigMap::default() };
+        page.owner_references_mut().extend(site.controller_owner_ref(&()));
+
+        let params = PatchParams::apply("website-operator");
+        pages.patch(&site.name_any(), &params, &Patch::Apply(page)).await.expect("the page is valid");
     }
 }

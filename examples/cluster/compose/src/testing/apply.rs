@@ -21,7 +21,7 @@ impl TestCluster {
     /// Nothing is applied if the text does not parse.
     pub async fn apply(&self, manifests: &str) -> Result<()> {
         for object in parse(manifests, &mut AliasBudget::default())? {
-            self.apply_object(object).await?;
+            self.apply_json(&object).await?;
         }
         Ok(())
     }
@@ -34,12 +34,12 @@ impl TestCluster {
     /// does not parse.
     pub async fn apply_dir(&self, dir: impl AsRef<Path>) -> Result<()> {
         for (path, object) in read_manifests(dir.as_ref())? {
-            self.apply_object(object).await.map_err(|error| in_file(&path, &error))?;
+            self.apply_json(&object).await.map_err(|error| in_file(&path, &error))?;
         }
         Ok(())
     }
 
-    pub(super) async fn apply_object(&self, object: Value) -> Result<()> {
+    pub(super) async fn apply_json(&self, object: &Value) -> Result<()> {
         let text =
             |pointer: &str| object.pointer(pointer).and_then(Value::as_str).filter(|text| !text.is_empty());
         let required = |pointer: &str| {
@@ -68,7 +68,7 @@ impl TestCluster {
         api.patch(
             name,
             &PatchParams::apply("kube-cluster").force().validation_strict(),
-            &Patch::Apply(&object),
+            &Patch::Apply(object),
         )
         .await?;
         Ok(())

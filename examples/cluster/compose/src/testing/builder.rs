@@ -8,10 +8,12 @@ use futures::future::{BoxFuture, try_join_all};
 use kube::CustomResourceExt;
 use kube_api::admission::InProcessWebhook;
 use kube_api::{Clock, Level};
+use serde::Serialize;
 use serde_json::Value;
 
 use super::history::HistoryRecorder;
 use super::network::TestNetwork;
+use super::object::to_json;
 use super::sequencer::Sequencer;
 use super::{NodeConfig, TestCluster, TestNode, credentials, epoch, not_ready};
 use crate::node::numbered_name;
@@ -22,19 +24,19 @@ pub(super) const SEED_VARIABLE: &str = "KUBE_TEST_SEED";
 /// The time after which a start is considered hung.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Builds a [`TestCluster`]. The default has one node and all controllers, and serves Kubernetes 1.35.
+/// Builds a [`TestCluster`]. The default has one node and all controllers, and serves the newest Kubernetes
+/// version.
 ///
 /// ```
 /// # use kube_cluster_compose as kube_cluster;
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), kube_cluster::Failure> {
-/// use kube_cluster::testing::{Level, NodeConfig, TestCluster};
+/// use kube_cluster::testing::{NodeConfig, TestCluster};
 ///
 /// let gpu = NodeConfig::new("gpu").capacity("example.com/gpu", "2");
-/// let cluster = TestCluster::builder().level(Level::V1_37).nodes(2).node(gpu).start().await?;
+/// let cluster = TestCluster::builder().nodes(2).node(gpu).start().await?;
 ///
 /// assert_eq!(cluster.nodes().len(), 3);
-/// assert_eq!(cluster.client().apiserver_version().await?.minor, "37");
 /// # Ok(())
 /// # }
 /// ```
@@ -44,7 +46,8 @@ pub struct TestBuilder {
     cluster: Builder,
     numbered_nodes: Option<usize>,
     nodes: Vec<NodeConfig>,
-    crds: Vec<Value>,
+    /// The objects to apply at the start, or why one could not be serialized.
+    objects: Vec<Result<Value>>,
     timeout: Option<Duration>,
     history_limit: usize,
 }
@@ -55,7 +58,7 @@ impl Default for TestBuilder {
             cluster: Builder::default(),
             numbered_nodes: None,
             nodes: Vec::new(),
-            crds: Vec::new(),
+            objects: Vec::new(),
             timeout: None,
             history_limit: 10_000,
         }
@@ -76,7 +79,7 @@ impl TestBuilder {
         self
     }
 
-    /// Sets the Kubernetes minor version to serve. Default: 1.35.
+    /// Sets the Kubernetes minor version to serve. Default: the newest.
     pub fn level(self, level: Level) -> Self {
         self.with(|cluster| cluster.level(level))
     }
@@ -87,9 +90,15 @@ impl TestBuilder {
         self.with(|cluster| cluster.seed(seed))
     }
 
-    /// Installs the CRD of a type that derives `CustomResource`.
-    pub fn crd<K: CustomResourceExt>(mut self) -> Self {
-        self.crds.push(serde_json::json!(K::crd()));
+    /// Installs the CRD of a type that derives `CustomResource`. With another version of kube, call
+    /// [`install`](Self::install).
+    pub fn crd<K: CustomResourceExt>(self) -> Self {
+        self.install(&K::crd())
+    }
+
+    /// Applies an object of any type at the start, after those of earlier calls, as in `.install(&Database::crd())`.
+    pub fn install(mut self, object: &impl Serialize) -> Self {
+        self.objects.push(to_json(object));
         self
     }
 
@@ -160,7 +169,7 @@ impl TestBuilder {
     /// With paused time, it also seeds this thread's `fastrand` generator, from which kube-rs takes its backoff jitter.
     ///
     /// # Errors
-    /// Returns an error if a component fails to start, or if a node or a CRD is invalid.
+    /// Returns an error if a component fails to start, or if a node or an installed object is invalid.
     pub fn start(self) -> BoxFuture<'static, Result<TestCluster>> {
         // An unboxed future would be compiled in every crate that polls it. Boxing compiles it once, in this crate.
         Box::pin(async {
@@ -196,8 +205,8 @@ impl TestBuilder {
         let timeout = self.timeout.unwrap_or(Duration::from_secs(if is_paused { 900 } else { 30 }));
         let history = HistoryRecorder::start(&cluster, self.history_limit).await?;
         let cluster = TestCluster { cluster, nodes, network, history, timeout };
-        for crd in self.crds {
-            cluster.apply_object(crd).await?;
+        for object in self.objects {
+            cluster.apply_json(&object?).await?;
         }
         Ok(cluster)
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use jiff::Timestamp;
 use kube::Resource;
+use kube::api::ApiResource;
 use kube_api::Clock;
 use kube_store::{Event, EventKind, KeyRange, Revision, WatchProgress, WatchRequest, WatchStream};
 use serde::de::DeserializeOwned;
@@ -14,7 +15,7 @@ use tokio::sync::watch;
 
 use super::TestCluster;
 use super::bounded_log::BoundedLog;
-use super::wait::{deserialize_object, split_object_name};
+use super::wait::split_object_name;
 use crate::{Cluster, Error, Result};
 
 /// One change to an object; see [`TestCluster::history`].
@@ -75,14 +76,18 @@ impl TestCluster {
     where
         K: Resource<DynamicType = ()> + DeserializeOwned,
     {
+        self.typed_object(name).history().await
+    }
+
+    pub(super) async fn states(&self, resource: &ApiResource, name: &str) -> Result<Vec<Value>> {
         let (namespace, name) = split_object_name(name);
         let mut changes = self.history().await?;
         changes.retain(|change| {
-            (change.kind.as_str(), change.group()) == (&*K::kind(&()), &*K::group(&()))
+            (change.kind.as_str(), change.group()) == (resource.kind.as_str(), resource.group.as_str())
                 && (change.name == name && ["", namespace].contains(&change.namespace.as_str()))
                 && change.action != ChangeAction::Deleted
         });
-        changes.iter().map(|change| deserialize_object(&change.object)).collect()
+        Ok(changes.into_iter().map(|change| change.object).collect())
     }
 }
 

@@ -6,9 +6,9 @@
 //! # async fn main() -> kube_cluster_compose::Result<()> {
 //! # use kube_cluster_compose as kube_cluster;
 //! use kube_cluster::k8s_openapi::api::batch::v1::Job;
-//! use kube_cluster::testing::{Level, Script, TestCluster};
+//! use kube_cluster::testing::{Script, TestCluster};
 //!
-//! let cluster = TestCluster::builder().level(Level::V1_37).start().await?;
+//! let cluster = TestCluster::builder().start().await?;
 //! let run_for = Some(std::time::Duration::from_secs(60));
 //! cluster.script("backup", Script { run_for, ..Script::default() });
 //! cluster.apply("
@@ -52,6 +52,7 @@ mod node_config;
 mod not_ready;
 mod object;
 mod readiness;
+mod refusals;
 mod report;
 mod requests;
 mod sequencer;

@@ -19,6 +19,7 @@ use super::LoggedRequest;
 use super::bounded_log::BoundedLog;
 use super::faults::FaultEffect;
 use super::injector::FaultInjector;
+use super::refusals::RefusalLog;
 use super::requests::PendingRequest;
 use super::sequencer::Sequencer;
 use super::served::later_version_hint;
@@ -37,6 +38,7 @@ pub(super) struct TestNetwork {
     pub(super) sequencer: Sequencer,
     pub(super) faults: FaultInjector,
     pub(super) requests: BoundedLog<LoggedRequest>,
+    pub(super) refusals: RefusalLog,
     /// The API server and the clock, which are created after the network.
     pub(super) server: OnceLock<(ApiServer, Clock)>,
     /// Cancelling this token closes the watches of the code under test.
@@ -72,6 +74,7 @@ impl TestNetwork {
             sequencer,
             faults: FaultInjector::default(),
             requests: BoundedLog::new(log_limit),
+            refusals: RefusalLog::default(),
             server: OnceLock::new(),
             test_watches: Mutex::default(),
             restart: Mutex::default(),
@@ -132,6 +135,7 @@ impl TestNetwork {
         let response =
             explain_not_found(api, &info, self.forward_with_faults(call, &mut pending.request).await);
         pending.request.code = response.status().as_u16();
+        let response = self.refusals.observe(&pending.request, response).await;
         response.map(|body| watches.into_iter().fold(body, Body::until_cancelled))
     }
 

@@ -16,7 +16,7 @@ const MAX_ITEMS: usize = 10;
 /// The maximum number of characters of a field's value.
 const MAX_VALUE_CHARS: usize = 120;
 
-/// Describes the object, and the pods in its namespace that are neither ready nor succeeded.
+/// Describes the object, the pods in its namespace that are neither ready nor succeeded, and the refused requests.
 pub(super) async fn failure_report(
     cluster: &TestCluster,
     resource: &ApiResource,
@@ -26,7 +26,7 @@ pub(super) async fn failure_report(
     let mut events = list(Api::all_with(cluster.admin(), &ApiResource::erase::<Event>(&()))).await;
     events.sort_by_key(|event| text(&event["metadata"]["resourceVersion"]).parse::<u64>().ok());
     let mut pods = list(cluster.dynamic_api(&ApiResource::erase::<Pod>(&()), namespace)).await;
-    // List items may lack their kind.
+    // List items lack their kind.
     pods.iter_mut().for_each(|pod| (pod["apiVersion"], pod["kind"]) = ("v1".into(), "Pod".into()));
     pods.retain(|pod| {
         !is_ready(pod)
@@ -44,6 +44,7 @@ pub(super) async fn failure_report(
         (pods.len() > MAX_ITEMS)
             .then(|| format!("and {} more pods that are not ready", pods.len() - MAX_ITEMS)),
     );
+    lines.extend(cluster.network.refusals.describe());
     lines.extend(describe_setup(cluster));
     lines.iter().flat_map(|line| ["\n", line.trim_end()]).collect()
 }
@@ -112,12 +113,16 @@ pub(super) fn reason_and_message(value: &Value) -> String {
 pub(super) fn mismatch(path: &str, actual: &Value, expected: &Value) -> String {
     let [actual, expected] = [actual, expected].map(|value| {
         let text = if value.is_null() { "unset".to_owned() } else { value.to_string() };
-        match text.char_indices().nth(MAX_VALUE_CHARS) {
-            Some((end, _)) => format!("{}...", &text[..end]),
-            None => text,
-        }
+        shorten(&text, MAX_VALUE_CHARS)
     });
     format!("{path} is {actual}, expected {expected}")
+}
+
+pub(super) fn shorten(text: &str, max_chars: usize) -> String {
+    match text.char_indices().nth(max_chars) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text.to_owned(),
+    }
 }
 
 fn text(value: &Value) -> &str {

@@ -27,26 +27,28 @@ pub(super) fn split_object_name(name: &str) -> (&str, &str) {
 /// An object is identified as `NAME` (cluster-scoped or in the `default` namespace) or as `NAMESPACE/NAME`.
 /// Waits poll, so they may miss a state that lasts less than 250 ms; [`history_of`](Self::history_of) does
 /// not. Every wait fails as soon as a component has failed or panicked.
+///
+/// These methods take the types of the re-exported `kube` and `k8s_openapi`. For those of another version, use
+/// [`object_of`](Self::object_of) or [`apply_object`](Self::apply_object).
 impl TestCluster {
     /// Gets the current state of an object.
     ///
     /// # Errors
     /// Returns an error if the object does not exist or cannot be deserialized as `K`.
     pub async fn get<K: Resource<DynamicType = ()> + DeserializeOwned>(&self, name: &str) -> Result<K> {
-        deserialize_object(&self.typed_object::<K>(name).get().await?)
+        self.typed_object(name).get().await
     }
 
     /// Waits until an object exists and satisfies `predicate`.
     ///
     /// # Errors
     /// Returns [`Error::Timeout`] with the status and Events of the object and of the unready pods in its
-    /// namespace.
+    /// namespace, and with the requests of the code under test that were refused.
     pub async fn wait_for<K>(&self, name: &str, predicate: impl Fn(&K) -> bool + Sync) -> Result<K>
     where
         K: Resource<DynamicType = ()> + DeserializeOwned,
     {
-        let predicate = |object: &Value| Ok(!object.is_null() && predicate(&deserialize_object(object)?));
-        deserialize_object(&self.poll(ApiResource::erase::<K>(&()), name, "the condition", &predicate).await?)
+        self.typed_object(name).wait_for(predicate).await
     }
 
     /// Waits until a workload has rolled out, a Job is complete, a PVC is bound, or any other object has the
@@ -60,7 +62,7 @@ impl TestCluster {
         &self,
         name: &str,
     ) -> Result<K> {
-        deserialize_object(&self.typed_object::<K>(name).wait_ready().await?)
+        self.typed_object(name).wait_ready().await
     }
 
     /// Waits until the object no longer exists.
@@ -72,8 +74,8 @@ impl TestCluster {
         self.typed_object::<K>(name).wait_deleted().await
     }
 
-    fn typed_object<K: Resource<DynamicType = ()>>(&self, name: &str) -> TestObject<'_> {
-        TestObject { cluster: self, resource: ApiResource::erase::<K>(&()), name: name.to_owned() }
+    pub(super) fn typed_object<K: Resource<DynamicType = ()>>(&self, name: &str) -> TestObject<'_, K> {
+        TestObject::new(self, ApiResource::erase::<K>(&()), name)
     }
 
     /// Polls an object until `predicate` accepts it. A missing object is passed as `null`.
@@ -84,7 +86,7 @@ impl TestCluster {
         goal: &str,
         predicate: &(dyn Fn(&Value) -> Result<bool> + Sync),
     ) -> Result<Value> {
-        self.check_version(&resource)?;
+        self.check_kind(&resource)?;
         let (namespace, name) = split_object_name(name);
         let start = Instant::now();
         let mut interval = POLL_INTERVALS.0;
@@ -136,9 +138,14 @@ impl TestCluster {
         self.dynamic_api(&resource, namespace)
     }
 
-    /// Fails for a built-in kind of a later Kubernetes version.
-    pub(super) fn check_version(&self, resource: &ApiResource) -> Result<()> {
+    /// Fails for a kind that no CRD can add: one without a name, or a built-in one of a later Kubernetes version.
+    pub(super) fn check_kind(&self, resource: &ApiResource) -> Result<()> {
         let ApiResource { api_version, kind, .. } = resource;
+        if api_version.is_empty() || kind.is_empty() {
+            let remedy = "name them with TestCluster::object(..).typed()";
+            return Err(Error::Invalid(format!("the object's type has no apiVersion and kind: {remedy}")));
+        }
+
         let hint = later_version_hint(self.api(), |kinds| kinds.of_object(api_version, kind).is_some());
         hint.map_or(Ok(()), |hint| Err(Error::Invalid(format!("{api_version} {kind} is not served: {hint}"))))
     }
@@ -150,8 +157,4 @@ impl TestCluster {
             format!("{} {} is not served: install its CRD first", resource.api_version, resource.kind)
         })
     }
-}
-
-pub(super) fn deserialize_object<K: DeserializeOwned>(object: &Value) -> Result<K> {
-    serde_json::from_str(&object.to_string()).map_err(|error| kube::Error::SerdeError(error).into())
 }

@@ -57,7 +57,7 @@ async fn preinstall(builder: TestBuilder, crds: &[&Value]) -> Result<()> {
 
 async fn apply_all(cluster: &TestCluster, objects: &[&Value]) -> Result<()> {
     for &object in objects {
-        cluster.apply_object(object.clone()).await.map_err(|error| {
+        cluster.apply_json(object).await.map_err(|error| {
             let kind = object["kind"].as_str().unwrap_or_default();
             Error::Invalid(format!(
                 "cannot set up {kind} {}: {}",

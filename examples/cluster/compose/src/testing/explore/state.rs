@@ -13,6 +13,7 @@ use super::aliases::Aliases;
 use super::generated::GeneratedValues;
 use super::step_gate::Step;
 use crate::Result;
+use crate::testing::object::from_json;
 use crate::testing::wait::split_object_name;
 
 /// All objects of the cluster at one revision, as [invariants](super::Explorer::invariant) see them. Objects
@@ -110,6 +111,14 @@ impl State {
             .iter()
             .filter(|(key, _)| is_resource(resource, &key.resource) || resolved.contains(&key.resource));
         matching.map(|(_, object)| object.value()).collect()
+    }
+
+    /// Like [`objects`](Self::objects), as a type from any version of kube or k8s-openapi.
+    ///
+    /// # Errors
+    /// Returns an error if an object cannot be deserialized as `K`.
+    pub fn list_as<K: DeserializeOwned>(&self, resource: &str) -> Result<Vec<K>> {
+        self.objects(resource).into_iter().map(from_json).collect()
     }
 
     /// Returns a copy for comparisons, which shares the objects.

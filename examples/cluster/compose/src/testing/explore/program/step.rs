@@ -138,7 +138,7 @@ impl ObjectStep {
         let get = async || api.get_opt(name).await.map(|object| json!(object));
 
         match self.action {
-            Action::Apply => cluster.apply_object(self.manifest.clone()).await?,
+            Action::Apply => cluster.apply_json(&self.manifest).await?,
             Action::Patch => {
                 api.patch(name, &PatchParams::default().validation_strict(), &Patch::Merge(&self.manifest))
                     .await?;
