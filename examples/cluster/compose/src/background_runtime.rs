@@ -15,7 +15,6 @@ const MAX_THREADS: usize = 8;
 /// An in-process request runs in its caller's task, and flow control does not apply to it. On the API server's
 /// runtime, every step of a remote request would wait for all runnable controllers, because tokio neither
 /// preempts nor prioritizes tasks. The kernel shares the CPUs between two runtimes in slices of milliseconds.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct BackgroundRuntime {
     handle: Handle,

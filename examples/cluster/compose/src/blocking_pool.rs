@@ -11,7 +11,6 @@ const INTERVAL: Duration = Duration::from_secs(4);
 /// When the machine is out of PIDs, `spawn_blocking` and every file operation of tokio wait for a thread of the pool,
 /// but panic if it has none. A longer `thread_keep_alive` would keep all threads of a burst, and their PIDs. The
 /// periodic task also starts a thread after a shortage, for work that is queued behind a long call.
-#[doc(hidden)]
 pub async fn keep_blocking_thread() {
     loop {
         if catch_unwind(|| drop(tokio::task::spawn_blocking(|| {}))).is_err() {

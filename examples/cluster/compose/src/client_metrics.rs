@@ -10,7 +10,6 @@ use tokio::time::Instant;
 use tower::Service;
 
 /// A service that records the status and the latency of each request, up to the response's headers.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct MeasuredService<S> {
     inner: S,
@@ -18,7 +17,6 @@ pub struct MeasuredService<S> {
 }
 
 /// A request whose response has not arrived.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct PendingRequest {
     recorder: Arc<ClientRequestRecorder>,

@@ -55,7 +55,7 @@ pub const PROVISIONER: &str = "local-path-provisioner";
 ///
 /// # Errors
 /// Returns an error if an API request fails or the permissions do not take effect.
-pub async fn grant_provisioner(admin: &Client) -> Result<(), Failure> {
+pub(crate) async fn grant_provisioner(admin: &Client) -> Result<(), Failure> {
     let write = ["create", "delete", "get", "list", "patch", "update", "watch"];
     let rules = [
         rule(&write, "", &["persistentvolumes"]),
@@ -73,14 +73,14 @@ pub async fn grant_provisioner(admin: &Client) -> Result<(), Failure> {
 }
 
 /// The ServiceAccount in `kube-system` of the NetworkPolicy enforcer.
-pub const POLICIES: &str = "network-policies";
+pub(crate) const POLICIES: &str = "network-policies";
 
 /// Allows the NetworkPolicy enforcer to watch pods, namespaces, NetworkPolicies, and the Nodes and
 /// EndpointSlices that locate built-in DNS and ingress, and to write Events.
 ///
 /// # Errors
 /// Returns an error if an API request fails or the permissions do not take effect.
-pub async fn grant_policies(admin: &Client) -> Result<(), Failure> {
+pub(crate) async fn grant_policies(admin: &Client) -> Result<(), Failure> {
     let rules = [
         rule(&LIST_WATCH, "", &["pods"]),
         rule(&LIST_WATCH, "", &["nodes"]),
@@ -135,13 +135,13 @@ pub async fn grant_ingress(admin: &Client) -> Result<(), Failure> {
 }
 
 /// The user name of the ServiceAccount that cluster DNS runs as.
-pub const DNS_ACCOUNT: &str = "system:serviceaccount:kube-system:coredns";
+pub(crate) const DNS_ACCOUNT: &str = "system:serviceaccount:kube-system:coredns";
 
 /// Grants cluster DNS the same ClusterRole as `kubeadm` does, and permission to write Events.
 ///
 /// # Errors
 /// Returns an error if an API request fails or the permissions do not take effect.
-pub async fn grant_dns(admin: &Client) -> Result<(), Failure> {
+pub(crate) async fn grant_dns(admin: &Client) -> Result<(), Failure> {
     let rules = [
         rule(&LIST_WATCH, "", &["endpoints", "services", "pods", "namespaces"]),
         rule(&LIST_WATCH, "discovery.k8s.io", &["endpointslices"]),
@@ -153,7 +153,7 @@ pub async fn grant_dns(admin: &Client) -> Result<(), Failure> {
 }
 
 /// The user name of the ServiceAccount that scrapes resource metrics from the kubelets.
-pub const METRICS_ACCOUNT: &str = "system:serviceaccount:kube-system:cluster-metrics";
+pub(crate) const METRICS_ACCOUNT: &str = "system:serviceaccount:kube-system:cluster-metrics";
 
 /// Grants the metrics scraper its permissions, and aggregates read access to metrics into the `admin`, `edit`
 /// and `view` roles, as upstream's metrics-server does. The role names differ from metrics-server's, so that
@@ -183,7 +183,6 @@ pub async fn grant_metrics(admin: &Client) -> Result<(), Failure> {
 
 /// Deletes the roles that earlier releases created under the names of upstream's metrics-server. The roles of
 /// a real metrics-server are recognized by their labels and kept.
-#[doc(hidden)]
 pub async fn revoke_old_metrics(admin: &Client) -> Result<(), Failure> {
     let roles = all::<ClusterRole>(admin);
     let bindings = all::<ClusterRoleBinding>(admin);

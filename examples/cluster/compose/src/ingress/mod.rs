@@ -23,7 +23,6 @@ use peers::{Confirmations, IngressNodeTracker, publish_node};
 use policy_check::EnforcedPolicies;
 
 pub use kube_netproxy_ingress::{Config, ForwardedPort, Identity, IngressProxy};
-#[doc(hidden)]
 pub use {classes::remove_classes, peers::label_node};
 
 /// An ingress controller with the default IngressClass `cluster`. Pass it to
