@@ -10,6 +10,8 @@ use kube_api::admission::InProcessWebhook;
 use kube_api::{Clock, Level};
 use serde::Serialize;
 use serde_json::Value;
+use tokio_util::task::AbortOnDropHandle;
+use tracing::Instrument;
 
 use super::history::HistoryRecorder;
 use super::network::TestNetwork;
@@ -17,7 +19,7 @@ use super::object::to_json;
 use super::sequencer::Sequencer;
 use super::{NodeConfig, TestCluster, TestNode, credentials, epoch, not_ready};
 use crate::node::numbered_name;
-use crate::{Builder, Cluster, Error, Result};
+use crate::{Builder, Cluster, Error, Result, StartingCluster};
 
 /// The environment variable with the default seed.
 pub(super) const SEED_VARIABLE: &str = "KUBE_TEST_SEED";
@@ -226,7 +228,7 @@ async fn deterministic(mut builder: Builder, seed: u64) -> Result<Builder> {
 async fn start_control_plane(mut builder: Builder, network: &Arc<TestNetwork>) -> Result<Cluster> {
     let wrapper = network.clone();
     builder.transport = Some(Box::new(|transport| wrapper.wrap_transport(transport)));
-    let mut starting = builder.start_api_server().await?;
+    let mut starting = start_api_server(builder).await?;
     network.server.get_or_init(|| (starting.cluster().api().clone(), starting.cluster().clock()));
     let supervisor = starting.cluster().assembly().supervisor().clone();
     // A controller manager survives the panic of a reconcile, but a test should not.
@@ -243,6 +245,13 @@ async fn start_control_plane(mut builder: Builder, network: &Arc<TestNetwork>) -
     };
     starting.start_controllers(fail_on_panic).await?;
     starting.finish().await
+}
+
+/// Starts the API server in a task, which waits its turn behind all the watch caches that it spawns. tokio would poll
+/// the test's own future after 61 of them, and which caches are ready by then differs between runs.
+async fn start_api_server(builder: Builder) -> Result<StartingCluster> {
+    let task = AbortOnDropHandle::new(tokio::spawn(builder.start_api_server().in_current_span()));
+    task.await.map_err(Error::for_component("kube-apiserver"))?
 }
 
 fn parse_seed(variable: Result<String, VarError>) -> Result<u64> {
