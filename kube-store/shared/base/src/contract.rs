@@ -1,21 +1,29 @@
 //! Contract suites: lists of named checks, from which the implementer of a trait selects.
 //!
 //! Each check starts from an empty implementation and leaves it empty, so any selection works. A run panics with the
-//! name of each failed check, and so does a selection that names no check. On one harness, only a suite with a cleanup
-//! function continues after a failure.
+//! name and the rule of each failed check, and so does a selection that names no check. On one harness, only a suite
+//! with a cleanup function continues after a failure.
+
+mod deadline;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
 pub use crate::suite;
 
+const DEFAULT_TIMEOUT: Duration = Duration::from_mins(5);
+const STOPPED: &str = "the remaining checks did not run";
+
 /// One conformance check, which reaches the implementation through the harness `H` and fails by panicking.
 pub type Check<H> = for<'a> fn(&'a H) -> BoxFuture<'a, ()>;
 
-/// A list of named conformance checks, which run in order.
+/// A list of named conformance checks, which run in order, each with a [timeout](Self::with_timeout).
 ///
 /// An implementation that lacks a capability skips its checks:
 /// ```
@@ -32,17 +40,26 @@ pub type Check<H> = for<'a> fn(&'a H) -> BoxFuture<'a, ()>;
 /// ```
 #[must_use]
 pub struct Suite<H: ?Sized> {
-    checks: Vec<(&'static str, Check<H>)>,
+    checks: Vec<NamedCheck<H>>,
     cleanup: Option<Check<H>>,
+    timeout: Duration,
+}
+
+struct NamedCheck<H: ?Sized> {
+    name: &'static str,
+    /// Empty if the name and the check's own messages state the rule.
+    rule: &'static str,
+    run: Check<H>,
 }
 
 /// Builds a [`Suite`] from async functions that take a reference to the harness. Each check is named after
-/// its path as written.
+/// its path as written, and may be followed by the rule that it checks: `suite![reads => "a read sees every write"]`.
 #[macro_export]
 macro_rules! suite {
-    ($($first:ident $(:: $rest:ident)*),+ $(,)?) => {
-        $crate::contract::Suite::default()$(.with(
+    ($($first:ident $(:: $rest:ident)* $(=> $rule:literal)?),+ $(,)?) => {
+        $crate::contract::Suite::default()$(.with_rule(
             concat!(stringify!($first) $(, "::", stringify!($rest))*),
+            concat!($($rule)?),
             |harness| Box::pin($first $(:: $rest)*(harness)),
         ))+
     };
@@ -50,9 +67,24 @@ macro_rules! suite {
 
 impl<H: ?Sized> Suite<H> {
     /// Adds a named check to the suite.
-    pub fn with(mut self, name: &'static str, check: Check<H>) -> Self {
-        self.checks.push((name, check));
+    pub fn with(self, name: &'static str, check: Check<H>) -> Self {
+        self.with_rule(name, "", check)
+    }
+
+    /// Adds a named check whose every failure states `rule`, even one that has no message of its own, such as a timeout.
+    pub fn with_rule(mut self, name: &'static str, rule: &'static str, check: Check<H>) -> Self {
+        self.checks.push(NamedCheck { name, rule, run: check });
         self
+    }
+
+    /// Sets the time allowed for each check, each cleanup and making each harness. The default is 5 minutes, unless the
+    /// suite has its own. A timeout ends the run, since the remaining checks would probably wait as long.
+    ///
+    /// A paused clock jumps ahead while an implementation waits for a thread or a socket. So when it reaches the
+    /// deadline, it goes on at the speed of real time, and the check fails once nothing has woken it for 10 seconds, or
+    /// the timeout has passed in real time too.
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Sets the function that removes what a failed check has left behind, so that [`run`](Self::run) can
@@ -63,7 +95,7 @@ impl<H: ?Sized> Suite<H> {
 
     /// Returns the names of the checks. `group::check` belongs to the group `group`.
     pub fn names(&self) -> Vec<&'static str> {
-        self.checks.iter().map(|(name, _)| *name).collect()
+        self.checks.iter().map(|check| check.name).collect()
     }
 
     /// Keeps only the selected checks and groups.
@@ -71,7 +103,7 @@ impl<H: ?Sized> Suite<H> {
     /// # Panics
     /// Panics if a name matches no check or group in the suite.
     pub fn only(self, selected: &[&str]) -> Self {
-        self.partition(selected).0
+        self.select(selected, Selection::Keep)
     }
 
     /// Removes the selected checks and groups.
@@ -79,22 +111,28 @@ impl<H: ?Sized> Suite<H> {
     /// # Panics
     /// Panics if a name matches no check or group in the suite.
     pub fn skip(self, selected: &[&str]) -> Self {
-        self.partition(selected).1
+        self.select(selected, Selection::Remove)
     }
 
     /// Runs the checks in order on one harness.
     ///
     /// # Panics
-    /// Panics with the name and message of each failing check. Without a working
+    /// Panics with the name, message and rule of each failing check. Without a working
     /// [cleanup](Self::with_cleanup) it stops at the first, whose leftovers would fail the others.
     pub async fn run(&self, harness: &H) {
         let mut failures = Vec::new();
-        for (name, check) in &self.checks {
-            let Some(failure) = run(name, check(harness)).await else { continue };
-            failures.push(failure);
+        for check in &self.checks {
+            let Err(failure) = self.attempt((check.run)(harness)).await else { continue };
+            failures.push(check.describe(&failure));
+
+            // The cleanup also follows a timeout, since a check may have left something on the host.
             let Some(cleanup) = self.cleanup else { break };
-            if let Some(failure) = run("cleanup", cleanup(harness)).await {
-                failures.push(format!("{failure}; the remaining checks did not run"));
+            if let Err(failure) = self.attempt(cleanup(harness)).await {
+                failures.push(format!("check cleanup failed: {failure}; {STOPPED}"));
+                break;
+            }
+            if let Failure::TimedOut(_) = failure {
+                failures.push(STOPPED.into());
                 break;
             }
         }
@@ -104,36 +142,59 @@ impl<H: ?Sized> Suite<H> {
     /// Runs each check on a new harness.
     ///
     /// # Panics
-    /// Panics with the name and message of each failing check.
+    /// Panics with the name, message and rule of each failing check.
     pub async fn run_each(&self, make: impl AsyncFn() -> H)
     where
         H: Sized,
     {
         let mut failures = Vec::new();
-        for (name, check) in &self.checks {
-            failures.extend(run(name, check(&make().await)).await);
+        for check in &self.checks {
+            let harness = match self.attempt(make()).await {
+                Ok(harness) => harness,
+                Err(failure) => {
+                    failures
+                        .push(format!("making the harness of {} failed: {failure}; {STOPPED}", check.name));
+                    break;
+                }
+            };
+
+            let Err(failure) = self.attempt((check.run)(&harness)).await else { continue };
+            failures.push(check.describe(&failure));
+            if let Failure::TimedOut(_) = failure {
+                failures.push(STOPPED.into());
+                break;
+            }
         }
         assert!(failures.is_empty(), "{}", failures.join("\n"));
     }
 
-    /// Splits the suite into the selected checks and the rest.
-    fn partition(self, selected: &[&str]) -> (Self, Self) {
+    fn select(mut self, selectors: &[&str], selection: Selection) -> Self {
         let names = self.names();
-        for selector in selected {
+        for selector in selectors {
             assert!(names.iter().any(|name| selects(selector, name)), "no check {selector:?} in {names:?}");
         }
-        let is_selected = |name: &str| selected.iter().any(|selector| selects(selector, name));
-        let (matching, rest_of_suite) = self.checks.into_iter().partition(|(name, _)| is_selected(name));
-        (
-            Self { checks: matching, cleanup: self.cleanup },
-            Self { checks: rest_of_suite, cleanup: self.cleanup },
-        )
+
+        self.checks.retain(|check| {
+            let is_selected = selectors.iter().any(|selector| selects(selector, check.name));
+            is_selected == (selection == Selection::Keep)
+        });
+        self
+    }
+
+    /// Runs `work` until it ends, panics or times out.
+    async fn attempt<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
+        let outcome = deadline::within(self.timeout, AssertUnwindSafe(work).catch_unwind()).await;
+        outcome.ok_or(Failure::TimedOut(self.timeout))?.map_err(|panic| {
+            let message =
+                panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
+            Failure::Panicked(message.unwrap_or_default().to_owned())
+        })
     }
 }
 
 impl<H: ?Sized> Default for Suite<H> {
     fn default() -> Self {
-        Self { checks: Vec::new(), cleanup: None }
+        Self { checks: Vec::new(), cleanup: None, timeout: DEFAULT_TIMEOUT }
     }
 }
 
@@ -143,32 +204,39 @@ impl<H: ?Sized> fmt::Debug for Suite<H> {
     }
 }
 
+impl<H: ?Sized> NamedCheck<H> {
+    fn describe(&self, failure: &Failure) -> String {
+        let Self { name, rule, .. } = self;
+        if rule.is_empty() {
+            format!("check {name} failed: {failure}")
+        } else {
+            format!("check {name} failed: {failure}\n  rule: {rule}")
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Selection {
+    Keep,
+    Remove,
+}
+
+enum Failure {
+    Panicked(String),
+    TimedOut(Duration),
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Panicked(message) => f.write_str(message),
+            Self::TimedOut(timeout) => {
+                write!(f, "it did not finish within {timeout:?} (`Suite::with_timeout` changes that)")
+            }
+        }
+    }
+}
+
 fn selects(selector: &str, name: &str) -> bool {
     name.strip_prefix(selector).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
-}
-
-/// Runs a check and returns its failure.
-async fn run(name: &str, check: BoxFuture<'_, ()>) -> Option<String> {
-    let panic = AssertUnwindSafe(check).catch_unwind().await.err()?;
-    let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
-    Some(format!("check {name} failed: {}", message.unwrap_or_default()))
-}
-
-#[cfg(test)]
-mod tests {
-    async fn is_odd(number: &u8) {
-        assert!(number % 2 == 1, "{number} is even");
-    }
-
-    #[tokio::test]
-    #[should_panic(expected = "check is_odd failed: 2 is even")]
-    async fn suite_failure_names_failing_check() {
-        suite![is_odd].run(&2).await;
-    }
-
-    #[test]
-    #[should_panic(expected = r#"no check "is_o" in ["is_odd"]"#)]
-    fn suite_panics_on_unknown_check_name() {
-        let _ = suite![is_odd].skip(&["is_o"]);
-    }
 }
