@@ -42,7 +42,6 @@ pub(crate) fn configure(stream: TcpStream) -> io::Result<TcpStream> {
 }
 
 /// Tries `addresses` as [`connect`] does, opening each connection with `dial`.
-#[doc(hidden)]
 pub async fn connect_with<T, F: Future<Output = io::Result<T>>>(
     addresses: Vec<SocketAddr>,
     dial: impl Fn(SocketAddr) -> F,

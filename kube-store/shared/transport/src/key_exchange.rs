@@ -23,7 +23,6 @@ tokio::task_local!(static SKIPS_P384: bool);
 ///
 /// # Errors
 /// Fails if the handshake does.
-#[doc(hidden)]
 pub async fn accept_tls<S: AsyncRead + AsyncWrite + Unpin>(
     config: Arc<ServerConfig>,
     stream: S,

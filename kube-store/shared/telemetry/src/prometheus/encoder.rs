@@ -83,7 +83,6 @@ impl TextEncoder {
     }
 
     /// Writes all metrics of a registry.
-    #[doc(hidden)]
     pub fn registry(&mut self, registry: &Registry) {
         if let Some(protobuf) = &mut self.protobuf {
             return protobuf.registry(registry);
@@ -92,7 +91,6 @@ impl TextEncoder {
     }
 
     /// Returns the page that `write` produces.
-    #[doc(hidden)]
     pub fn render(write: impl FnOnce(&mut Self)) -> String {
         let mut encoder = Self::default();
         write(&mut encoder);
