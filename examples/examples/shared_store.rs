@@ -21,7 +21,8 @@ use kube_store::{
 
 /// One tenant's key range on an etcd. A compaction affects all tenants.
 ///
-/// Any database can take its place, if all machines see one order of revisions and each other's changes.
+/// Any database can take its place, if all machines see one order of revisions and each other's changes. Each method
+/// begins by validating its request, so that the database sees only valid ones. The API server calls `compact`.
 #[derive(Debug)]
 struct TenantStore {
     keys: RootedStore,
@@ -37,14 +38,17 @@ impl TenantStore {
 #[async_trait]
 impl Store for TenantStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
+        request.validate()?;
         self.keys.range(request).await
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
+        request.validate()?;
         self.keys.txn(request).await
     }
 
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream> {
+        request.validate()?;
         self.keys.watch(request).await
     }
 
@@ -53,6 +57,7 @@ impl Store for TenantStore {
     }
 
     async fn lease(&self, request: LeaseRequest) -> Result<LeaseResponse> {
+        request.validate()?;
         self.keys.lease(request).await
     }
 

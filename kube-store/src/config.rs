@@ -8,7 +8,6 @@ use crate::{Error, InvalidRequest, Result};
 
 /// The highest quota that a store chooses by itself.
 pub(crate) const MAX_DEFAULT_QUOTA_BYTES: u64 = 8 << 30;
-const DEFAULT_RESERVE_BYTES: u64 = 64 << 20;
 
 /// Limits and retention of the stores in this crate.
 #[derive(Debug, Clone)]
@@ -26,7 +25,7 @@ pub struct Config {
     #[doc(alias = "quota-backend-bytes")]
     pub quota_bytes: u64,
     /// Extra bytes beyond the quota, with which a full store still accepts heartbeats and the updates that mark an
-    /// object for deletion. Default 0, as in etcd, which stands for 64 MiB if `quota_bytes` is 0 too.
+    /// object for deletion. Default 64 MiB; etcd has none.
     ///
     /// If the quota covers the history, this is for puts that grow a value by at most 1 KiB. Otherwise it is limited to
     /// a 32nd of `memory_bytes`, a put may grow a value by 16 KiB, and the keys of one owner may take a quarter.
@@ -59,9 +58,9 @@ pub struct Config {
     /// restarting a store or member does not extend them. etcd's is 5 minutes when enabled. All members of a group must
     /// support it. Default never.
     pub lease_checkpoints: Option<Duration>,
-    /// Whether values are compressed in memory by a [`ValueCompressor`](crate::ValueCompressor), 256 revisions after they were written.
+    /// Whether values are compressed in memory against similar earlier ones, 256 revisions after they were written.
     /// This costs a few microseconds per write and about one per read. Loaded values are compressed in the background. The
-    /// quota, the data on disk and all responses are unaffected. Default `false`.
+    /// quota, the data on disk and all responses are unaffected. Default `true`.
     #[doc(alias = "compress")]
     pub pack: bool,
     /// Seed for the lease IDs that the store generates; `None` takes one from the system. Default `None`.
@@ -88,7 +87,7 @@ impl Default for Config {
             max_request_bytes: 3 * 512 * 1024,
             max_txn_ops: 128,
             quota_bytes: 0,
-            quota_reserve_bytes: 0,
+            quota_reserve_bytes: 64 << 20,
             quota_reserve_prefixes: Vec::new(),
             is_marked_for_deletion: |_| false,
             max_history_bytes: (memory_limit() / 16).min(MAX_DEFAULT_QUOTA_BYTES / 2),
@@ -98,7 +97,7 @@ impl Default for Config {
             progress_interval: Duration::from_secs(600),
             auto_compaction: AutoCompaction::Age(Duration::from_secs(300)),
             lease_checkpoints: None,
-            pack: false,
+            pack: true,
             seed: None,
         }
     }
@@ -137,8 +136,6 @@ impl Config {
 
     /// Returns the reserve above a quota that leaves out the history.
     pub(crate) fn live_reserve(&self) -> u64 {
-        let is_default = self.quota_bytes == 0 && self.quota_reserve_bytes == 0;
-        let reserve = if is_default { DEFAULT_RESERVE_BYTES } else { self.quota_reserve_bytes };
-        reserve.min(self.memory_bytes / 32)
+        self.quota_reserve_bytes.min(self.memory_bytes / 32)
     }
 }

@@ -131,8 +131,10 @@ mod tests {
         store.delete("deleted").await.unwrap();
         let mut watch = store.watch(WatchRequest::prefix("idle")).await.unwrap();
 
-        let (written, raised) = tokio::join!(store.put("kept", "1"), store.raise_revision(1000));
-        assert_eq!((written.unwrap(), raised.unwrap()), (4, true));
+        let raise = store.maintenance().unwrap().raise_revision(1000);
+        let (written, raised) = tokio::join!(store.put("kept", "1"), raise);
+        raised.unwrap();
+        assert_eq!(written.unwrap(), 4);
         assert!(matches!(watch.next().now_or_never(), Some(Some(Err(Error::Compacted { compacted: 1000 })))));
         drop(store);
 

@@ -110,9 +110,9 @@ pub enum InvalidRequest {
     /// A put has both a lease and `ignore_lease`.
     #[error("lease is provided")]
     LeaseProvided,
-    /// This store does not support metadata records, which hold server state outside the keyspace.
-    #[error("store does not support metadata records")]
-    NoRecords,
+    /// The store lacks the named capability.
+    #[error("store does not support {0}")]
+    Unsupported(&'static str),
     /// A lease's time to live is zero or more than 9,000,000,000 seconds.
     #[error("lease TTL is out of range")]
     LeaseTtl,

@@ -1,15 +1,14 @@
 //! Convenience methods on top of the `Store` trait.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::{
-    Compare, DeleteRequest, DeleteResponse, Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, Op,
-    OpResult, PutRequest, PutResponse, RangeRequest, RangeResponse, Result, Revision, Store, StoreStatus,
-    TxnRequest, TxnResponse, WatchRequest, WatchStream,
+    Compare, DeleteRequest, DeleteResponse, Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse,
+    Maintenance, Metadata, Op, OpResult, PutRequest, PutResponse, RangeRequest, RangeResponse, Result,
+    Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
 };
 
 /// The outcome of a compare-and-swap.
@@ -179,32 +178,12 @@ impl<S: Store + ?Sized> Store for Arc<S> {
         (**self).lease(request).await
     }
 
-    async fn records(&self, changes: Vec<(Bytes, Option<Bytes>)>) -> Result<BTreeMap<Bytes, Bytes>> {
-        (**self).records(changes).await
+    fn metadata(&self) -> Option<&dyn Metadata> {
+        (**self).metadata()
     }
 
-    async fn swap_records(
-        &self,
-        expected: (Bytes, Option<Bytes>),
-        changes: Vec<(Bytes, Option<Bytes>)>,
-    ) -> Result<bool> {
-        (**self).swap_records(expected, changes).await
-    }
-
-    fn records_version(&self) -> u64 {
-        (**self).records_version()
-    }
-
-    async fn places(&self, revision: Revision) -> Result<Option<BTreeMap<Bytes, u32>>> {
-        (**self).places(revision).await
-    }
-
-    async fn raise_revision(&self, revision: Revision) -> Result<bool> {
-        (**self).raise_revision(revision).await
-    }
-
-    async fn defragment(&self) -> Result<()> {
-        (**self).defragment().await
+    fn maintenance(&self) -> Option<&dyn Maintenance> {
+        (**self).maintenance()
     }
 
     async fn head(&self) -> Result<Revision> {

@@ -1,4 +1,4 @@
-//! A versioned, watchable key-value store with etcd v3 semantics.
+//! Public crate: a versioned, watchable key-value store with etcd v3 semantics.
 //!
 //! The store deals in bytes and revisions and knows nothing of Kubernetes: objects, their encoding and their
 //! validation belong to the API server.
@@ -42,16 +42,16 @@
 //!
 //! Write your program against `Arc<dyn Store>` and it works with all of them: start in memory, and change one line when
 //! you need durability. All data is also held in memory, so it has to fit there; reads do no disk I/O, and concurrent
-//! writes share one sync (group commit). With [`Config::pack`], similar values are compressed in memory to a fraction
-//! of their size.
+//! writes share one sync (group commit). Similar values are compressed in memory to a fraction of their size
+//! ([`Config::pack`]).
 //!
 //! # Map
 //! The layers, lowest first. Each uses only earlier ones.
 //!
 //! | layer | what belongs there |
 //! |---|---|
-//! | `key_value`, `error`, `config`, `range`, `txn`, `watch`, `lease` | requests, responses, errors and limits |
-//! | `store`, `ext`, `rooted` | the trait, its conveniences, and a store under a key prefix |
+//! | `key_value`, `error`, `config`, `range`, `txn`, `watch`, `lease`, `validation` | requests, responses, errors and limits |
+//! | `store`, `metadata`, `maintenance`, `ext`, `rooted` | the trait, its optional parts and conveniences, and a store under a key prefix |
 //! | `blocking`, `metric_types`, `packer`, [`engine`] | threads for blocking work, counters, compression of values in memory, and storage on disk |
 //! | `mvcc` | the pure, synchronous core that all our stores share: revisions, transactions, leases, compaction |
 //! | `driver`, `memory` | the task that runs the core, with group commit and watchers; the store without a disk |
@@ -59,7 +59,7 @@
 //! | `raft` | replication: consensus, membership, snapshots and the peer protocol |
 //! | `etcd` | the etcd v3 API: the client, and the server with its authentication and JSON gateway |
 //! | `embedded` | the store in a directory, and its restore from an etcd snapshot |
-//! | `testing` | the conformance suite for every [`Store`], and the Raft simulation |
+//! | `testing` | the conformance suite for every [`Store`] |
 
 mod blocking;
 mod config;
@@ -70,9 +70,13 @@ mod error;
 #[cfg(any(feature = "etcd", feature = "server"))]
 mod etcd;
 mod ext;
+#[doc(hidden)]
+pub mod internal;
 mod key_value;
 mod lease;
+mod maintenance;
 mod memory;
+mod metadata;
 #[cfg(feature = "server")]
 mod metric_types;
 mod mvcc;
@@ -87,6 +91,7 @@ mod store;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod txn;
+mod validation;
 mod watch;
 
 pub use config::{AutoCompaction, Config};
@@ -95,17 +100,15 @@ pub use error::{Error, InvalidRequest, Precondition, Result};
 #[cfg(feature = "etcd")]
 pub use etcd::{EtcdConfig, EtcdStore};
 #[cfg(feature = "server")]
-pub use etcd::{EtcdServer, JsonWebTokens, Member, ServerConfig, SnapshotCheck, TokenKeyError, snapshot};
+pub use etcd::{EtcdServer, Member, ServerConfig, SnapshotCheck, snapshot};
 pub use ext::{StoreExt, Swap};
 pub use key_value::{KeyRange, KeyValue, Revision};
 pub use lease::{LeaseRequest, LeaseResponse};
+pub use maintenance::Maintenance;
 pub use memory::MemoryStore;
+pub use metadata::Metadata;
 #[cfg(feature = "server")]
-pub use net::{
-    client_identity::common_name,
-    listen::{Keepalive, Listener},
-};
-pub use packer::{CompressedValue, ValueCompressor};
+pub use net::listen::Listener;
 pub use range::{RangeContent, RangeRequest, RangeResponse, Sort, SortOrder, SortTarget};
 pub use rooted::RootedStore;
 pub use store::{QuotaStatus, Store, StoreStatus};

@@ -32,7 +32,7 @@ thread_local! {
 /// to 32 KiB.
 ///
 /// ```
-/// let (mut packer, text) = (kube_store::ValueCompressor::default(), "and so on ".repeat(100));
+/// let (mut packer, text) = (kube_store::internal::ValueCompressor::default(), "and so on ".repeat(100));
 /// let [first, second] = [1, 2].map(|number| format!("{number} {text}").into());
 /// assert!(packer.pack(&"/notes/1".into(), &first).is_none());
 /// assert_eq!(packer.pack(&"/notes/2".into(), &second).unwrap().unpack(), second);

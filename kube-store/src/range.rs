@@ -158,12 +158,12 @@ impl RangeRequest {
     }
 
     /// Returns the requested revision, or `None` for the current revision.
-    pub(crate) fn revision(&self) -> Option<Revision> {
+    pub fn revision(&self) -> Option<Revision> {
         self.revision.filter(|r| *r > 0)
     }
 
     /// Returns whether `kv` passes the revision filters.
-    pub(crate) fn matches_revision_filters(&self, kv: &KeyValue) -> bool {
+    pub fn matches_revision_filters(&self, kv: &KeyValue) -> bool {
         let within = |value, min, max| value >= min && (max == 0 || value <= max);
         within(kv.mod_revision, self.min_mod_revision, self.max_mod_revision)
             && within(kv.create_revision, self.min_create_revision, self.max_create_revision)
@@ -185,7 +185,8 @@ pub struct RangeResponse {
 }
 
 impl Sort {
-    pub(crate) fn apply(self, kvs: &mut [KeyValue]) {
+    /// Sorts `kvs`. Pairs that are equal in the target keep their order.
+    pub fn apply(self, kvs: &mut [KeyValue]) {
         kvs.sort_by(|a, b| {
             let ascending = match self.target {
                 SortTarget::Key => a.key.cmp(&b.key),

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use futures::StreamExt;
 
 use crate::{
-    Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, Op, OpResult, RangeRequest, RangeResponse,
-    Result, Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchResponse, WatchStream,
+    Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, Maintenance, Op, OpResult, RangeRequest,
+    RangeResponse, Result, Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest,
+    WatchResponse, WatchStream,
 };
 
 /// A view of the keys under a prefix as a store of its own, with the prefix hidden. It lets several users share one
@@ -129,13 +130,9 @@ impl Store for RootedStore {
         Ok(response)
     }
 
-    /// Raises the revision of the whole underlying store.
-    async fn raise_revision(&self, revision: Revision) -> Result<bool> {
-        self.inner.raise_revision(revision).await
-    }
-
-    async fn defragment(&self) -> Result<()> {
-        self.inner.defragment().await
+    /// Maintenance affects the whole underlying store.
+    fn maintenance(&self) -> Option<&dyn Maintenance> {
+        self.inner.maintenance()
     }
 
     async fn failed(&self) -> Error {

@@ -1,28 +1,35 @@
 //! The `Store` trait, which every storage backend implements.
 
-use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 
 use crate::{
-    Error, InvalidRequest, LeaseRequest, LeaseResponse, RangeRequest, RangeResponse, Result, Revision,
+    Error, LeaseRequest, LeaseResponse, Maintenance, Metadata, RangeRequest, RangeResponse, Result, Revision,
     TxnRequest, TxnResponse, WatchRequest, WatchStream,
 };
 
 /// A versioned, watchable key-value store.
 ///
 /// - **Total order.** Every transaction that changes something gets the next revision; only
-///   [`raise_revision`](Self::raise_revision) leaves a gap. Operations are linearizable:
-///   every call sees the effects of all calls that completed before it.
+///   [`Maintenance::raise_revision`] leaves a gap. Operations are linearizable:
+///   every call sees the effects of all calls that completed before it, through any handle on the same data.
+/// - **Bytes.** Keys and values are arbitrary bytes, and keys are ordered as byte strings. A value may have 1 MiB and
+///   more. A range without a limit returns all its keys, however many.
 /// - **Durability.** An acknowledged write survives a crash, if the store is persistent at all. Nothing is readable or
 ///   reported to a watcher before it is durable.
 /// - **Watches** report each matching change exactly once, in order of revisions, all events of a revision together.
 /// - **Cancellation.** If the future of a write is dropped, the write may or may not be applied; a read has no effect.
+/// - **Validation.** An invalid request fails with [`Error::Invalid`] and has no effect. Begin each method with
+///   `request.validate()?`, such as [`TxnRequest::validate`]. A store may also limit the size of a request.
+/// - **Compaction** is the caller's job: the API server calls [`compact`](Self::compact) every five minutes. A store need
+///   not discard history by itself, but it may, as those of this crate do ([`Config`](crate::Config)).
 ///
-/// This store counts the transactions of another. A wrapper for production forwards the provided methods too, and is
-/// tested with `testing::conformance`.
+/// Test an implementation with `testing::conformance`, and a persistent one also with `testing::database_checks`.
+/// [`Compare::holds`](crate::Compare::holds), [`KeyRange::contains`](crate::KeyRange::contains),
+/// [`RangeRequest::matches_revision_filters`] and [`Sort::apply`](crate::Sort::apply) evaluate the parts of a request.
+///
+/// This store counts the transactions of another. A wrapper for production forwards the provided methods too.
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -64,7 +71,7 @@ pub trait Store: Send + Sync + Debug + 'static {
     /// Reads keys at the current revision, or at an earlier one that has not been compacted.
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse>;
 
-    /// Executes a transaction.
+    /// Executes a transaction atomically: after an error, none of it is applied, unless the [`Error`] says otherwise.
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse>;
 
     /// Starts a watch; it is established when this returns, and misses nothing from then on (or from its start
@@ -78,56 +85,8 @@ pub trait Store: Send + Sync + Debug + 'static {
     /// Executes a lease operation.
     async fn lease(&self, request: LeaseRequest) -> Result<LeaseResponse>;
 
-    /// Writes metadata records, or deletes them with `None`, atomically and durably; returns all records afterwards.
-    /// Records are outside the keyspace: they have no revisions, ranges and watches do not see them, and they hold the
-    /// internal state of a server on top of the store. A store without record support rejects writes and returns none.
-    async fn records(&self, changes: Vec<(Bytes, Option<Bytes>)>) -> Result<BTreeMap<Bytes, Bytes>> {
-        if changes.is_empty() { Ok(BTreeMap::new()) } else { Err(InvalidRequest::NoRecords.into()) }
-    }
-
-    /// Compare-and-swap on metadata records: applies the changes only if the named record has the value `expected`
-    /// (`None`: it does not exist), and returns whether it did. Meant for uncoordinated writers, such as the servers of
-    /// one group's members.
-    async fn swap_records(
-        &self,
-        expected: (Bytes, Option<Bytes>),
-        changes: Vec<(Bytes, Option<Bytes>)>,
-    ) -> Result<bool> {
-        let _ = (expected, changes);
-        Err(InvalidRequest::NoRecords.into())
-    }
-
-    /// A counter that increases on every change to the metadata records, by any writer. Caches use it to
-    /// detect staleness.
-    fn records_version(&self) -> u64 {
-        0
-    }
-
-    /// The non-zero sub-revisions of the keys at `revision`: the zero-based index, within its transaction, of the
-    /// change that last wrote each key. `None` if the store does not know them. Only an etcd API server needs this:
-    /// etcd includes sub-revisions in hashes and snapshots.
-    #[doc(alias = "sub_revisions")]
-    async fn places(&self, _revision: Revision) -> Result<Option<BTreeMap<Bytes, u32>>> {
-        Ok(None)
-    }
-
-    /// Raises the current revision to `revision` and compacts the history before it. Keys and leases are unchanged.
-    /// A restore calls this while nothing else uses the store, so that no revision of the original store is reused.
-    /// The new revision is durable once this returns.
-    ///
-    /// Returns whether the store supports this; the default does not. A `revision` at or below the current one
-    /// changes nothing, so `raise_revision(0)` only asks for support.
-    #[doc(alias = "bump-revision")]
-    async fn raise_revision(&self, revision: Revision) -> Result<bool> {
-        let _ = revision;
-        Ok(false)
-    }
-
-    /// Reclaims unused disk space without blocking other operations. The stores of this crate rewrite their files, so that none
-    /// holds a value that a compaction has removed.
-    async fn defragment(&self) -> Result<()> {
-        Ok(())
-    }
+    /// Returns the store's status.
+    async fn status(&self) -> Result<StoreStatus>;
 
     /// Returns the current revision. Stores whose full status needs a remote call override this.
     async fn head(&self) -> Result<Revision> {
@@ -140,8 +99,15 @@ pub trait Store: Send + Sync + Debug + 'static {
         std::future::pending().await
     }
 
-    /// Returns the store's status.
-    async fn status(&self) -> Result<StoreStatus>;
+    /// Returns the data outside the keyspace. Without it, which is the default, an `EtcdServer` on this store has no users.
+    fn metadata(&self) -> Option<&dyn Metadata> {
+        None
+    }
+
+    /// Returns the operations of an administrator, of which a restore needs one. The default has none.
+    fn maintenance(&self) -> Option<&dyn Maintenance> {
+        None
+    }
 }
 
 /// A store's revision, sizes and health.

@@ -297,7 +297,7 @@ impl Compare {
     }
 
     /// Returns whether the comparison holds for `kv`, where `None` is a missing key.
-    pub(crate) fn holds(&self, kv: Option<&KeyValue>) -> bool {
+    pub fn holds(&self, kv: Option<&KeyValue>) -> bool {
         let number = |f: fn(&KeyValue) -> i64| kv.map_or(0, f);
         let ordering = match &self.target {
             CompareTarget::Value(given) => match kv {

@@ -1,34 +1,94 @@
-//! Request validation.
+//! Request validation: the rules of every store, and the configured limits of those in this crate.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::{
-    Compare, CompareTarget, Config, InvalidRequest, KeyRange, Op, PutRequest, RangeRequest, TxnRequest,
-    WatchRequest,
+    Compare, CompareTarget, Config, InvalidRequest, KeyRange, LeaseRequest, Op, PutRequest, RangeRequest,
+    TxnRequest, WatchRequest,
 };
 
 type ValidationResult = Result<(), InvalidRequest>;
 
 /// The maximum nesting depth of transactions, which bounds the recursion.
 const MAX_DEPTH: usize = 16;
+/// The maximum lease TTL, as in etcd.
+const MAX_TTL: Duration = Duration::from_secs(9_000_000_000);
 
-/// Validates a standalone range request.
+impl TxnRequest {
+    /// Checks the rules that every [`Store`](crate::Store) enforces before it executes a transaction, in both branches
+    /// and in nested transactions. It sets no limit on the size of the request.
+    ///
+    /// ```
+    /// use kube_store::{DeleteRequest, InvalidRequest, PutRequest, TxnRequest};
+    ///
+    /// let txn = TxnRequest::of([PutRequest::new("/pods/web", "v1").into(), DeleteRequest::prefix("/pods/").into()]);
+    /// assert_eq!(txn.validate(), Err(InvalidRequest::DuplicateKey("/pods/web".into())));
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if a key is empty, a key is put twice or both put and deleted, a put has a value or lease that it says to
+    /// ignore, or transactions are nested more than 16 deep.
+    pub fn validate(&self) -> Result<(), InvalidRequest> {
+        check_branches(self, usize::MAX, 0)?;
+        check_duplicate_keys(self)
+    }
+}
+
+impl RangeRequest {
+    /// Checks the rule that every [`Store`](crate::Store) enforces before it reads.
+    ///
+    /// # Errors
+    /// Fails if the request is for a single, empty key.
+    pub fn validate(&self) -> Result<(), InvalidRequest> {
+        check_key(&self.range)
+    }
+}
+
+impl WatchRequest {
+    /// Checks the rule that every [`Store`](crate::Store) enforces before it starts a watch.
+    ///
+    /// # Errors
+    /// Fails if the request is for a single, empty key.
+    pub fn validate(&self) -> Result<(), InvalidRequest> {
+        check_key(&self.range)
+    }
+}
+
+impl LeaseRequest {
+    /// Checks the rule that every [`Store`](crate::Store) enforces before it executes a lease operation.
+    ///
+    /// # Errors
+    /// Fails if a grant's TTL is zero, or more than 9,000,000,000 seconds.
+    pub fn validate(&self) -> Result<(), InvalidRequest> {
+        match self {
+            Self::Grant { ttl, .. } if ttl.is_zero() || *ttl > MAX_TTL => Err(InvalidRequest::LeaseTtl),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Validates a standalone range request, with the limits of `config`.
 pub(crate) fn check_range(request: &RangeRequest, config: &Config) -> ValidationResult {
-    check_key(&request.range)?;
+    request.validate()?;
     check_size(request.range.bytes(), config)
 }
 
-/// Validates a watch request.
+/// Validates a watch request, with the limits of `config`.
 pub(crate) fn check_watch(request: &WatchRequest, config: &Config) -> ValidationResult {
-    check_key(&request.range)?;
+    request.validate()?;
     check_size(request.range.bytes(), config)
 }
 
-/// Validates a transaction's size, operations and duplicate keys.
+/// Validates a transaction, with the limits of `config`.
 pub(crate) fn check_txn(request: &TxnRequest, config: &Config) -> ValidationResult {
-    check_size(check_branches(request, config, 0)?, config)?;
+    check_size(check_branches(request, config.max_txn_ops, 0)?, config)?;
+    check_duplicate_keys(request)
+}
+
+fn check_duplicate_keys(request: &TxnRequest) -> ValidationResult {
     write_set(&request.success)?;
     write_set(&request.failure)?;
     Ok(())
@@ -44,14 +104,13 @@ fn check_size(found: usize, config: &Config) -> ValidationResult {
 }
 
 /// Validates each operation separately and returns their total size in bytes.
-fn check_branches(txn: &TxnRequest, config: &Config, depth: usize) -> Result<usize, InvalidRequest> {
+fn check_branches(txn: &TxnRequest, max_ops: usize, depth: usize) -> Result<usize, InvalidRequest> {
     if depth >= MAX_DEPTH {
         return Err(InvalidRequest::TooDeep { limit: MAX_DEPTH });
     }
-    let limit = config.max_txn_ops;
     let found = txn.compares.len().max(txn.success.len()).max(txn.failure.len());
-    if found > limit {
-        return Err(InvalidRequest::TooManyOps { found, limit });
+    if found > max_ops {
+        return Err(InvalidRequest::TooManyOps { found, limit: max_ops });
     }
     let mut bytes = 0;
     for compare in &txn.compares {
@@ -59,17 +118,17 @@ fn check_branches(txn: &TxnRequest, config: &Config, depth: usize) -> Result<usi
         bytes += compare_bytes(compare);
     }
     for op in txn.success.iter().chain(&txn.failure) {
-        bytes += check_op(op, config, depth)?;
+        bytes += check_op(op, max_ops, depth)?;
     }
     Ok(bytes)
 }
 
-fn check_op(op: &Op, config: &Config, depth: usize) -> Result<usize, InvalidRequest> {
+fn check_op(op: &Op, max_ops: usize, depth: usize) -> Result<usize, InvalidRequest> {
     match op {
         Op::Range(range) => check_key(&range.range).map(|()| range.range.bytes()),
         Op::Delete(delete) => check_key(&delete.range).map(|()| delete.range.bytes()),
         Op::Put(put) => check_put(put).map(|()| put.key.len() + put.value.len()),
-        Op::Txn(txn) => check_branches(txn, config, depth + 1),
+        Op::Txn(txn) => check_branches(txn, max_ops, depth + 1),
     }
 }
 

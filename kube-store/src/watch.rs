@@ -185,25 +185,15 @@ impl fmt::Debug for WatchStream {
 #[derive(Clone)]
 pub struct WatchProgress {
     request: Arc<dyn Fn() + Send + Sync>,
-    is_exact: bool,
+    /// Whether a notification follows all earlier events; `true` unless the store changes it. With etcd before 3.4.31
+    /// and 3.5.13, it can overtake those of a key that was created and deleted again. The watch fails when they arrive.
+    pub is_exact: bool,
 }
 
 impl WatchProgress {
     /// Wraps an implementation's progress request callback.
     pub fn new(request: impl Fn() + Send + Sync + 'static) -> Self {
         Self { request: Arc::new(request), is_exact: true }
-    }
-
-    /// Marks the notifications as not [exact](Self::is_exact).
-    #[must_use]
-    pub fn inexact(self) -> Self {
-        Self { is_exact: false, ..self }
-    }
-
-    /// Whether a notification follows all earlier events. With etcd before 3.4.31 and 3.5.13, it can overtake those
-    /// of a key that was created and deleted again. The watch fails when they arrive.
-    pub fn is_exact(&self) -> bool {
-        self.is_exact
     }
 
     /// Requests a progress notification. Does nothing if the stream has been dropped.

@@ -41,38 +41,12 @@ macro_rules! delegate {
                 self.0.lease(request).await
             }
 
-            async fn records(
-                &self,
-                changes: Vec<(bytes::Bytes, Option<bytes::Bytes>)>,
-            ) -> Result<std::collections::BTreeMap<bytes::Bytes, bytes::Bytes>> {
-                self.0.records(changes).await
+            fn metadata(&self) -> Option<&dyn $crate::Metadata> {
+                self.0.metadata()
             }
 
-            async fn swap_records(
-                &self,
-                expected: (bytes::Bytes, Option<bytes::Bytes>),
-                changes: Vec<(bytes::Bytes, Option<bytes::Bytes>)>,
-            ) -> Result<bool> {
-                self.0.swap_records(expected, changes).await
-            }
-
-            fn records_version(&self) -> u64 {
-                self.0.records_version()
-            }
-
-            async fn places(
-                &self,
-                revision: Revision,
-            ) -> Result<Option<std::collections::BTreeMap<bytes::Bytes, u32>>> {
-                self.0.places(revision).await
-            }
-
-            async fn raise_revision(&self, revision: Revision) -> Result<bool> {
-                self.0.raise_revision(revision).await
-            }
-
-            async fn defragment(&self) -> Result<()> {
-                self.0.defragment().await
+            fn maintenance(&self) -> Option<&dyn $crate::Maintenance> {
+                self.0.maintenance()
             }
 
             async fn failed(&self) -> $crate::Error {

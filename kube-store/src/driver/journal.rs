@@ -136,7 +136,7 @@ impl GroupCommitter {
     }
 
     /// Runs one step of defragmentation and returns whether there is more to do. Blocks.
-    pub(super) fn shrink(&self, shared: &MvccDriverState) -> Result<bool> {
+    pub(super) fn defragment(&self, shared: &MvccDriverState) -> Result<bool> {
         let mut slot = self.writer.lock();
         if let Some(failure) = shared.state.read().failure() {
             return Err(failure.clone());
@@ -144,9 +144,9 @@ impl GroupCommitter {
         // The `BatchWriter` is dropped rather than put back if the engine panics, because the engine's state
         // is then unknown.
         let mut writer = slot.take().ok_or_else(Error::closed)?;
-        let outcome = writer.engine.shrink().map_err(Error::storage);
+        let outcome = writer.engine.defragment().map_err(Error::storage);
         if let Err(error) = &outcome {
-            if writer.engine.can_go_on() {
+            if writer.engine.can_retry_commit() {
                 tracing::warn!(%error, "defragmentation failed");
             } else {
                 tracing::error!(%error, "defragmentation failed, rejecting all further writes");
@@ -252,7 +252,7 @@ impl GroupCommitter {
         let start = Instant::now();
         let outcome = writer.engine.commit(&writer.batch).map_err(Error::storage);
         if let Err(error) = &outcome
-            && writer.engine.can_go_on()
+            && writer.engine.can_retry_commit()
         {
             if !std::mem::replace(&mut writer.stalled, true) {
                 tracing::error!(%error, "commit failed, rejecting writes until it succeeds");
@@ -400,7 +400,7 @@ mod tests {
             self.0.commit(batch)
         }
 
-        fn can_go_on(&self) -> bool {
+        fn can_retry_commit(&self) -> bool {
             true
         }
 

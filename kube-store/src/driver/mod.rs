@@ -33,8 +33,9 @@ use crate::blocking::BlockingThread;
 use crate::engine::Engine;
 use crate::mvcc::{self, MvccState, RangeCountCache, RangeScan, SubRevisionScan};
 use crate::{
-    AutoCompaction, Config, Error, LeaseRequest, LeaseResponse, RangeRequest, RangeResponse, Result,
-    Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
+    AutoCompaction, Config, Error, LeaseRequest, LeaseResponse, Maintenance, Metadata, RangeRequest,
+    RangeResponse, Result, Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
+    validation,
 };
 
 /// The number of keys a range read visits, or revisions a compaction frees, before releasing the lock.
@@ -279,11 +280,11 @@ impl MvccDriverState {
     /// Returns the sub-revision of each key that was changed in `revision`. Scans in steps, releasing the
     /// lock in between.
     async fn sub_revisions(&self, revision: Revision) -> Result<BTreeMap<Bytes, u32>> {
-        let mut places = SubRevisionScan::new(revision);
-        while !places.step(&self.state.read(), ITEMS_PER_LOCK)? {
+        let mut scan = SubRevisionScan::new(revision);
+        while !scan.step(&self.state.read(), ITEMS_PER_LOCK)? {
             tokio::task::yield_now().await;
         }
-        Ok(places.finish())
+        Ok(scan.finish())
     }
 
     async fn grant(&self, id: i64, ttl: Duration) -> Result<LeaseResponse> {
@@ -311,12 +312,12 @@ impl MvccDriverState {
 #[async_trait]
 impl Store for MvccDriver {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
-        mvcc::check_range(&request, &self.shared.config)?;
+        validation::check_range(&request, &self.shared.config)?;
         self.shared.range(request).await
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
-        mvcc::check_txn(&request, &self.shared.config)?;
+        validation::check_txn(&request, &self.shared.config)?;
         if request.is_read_only() {
             return self.shared.state.read().read(request);
         }
@@ -340,7 +341,7 @@ impl Store for MvccDriver {
     }
 
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream> {
-        mvcc::check_watch(&request, &self.shared.config)?;
+        validation::check_watch(&request, &self.shared.config)?;
         watcher::start(&self.shared, request)
     }
 
@@ -364,48 +365,12 @@ impl Store for MvccDriver {
         }
     }
 
-    async fn records(&self, changes: Vec<(Bytes, Option<Bytes>)>) -> Result<BTreeMap<Bytes, Bytes>> {
-        let quota = self.shared.records_quota();
-        if !changes.is_empty() {
-            self.shared.write(|state| state.write_records(changes, quota)).await?;
-        }
-        Ok(self.shared.state.read().records().clone())
+    fn metadata(&self) -> Option<&dyn Metadata> {
+        Some(self)
     }
 
-    async fn swap_records(
-        &self,
-        expected: (Bytes, Option<Bytes>),
-        changes: Vec<(Bytes, Option<Bytes>)>,
-    ) -> Result<bool> {
-        let quota = self.shared.records_quota();
-        self.shared.write(|state| state.swap_records(&expected, changes, quota)).await
-    }
-
-    fn records_version(&self) -> u64 {
-        self.shared.records_version.load(Ordering::Acquire)
-    }
-
-    async fn places(&self, revision: Revision) -> Result<Option<BTreeMap<Bytes, u32>>> {
-        self.shared.sub_revisions(revision).await.map(Some)
-    }
-
-    async fn raise_revision(&self, revision: Revision) -> Result<bool> {
-        // An attempt that finds writes in flight waits for their commit.
-        while !self.shared.write(|state| self.shared.try_raise_revision(state, revision)).await? {}
-        Ok(true)
-    }
-
-    async fn defragment(&self) -> Result<()> {
-        let Some(journal) = &self.shared.journal else { return Ok(()) };
-        let thread = BlockingThread::start()?;
-        loop {
-            let journal = journal.clone();
-            let shared = self.shared.clone();
-            // Commits can proceed between steps.
-            if !thread.run(move || journal.shrink(&shared)).await?? {
-                return Ok(());
-            }
-        }
+    fn maintenance(&self) -> Option<&dyn Maintenance> {
+        Some(self)
     }
 
     async fn failed(&self) -> Error {
@@ -425,5 +390,60 @@ impl Store for MvccDriver {
             leases: state.lease_count(),
             failure: state.failure().cloned(),
         })
+    }
+}
+
+#[async_trait]
+impl Metadata for MvccDriver {
+    async fn records(&self) -> Result<BTreeMap<Bytes, Bytes>> {
+        Ok(self.shared.state.read().records().clone())
+    }
+
+    async fn write_records(&self, changes: Vec<(Bytes, Option<Bytes>)>) -> Result<()> {
+        let quota = self.shared.records_quota();
+        self.shared.write(|state| state.write_records(changes, quota)).await
+    }
+
+    async fn swap_records(
+        &self,
+        expected: (Bytes, Option<Bytes>),
+        changes: Vec<(Bytes, Option<Bytes>)>,
+    ) -> Result<bool> {
+        let quota = self.shared.records_quota();
+        self.shared.write(|state| state.swap_records(&expected, changes, quota)).await
+    }
+
+    fn records_version(&self) -> u64 {
+        self.shared.records_version.load(Ordering::Acquire)
+    }
+
+    async fn sub_revisions(&self, revision: Revision) -> Result<BTreeMap<Bytes, u32>> {
+        self.shared.sub_revisions(revision).await
+    }
+}
+
+#[async_trait]
+impl Maintenance for MvccDriver {
+    async fn defragment(&self) -> Result<()> {
+        let Some(journal) = &self.shared.journal else { return Ok(()) };
+        let thread = BlockingThread::start()?;
+        loop {
+            let journal = journal.clone();
+            let shared = self.shared.clone();
+            // Commits can proceed between steps.
+            if !thread.run(move || journal.defragment(&shared)).await?? {
+                return Ok(());
+            }
+        }
+    }
+
+    fn can_raise_revision(&self) -> bool {
+        true
+    }
+
+    async fn raise_revision(&self, revision: Revision) -> Result<()> {
+        // An attempt that finds writes in flight waits for their commit.
+        while !self.shared.write(|state| self.shared.try_raise_revision(state, revision)).await? {}
+        Ok(())
     }
 }

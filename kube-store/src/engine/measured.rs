@@ -60,12 +60,12 @@ impl<E: Engine> Engine for InstrumentedEngine<E> {
         Ok(())
     }
 
-    fn can_go_on(&self) -> bool {
-        self.engine.can_go_on()
+    fn can_retry_commit(&self) -> bool {
+        self.engine.can_retry_commit()
     }
 
-    fn shrink(&mut self) -> io::Result<bool> {
-        self.engine.shrink()
+    fn defragment(&mut self) -> io::Result<bool> {
+        self.engine.defragment()
     }
 
     fn reserve(&mut self, bytes: u64) {
@@ -109,7 +109,7 @@ mod tests {
             Ok(())
         }
 
-        fn shrink(&mut self) -> io::Result<bool> {
+        fn defragment(&mut self) -> io::Result<bool> {
             Ok(true)
         }
 
@@ -130,7 +130,7 @@ mod tests {
         };
         engine.scan(b"", &mut |key, _| expect(key, "scan")).unwrap();
         engine.load(b"", &mut |key, _| expect(key, "load")).unwrap();
-        assert!(engine.verifies() && engine.disk_bytes() == 7 && engine.shrink().unwrap());
+        assert!(engine.verifies() && engine.disk_bytes() == 7 && engine.defragment().unwrap());
     }
 
     #[test]

@@ -2,12 +2,12 @@
 //!
 //! [`LogEngine`] is the recommended engine. [`Engine`] shows how to write your own.
 
-mod format;
+pub(crate) mod format;
 mod log;
 #[cfg(feature = "server")]
-mod measured;
+pub(crate) mod measured;
 #[cfg(any(test, feature = "testing"))]
-mod memory;
+pub(crate) mod memory;
 #[cfg(feature = "rocksdb")]
 mod rocksdb;
 
@@ -17,12 +17,14 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-pub use self::format::Format;
+pub(crate) use self::format::Format;
 pub use self::log::LogEngine;
 #[cfg(feature = "server")]
-pub use self::measured::{DiskMetrics, InstrumentedEngine};
+pub(crate) use self::measured::DiskMetrics;
+#[cfg(test)]
+pub(crate) use self::memory::Fault;
 #[cfg(any(test, feature = "testing"))]
-pub use self::memory::{Fault, MemoryEngine};
+pub(crate) use self::memory::MemoryEngine;
 #[cfg(feature = "rocksdb")]
 pub use self::rocksdb::RocksDbEngine;
 
@@ -30,7 +32,7 @@ pub use self::rocksdb::RocksDbEngine;
 pub type ScanCallback<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
 
 /// The callback of [`Engine::load`], called with each key and owned value.
-pub type LoadCallback<'a> = dyn FnMut(&[u8], Bytes) -> io::Result<()> + 'a;
+pub(crate) type LoadCallback<'a> = dyn FnMut(&[u8], Bytes) -> io::Result<()> + 'a;
 
 /// A storage engine: an ordered map of byte strings with atomic, durable batches. One thread owns it.
 ///
@@ -115,24 +117,23 @@ pub trait Engine: Send + Debug + 'static {
 
     /// Scans the entries with `prefix` like [`Engine::scan`], but yields owned values. An engine that read its values
     /// on opening hands them over here, to avoid a second read or copy; it drops them at the first commit.
-    fn load(&self, prefix: &[u8], visit: &mut LoadCallback<'_>) -> io::Result<()> {
+    fn load(&self, prefix: &[u8], visit: &mut dyn FnMut(&[u8], Bytes) -> io::Result<()>) -> io::Result<()> {
         self.scan(prefix, &mut |key, value| visit(key, Bytes::copy_from_slice(value)))
     }
 
     /// Commits `batch` atomically, and returns once it is durable. After an error the batch may or may not have been
-    /// committed, and the engine is not used again unless it [can recover](Engine::can_go_on).
+    /// committed, and the engine is not used again unless it [can recover](Engine::can_retry_commit).
     fn commit(&mut self, batch: &Batch) -> io::Result<()>;
 
     /// Whether a failed commit can be retried with the same batch, or one that starts with it; no other call is made in
     /// between. This lets a store recover by itself once a shortage of space, memory or descriptors ends. Default: false.
-    fn can_go_on(&self) -> bool {
+    fn can_retry_commit(&self) -> bool {
         false
     }
 
     /// Reclaims part of the unused disk space and returns whether there is more to do. Commits may be interleaved. The
     /// default does nothing. When the engines of this crate are done, no file holds a value deleted before. Errors are treated like those of a commit.
-    #[doc(alias = "defragment")]
-    fn shrink(&mut self) -> io::Result<bool> {
+    fn defragment(&mut self) -> io::Result<bool> {
         Ok(false)
     }
 

@@ -29,7 +29,7 @@ impl RocksDbEngine {
     ///
     /// # Errors
     /// [`ResourceBusy`](io::ErrorKind::ResourceBusy) if another process holds the lock;
-    /// [`InvalidData`](io::ErrorKind::InvalidData) if the directory holds another [`Format`] or has lost its
+    /// [`InvalidData`](io::ErrorKind::InvalidData) if the directory holds another engine's files or has lost its
     /// write-ahead log; otherwise the underlying I/O error.
     pub fn open(dir: &Path) -> io::Result<Self> {
         Format::RocksDb.check(dir)?;
@@ -72,7 +72,7 @@ impl Engine for RocksDbEngine {
         self.database.write_opt(write, &self.write_options).map_err(to_io_error)
     }
 
-    fn shrink(&mut self) -> io::Result<bool> {
+    fn defragment(&mut self) -> io::Result<bool> {
         self.database.flush().map_err(to_io_error)?;
         self.database.compact_range::<&[u8], &[u8]>(None, None);
         Ok(false)

@@ -20,9 +20,9 @@ use super::client::{
 use super::encode;
 use super::r#gen::etcdserverpb as pb;
 use crate::{
-    Error, EventFilter, KeyRange, LeaseRequest, LeaseResponse, Precondition, RangeRequest, RangeResponse,
-    Result, Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchProgress, WatchRequest,
-    WatchResponse, WatchStream,
+    Error, EventFilter, KeyRange, LeaseRequest, LeaseResponse, Maintenance, Precondition, RangeRequest,
+    RangeResponse, Result, Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchProgress,
+    WatchRequest, WatchResponse, WatchStream,
 };
 use pb::kv_client::KvClient;
 use pb::lease_client::LeaseClient;
@@ -305,6 +305,8 @@ impl Store for EtcdStore {
     }
 
     async fn watch(&self, mut request: WatchRequest) -> Result<WatchStream> {
+        request.validate()?;
+
         // etcd reports a compacted start revision only after confirming the watch, so check it with a read
         // first. If a compaction happens in between, the stream reports it.
         if let Some(start) = request.start_revision.filter(|start| *start > 0) {
@@ -353,6 +355,7 @@ impl Store for EtcdStore {
     }
 
     async fn lease(&self, request: LeaseRequest) -> Result<LeaseResponse> {
+        request.validate()?;
         let id = match request {
             LeaseRequest::Grant { id, .. }
             | LeaseRequest::Revoke { id }
@@ -366,10 +369,8 @@ impl Store for EtcdStore {
         }
     }
 
-    /// Defragments only the current member, which may not respond to other requests meanwhile.
-    async fn defragment(&self) -> Result<()> {
-        let mut client = MaintenanceClient::new(self.router.channel());
-        client.defragment(pb::DefragmentRequest {}).await.map(drop).map_err(unavailable)
+    fn maintenance(&self) -> Option<&dyn Maintenance> {
+        Some(self)
     }
 
     async fn head(&self) -> Result<Revision> {
@@ -396,6 +397,15 @@ impl Store for EtcdStore {
     }
 }
 
+#[async_trait]
+impl Maintenance for EtcdStore {
+    /// Defragments only the current member, which may not respond to other requests meanwhile.
+    async fn defragment(&self) -> Result<()> {
+        let mut client = MaintenanceClient::new(self.router.channel());
+        client.defragment(pb::DefragmentRequest {}).await.map(drop).map_err(unavailable)
+    }
+}
+
 fn first_lease(request: &TxnRequest) -> i64 {
     let lease = |op: &crate::Op| match op {
         crate::Op::Put(put) => Some(put.lease).filter(|lease| *lease != 0),
@@ -412,7 +422,6 @@ async fn lease_call(channel: MemberChannel, request: LeaseRequest) -> Result<Res
     let mut client = LeaseClient::new(channel);
     let missing = |id| Err(Precondition::LeaseNotFound(id).into());
     Ok(match request {
-        LeaseRequest::Grant { ttl, .. } if ttl.is_zero() => Err(crate::InvalidRequest::LeaseTtl.into()),
         LeaseRequest::Grant { id, ttl } => {
             let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
             let ttl = i64::try_from(seconds).unwrap_or(i64::MAX);

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use super::version::StoredKeyVersion;
-use crate::{Revision, ValueCompressor};
+use crate::Revision;
+use crate::packer::ValueCompressor;
 
 /// All retained versions of one key. The latest is stored inline, so a key with one version needs no extra
 /// allocation.

@@ -7,10 +7,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::{MvccChange, MvccState};
-use crate::{DeleteRequest, InvalidRequest, KeyRange, LeaseResponse, Op, Precondition, Result, TxnRequest};
-
-/// The maximum lease TTL, as in etcd.
-const MAX_TTL: Duration = Duration::from_secs(9_000_000_000);
+use crate::{DeleteRequest, KeyRange, LeaseRequest, LeaseResponse, Op, Precondition, Result, TxnRequest};
 
 /// The minimum remaining TTL after a leader change, which equals etcd's lease checkpoint interval.
 #[cfg(feature = "raft")]
@@ -84,9 +81,7 @@ impl MvccState {
     }
 
     pub(crate) fn grant(&mut self, id: i64, ttl: Duration, now: Instant) -> Result<LeaseResponse> {
-        if ttl.is_zero() || ttl > MAX_TTL {
-            return Err(InvalidRequest::LeaseTtl.into());
-        }
+        LeaseRequest::Grant { id, ttl }.validate()?;
         if self.leases.exists(id) {
             return Err(Precondition::LeaseExists(id).into());
         }

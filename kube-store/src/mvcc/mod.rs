@@ -7,7 +7,6 @@
 //! costs nothing, and syncing one batch overlaps with evaluating the next.
 
 mod apply;
-mod check;
 mod compact;
 #[cfg(feature = "raft")]
 mod dump;
@@ -25,7 +24,6 @@ mod state;
 mod sub_revisions;
 mod version;
 
-pub(crate) use check::{check_range, check_txn, check_watch};
 pub(crate) use compact::MAX_COMPACTION_STEP;
 #[cfg(feature = "raft")]
 pub(crate) use dump::StateDump;

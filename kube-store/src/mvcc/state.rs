@@ -13,7 +13,8 @@ use super::quota::ReserveUsage;
 use super::record::{MvccChange, encode_version};
 use super::version::StoredKeyVersion;
 use crate::engine::Batch;
-use crate::{Error, KeyRange, KeyValue, Result, Revision, ValueCompressor};
+use crate::packer::ValueCompressor;
+use crate::{Error, KeyRange, KeyValue, Result, Revision};
 
 /// The in-memory state of a store: key index, event log, leases and metadata records.
 #[derive(Debug)]

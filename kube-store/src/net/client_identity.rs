@@ -24,7 +24,7 @@ impl ClientIdentity {
 /// the certificate.
 ///
 /// Requires the `server` feature.
-pub fn common_name(certificate: &[u8]) -> Option<String> {
+fn common_name(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let name = certificate.subject().iter_common_name().last()?.as_str().ok()?;
     Some(name.to_owned())

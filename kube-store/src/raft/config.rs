@@ -15,7 +15,7 @@ pub struct RaftConfig {
     /// The cluster ID. Messages with another cluster ID are dropped.
     pub cluster: u64,
     /// How to bootstrap on an empty disk; ignored if the disk already holds a member's state.
-    pub start: BootstrapMode,
+    pub bootstrap: BootstrapMode,
     /// Length of a tick. Default 100 ms.
     pub tick: Duration,
     /// Ticks between a leader's heartbeats. Default 1.
@@ -41,6 +41,7 @@ pub struct RaftConfig {
     /// The request timeout. Default 7 s, as in etcd.
     pub timeout: Duration,
     /// How a leader keeps reads linearizable. Default: by confirming its leadership with a quorum.
+    #[doc(hidden)]
     pub reads: ReadMode,
     /// Limits and retention of the store. Its seed also randomizes election timeouts.
     pub store: Config,
@@ -87,7 +88,7 @@ impl RaftConfig {
         Self {
             id,
             cluster: 1,
-            start: BootstrapMode::New((1..=members).map(MemberInfo::new).collect()),
+            bootstrap: BootstrapMode::New((1..=members).map(MemberInfo::new).collect()),
             tick: Duration::from_millis(100),
             heartbeat_ticks: 1,
             election_ticks: 10,
@@ -105,7 +106,7 @@ impl RaftConfig {
 
     /// Returns the configuration for member `id`, which joins an existing group.
     pub fn joining(id: u64) -> Self {
-        Self { start: BootstrapMode::Join, ..Self::member(id, 1) }
+        Self { bootstrap: BootstrapMode::Join, ..Self::member(id, 1) }
     }
 
     /// Validates the configuration.
@@ -129,7 +130,7 @@ impl RaftConfig {
                 "max_inflight and chunk_bytes must not be 0, and max_uncommitted_bytes must be at least max_message_bytes",
             );
         }
-        match &self.start {
+        match &self.bootstrap {
             BootstrapMode::New(members) if !members.iter().any(|m| m.id == self.id && !m.learner) => {
                 invalid("an initial member must be a voter of the new group")
             }

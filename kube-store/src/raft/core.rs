@@ -465,7 +465,7 @@ impl RaftCore {
 /// Bootstraps an empty disk, or verifies that the disk belongs to this member and cluster.
 fn bootstrap_or_verify(loaded: &mut PersistedRaftState, config: &RaftConfig) -> Result<()> {
     match loaded.identity {
-        None => bootstrap(loaded, &config.start),
+        None => bootstrap(loaded, &config.bootstrap),
         Some(identity) if identity == (config.cluster, config.id) => {}
         Some((cluster, id)) => {
             return Err(Error::corrupt(format!("it belongs to member {id:x} of cluster {cluster:x}")));

@@ -325,7 +325,7 @@ impl RaftTask {
         let batch = Arc::new(batch);
         let mut is_stalled = false;
         while let Err(error) = self.try_commit(batch.clone()).await {
-            if !self.engine.as_ref().is_some_and(|engine| engine.can_go_on()) {
+            if !self.engine.as_ref().is_some_and(|engine| engine.can_retry_commit()) {
                 self.store.clear_failure();
                 return Err(error);
             }
@@ -381,14 +381,14 @@ impl RaftTask {
             return Ok(());
         }
         let mut engine = self.engine.take().ok_or_else(Error::closed)?;
-        let (more, engine) = self.disk_thread.run(move || (engine.shrink(), engine)).await?;
-        let can_go_on = engine.can_go_on();
+        let (more, engine) = self.disk_thread.run(move || (engine.defragment(), engine)).await?;
+        let can_retry_commit = engine.can_retry_commit();
         self.gauges.disk_bytes.store(engine.disk_bytes(), Ordering::Relaxed);
         self.engine = Some(engine);
 
         let outcome = match more.map_err(Error::storage) {
             Ok(true) => return Ok(()),
-            Err(error) if !can_go_on => return Err(error),
+            Err(error) if !can_retry_commit => return Err(error),
             outcome => outcome.map(drop),
         };
         for caller in self.pending.defragments.drain(..) {

@@ -22,43 +22,34 @@ use crate::{Error, Result, Revision};
 /// and stops. Former members that already have a quorum among themselves continue as a separate cluster
 /// instead.
 ///
-/// # Errors
-/// [`Error::Unavailable`] if the disk holds no member with complete data, or any storage error.
-pub fn force_new_cluster(engine: &mut dyn Engine) -> Result<Vec<MemberInfo>> {
-    let mut loaded = record::load(engine)?;
-    let mut batch = Batch::default();
-    let others = remove_other_members(&mut loaded, &mut batch)?;
-
-    record::put_applied(&mut batch, &loaded.applied);
-    engine.commit(&batch).map_err(Error::storage)?;
-    Ok(others)
-}
-
-/// Like [`force_new_cluster`], but in the same commit raises the revision and marks all history as
-/// compacted. Clients that have seen later revisions on the lost members must then relist, instead of resuming a
-/// watch in a diverged history. `increment` is given the revision at the end of the Raft log. Blocks.
+/// With `bump`, the same commit raises the revision and marks all history as compacted. Clients that have seen later
+/// revisions on the lost members must then relist, instead of resuming a watch in a diverged history. `bump` is given
+/// the revision at the end of the Raft log, and returns the increment.
 ///
 /// # Errors
-/// Those of [`force_new_cluster`], or [`Error::FutureRevision`] if the revision would overflow.
-pub fn force_new_cluster_and_bump_revision(
+/// [`Error::Unavailable`] if the disk holds no member with complete data, [`Error::FutureRevision`] if the revision
+/// would overflow, or any storage error.
+pub fn force_new_cluster(
     engine: &mut dyn Engine,
-    increment: impl FnOnce(Revision) -> u64,
+    bump: Option<&dyn Fn(Revision) -> u64>,
 ) -> Result<Vec<MemberInfo>> {
     let mut loaded = record::load(engine)?;
     let mut batch = Batch::default();
     let others = remove_other_members(&mut loaded, &mut batch)?;
 
-    // The log is applied first, because its transactions compare revisions from before the bump.
-    let mut state = replay(engine, &loaded, Instant::now())?;
-    if let Some(last) = loaded.entries.last() {
-        loaded.applied.position = LogPosition { term: last.term, index: last.index };
-        loaded.hard_state.commit = last.index;
+    if let Some(increment) = bump {
+        // The log is applied first, because its transactions compare revisions from before the bump.
+        let mut state = replay(engine, &loaded, Instant::now())?;
+        if let Some(last) = loaded.entries.last() {
+            loaded.applied.position = LogPosition { term: last.term, index: last.index };
+            loaded.hard_state.commit = last.index;
+        }
+        let revision = state.bumped_revision(increment(state.head()))?;
+        state.queue_change(MvccChange::Compact { revision });
+        put_changes(&mut state, &mut batch);
+        record::put_hard_state(&mut batch, &loaded.hard_state);
     }
-    let revision = state.bumped_revision(increment(state.head()))?;
-    state.queue_change(MvccChange::Compact { revision });
 
-    put_changes(&mut state, &mut batch);
-    record::put_hard_state(&mut batch, &loaded.hard_state);
     record::put_applied(&mut batch, &loaded.applied);
     engine.commit(&batch).map_err(Error::storage)?;
     Ok(others)

@@ -29,12 +29,12 @@
 //! # Map
 //! - [`RaftStore`] is one member, and implements [`Store`](crate::Store). [`RaftConfig`] identifies and
 //!   configures it.
-//! - [`Transport`] carries opaque bytes between members; [`LocalNetwork`] does so within a process, `PeerNetwork` (with
-//!   feature `server`) over gRPC.
+//! - [`Transport`] carries opaque bytes between members; [`LocalNetwork`] does so within a process. Between machines,
+//!   use `RaftStore::open_with_peers` (feature `server`), which speaks gRPC.
 //! - [`MemberChange`] is a membership change; [`RaftStatus`] is a member's view of the group.
 //! - [`force_new_cluster`] turns one member into a single-member group after the quorum is permanently lost.
 //! - Private: `core` is a member's pure state machine, run by `driver` and, with fault injection, by
-//!   `testing::simulation`. `command` is the format of log entries, `wire` of peer messages, `record` of data on disk;
+//!   `internal::simulation`. `command` is the format of log entries, `wire` of peer messages, `record` of data on disk;
 //!   `snapshot` and `transfer` catch up a member that is too far behind.
 //!
 //! Differences from etcd: a lease keep-alive is replicated like a write, so it costs as much as one and survives a
@@ -44,7 +44,7 @@
 
 mod codec;
 mod command;
-mod config;
+pub(crate) mod config;
 pub(crate) mod core;
 #[cfg(any(test, feature = "testing"))]
 mod decode;
@@ -56,7 +56,7 @@ mod members;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod mutation;
 #[cfg(feature = "server")]
-mod peer;
+pub(crate) mod peer;
 mod read_lease;
 mod reads;
 mod record;
@@ -70,14 +70,10 @@ mod transport;
 mod txn_codec;
 mod wire;
 
-pub use self::config::{BootstrapMode, RaftConfig, ReadMode};
-pub use self::force::{force_new_cluster, force_new_cluster_and_bump_revision};
+pub(crate) use self::config::ReadMode;
+pub use self::config::{BootstrapMode, RaftConfig};
+pub use self::force::force_new_cluster;
 pub use self::members::{MemberChange, MemberInfo};
-#[cfg(feature = "server")]
-pub use self::peer::{
-    PeerConfig, PeerMetrics, PeerNetwork, PeerServer, PeerTls, ask_for_members, derive_cluster_ids,
-    was_removed,
-};
 pub use self::status::{RaftStatus, Role};
 pub use self::store::RaftStore;
 pub use self::transport::{Inbox, LocalNetwork, Transport};

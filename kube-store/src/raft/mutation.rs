@@ -30,14 +30,14 @@ pub enum Mutation {
     /// A disk applies a partially written batch after a power failure.
     TornBatch,
     /// A leader's read lease outlasts its followers' election timeout. Needs
-    /// [`Settings::lease_reads`](crate::testing::simulation::Settings::lease_reads).
+    /// [`Settings::lease_reads`](crate::internal::simulation::Settings::lease_reads).
     LongLease,
     /// The marker that invalidates the store's records during a snapshot install is not persisted.
     ForgetMark,
     /// The snapshot install marker is deleted as soon as the first new records are written.
     EarlySwap,
     /// A removed leader stops immediately, without announcing the commit of its removal. Needs
-    /// [`Settings::removes_leaders`](crate::testing::simulation::Settings::removes_leaders).
+    /// [`Settings::removes_leaders`](crate::internal::simulation::Settings::removes_leaders).
     LeaveAtOnce,
 }
 

@@ -19,8 +19,8 @@ use super::{Inbox, MemberChange, MemberInfo, RaftConfig, RaftStatus, Role, Trans
 use crate::driver::MvccDriver;
 use crate::engine::Engine;
 use crate::{
-    Error, LeaseRequest, LeaseResponse, Precondition, RangeRequest, RangeResponse, Result, Revision, Store,
-    StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream, mvcc,
+    Error, LeaseRequest, LeaseResponse, Maintenance, Metadata, Precondition, RangeRequest, RangeResponse,
+    Result, Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream, validation,
 };
 
 /// The maximum number of concurrent requests per member. Further requests wait.
@@ -265,13 +265,13 @@ impl RaftStore {
 #[async_trait]
 impl Store for RaftStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
-        mvcc::check_range(&request, &self.config.store)?;
+        validation::check_range(&request, &self.config.store)?;
         self.catch_up().await?;
         self.store.range(request).await
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse> {
-        mvcc::check_txn(&request, &self.config.store)?;
+        validation::check_txn(&request, &self.config.store)?;
         if request.is_read_only() {
             self.catch_up().await?;
             return self.store.txn(request).await;
@@ -286,7 +286,7 @@ impl Store for RaftStore {
     }
 
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream> {
-        mvcc::check_watch(&request, &self.config.store)?;
+        validation::check_watch(&request, &self.config.store)?;
         // A watch with a start revision misses nothing on a lagging member, and must also work without a leader.
         if request.start_revision.is_none_or(|revision| revision < 1) {
             self.catch_up().await?;
@@ -310,12 +310,36 @@ impl Store for RaftStore {
         }
     }
 
-    async fn records(&self, changes: Vec<(Bytes, Option<Bytes>)>) -> Result<BTreeMap<Bytes, Bytes>> {
-        if !changes.is_empty() {
-            self.store.check_records(&changes)?;
-            self.propose(RaftCommand::Records(changes)).await?;
-        }
-        self.store.records(Vec::new()).await
+    fn metadata(&self) -> Option<&dyn Metadata> {
+        Some(self)
+    }
+
+    fn maintenance(&self) -> Option<&dyn Maintenance> {
+        Some(self)
+    }
+
+    /// Also returns once this member has been removed from its group.
+    async fn failed(&self) -> Error {
+        // The status channel closes when the member's task ends.
+        let _ = self.wait_for(|_| false).await;
+        self.store.failure().unwrap_or_else(|| Error::panicked("the Raft member's task"))
+    }
+
+    async fn status(&self) -> Result<StoreStatus> {
+        let status = self.store.status().await?;
+        Ok(StoreStatus { bytes_on_disk: self.gauges.disk_bytes.load(Ordering::Relaxed), ..status })
+    }
+}
+
+#[async_trait]
+impl Metadata for RaftStore {
+    async fn records(&self) -> Result<BTreeMap<Bytes, Bytes>> {
+        self.store.records().await
+    }
+
+    async fn write_records(&self, changes: Vec<(Bytes, Option<Bytes>)>) -> Result<()> {
+        self.store.check_records(&changes)?;
+        self.propose(RaftCommand::Records(changes)).await.map(drop)
     }
 
     async fn swap_records(
@@ -334,27 +358,18 @@ impl Store for RaftStore {
         self.store.records_version()
     }
 
-    async fn places(&self, revision: Revision) -> Result<Option<BTreeMap<Bytes, u32>>> {
-        self.store.places(revision).await
+    async fn sub_revisions(&self, revision: Revision) -> Result<BTreeMap<Bytes, u32>> {
+        self.store.sub_revisions(revision).await
     }
+}
 
+#[async_trait]
+impl Maintenance for RaftStore {
     /// Defragments only this member.
     async fn defragment(&self) -> Result<()> {
         let (caller, done) = oneshot::channel();
         self.inputs.send(RaftInput::Defragment(caller)).await.map_err(|_| Error::closed())?;
         done.await.map_err(|_| self.store.failure().unwrap_or_else(Error::closed))?
-    }
-
-    /// Also returns once this member has been removed from its group.
-    async fn failed(&self) -> Error {
-        // The status channel closes when the member's task ends.
-        let _ = self.wait_for(|_| false).await;
-        self.store.failure().unwrap_or_else(|| Error::panicked("the Raft member's task"))
-    }
-
-    async fn status(&self) -> Result<StoreStatus> {
-        let status = self.store.status().await?;
-        Ok(StoreStatus { bytes_on_disk: self.gauges.disk_bytes.load(Ordering::Relaxed), ..status })
     }
 }
 

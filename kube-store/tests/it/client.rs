@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use futures::{StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use kube_store::{
     Error, EtcdConfig, EtcdServer, EtcdStore, InvalidRequest, Member, MemoryStore, Store, StoreExt,
     WatchRequest,
@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::http_and_tls::{TlsIdentity, config, identity};
+use crate::instrumented_store::{InstrumentedStore, STUCK_KEY, serve};
 use crate::real_etcd::{free_urls, scratch};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -252,4 +253,17 @@ async fn watch_progress_never_precedes_events_under_load() {
     }
     assert_eq!(events, 300);
     assert!(reported > 0);
+}
+
+#[tokio::test]
+async fn etcd_client_reads_go_on_after_stuck_reads_are_cancelled() {
+    let address = serve(Arc::new(InstrumentedStore::default())).await;
+    let store = EtcdStore::connect(format!("http://{address}")).await.unwrap();
+    store.put("a", "1").await.unwrap();
+    for number in 0..4 {
+        assert!(store.get(format!("{STUCK_KEY}{number}")).now_or_never().is_none());
+    }
+
+    let read = with_timeout(store.get("a")).await;
+    assert_eq!(read.unwrap().unwrap().value, "1");
 }

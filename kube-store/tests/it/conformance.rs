@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use kube_store::engine::MemoryEngine;
+use kube_store::internal::MemoryEngine;
+use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
+use kube_store::testing::{Database, database_checks};
 use kube_store::{
-    Config, DeleteRequest, EmbeddedStore, EtcdServer, EtcdStore, KeyRange, LeaseRequest, LeaseResponse,
-    Member, MemoryStore, Store, StoreExt, testing,
+    Config, DeleteRequest, EmbeddedStore, EtcdStore, KeyRange, LeaseRequest, LeaseResponse, MemoryStore,
+    Result, Store, StoreExt, testing,
 };
-use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
 
-use crate::real_etcd::RealEtcdProcess;
+use crate::instrumented_store::serve;
+use crate::real_etcd::{RealEtcdProcess, scratch};
 
 #[tokio::test(start_paused = true)]
 async fn memory_store_passes_conformance() {
@@ -55,14 +56,69 @@ async fn embedded_store_with_custom_engine_passes_conformance() {
 /// Runs our etcd client against our etcd server, to check that requests survive the round trip.
 #[tokio::test(flavor = "multi_thread")]
 async fn etcd_client_and_server_pass_conformance() {
-    testing::conformance(async || {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let endpoint = format!("http://{}", listener.local_addr().unwrap());
-        let server = EtcdServer::new(Arc::new(MemoryStore::new()), Member::default());
-        tokio::spawn(server.serve(listener, CancellationToken::new()));
-        EtcdStore::connect(endpoint).await.unwrap()
-    })
-    .await;
+    testing::conformance(async || EtcdEndpoint::serve().await.open().await.unwrap()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn etcd_clients_pass_database_conformance() {
+    database_checks().run_each(EtcdEndpoint::serve).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn embedded_store_passes_reopening_conformance() {
+    database_checks().only(&["reopening"]).run_each(async || StoreDirectory(scratch())).await;
+}
+
+/// The paused clock reaches the suite's deadline at the first write, which waits for the store's own thread.
+#[tokio::test(start_paused = true)]
+async fn embedded_store_passes_conformance_on_paused_clock() {
+    let checks = database_checks().only(&["reopening::keeps_keys", "reopening::keeps_revision"]);
+    checks.run_each(async || StoreDirectory(scratch())).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn raft_store_passes_reopening_conformance() {
+    database_checks().only(&["reopening"]).run_each(async || RaftDisk(MemoryEngine::default())).await;
+}
+
+struct RaftDisk(MemoryEngine);
+
+impl Database for RaftDisk {
+    type Store = RaftStore;
+
+    async fn open(&self) -> Result<RaftStore> {
+        RaftStore::open(self.0.clone(), RaftConfig::single(), LocalNetwork::default().transport(1)).await
+    }
+
+    async fn close(&self, store: RaftStore) {
+        store.close().await;
+    }
+}
+
+struct StoreDirectory(tempfile::TempDir);
+
+impl Database for StoreDirectory {
+    type Store = EmbeddedStore;
+
+    async fn open(&self) -> Result<EmbeddedStore> {
+        EmbeddedStore::open(self.0.path(), Config::default()).await
+    }
+}
+
+struct EtcdEndpoint(String);
+
+impl EtcdEndpoint {
+    async fn serve() -> Self {
+        Self(format!("http://{}", serve(Arc::new(MemoryStore::new())).await))
+    }
+}
+
+impl Database for EtcdEndpoint {
+    type Store = EtcdStore;
+
+    async fn open(&self) -> Result<EtcdStore> {
+        EtcdStore::connect(self.0.clone()).await
+    }
 }
 
 /// Runs against a real etcd, which is emptied before each check.

@@ -1,7 +1,7 @@
 //! Property tests that feed arbitrary bytes to every decoder, through the fuzz targets' entry points.
 
 use fastrand::Rng;
-use kube_store::testing::decoders::{self, Decoder};
+use kube_store::internal::decoders::{self, Decoder};
 use proptest::prelude::*;
 
 /// Generates bytes that often resemble protobuf fields, possibly with wrong lengths.

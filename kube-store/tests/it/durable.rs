@@ -5,7 +5,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
-use kube_store::engine::{Batch, Engine, Fault, LogEngine, MemoryEngine, ScanCallback};
+use kube_store::engine::{Batch, Engine, LogEngine, ScanCallback};
+use kube_store::internal::{Fault, MemoryEngine};
 use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
 use kube_store::{
     Config, EmbeddedStore, Error, LeaseRequest, LeaseResponse, PutRequest, RangeRequest, Store, StoreExt,
@@ -203,9 +204,9 @@ async fn assert_reclaims_space(store: Arc<dyn Store>) {
             store.put(format!("meanwhile/{n}"), "").await.unwrap();
         }
     };
-    let (defragmented, ()) = tokio::join!(store.defragment(), writing);
+    let (defragmented, ()) = tokio::join!(store.maintenance().unwrap().defragment(), writing);
     defragmented.unwrap();
-    store.defragment().await.unwrap();
+    store.maintenance().unwrap().defragment().await.unwrap();
     let after = store.status().await.unwrap();
     assert!(after.bytes_on_disk < before.bytes_on_disk / 4, "{after:?} after {before:?}");
     assert_eq!(store.get("0").await.unwrap().unwrap().value.len(), 20_000);
@@ -224,7 +225,7 @@ async fn assert_erases_compacted_values(store: &dyn Store, dir: &std::path::Path
     }
     store.compact(store.put("secret", "encrypted").await.unwrap()).await.unwrap();
     assert!(is_on_disk());
-    store.defragment().await.unwrap();
+    store.maintenance().unwrap().defragment().await.unwrap();
     assert!(!is_on_disk(), "after {writes} writes");
     assert_eq!(store.get("secret").await.unwrap().unwrap().value, "encrypted");
 }
@@ -291,7 +292,7 @@ impl Engine for RecoverableFailureEngine {
         self.0.commit(batch)
     }
 
-    fn can_go_on(&self) -> bool {
+    fn can_retry_commit(&self) -> bool {
         true
     }
 

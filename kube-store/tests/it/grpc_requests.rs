@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tonic::codegen::http;
 
 use crate::instrumented_store::{InstrumentedStore, STUCK_KEY, connect, serve};
-use kube_store::testing::wire::etcdserverpb as pb;
+use kube_store::internal::wire::etcdserverpb as pb;
 use pb::kv_client::KvClient;
 
 const DEADLINE_EXCEEDED: &str = "4";

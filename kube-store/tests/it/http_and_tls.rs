@@ -105,7 +105,10 @@ async fn shutdown_releases_all_store_references() {
 /// kubeadm's liveness probe must not kill a server that is merely out of space.
 #[tokio::test(flavor = "multi_thread")]
 async fn health_probe_can_exclude_nospace_alarm() {
-    let store = Arc::new(MemoryStore::with_config(Config { quota_bytes: 500, ..Config::default() }).unwrap());
+    let store = Arc::new(
+        MemoryStore::with_config(Config { quota_bytes: 500, quota_reserve_bytes: 0, ..Config::default() })
+            .unwrap(),
+    );
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(EtcdServer::new(store, Member::default()).serve(listener, CancellationToken::new()));

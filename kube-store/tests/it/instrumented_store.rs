@@ -1,15 +1,14 @@
 //! An instrumented store for server tests, and helpers to serve it and connect to it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use futures::StreamExt;
 use kube_store::{
-    AutoCompaction, Config, EtcdServer, LeaseRequest, LeaseResponse, Member, MemoryStore, RangeRequest,
-    RangeResponse, Result, Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
+    AutoCompaction, Config, EtcdServer, LeaseRequest, LeaseResponse, Member, MemoryStore, Metadata,
+    RangeRequest, RangeResponse, Result, Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest,
+    WatchStream,
 };
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -72,8 +71,8 @@ impl Store for InstrumentedStore {
         self.inner.lease(request).await
     }
 
-    async fn records(&self, changes: Vec<(Bytes, Option<Bytes>)>) -> Result<BTreeMap<Bytes, Bytes>> {
-        self.inner.records(changes).await
+    fn metadata(&self) -> Option<&dyn Metadata> {
+        self.inner.metadata()
     }
 
     async fn status(&self) -> Result<StoreStatus> {

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use kube_store::engine::MemoryEngine;
+use kube_store::internal::MemoryEngine;
 use kube_store::raft::{LocalNetwork, MemberChange, MemberInfo, RaftConfig, RaftStore, Role};
 use kube_store::{EtcdServer, Store, StoreExt, WatchRequest};
 use tonic::Status;
 
 use crate::users::{config, serve};
-use kube_store::testing::wire::etcdserverpb as pb;
+use kube_store::internal::wire::etcdserverpb as pb;
 
 async fn open(network: &LocalNetwork, config: RaftConfig) -> Arc<RaftStore> {
     let id = config.id;

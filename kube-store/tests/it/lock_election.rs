@@ -8,13 +8,13 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 use crate::users::{config, enable_auth, serve};
-use kube_store::testing::wire::etcdserverpb as keys;
-use kube_store::testing::wire::v3electionpb::election_client::ElectionClient;
-use kube_store::testing::wire::v3electionpb::{
+use kube_store::internal::wire::etcdserverpb as keys;
+use kube_store::internal::wire::v3electionpb::election_client::ElectionClient;
+use kube_store::internal::wire::v3electionpb::{
     CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest,
 };
-use kube_store::testing::wire::v3lockpb::lock_client::LockClient;
-use kube_store::testing::wire::v3lockpb::{LockRequest, UnlockRequest};
+use kube_store::internal::wire::v3lockpb::lock_client::LockClient;
+use kube_store::internal::wire::v3lockpb::{LockRequest, UnlockRequest};
 
 async fn start_server() -> (Arc<MemoryStore>, Channel) {
     let store = Arc::new(MemoryStore::new());

@@ -10,6 +10,7 @@ mod decoders;
 mod differential;
 mod durable;
 mod etcdctl;
+mod flawed_stores;
 mod gateway;
 mod grpc_requests;
 mod http_and_tls;

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kube_store::engine::{InstrumentedEngine, LogEngine};
+use kube_store::engine::LogEngine;
+use kube_store::internal::InstrumentedEngine;
 use kube_store::{
     Config, EmbeddedStore, EtcdServer, EtcdStore, Member, ServerConfig, Store, StoreExt, WatchRequest,
 };

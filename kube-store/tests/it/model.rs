@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
-use kube_store::engine::MemoryEngine;
+use kube_store::internal::MemoryEngine;
 use kube_store::{
     Compare, Config, DeleteRequest, EmbeddedStore, Error, EventKind, KeyRange, KeyValue, MemoryStore, Op,
     PutRequest, RangeRequest, Store, StoreExt, TxnRequest, WatchRequest, WatchStream,

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
-use kube_store::engine::{Fault, LogEngine, MemoryEngine};
-use kube_store::raft::{LocalNetwork, MemberChange, MemberInfo, RaftConfig, RaftStore, ReadMode, Role};
+use kube_store::engine::LogEngine;
+use kube_store::internal::{Fault, MemoryEngine, ReadMode};
+use kube_store::raft::{LocalNetwork, MemberChange, MemberInfo, RaftConfig, RaftStore, Role};
 use kube_store::{
-    Error, EtcdServer, LeaseRequest, LeaseResponse, RangeRequest, RangeResponse, Result, Revision,
+    Error, EtcdServer, LeaseRequest, LeaseResponse, Metadata, RangeRequest, RangeResponse, Result, Revision,
     ServerConfig, Store, StoreExt, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream, testing,
 };
 use test_support::Deadline;
@@ -484,23 +485,24 @@ async fn metadata_records_replicate_to_all_and_joining_members() {
     let mut group = RaftGroupFixture::new(3).await;
     let record = |key: &'static str, value: Option<&'static str>| (key.into(), value.map(Into::into));
     let changes = vec![record("users/a", Some("1")), record("users/b", Some("2"))];
-    let records = group.members[0].records(changes).await.unwrap();
-    assert_eq!(records.len(), 2);
-    let records = group.members[1].records(vec![record("users/a", None)]).await.unwrap();
+    group.members[0].write_records(changes).await.unwrap();
+    assert_eq!(group.members[0].records().await.unwrap().len(), 2);
+    group.members[1].write_records(vec![record("users/a", None)]).await.unwrap();
+    let records = group.members[1].records().await.unwrap();
     assert_eq!(records.keys().collect::<Vec<_>>(), ["users/b"]);
     // A linearizable read waits until this member has applied the others' writes.
     group.members[2].get("any").await.unwrap();
-    assert_eq!(group.members[2].records(Vec::new()).await.unwrap(), records);
+    assert_eq!(group.members[2].records().await.unwrap(), records);
     assert_eq!(group.members[2].records_version(), 2);
     group.disks.push(MemoryEngine::default());
     group.members[0].change_members(vec![MemberChange::Add(MemberInfo::new(4))]).await.unwrap();
     let joined = group.open(RaftConfig::joining(4)).await;
     joined.get("any").await.unwrap();
-    assert_eq!(joined.records(Vec::new()).await.unwrap(), records, "a snapshot has the records");
+    assert_eq!(joined.records().await.unwrap(), records, "a snapshot has the records");
     assert_ne!(joined.records_version(), 0);
     joined.close().await;
     let again = group.open(RaftConfig::joining(4)).await;
-    assert_eq!(again.records(Vec::new()).await.unwrap(), records, "and so has the disk");
+    assert_eq!(again.records().await.unwrap(), records, "and so has the disk");
 }
 
 #[tokio::test(start_paused = true)]
@@ -551,12 +553,12 @@ async fn concurrent_metadata_compare_and_swap_has_exactly_one_winner() {
     assert_ne!(one.unwrap(), two.unwrap(), "both or neither were made");
     let again = group.member(3).swap_records(("r".into(), Some("1".into())), vec![("r".into(), None)]);
     assert!(again.await.unwrap());
-    assert_eq!(group.member(3).records(Vec::new()).await.unwrap().len(), 1);
+    assert_eq!(group.member(3).records().await.unwrap().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn require_leader_request_fails_fast_without_leader() {
-    use kube_store::testing::wire::etcdserverpb as pb;
+    use kube_store::internal::wire::etcdserverpb as pb;
     // Start only one of three members, so that no leader can be elected.
     let group = LocalNetwork::default();
     let member = RaftStore::open(MemoryEngine::default(), RaftConfig::member(1, 3), group.transport(1)).await;

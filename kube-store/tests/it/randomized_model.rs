@@ -5,17 +5,29 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fastrand::Rng;
-use kube_store::engine::MemoryEngine;
-use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
-use kube_store::testing::simulation::{
-    FaultyStore, Invariant, ModelTestEnvironment, ModelTestReport, SingleStoreEnvironment, StoreFault,
-    exercise,
+use kube_shared_base::Clock;
+use kube_store::internal::MemoryEngine;
+use kube_store::internal::simulation::{
+    self, FaultyStore, Invariant, InvariantResult, ModelTestEnvironment, ModelTestReport,
+    SingleStoreEnvironment, StoreFault,
 };
+use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
 use kube_store::{Config, EmbeddedStore, EtcdServer, EtcdStore, Member, MemoryStore, Store, StoreExt};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 const STEPS: usize = 400;
+
+/// Runs the model test of `seed`, and panics if the store stops answering.
+async fn exercise(
+    seed: u64,
+    environment: &mut impl ModelTestEnvironment,
+) -> InvariantResult<ModelTestReport> {
+    // A partitioned group, on its paused clock, waits up to 500 seconds for a watch.
+    let limit = Duration::from_mins(if Clock::is_paused() { 60 } else { 2 });
+    let run = tokio::time::timeout(limit, simulation::exercise(seed, STEPS, environment));
+    run.await.unwrap_or_else(|_| panic!("seed {seed} did not finish within {limit:?}"))
+}
 
 /// A Raft group in which one member is occasionally partitioned for long enough to need a snapshot.
 struct PartitionedRaftGroup {
@@ -107,7 +119,7 @@ fn accumulate(sum: &mut ModelTestReport, outcome: &ModelTestReport) {
 async fn memory_store_passes_randomized_model_test() {
     let mut sum = ModelTestReport::default();
     for seed in 0..60 {
-        let outcome = exercise(seed, STEPS, &mut SingleStoreEnvironment(Arc::new(MemoryStore::new()))).await;
+        let outcome = exercise(seed, &mut SingleStoreEnvironment(Arc::new(MemoryStore::new()))).await;
         accumulate(&mut sum, &outcome.unwrap_or_else(|violation| panic!("seed {seed}: {violation}")));
     }
     assert!(sum.revisions > 5_000 && sum.reads > 3_000 && sum.watches > 1_000, "{sum:?}");
@@ -119,7 +131,7 @@ async fn embedded_store_passes_randomized_model_test() {
     for seed in 100..104 {
         let dir = crate::real_etcd::scratch();
         let store = Arc::new(EmbeddedStore::open(dir.path(), Config::default()).await.unwrap());
-        let outcome = exercise(seed, STEPS, &mut DelayedWatchStoreFixture(store, 2_000)).await;
+        let outcome = exercise(seed, &mut DelayedWatchStoreFixture(store, 2_000)).await;
         outcome.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }
@@ -127,7 +139,7 @@ async fn embedded_store_passes_randomized_model_test() {
 #[tokio::test(start_paused = true)]
 async fn partitioned_raft_group_passes_randomized_model_test() {
     for seed in 200..212 {
-        let outcome = exercise(seed, STEPS, &mut PartitionedRaftGroup::new(seed, None).await).await;
+        let outcome = exercise(seed, &mut PartitionedRaftGroup::new(seed, None).await).await;
         outcome.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }
@@ -142,7 +154,7 @@ async fn model_test_detects_injected_bugs_in_partitioned_raft_group() {
         (StoreFault::SkipEvent, &[Invariant::WatchGap, Invariant::WatchProgress]),
     ] {
         let violation =
-            exercise(200, STEPS, &mut PartitionedRaftGroup::new(200, Some(fault)).await).await.unwrap_err();
+            exercise(200, &mut PartitionedRaftGroup::new(200, Some(fault)).await).await.unwrap_err();
         assert!(rules.contains(&violation.rule), "{fault:?}: {violation}");
     }
 }
@@ -158,7 +170,7 @@ async fn serve_over_grpc(store: Arc<dyn Store>) -> DelayedWatchStoreFixture {
 #[tokio::test(flavor = "multi_thread")]
 async fn etcd_server_passes_randomized_model_test() {
     for seed in 300..306 {
-        let outcome = exercise(seed, STEPS, &mut serve_over_grpc(Arc::new(MemoryStore::new())).await).await;
+        let outcome = exercise(seed, &mut serve_over_grpc(Arc::new(MemoryStore::new())).await).await;
         outcome.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }
@@ -175,7 +187,7 @@ async fn model_test_detects_injected_bugs_behind_etcd_server() {
         let mut outcome = None;
         for seed in 300..320 {
             let faulty = Arc::new(FaultyStore::new(Arc::new(MemoryStore::new()), fault));
-            outcome = exercise(seed, STEPS, &mut serve_over_grpc(faulty).await).await.err();
+            outcome = exercise(seed, &mut serve_over_grpc(faulty).await).await.err();
             if outcome.is_some() {
                 break;
             }
@@ -196,7 +208,7 @@ async fn model_test_detects_known_watch_bugs_of_old_etcd() {
     for seed in 300..330 {
         let Some(etcd) = crate::real_etcd::RealEtcdProcess::start().await else { return };
         if let Err(violation) =
-            exercise(seed, STEPS, &mut DelayedWatchStoreFixture(Arc::new(etcd.store.clone()), 2_000)).await
+            exercise(seed, &mut DelayedWatchStoreFixture(Arc::new(etcd.store.clone()), 2_000)).await
         {
             let known = [Invariant::WatchProgress, Invariant::WatchGap, Invariant::WatchStart];
             assert!(known.contains(&violation.rule), "{violation}");

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use kube_store::engine::{Batch, Engine, LogEngine, MemoryEngine};
-use kube_store::raft::{
-    LocalNetwork, MemberChange, MemberInfo, RaftConfig, RaftStore, force_new_cluster,
-    force_new_cluster_and_bump_revision,
-};
+use kube_store::engine::{Batch, Engine, LogEngine};
+use kube_store::internal::MemoryEngine;
+use kube_store::raft::{LocalNetwork, MemberChange, MemberInfo, RaftConfig, RaftStore, force_new_cluster};
+use kube_store::snapshot::History;
 use kube_store::{
     Config, EmbeddedStore, Error, EtcdConfig, EtcdServer, LeaseRequest, Member, PutRequest, RangeRequest,
     SnapshotCheck, Store, StoreExt, TxnRequest, WatchRequest, snapshot,
@@ -45,7 +44,8 @@ async fn force_new_cluster_keeps_data_and_accepts_new_members() {
     let network = LocalNetwork::default();
     let alone = EmbeddedStore::with_engine(disk.clone(), Config::default()).await.unwrap_err();
     assert!(alone.to_string().contains("--force-new-cluster"), "{alone}");
-    let removed: Vec<u64> = force_new_cluster(&mut disk).unwrap().iter().map(|member| member.id).collect();
+    let removed: Vec<u64> =
+        force_new_cluster(&mut disk, None).unwrap().iter().map(|member| member.id).collect();
     assert_eq!(removed, [2, 3]);
 
     let survivor = open(&network, &disk, RaftConfig::member(1, 3)).await;
@@ -84,8 +84,8 @@ async fn offline_snapshot_has_writes_that_are_only_in_raft_log() {
     let acknowledged = crash_after_put(&mut image).await;
 
     let read_only = LogEngine::open_read_only(&path("member")).unwrap();
-    snapshot::save(read_only, File::create_new(path("running")).unwrap()).await.unwrap();
-    snapshot::save(image, File::create_new(path("stopped")).unwrap()).await.unwrap();
+    snapshot::save(read_only, File::create_new(path("running")).unwrap(), History::Included).await.unwrap();
+    snapshot::save(image, File::create_new(path("stopped")).unwrap(), History::Included).await.unwrap();
 
     for file in ["running", "stopped"].map(path) {
         let restored = EmbeddedStore::restore(file.with_extension("d"), &file, SnapshotCheck::Required).await;
@@ -97,7 +97,7 @@ async fn offline_snapshot_has_writes_that_are_only_in_raft_log() {
 async fn force_new_cluster_with_bump_keeps_log_and_forces_watchers_to_relist() {
     let mut disk = MemoryEngine::default();
     let acknowledged = crash_after_put(&mut disk).await;
-    force_new_cluster_and_bump_revision(&mut disk, |_| 1000).unwrap();
+    force_new_cluster(&mut disk, Some(&|_| 1000)).unwrap();
 
     let network = LocalNetwork::default();
     let survivor = open(&network, &disk, RaftConfig::member(1, 1)).await;
@@ -114,7 +114,7 @@ async fn force_new_cluster_with_bump_keeps_log_and_forces_watchers_to_relist() {
 
 #[test]
 fn force_new_cluster_rejects_empty_disk() {
-    assert!(matches!(force_new_cluster(&mut MemoryEngine::default()), Err(Error::Unavailable { .. })));
+    assert!(matches!(force_new_cluster(&mut MemoryEngine::default(), None), Err(Error::Unavailable { .. })));
 }
 
 #[tokio::test]
@@ -129,7 +129,7 @@ async fn bump_revision_after_restore_forces_watchers_to_relist() {
     }
     store.delete("gone").await.unwrap();
     drop(store);
-    let saved = snapshot::save(disk, File::create_new(&file).unwrap()).await.unwrap();
+    let saved = snapshot::save(disk, File::create_new(&file).unwrap(), History::Included).await.unwrap();
     snapshot::verify(&file).unwrap();
     EmbeddedStore::restore(&restored, &file, SnapshotCheck::Required).await.unwrap();
     let bumped = snapshot::bump_revision(&mut LogEngine::open(&restored).unwrap(), 1000).unwrap();
@@ -162,7 +162,7 @@ async fn snapshot_restores_when_compaction_revision_is_delete() {
             store.put("color", "green").await.unwrap();
         }
         drop(store);
-        snapshot::save(disk, File::create_new(&file).unwrap()).await.unwrap();
+        snapshot::save(disk, File::create_new(&file).unwrap(), History::Included).await.unwrap();
         let head = EmbeddedStore::restore(&restored, &file, SnapshotCheck::Required).await.unwrap();
         let store = EmbeddedStore::open(&restored, Config::default()).await.unwrap();
         let mut watch = store.watch(WatchRequest::prefix("next").from_revision(head)).await.unwrap();
@@ -189,7 +189,7 @@ async fn multi_page_snapshot_preserves_all_versions() {
     };
     let written = versions(&store).await;
     drop(store);
-    snapshot::save(disk, File::create_new(&file).unwrap()).await.unwrap();
+    snapshot::save(disk, File::create_new(&file).unwrap(), History::Included).await.unwrap();
     EmbeddedStore::restore(&restored, &file, SnapshotCheck::Required).await.unwrap();
     assert_eq!(versions(&EmbeddedStore::open(&restored, Config::default()).await.unwrap()).await, written);
 }
@@ -208,7 +208,9 @@ async fn snapshot_without_history_keeps_keys_leases_and_records() {
     store.txn(TxnRequest::of(puts.map(Into::into))).await.unwrap();
     store.put("large", vec![1; 100_000]).await.unwrap();
     store.delete("gone").await.unwrap();
-    let records = store.records(vec![("auth/note".into(), Some("1".into()))]).await.unwrap();
+    let metadata = store.metadata().unwrap();
+    metadata.write_records(vec![("auth/note".into(), Some("1".into()))]).await.unwrap();
+    let records = metadata.records().await.unwrap();
     let current = store.list("").await.unwrap();
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -216,7 +218,7 @@ async fn snapshot_without_history_keeps_keys_leases_and_records() {
     tokio::spawn(EtcdServer::new(store, Member::default()).serve(listener, CancellationToken::new()));
     let timeout = Duration::from_secs(60);
     snapshot::download_without_history(&server, File::create_new(&running).unwrap(), timeout).await.unwrap();
-    snapshot::save_without_history(disk, File::create_new(&stopped).unwrap()).await.unwrap();
+    snapshot::save(disk, File::create_new(&stopped).unwrap(), History::Omitted).await.unwrap();
 
     for file in [running, stopped] {
         assert!(!String::from_utf8_lossy(&std::fs::read(&file).unwrap()).contains("outdated"));
@@ -225,7 +227,7 @@ async fn snapshot_without_history_keeps_keys_leases_and_records() {
         EmbeddedStore::restore(&restored, &file, SnapshotCheck::Required).await.unwrap();
         let store = EmbeddedStore::open(&restored, Config::default()).await.unwrap();
         assert_eq!(store.list("").await.unwrap(), current);
-        assert_eq!(store.records(Vec::new()).await.unwrap(), records);
+        assert_eq!(store.metadata().unwrap().records().await.unwrap(), records);
         store.lease(LeaseRequest::TimeToLive { id: 7 }).await.unwrap();
     }
 }

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use kube_store::testing::wire::etcdserverpb as pb;
+use kube_store::internal::wire::etcdserverpb as pb;
 use pb::watch_request::RequestUnion;
 
 /// A store whose `watch` never returns, like a member without a leader. It signals each call on a semaphore.

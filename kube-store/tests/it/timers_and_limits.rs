@@ -146,8 +146,13 @@ async fn future_watch_sends_no_progress_before_start_revision() {
 
 #[tokio::test(start_paused = true)]
 async fn request_size_txn_and_quota_limits_are_enforced() {
-    let store =
-        store(Config { max_request_bytes: 100, max_txn_ops: 3, quota_bytes: 2000, ..Config::default() });
+    let store = store(Config {
+        max_request_bytes: 100,
+        max_txn_ops: 3,
+        quota_bytes: 2000,
+        quota_reserve_bytes: 0,
+        ..Config::default()
+    });
     let error = store.put("a", vec![0; 100]).await.unwrap_err();
     assert!(matches!(error, Error::Invalid(InvalidRequest::TooLarge { found: 101, limit: 100 })), "{error}");
     let many = (0..4).map(|n| PutRequest::new(format!("{n}"), "x").into());
@@ -194,4 +199,13 @@ async fn full_store_allows_only_small_overwrites_and_reserved_prefixes() {
     ] {
         assert_eq!(store.put(key, vec![0; bytes]).await.is_ok(), fits, "{key} with {bytes} bytes");
     }
+}
+
+#[tokio::test]
+async fn full_store_accepts_heartbeats_by_default() {
+    let store = store(Config { quota_bytes: 2000, ..Config::default() });
+    for beat in 0..100 {
+        store.put("lease", beat.to_string()).await.unwrap();
+    }
+    assert!(matches!(store.put("new", "1").await, Err(Error::NoSpace { .. })));
 }

@@ -4,18 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use kube_store::engine::MemoryEngine;
+use kube_store::internal::simulation::{FaultyStore, StoreFault};
+use kube_store::internal::{JsonWebTokens, MemoryEngine};
 use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
-use kube_store::testing::simulation::{FaultyStore, StoreFault};
-use kube_store::{
-    Error, EtcdServer, EtcdStore, JsonWebTokens, Member, MemoryStore, ServerConfig, Store, StoreExt,
-};
+use kube_store::{Error, EtcdServer, EtcdStore, Member, MemoryStore, ServerConfig, Store, StoreExt};
 use test_support::Deadline;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use kube_store::testing::wire::etcdserverpb as pb;
+use kube_store::internal::wire::etcdserverpb as pb;
 
 pub(crate) async fn serve(server: EtcdServer) -> Channel {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

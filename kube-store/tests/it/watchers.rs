@@ -11,7 +11,7 @@ use tonic::transport::Channel;
 
 use crate::http_and_tls::get;
 use crate::instrumented_store::{InstrumentedStore, connect, serve};
-use kube_store::testing::wire::etcdserverpb as pb;
+use kube_store::internal::wire::etcdserverpb as pb;
 use pb::watch_client::WatchClient;
 
 /// The number of events to write, which is more than the server buffers for any watch.

@@ -1,5 +1,5 @@
-//! Backup and restore of a cluster's data directory. Requires the `backup` feature of `kube-cluster`, which
-//! re-exports this internal crate.
+//! Internal crate, which `kube-cluster` re-exports as `backup` (feature `backup`): backup and restore of a cluster's data
+//! directory.
 //!
 //! A backup is one gzipped tar file, optionally encrypted with [age](https://age-encryption.org). It contains
 //! an etcd snapshot (`store.db`), `pki/`, the settings, the static pod manifests, and `backup.json` with a
@@ -39,17 +39,19 @@ mod staging_dir;
 mod tests;
 mod write;
 
-#[doc(hidden)]
-pub use archive::is_backup;
 pub use encryption::Recipient;
 pub use error::{Error, Result};
 pub use manifest::Manifest;
 pub use restore::{Restore, RestoreConfig};
-#[doc(hidden)]
-pub use revision::revision_bump;
 #[cfg(any(feature = "s3", test))]
 pub use s3::Bucket;
 pub use schedule::{BackupFileName, BackupReason, Schedule};
-#[doc(hidden)]
-pub use staging_dir::PartialFile;
 pub use write::Backup;
+
+/// What this project's other crates need. It is not API, and may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::archive::is_backup;
+    pub use crate::revision::revision_bump;
+    pub use crate::staging_dir::PartialFile;
+}

@@ -5,9 +5,10 @@ use jiff::Timestamp;
 use kube_store::{Config, EmbeddedStore, Revision, SnapshotCheck, Store, StoreExt};
 
 use super::manifest::SNAPSHOT_FILE;
+use super::revision::revision_bump;
 use super::staging_dir::{StagingDir, StagingKind};
 use super::write::SETTINGS_FILES;
-use super::{Error, Manifest, Result, archive, encryption, revision_bump};
+use super::{Error, Manifest, Result, archive, encryption};
 
 const STORE_DIR: &str = "store";
 /// The key of the `default` namespace, in this API server's key layout and in upstream's, which it also
@@ -75,7 +76,7 @@ impl Restore {
             return Err(Error::refused(file, "holds no Kubernetes cluster below /registry"));
         };
         let revision = current.saturating_add_unsigned(revision_bump(current, config.now));
-        store.raise_revision(revision).await?;
+        store.maintenance().expect("an embedded store has maintenance").raise_revision(revision).await?;
 
         Ok(Self {
             staged,

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use age::secrecy::ExposeSecret;
 use jiff::{SignedDuration, Timestamp};
 use kube_store::engine::LogEngine;
+use kube_store::snapshot::History;
 use kube_store::{Config, EmbeddedStore, StoreExt};
 
 use super::*;
@@ -24,7 +25,7 @@ async fn create_data_dir(dir: &Path, key: &'static str, secret: &'static str) ->
     EmbeddedStore::open(dir.join("store"), Config::default()).await.unwrap().put(key, secret).await.unwrap();
     let engine = LogEngine::open(&dir.join("store")).unwrap();
     let file = dir.with_extension("db");
-    kube_store::snapshot::save(engine, File::create_new(&file).unwrap()).await.unwrap();
+    kube_store::snapshot::save(engine, File::create_new(&file).unwrap(), History::Included).await.unwrap();
     file
 }
 

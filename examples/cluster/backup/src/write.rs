@@ -6,7 +6,8 @@ use jiff::Timestamp;
 
 use super::manifest::{FORMAT_VERSION, SNAPSHOT_FILE};
 use super::settings_files::SettingsFiles;
-use super::{Error, Manifest, PartialFile, Recipient, Result, archive, encryption};
+use super::staging_dir::PartialFile;
+use super::{Error, Manifest, Recipient, Result, archive, encryption};
 
 /// The entries of a data directory that hold cluster settings. Machine-specific files are not backed up.
 pub(super) const SETTINGS_FILES: [&str; 5] =
@@ -42,7 +43,7 @@ impl Backup {
     /// Returns [`Error::Io`] if I/O fails or the file already exists, and [`Error::Refused`] if the snapshot
     /// is corrupt.
     pub fn write(&self, snapshot: &Path, to: &Path) -> Result<Manifest> {
-        let snapshot_hash = kube_store::snapshot::verified_sha256(snapshot)
+        let snapshot_hash = kube_store::snapshot::verify(snapshot)
             .map_err(|error| Error::refused(snapshot, format!("is unusable: {error}")))?;
         let files = self.read_files()?;
         let mut manifest = self.manifest(snapshot_hash);

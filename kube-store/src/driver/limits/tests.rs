@@ -9,8 +9,8 @@ use crate::engine::{Batch, Engine, Fault, MemoryEngine, ScanCallback};
 use crate::mvcc::MvccState;
 use crate::raft::{LocalNetwork, MemberChange, MemberInfo, RaftConfig, RaftStore};
 use crate::{
-    AutoCompaction, Config, EmbeddedStore, Error, MemoryStore, PutRequest, Store, StoreExt, TxnRequest,
-    WatchRequest,
+    AutoCompaction, Config, EmbeddedStore, Error, MemoryStore, Metadata, PutRequest, Store, StoreExt,
+    TxnRequest, WatchRequest,
 };
 
 const MEMORY: u64 = 10 << 20;
@@ -24,7 +24,6 @@ fn machine(memory_bytes: u64) -> Config {
         max_history_bytes: memory_bytes / 16,
         watch_batch_bytes: 2 * LARGE,
         is_marked_for_deletion: |value| value.ends_with(b"deleted"),
-        pack: true,
         ..Config::default()
     }
 }
@@ -43,7 +42,7 @@ impl Engine for RetryableEngine {
         self.0.commit(batch)
     }
 
-    fn can_go_on(&self) -> bool {
+    fn can_retry_commit(&self) -> bool {
         true
     }
 
@@ -221,7 +220,9 @@ async fn default_quota_lets_older_data_grow_but_does_not_rise_with_restarts() {
 
 #[tokio::test]
 async fn deletion_marks_are_bounded_and_fit_for_every_small_object() {
-    let store = MemoryStore::with_config(Config { quota_bytes: QUOTA, ..machine(MEMORY) }).unwrap();
+    let store =
+        MemoryStore::with_config(Config { quota_bytes: QUOTA, quota_reserve_bytes: 0, ..machine(MEMORY) })
+            .unwrap();
     let count = fill(&store, "/claims/tenant/", 100).await;
     for number in 0..count {
         store.put(format!("/claims/tenant/{number}"), "x".repeat(200) + "deleted").await.unwrap();
@@ -269,7 +270,7 @@ async fn joining_raft_member_fits_its_quota_to_the_data_of_the_group() {
         if let Some(previous) = joined.pop() {
             RaftStore::close(previous).await;
         }
-        first.records(records).await.unwrap();
+        first.write_records(records).await.unwrap();
         let learner = MemberInfo { learner: true, ..MemberInfo::new(id) };
         first.change_members(vec![MemberChange::Add(learner)]).await.unwrap();
         let config = RaftConfig { store: machine(MEMORY), ..RaftConfig::joining(id) };
@@ -277,7 +278,7 @@ async fn joining_raft_member_fits_its_quota_to_the_data_of_the_group() {
 
         tokio::time::sleep(Duration::from_secs(10)).await;
         assert_eq!(quota(&first).await, expected);
-        let records = first.records(Vec::new()).await.unwrap();
+        let records = first.records().await.unwrap();
         assert_eq!(records[&record_name(id)], expected.to_be_bytes().as_slice());
     }
 }

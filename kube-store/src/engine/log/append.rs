@@ -119,7 +119,7 @@ impl LogEngine {
     }
 
     fn reuse_spare(&mut self, segment: u32, size: u32) -> io::Result<Option<(File, u32)>> {
-        if self.shrinking.is_some() {
+        if self.defragmenting.is_some() {
             self.reserve.wipe(&self.disk)?;
         }
         self.reserve.take(&self.disk, segment, size)
@@ -154,7 +154,7 @@ impl LogEngine {
             let next = self.next_segment_number()?;
             let capacity = self.next_segment_capacity(0);
             let disk = self.disk.clone();
-            let retired = self.retired.take_if(|_| self.shrinking.is_none());
+            let retired = self.retired.take_if(|_| self.defragmenting.is_none());
             match SegmentPreallocation::start(disk, next, capacity, retired) {
                 Ok(preallocation) => self.preallocation = Some(preallocation),
                 // The commit that needs the segment creates it, unless a thread can start before.
@@ -190,7 +190,7 @@ impl LogEngine {
     /// Returns the next segment's size: the size of the log, within the configured limits, and at least
     /// enough for a frame of `space` bytes.
     fn next_segment_capacity(&self, space: usize) -> u32 {
-        let log = if self.shrinking.is_some() { self.index.bytes() } else { self.used_bytes() };
+        let log = if self.defragmenting.is_some() { self.index.bytes() } else { self.used_bytes() };
         let log = u32::try_from(log).unwrap_or(u32::MAX).checked_next_power_of_two();
         let usual = log.unwrap_or(self.sizes.max).clamp(self.sizes.min, self.sizes.max);
         usual.max(min_capacity(space))

@@ -40,7 +40,7 @@ impl LogEngine {
             self.cleaner = None;
         }
         if oldest == self.current
-            || (self.cleaner.is_none() && !self.needs_cleaning() && Some(oldest) > self.shrinking)
+            || (self.cleaner.is_none() && !self.needs_cleaning() && Some(oldest) > self.defragmenting)
         {
             return Ok(());
         }

@@ -14,9 +14,9 @@ const MAX_STEP_BYTES: usize = 1 << 20;
 
 impl LogEngine {
     /// Runs one step of defragmentation and returns whether there is more to do.
-    pub(super) fn shrink_step(&mut self) -> io::Result<bool> {
-        if self.shrinking.is_none() {
-            self.run_write(Self::begin_shrinking)?;
+    pub(super) fn defragment_step(&mut self) -> io::Result<bool> {
+        if self.defragmenting.is_none() {
+            self.run_write(Self::begin_defragmenting)?;
         }
         // Keep each defragmentation step small relative to a segment, or large frames would waste space at
         // the ends of segments.
@@ -25,10 +25,10 @@ impl LogEngine {
             log.write_batch(&Batch::default(), MAX_STEP_BYTES.min(capacity / 16) / SCAN_RATIO)
         })?;
         let oldest = self.extents.keys().next().copied();
-        if oldest <= self.shrinking {
+        if oldest <= self.defragmenting {
             return Ok(true);
         }
-        self.shrinking = None;
+        self.defragmenting = None;
         self.run_write(|log| {
             if let Some(retired) = log.retired.take() {
                 log.disk.remove(retired)?;
@@ -39,11 +39,11 @@ impl LogEngine {
     }
 
     /// Starts defragmentation: switches to a new segment and marks all earlier ones for garbage collection.
-    fn begin_shrinking(&mut self) -> io::Result<()> {
+    fn begin_defragmenting(&mut self) -> io::Result<()> {
         // Discard the preallocated segment, which may be a recycled file that still holds deleted values. A
         // newly created segment replaces it.
         drop(self.preallocation.take().map(SegmentPreallocation::finish));
-        self.shrinking = Some(self.current);
-        self.roll_segment(0).inspect_err(|_| self.shrinking = None)
+        self.defragmenting = Some(self.current);
+        self.roll_segment(0).inspect_err(|_| self.defragmenting = None)
     }
 }

@@ -25,6 +25,7 @@
 
 mod append;
 mod clean;
+mod defragment;
 mod disk;
 #[cfg(test)]
 mod faults;
@@ -36,7 +37,6 @@ mod recover;
 mod reserve;
 mod scan;
 mod segment_reader;
-mod shrink;
 #[cfg(test)]
 mod tests;
 mod value_cache;
@@ -91,7 +91,7 @@ pub struct LogEngine {
     cleaner: Option<SegmentCleaner>,
     /// During defragmentation, segments up to this number are garbage-collected regardless of how much of
     /// them is live.
-    shrinking: Option<u32>,
+    defragmenting: Option<u32>,
     moved: Batch,
     buffer: Vec<u8>,
     state: LogWriteHealth,
@@ -125,7 +125,7 @@ impl LogEngine {
     /// # Errors
     /// [`ResourceBusy`](io::ErrorKind::ResourceBusy) if another process holds the lock;
     /// [`InvalidData`](io::ErrorKind::InvalidData) if synced data is corrupt or missing, or the directory holds another
-    /// [`Format`]; otherwise the underlying I/O error.
+    /// engine's files; otherwise the underlying I/O error.
     pub fn open(dir: &Path) -> io::Result<Self> {
         Format::Log.check(dir)?;
         std::fs::create_dir_all(dir)?;
@@ -138,7 +138,6 @@ impl LogEngine {
     ///
     /// # Errors
     /// [`InvalidData`](io::ErrorKind::InvalidData) if synced data is corrupt or missing; otherwise the underlying I/O error.
-    #[doc(hidden)]
     pub fn verify(dir: &Path) -> io::Result<()> {
         recover::recover(&SegmentDir::unlocked(dir), RecoveryMode::Verify).map(drop)
     }
@@ -170,7 +169,7 @@ impl LogEngine {
             retired: None,
             reserve: DiskReserve::default(),
             cleaner: None,
-            shrinking: None,
+            defragmenting: None,
             moved: Batch::default(),
             buffer: Vec::new(),
             state: LogWriteHealth::Untouched,
@@ -272,12 +271,12 @@ impl Engine for LogEngine {
         self.run_write(|log| log.write_batch(batch, batch.bytes()))
     }
 
-    fn can_go_on(&self) -> bool {
+    fn can_retry_commit(&self) -> bool {
         self.state == LogWriteHealth::Shortage
     }
 
-    fn shrink(&mut self) -> io::Result<bool> {
-        self.shrink_step()
+    fn defragment(&mut self) -> io::Result<bool> {
+        self.defragment_step()
     }
 
     fn reserve(&mut self, bytes: u64) {

@@ -23,7 +23,6 @@ impl LogEngine {
     ///
     /// # Errors
     /// [`NotFound`](io::ErrorKind::NotFound) if there is no log; otherwise like [`verify`](Self::verify).
-    #[doc(hidden)]
     pub fn open_read_only(dir: &Path) -> io::Result<impl Engine + use<>> {
         let disk = SegmentDir::unlocked(dir);
         let recovered = recover(&disk, RecoveryMode::Read)?.ok_or(io::ErrorKind::NotFound)?;

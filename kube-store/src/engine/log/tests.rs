@@ -434,7 +434,7 @@ fn commit_retry_succeeds_after_shortage() {
         for n in 0..rounds {
             let mut changes = churn(n);
             if engine.commit(&batch(&changes)).is_err() {
-                assert!(engine.can_go_on(), "after {stop} steps");
+                assert!(engine.can_retry_commit(), "after {stop} steps");
                 if stop % 2 == 0 {
                     assert!(engine.commit(&batch(&changes)).is_err(), "it is still full");
                 }
@@ -511,7 +511,7 @@ fn defragmentation_reclaims_space_and_survives_crashes() {
     assert!(before > engine.index.bytes() * 5 / 4, "there is something to give back");
     let mut parts = 0;
     let mut expected = ModelKeyValues::new();
-    while engine.shrink().unwrap() {
+    while engine.defragment().unwrap() {
         parts += 1;
         expected = commit(&mut engine, &[put(format!("new/{parts}"), 10)]);
         let image = copy_dir(dir.path());

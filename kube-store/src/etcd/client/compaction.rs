@@ -83,7 +83,7 @@ mod tests {
 
     #[tokio::test]
     async fn compactor_compacts_store_at_quota() {
-        let config = crate::Config { quota_bytes: 4000, ..crate::Config::default() };
+        let config = crate::Config { quota_bytes: 4000, quota_reserve_bytes: 0, ..crate::Config::default() };
         let store = MemoryStore::with_config(config).unwrap();
         let mut compactor = EtcdCompactor::default();
         for _ in 0..20 {

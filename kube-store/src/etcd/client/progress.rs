@@ -42,8 +42,9 @@ impl<S: Store> ProgressVerifier<S> {
     /// Creates a verifier for a watch on `range`, and the handle for requesting progress.
     pub(in crate::etcd) fn new(store: S, range: KeyRange) -> (Self, WatchProgress) {
         let (sender, requested) = watch::channel(0);
-        let progress = WatchProgress::new(move || sender.send_modify(|count| *count += 1));
-        (Self { store, range, requested, answered: 0 }, progress.inexact())
+        let mut progress = WatchProgress::new(move || sender.send_modify(|count| *count += 1));
+        progress.is_exact = false;
+        (Self { store, range, requested, answered: 0 }, progress)
     }
 
     /// Waits for a progress request, and then until no events are outstanding after `seen`, the last
@@ -118,7 +119,7 @@ mod tests {
         let store = Arc::new(MemoryStore::new());
         let created = store.put("a/1", "").await.unwrap();
         let (mut verifier, progress) = ProgressVerifier::new(store.clone(), KeyRange::Prefix("a/".into()));
-        assert!(!progress.is_exact());
+        assert!(!progress.is_exact);
         let elsewhere = store.put("b", "").await.unwrap();
         let waits = async |verifier: &mut ProgressVerifier<_>, seen| {
             tokio::time::timeout(Duration::from_secs(1), verifier.next_progress(seen)).await.is_err()

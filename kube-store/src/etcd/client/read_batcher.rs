@@ -6,7 +6,6 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::{MemberRouter, encode_grpc_message, should_fail_over};
@@ -49,25 +48,31 @@ impl ReadBatcher {
         router: &MemberRouter,
         request: pb::RangeRequest,
     ) -> RangeResult {
-        let response = {
-            let mut queue = self.0.lock();
-            if queue.in_flight < MAX_IN_FLIGHT {
-                queue.in_flight += 1;
-                None
-            } else {
-                let (sender, receiver) = oneshot::channel();
-                queue.reads.push((request.clone(), sender));
-                Some(receiver)
-            }
-        };
-        let Some(response) = response else {
-            // The permit is in a task of its own, since a caller that stops polling would keep it from all others. A
-            // watch stream does that when its reader is slow.
-            let permit = InFlightReadPermit { batcher: Arc::clone(self), router: router.clone() };
-            let task = tokio::spawn(async move { permit.read(request).await });
-            return AbortOnDropHandle::new(task).await.unwrap_or_else(|_| Err(closed()));
-        };
+        let (sender, response) = oneshot::channel();
+        if self.enqueue((request, sender)) {
+            self.send_next_batch(router);
+        }
         response.await.unwrap_or_else(|_| Err(closed()))
+    }
+
+    /// Queues a read, and returns whether it took a free permit.
+    fn enqueue(&self, read: QueuedRead) -> bool {
+        let mut queue = self.0.lock();
+        queue.reads.push(read);
+        let is_free = queue.in_flight < MAX_IN_FLIGHT;
+        queue.in_flight += usize::from(is_free);
+        is_free
+    }
+
+    /// Uses a permit for the next batch. That runs in a task of its own, since a caller that stops polling would keep
+    /// the permit from all others. A watch stream does that when its reader is slow.
+    fn send_next_batch(self: &Arc<Self>, router: &MemberRouter) {
+        let Some(reads) = self.next_batch() else { return };
+        let permit = InFlightReadPermit { batcher: Arc::clone(self), router: router.clone() };
+        // If the tokio runtime is gone, no caller is waiting for the queued reads, so they need not be sent.
+        if let Ok(runtime) = Handle::try_current() {
+            runtime.spawn(async move { run_batch(&permit.router, reads).await });
+        }
     }
 
     /// Takes the next batch of queued reads. If there is none, releases the permit and returns `None`.
@@ -83,20 +88,9 @@ impl ReadBatcher {
     }
 }
 
-impl InFlightReadPermit {
-    async fn read(self, request: pb::RangeRequest) -> RangeResult {
-        range(&self.router, request).await
-    }
-}
-
 impl Drop for InFlightReadPermit {
     fn drop(&mut self) {
-        let Some(reads) = self.batcher.next_batch() else { return };
-        let permit = Self { batcher: Arc::clone(&self.batcher), router: self.router.clone() };
-        // If the tokio runtime is gone, no caller is waiting for the queued reads, so they need not be sent.
-        if let Ok(runtime) = Handle::try_current() {
-            runtime.spawn(async move { run_batch(&permit.router, reads).await });
-        }
+        self.batcher.send_next_batch(&self.router);
     }
 }
 
@@ -104,35 +98,45 @@ fn closed() -> Status {
     Status::unavailable("etcd client is closed")
 }
 
-/// Executes a batch of reads and sends each result to its caller.
+/// Executes a batch of reads and sends each result to its caller. Gives up once all callers are gone.
 async fn run_batch(router: &MemberRouter, reads: Vec<QueuedRead>) {
-    match read_in_txn(router, &reads).await {
-        Ok(responses) if responses.len() == reads.len() => {
-            for ((_, sender), response) in reads.into_iter().zip(responses) {
-                // Ignore a failed send: the caller of the read may have been cancelled.
-                let _ = sender.send(Ok(response));
-            }
+    let (requests, mut senders): (Vec<_>, Vec<_>) = reads.into_iter().unzip();
+    let all_cancelled = async {
+        for sender in &mut senders {
+            sender.closed().await;
         }
-        Err(status) if should_fail_over(&status) => {
-            for (_, sender) in reads {
-                let _ = sender.send(Err(status.clone()));
-            }
-        }
-        // Retry each read separately, so that one bad request does not fail the others.
-        _ => {
-            let retries = reads.into_iter().map(|(request, sender)| async {
-                let _ = sender.send(range(router, request).await);
-            });
-            join_all(retries).await;
-        }
+    };
+    let results = tokio::select! {
+        biased;
+        results = read_all(router, requests) => results,
+        () = all_cancelled => return,
+    };
+
+    for (sender, result) in senders.into_iter().zip(results) {
+        // Ignore a failed send: the caller of the read may have been cancelled.
+        let _ = sender.send(result);
     }
 }
 
-async fn read_in_txn(router: &MemberRouter, reads: &[QueuedRead]) -> Result<Vec<pb::RangeResponse>, Status> {
-    if let [(request, _)] = reads {
-        return Ok(vec![range(router, request.clone()).await?]);
+async fn read_all(router: &MemberRouter, requests: Vec<pb::RangeRequest>) -> Vec<RangeResult> {
+    if requests.len() > 1 {
+        match read_in_txn(router, &requests).await {
+            Ok(responses) if responses.len() == requests.len() => {
+                return responses.into_iter().map(Ok).collect();
+            }
+            Err(status) if should_fail_over(&status) => return vec![Err(status); requests.len()],
+            // Retry each read separately, so that one bad request does not fail the others.
+            _ => {}
+        }
     }
-    let read = |(request, _): &QueuedRead| pb::RequestOp {
+    join_all(requests.into_iter().map(|request| range(router, request))).await
+}
+
+async fn read_in_txn(
+    router: &MemberRouter,
+    reads: &[pb::RangeRequest],
+) -> Result<Vec<pb::RangeResponse>, Status> {
+    let read = |request: &pb::RangeRequest| pb::RequestOp {
         request: Some(pb::request_op::Request::RequestRange(request.clone())),
     };
     let request = pb::TxnRequest { success: reads.iter().map(read).collect(), ..pb::TxnRequest::default() };

@@ -8,7 +8,7 @@ use parking_lot::RwLock;
 use prost::Message;
 use tonic::Status;
 
-use super::convert;
+use super::{convert, records};
 use crate::Store;
 use crate::etcd::r#gen::etcdserverpb::{AlarmMember, AlarmType};
 
@@ -89,8 +89,9 @@ impl AlarmStore {
         let name: Bytes = [ALARM_PREFIX, &member.encode_to_vec()].concat().into();
         // A full store must still raise `NOSPACE`, so an alarm that cannot be persisted stays active in
         // memory until the server exits.
-        let persisted = self.store.records(vec![(name, raised.then(Bytes::new))]).await;
-        if let Err(error) = persisted {
+        let changes = vec![(name, raised.then(Bytes::new))];
+        let persist = async { records::writable(&*self.store)?.write_records(changes).await };
+        if let Err(error) = persist.await {
             tracing::warn!(%error, "failed to persist alarm");
         }
         let mut all = self.active.write();
@@ -105,11 +106,11 @@ impl AlarmStore {
     }
 
     async fn load(&self) -> Result<(), Status> {
-        let version = self.store.records_version();
+        let version = records::version(&*self.store);
         if self.active.read().as_ref().is_some_and(|raised| raised.version == version) {
             return Ok(());
         }
-        let records = self.store.records(Vec::new()).await.map_err(convert::status)?;
+        let records = records::read(&*self.store).await.map_err(convert::status)?;
         let members =
             records.keys().filter_map(|name| AlarmMember::decode(name.strip_prefix(ALARM_PREFIX)?).ok());
         let all = members.map(|member| (member.member_id, member.alarm)).collect();

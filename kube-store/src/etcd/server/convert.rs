@@ -274,7 +274,7 @@ fn invalid_status(invalid: &InvalidRequest) -> Status {
         InvalidRequest::TooLarge { .. } => Status::invalid_argument("etcdserver: request is too large"),
         InvalidRequest::ValueProvided => Status::invalid_argument("etcdserver: value is provided"),
         InvalidRequest::LeaseProvided => Status::invalid_argument("etcdserver: lease is provided"),
-        InvalidRequest::NoRecords => Status::unimplemented(format!("etcdserver: {invalid}")),
+        InvalidRequest::Unsupported(_) => Status::unimplemented(format!("etcdserver: {invalid}")),
         InvalidRequest::LeaseTtl => Status::out_of_range("etcdserver: too large lease TTL"),
     }
 }

@@ -17,7 +17,7 @@ use crate::etcd::r#gen::etcdserverpb::maintenance_client::MaintenanceClient;
 
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// Like [`save_without_history`](super::snapshot::save_without_history), but for a running server, which needs no
+/// Like [`save`](super::snapshot::save) without history, but for a running server, which needs no
 /// quorum. etcd and earlier releases send their history anyway. The file is neither synced nor verified.
 ///
 /// Requires the `server` and `etcd` features.

@@ -64,6 +64,7 @@ pub struct ServerConfig {
     /// TTL of an auth token, counted from its last use. Default 5 minutes, as in etcd.
     pub token_ttl: Duration,
     /// Issues JWTs instead of this crate's own tokens. All members need the same keys. Default none.
+    #[doc(hidden)]
     pub json_web_tokens: Option<Arc<JsonWebTokens>>,
     /// Whether a request without a token is authenticated as the user named in its client certificate. Only enable it
     /// where client certificates are required. Default false.
@@ -75,13 +76,16 @@ pub struct ServerConfig {
     /// Whether the JSON gateway is served under `/v3/`. Default true, as in etcd.
     pub json_gateway: bool,
     /// The storage engine's metrics, for `/metrics`. Default none.
+    #[doc(hidden)]
     pub disk: Option<Arc<DiskMetrics>>,
     /// Peer traffic metrics, for `/metrics`. Default none.
     ///
     /// Requires the `raft` feature.
     #[cfg(feature = "raft")]
-    pub peers: Option<Arc<crate::raft::PeerMetrics>>,
+    #[doc(hidden)]
+    pub peers: Option<Arc<crate::raft::peer::PeerMetrics>>,
     /// Keepalive probing of idle connections. Default as in etcd; `None` disables it.
+    #[doc(hidden)]
     pub keepalive: Option<Keepalive>,
     /// The wall clock for token expiry, which members must share since all of them accept a token. Default: the system
     /// clock.
@@ -190,8 +194,8 @@ impl Default for ServerConfig {
 /// `/metrics` uses etcd's names, types and labels. A test compares them with etcd's, and lists what is missing and why:
 /// metrics about bbolt, the v2 API, snapshot files, the gRPC proxy, Go, or compaction batches. Some differ in meaning:
 /// a commit is one sync, so `etcd_disk_wal_fsync_duration_seconds` and `etcd_disk_backend_commit_duration_seconds` are
-/// equal; client bytes are counted per connection, inside TLS. An outcome that has never occurred has no series. Disk
-/// and peer metrics need `ServerConfig::disk` and `ServerConfig::peers`.
+/// equal; client bytes are counted per connection, inside TLS. An outcome that has never occurred has no series. Only
+/// the `kube-store` program has disk and peer metrics, and JWTs.
 ///
 /// The database size is the space on disk, excluding preallocated space; the size in use is the retained data plus its
 /// bookkeeping overhead in memory. The difference is reclaimed by the engine when more than half of the log is garbage,

@@ -15,9 +15,10 @@ use super::bolt::write::{BoltWriter, BucketBuilder};
 use super::convert;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::mvcc::StoredKeyVersion;
+use crate::packer::ValueCompressor;
 use crate::{
     Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, OpResult, Precondition, RangeRequest,
-    RangeResponse, Result, Revision, Store, TxnRequest, TxnResponse, ValueCompressor, WatchRequest,
+    RangeResponse, Result, Revision, Store, TxnRequest, TxnResponse, WatchRequest,
 };
 
 /// The name of etcd's bucket of key revisions.
@@ -44,8 +45,9 @@ const MAX_RESTARTS: usize = 5;
 pub(super) const OMIT_HISTORY_KEY: &str = "kube-store-omit-history";
 
 /// Whether a snapshot has the overwritten and deleted versions of keys.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum History {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum History {
+    /// The snapshot has every version that is not compacted, as etcd's does.
     Included,
     /// The snapshot is as if the store had just been compacted. It has only the leases that have keys.
     Omitted,
@@ -264,7 +266,10 @@ async fn read_base(
     revision: Revision,
     packer: &mut ValueCompressor,
 ) -> Result<Vec<KeyVersion>> {
-    let sub_revisions = store.places(revision).await?;
+    let sub_revisions = match store.metadata() {
+        Some(metadata) => Some(metadata.sub_revisions(revision).await?),
+        None => None,
+    };
     let mut base = read_pages(store, Some(revision), packer).await?;
     sort_as_written(&mut base, sub_revisions.as_ref());
     Ok(base)

@@ -134,7 +134,9 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
         self.authorize_admin(request).await?;
         let start = Instant::now();
         let _in_progress = GaugeGuard::new(&self.metrics.defragmenting);
-        self.store.defragment().await.map_err(convert::status)?;
+        if let Some(maintenance) = self.store.maintenance() {
+            maintenance.defragment().await.map_err(convert::status)?;
+        }
         self.metrics.defragmentations.observe_duration(start.elapsed());
         // etcd's Defragment response has no header, and clients test for that.
         Ok(Response::new(pb::DefragmentResponse { header: None }))
@@ -179,7 +181,7 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
         let store = self.group.local_store(&*self.store).await;
         let (history, leases) =
             MvccHistorySnapshot::read_with_leases(store, requested).await.map_err(convert::status)?;
-        let records = store.records(Vec::new()).await.map_err(convert::status)?;
+        let records = super::records::read(store).await.map_err(convert::status)?;
         let (sender, receiver) = mpsc::channel(SNAPSHOT_QUEUE_LEN);
         let header_fields = self.group.header_fields();
         let metrics = self.metrics.clone();

@@ -24,6 +24,7 @@ mod lease;
 mod lock;
 mod maintenance;
 mod metrics;
+mod records;
 mod restore;
 mod router;
 mod rpc;

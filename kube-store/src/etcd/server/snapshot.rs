@@ -12,31 +12,23 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::checksum;
-use super::history::{History, MvccHistorySnapshot};
+use super::history::MvccHistorySnapshot;
 use crate::driver::MvccDriver;
 use crate::engine::{Batch, Engine, has_prefix};
 use crate::etcd::r#gen::etcdserverpb::LeaseRecord;
 use crate::mvcc::{MvccChange, MvccState};
-use crate::{AutoCompaction, Config, Error, Result, Revision, Store};
+use crate::{AutoCompaction, Config, Error, Metadata, Result, Revision, Store};
 
 #[cfg(feature = "etcd")]
 pub use super::download::download_without_history;
+pub use super::history::History;
 pub use super::restore::read_prefixes;
 
 /// Writes a snapshot of `engine`, which holds a standalone store or a Raft member's data, to an empty file
 /// that is open for reading and writing. Returns the revision, and does not modify the engine.
 ///
 /// A member's snapshot includes every write in its Raft log, because any of them may have been acknowledged.
-pub async fn save(engine: impl Engine, file: File) -> Result<Revision> {
-    save_engine(engine, file, History::Included).await
-}
-
-/// Like [`save`], but leaves out overwritten and deleted versions, and leases without keys.
-pub async fn save_without_history(engine: impl Engine, file: File) -> Result<Revision> {
-    save_engine(engine, file, History::Omitted).await
-}
-
-async fn save_engine(engine: impl Engine, file: File, history: History) -> Result<Revision> {
+pub async fn save(engine: impl Engine, file: File, history: History) -> Result<Revision> {
     let now = Instant::now();
     let load = move || match has_prefix(&engine, b"rs") {
         true => {
@@ -52,10 +44,10 @@ async fn save_engine(engine: impl Engine, file: File, history: History) -> Resul
         false => MvccState::load_prefixes(&engine, &MvccState::PREFIXES, now),
     };
     let state = crate::blocking::run(load).await??;
-    let store =
-        MvccDriver::start(state, Config { auto_compaction: AutoCompaction::Off, ..Config::default() });
+    let config = Config { auto_compaction: AutoCompaction::Off, pack: false, ..Config::default() };
+    let store = MvccDriver::start(state, config);
     let (history, leases) = MvccHistorySnapshot::read_with_leases(&store, history).await?;
-    let records = store.records(Vec::new()).await?;
+    let records = store.records().await?;
     write_file(file, history, leases, records).await
 }
 
@@ -79,16 +71,12 @@ async fn write_file(
     Ok(revision)
 }
 
-/// Verifies the SHA-256 at the end of a snapshot. Blocks.
+/// Verifies the SHA-256 at the end of a snapshot. Returns the SHA-256 of the whole file in hexadecimal, from the same
+/// pass. Blocks.
 ///
 /// # Errors
 /// [`Error::Corrupt`] if the file is truncated, corrupt or not a snapshot.
-pub fn verify(file: &Path) -> Result<()> {
-    verified_sha256(file).map(drop)
-}
-
-/// Like [`verify`], but also returns the SHA-256 of the whole file in hexadecimal, from the same pass.
-pub fn verified_sha256(file: &Path) -> Result<String> {
+pub fn verify(file: &Path) -> Result<String> {
     checksum::verify(&File::open(file).map_err(Error::storage)?).map(hex::encode)
 }
 

@@ -11,9 +11,9 @@ use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
 
 use crate::{
-    Event, EventKind, LeaseRequest, LeaseResponse, Op, OpResult, PutResponse, RangeRequest, RangeResponse,
-    Result, Revision, Store, StoreExt, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchResponse,
-    WatchStream,
+    Event, EventKind, InvalidRequest, LeaseRequest, LeaseResponse, Metadata, Op, OpResult, PutResponse,
+    RangeRequest, RangeResponse, Result, Revision, Store, StoreExt, StoreStatus, TxnRequest, TxnResponse,
+    WatchRequest, WatchResponse, WatchStream,
 };
 
 /// A bug injected between a store and its clients.
@@ -171,20 +171,49 @@ impl Store for FaultyStore {
         self.inner.lease(request).await
     }
 
-    async fn records(&self, changes: Vec<(Bytes, Option<Bytes>)>) -> Result<BTreeMap<Bytes, Bytes>> {
-        self.inner.records(changes).await
+    fn metadata(&self) -> Option<&dyn Metadata> {
+        self.inner.metadata().and(Some(self))
+    }
+
+    async fn status(&self) -> Result<StoreStatus> {
+        self.inner.status().await
+    }
+}
+
+impl FaultyStore {
+    fn inner_metadata(&self) -> Result<&dyn Metadata> {
+        Ok(self.inner.metadata().ok_or(InvalidRequest::Unsupported("metadata records"))?)
+    }
+}
+
+#[async_trait]
+impl Metadata for FaultyStore {
+    async fn records(&self) -> Result<BTreeMap<Bytes, Bytes>> {
+        self.inner_metadata()?.records().await
+    }
+
+    async fn write_records(&self, changes: Vec<(Bytes, Option<Bytes>)>) -> Result<()> {
+        self.inner_metadata()?.write_records(changes).await
+    }
+
+    async fn swap_records(
+        &self,
+        expected: (Bytes, Option<Bytes>),
+        changes: Vec<(Bytes, Option<Bytes>)>,
+    ) -> Result<bool> {
+        self.inner_metadata()?.swap_records(expected, changes).await
     }
 
     fn records_version(&self) -> u64 {
-        let version = self.inner.records_version();
+        let version = self.inner.metadata().map_or(0, Metadata::records_version);
         match self.fault {
             StoreFault::OldRecords => *self.state.lock().records_version.get_or_insert(version),
             _ => version,
         }
     }
 
-    async fn status(&self) -> Result<StoreStatus> {
-        self.inner.status().await
+    async fn sub_revisions(&self, revision: Revision) -> Result<BTreeMap<Bytes, u32>> {
+        self.inner_metadata()?.sub_revisions(revision).await
     }
 }
 

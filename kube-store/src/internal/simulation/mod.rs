@@ -11,7 +11,7 @@
 //! box.
 //!
 //! ```
-//! use kube_store::testing::simulation::{Mutation, Settings, run};
+//! use kube_store::internal::simulation::{Mutation, Settings, run};
 //!
 //! let report = run(7, &Settings::default()).unwrap();
 //! assert!(report.answered > 0);

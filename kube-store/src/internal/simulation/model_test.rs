@@ -34,7 +34,7 @@ const LEASE_ID: i64 = 7;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # use std::sync::Arc;
-/// use kube_store::testing::simulation::{ModelTestEnvironment, exercise};
+/// use kube_store::internal::simulation::{ModelTestEnvironment, exercise};
 /// use kube_store::{MemoryStore, Store, async_trait};
 ///
 /// struct Defragmenting(Arc<dyn Store>);
@@ -42,7 +42,7 @@ const LEASE_ID: i64 = 7;
 /// #[async_trait]
 /// impl ModelTestEnvironment for Defragmenting {
 ///     async fn step(&mut self) -> Vec<Arc<dyn Store>> {
-///         self.0.defragment().await.unwrap();
+///         self.0.maintenance().unwrap().defragment().await.unwrap();
 ///         vec![self.0.clone()]
 ///     }
 ///

@@ -11,6 +11,7 @@ mod metrics;
 mod network;
 mod send_queue;
 mod service;
+mod store;
 #[cfg(test)]
 mod tests;
 

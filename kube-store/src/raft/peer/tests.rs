@@ -85,8 +85,8 @@ async fn start_cluster_with(
     let mut started = Vec::new();
     for ((listener, url), tls) in listeners.into_iter().zip(tls) {
         let id = members.iter().find(|member| member.peer_urls == [url.clone()]).unwrap().id;
-        let start = BootstrapMode::New(members.clone());
-        let config = RaftConfig { cluster, start, ..RaftConfig::member(id, 1) };
+        let bootstrap = BootstrapMode::New(members.clone());
+        let config = RaftConfig { cluster, bootstrap, ..RaftConfig::member(id, 1) };
         started.push(TestMember::start_with(listener, config, members.clone(), tls.clone()).await);
     }
     started
@@ -225,8 +225,8 @@ async fn peer_with_wrong_cluster_id_is_rejected() {
     let (listener, _) = listeners(1).await.remove(0);
     let peer = MemberInfo { id: own.id(), peer_urls: vec![url], ..MemberInfo::default() };
     let foreign = MemberInfo::new(99);
-    let start = BootstrapMode::New(vec![foreign, peer.clone()]);
-    let config = RaftConfig { cluster: own.cluster() + 1, start, ..RaftConfig::member(99, 1) };
+    let bootstrap = BootstrapMode::New(vec![foreign, peer.clone()]);
+    let config = RaftConfig { cluster: own.cluster() + 1, bootstrap, ..RaftConfig::member(99, 1) };
     let foreign = TestMember::start(listener, config, vec![peer]).await;
     own.put("a", "1").await.unwrap();
     assert_eq!(foreign.store.raft_status().leader, None);

@@ -8,7 +8,7 @@ use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
 use super::server_client::{NormalizedResponse, NormalizingEtcdClient, answer, header};
-use kube_store::testing::wire::etcdserverpb as pb;
+use kube_store::internal::wire::etcdserverpb as pb;
 use pb::permission::Type;
 
 /// The password of every user that has one.

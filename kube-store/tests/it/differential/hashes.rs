@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::server_client::NormalizingEtcdClient;
 use super::traffic::EtcdRequest;
 use crate::real_etcd::{RealEtcdProcess, scratch};
-use kube_store::testing::wire::etcdserverpb as pb;
+use kube_store::internal::wire::etcdserverpb as pb;
 use pb::request_op::Request;
 
 fn put(key: &'static str) -> pb::PutRequest {

@@ -7,8 +7,8 @@ use test_support::Deadline;
 use tokio::task::JoinHandle;
 
 use super::server_client::{NormalizedResponse, NormalizingEtcdClient, answer, header};
-use kube_store::testing::wire::etcdserverpb as pb;
-use kube_store::testing::wire::{v3electionpb as election, v3lockpb as lock};
+use kube_store::internal::wire::etcdserverpb as pb;
+use kube_store::internal::wire::{v3electionpb as election, v3lockpb as lock};
 
 /// The leases of the two contending clients. They need not exist, and may be the same.
 #[derive(Debug, Clone, Copy)]

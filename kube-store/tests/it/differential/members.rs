@@ -4,7 +4,7 @@ use tonic::{Response, Status};
 
 use super::server_client::{NormalizedResponse, NormalizingEtcdClient, answer, header};
 use super::traffic::BackingStoreKind;
-use kube_store::testing::wire::etcdserverpb as pb;
+use kube_store::internal::wire::etcdserverpb as pb;
 
 /// The member whose ID a request refers to.
 #[derive(Debug, Clone, Copy)]

@@ -14,7 +14,7 @@ mod traffic;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_store::engine::MemoryEngine;
+use kube_store::internal::MemoryEngine;
 use kube_store::raft::{BootstrapMode, LocalNetwork, MemberInfo, RaftConfig, RaftStore};
 use kube_store::{AutoCompaction, Config, EtcdServer, Member, MemoryStore, ServerConfig};
 use tokio::net::TcpListener;
@@ -50,9 +50,9 @@ async fn serve(kind: BackingStoreKind) -> String {
             EtcdServer::with_config(Arc::new(MemoryStore::with_config(store).unwrap()), config)
         }
         BackingStoreKind::Raft => {
-            let start = BootstrapMode::New(vec![MemberInfo { name, peer_urls, ..MemberInfo::new(1) }]);
+            let bootstrap = BootstrapMode::New(vec![MemberInfo { name, peer_urls, ..MemberInfo::new(1) }]);
             let tick = Duration::from_millis(20);
-            let raft = RaftConfig { start, tick, store, ..RaftConfig::member(1, 1) };
+            let raft = RaftConfig { bootstrap, tick, store, ..RaftConfig::member(1, 1) };
             let network = LocalNetwork::default();
             let store = RaftStore::open(MemoryEngine::default(), raft, network.transport(1)).await.unwrap();
             network.attach(1, store.inbox());

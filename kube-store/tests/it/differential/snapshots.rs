@@ -8,7 +8,7 @@ use prost::Message;
 use tokio::time::Instant;
 
 use super::server_client::{NormalizedResponse, NormalizingEtcdClient, answer, header};
-use kube_store::testing::wire::etcdserverpb as pb;
+use kube_store::internal::wire::etcdserverpb as pb;
 
 /// The entries of each snapshot bucket, as text.
 type SnapshotContent = BTreeMap<String, Vec<String>>;
@@ -77,11 +77,11 @@ impl NormalizingEtcdClient {
             file.write_all(&part.blob).unwrap();
         }
         assert_eq!(remaining, 0);
-        content(kube_store::testing::snapshot_entries(file.path()).unwrap())
+        content(kube_store::internal::snapshot_entries(file.path()).unwrap())
     }
 }
 
-fn content(buckets: kube_store::testing::SnapshotEntries) -> SnapshotContent {
+fn content(buckets: kube_store::internal::SnapshotEntries) -> SnapshotContent {
     let mut content = SnapshotContent::new();
     let meta = &buckets[&b"meta"[..]];
     let compacted = meta.iter().find(|(key, _)| key == b"finishedCompactRev");

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::accounts::AuthOp;
 use super::lock_election::{LockContentionScenario, LockOrElection};
 use super::members::MembershipOp;
-use kube_store::testing::wire::etcdserverpb as pb;
+use kube_store::internal::wire::etcdserverpb as pb;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request;

@@ -32,7 +32,10 @@ impl EtcdctlFixture {
         if !require_programs(&["etcdctl"]) {
             return None;
         }
-        let store = Arc::new(MemoryStore::with_config(Config { quota_bytes, ..Config::default() }).unwrap());
+        let store = Arc::new(
+            MemoryStore::with_config(Config { quota_bytes, quota_reserve_bytes: 0, ..Config::default() })
+                .unwrap(),
+        );
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let shutdown = CancellationToken::new();

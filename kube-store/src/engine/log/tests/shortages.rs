@@ -101,7 +101,7 @@ fn defragmentation_on_a_full_disk_leaves_no_deleted_value_in_the_reserve() {
     }
     engine.commit(&batch(&[(b"secret".to_vec(), None), put("kept", 10)])).unwrap();
 
-    while engine.shrink().unwrap() {}
+    while engine.defragment().unwrap() {}
     for file in fs::read_dir(dir.path()).unwrap() {
         let path = file.unwrap().path();
         assert!(!fs::read(&path).unwrap().windows(8).any(|text| text == b"password"), "{path:?}");
@@ -151,7 +151,7 @@ fn defragmentation_on_a_full_disk_survives_a_deleted_spare_file() {
     engine.reserve.set_free(0);
     fs::remove_file(dir.path().join("kube-store.spare.3")).unwrap();
 
-    while engine.shrink().unwrap() {}
+    while engine.defragment().unwrap() {}
     engine.commit(&batch(&[put("after", 10)])).unwrap();
 }
 

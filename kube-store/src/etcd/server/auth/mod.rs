@@ -21,8 +21,8 @@ use tonic::{Request, Status};
 
 use self::model::AuthState;
 use self::token::{TokenCache, TokenTimestamp};
-use super::convert;
 use super::etcd_server::EtcdServer;
+use super::{convert, records};
 use crate::net::client_identity::ClientIdentity;
 use crate::{LeaseRequest, LeaseResponse, Store};
 
@@ -210,13 +210,13 @@ impl AuthStore {
     }
 
     async fn model(&self) -> Result<Arc<AuthState>, Status> {
-        let version = self.store.records_version();
+        let version = records::version(&*self.store);
         if let Some((cached_version, model)) = &*self.model.read()
             && *cached_version == version
         {
             return Ok(model.clone());
         }
-        let records = self.store.records(Vec::new()).await.map_err(convert::status)?;
+        let records = records::read(&*self.store).await.map_err(convert::status)?;
         // Fail closed if the auth records are corrupt.
         let model = AuthState::load(&records).map_err(|error| Status::data_loss(error.to_string()))?;
         let model = Arc::new(model);
@@ -235,7 +235,8 @@ impl AuthStore {
             return Ok(output);
         }
         // Compare-and-swap on the auth revision, to avoid overwriting a concurrent change by another member.
-        let swapped = self.store.swap_records(old.revision_record(), changes).await;
+        let metadata = records::writable(&*self.store).map_err(convert::status)?;
+        let swapped = metadata.swap_records(old.revision_record(), changes).await;
         if swapped.map_err(convert::status)? { Ok(output) } else { Err(auth_errors::old_revision()) }
     }
 

@@ -69,7 +69,7 @@ impl EtcdServer {
 }
 
 #[cfg(feature = "raft")]
-fn encode_peer_metrics(encoder: &mut TextEncoder, peers: &crate::raft::PeerMetrics) {
+fn encode_peer_metrics(encoder: &mut TextEncoder, peers: &crate::raft::peer::PeerMetrics) {
     let links = peers.links();
     let links: Vec<_> = links.iter().map(|(id, link)| (format!("{id:x}"), link)).collect();
     encoder.family("etcd_network_peer_sent_bytes_total", Counter, "");

@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{MemberProcess, SimEvent, SimInput, Simulation};
+use crate::internal::simulation::rule::{Invariant, InvariantResult};
 use crate::mvcc::RangeScan;
 use crate::raft::core::{OutgoingFrame, RaftCore, RaftDriverActions};
 use crate::raft::mutation::Mutation;
 use crate::raft::{BootstrapMode, RaftConfig, ReadMode};
-use crate::testing::simulation::rule::{Invariant, InvariantResult};
 use crate::{Config, RangeRequest};
 
 impl Simulation {
@@ -18,7 +18,7 @@ impl Simulation {
         let members = self.settings.members;
         let mut config = RaftConfig::member(id, members);
         if id > members {
-            config.start = BootstrapMode::Join;
+            config.bootstrap = BootstrapMode::Join;
         }
         config.heartbeat_ticks = 2;
         config.max_message_bytes = 600;
@@ -69,7 +69,7 @@ impl Simulation {
     }
 
     /// Crashes a member's process and schedules its restart.
-    pub(in crate::testing::simulation) fn crash(&mut self, id: u64) {
+    pub(in crate::internal::simulation) fn crash(&mut self, id: u64) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         if node.process.take().is_none() {
             return;
