@@ -25,7 +25,7 @@ use super::driver::RaftInput;
 /// # use std::{collections::HashMap, sync::Mutex};
 /// use kube_store::StoreExt;
 /// use kube_store::bytes::Bytes;
-/// use kube_store::engine::MemoryEngine;
+/// use kube_store::engine::LogEngine;
 /// use kube_store::raft::{Inbox, RaftConfig, RaftStore, Transport};
 ///
 /// #[derive(Debug, Default)]
@@ -39,10 +39,12 @@ use super::driver::RaftInput;
 ///     }
 /// }
 ///
+/// # let dir = tempfile::tempdir()?;
 /// let transport = Arc::new(Inboxes::default());
 /// let mut members = Vec::new();
 /// for id in 1..=3 {
-///     let member = RaftStore::open(MemoryEngine::default(), RaftConfig::member(id, 3), transport.clone()).await?;
+///     let engine = LogEngine::open(&dir.path().join(id.to_string()))?;
+///     let member = RaftStore::open(engine, RaftConfig::member(id, 3), transport.clone()).await?;
 ///     transport.0.lock().unwrap().insert(id, member.inbox());
 ///     members.push(member);
 /// }
