@@ -58,7 +58,7 @@ impl RuntimeWrapper for EnvInjectingRuntime {
 }
 
 fn main() -> ExitCode {
-    machine::main(|shutdown| {
+    machine::main(|shutdown| async move {
         let mut config = MachineConfig::new(std::env::args_os().nth(1).unwrap_or("/var/lib/platform".into()));
         config.cluster.ingress_class = vec!["platform".into()];
         config.backends = CustomBackends::default()
@@ -68,6 +68,6 @@ fn main() -> ExitCode {
                     as Arc<dyn Store>)
             })
             .wrap_runtime(|inner| Arc::new(WrapperAdapter(EnvInjectingRuntime(inner))));
-        machine::run(config, shutdown)
+        Ok(machine::run(config, shutdown).await?)
     })
 }

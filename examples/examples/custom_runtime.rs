@@ -399,8 +399,8 @@ fn main() -> ExitCode {
     machine::main(|shutdown| async move {
         match &Vec::from_iter(env::args().skip(1))[..] {
             [] => run_checks().await,
-            [dir] if !dir.starts_with('-') => machine::run(machine_config(dir), shutdown).await,
-            [dir, flag] if flag == "--clean" => machine::clean(machine_config(dir)).await,
+            [dir] if !dir.starts_with('-') => Ok(machine::run(machine_config(dir), shutdown).await?),
+            [dir, flag] if flag == "--clean" => Ok(machine::clean(machine_config(dir)).await.map(drop)?),
             _ => Err("usage: custom_runtime [DATA_DIR [--clean]]".into()),
         }
     })

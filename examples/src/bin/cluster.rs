@@ -9,6 +9,5 @@ use kube_cluster::cli::cluster::CliRunner;
 static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
-    kube_cluster::cli::install_tls_provider();
     CliRunner::default().version(env!("BUILD_VERSION")).main()
 }

@@ -9,6 +9,5 @@ use kube_cluster::kube_sched::framework::Registry;
 static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
-    kube_cluster::cli::install_tls_provider();
     scheduler::main(Registry::default())
 }

@@ -8,6 +8,5 @@ use kube_cluster::cli::{Allocator, programs};
 static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
-    kube_cluster::cli::install_tls_provider();
     programs::kubelet::main()
 }

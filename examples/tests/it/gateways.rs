@@ -20,7 +20,8 @@ use kube::Client;
 use kube_api::auth::AuthorizationMode;
 use kube_api::pki::Pki;
 use kube_api::{ApiServer, User};
-use kube_cluster::cli::{machine, rbac};
+use kube_cluster_compose::rbac;
+use kube_cluster_programs::host;
 use kube_netproxy_ingress::{Config, IngressProxy, gateway_class, gateway_definitions};
 use kube_store::MemoryStore;
 use rustls::pki_types::pem::PemObject;
@@ -125,7 +126,7 @@ impl GatewayFixture {
     /// Creates a Service whose backend responds with its name, the request URI and the `x-stage` header.
     async fn start_backend(&self, name: &'static str) {
         // EndpointSlice validation rejects loopback addresses.
-        let listener = TcpListener::bind((machine::node_ip(), 0)).await.unwrap();
+        let listener = TcpListener::bind((host::node_ip(), 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -249,7 +250,7 @@ async fn create_http_and_https_gateway(fixture: &GatewayFixture) -> Pki {
 
 #[tokio::test]
 async fn gateway_routes_requests_and_updates_status() {
-    if !test_support::require(!machine::node_ip().is_loopback(), "needs an address other than loopback") {
+    if !test_support::require(!host::node_ip().is_loopback(), "needs an address other than loopback") {
         return;
     }
     let fixture = GatewayFixture::start().await;

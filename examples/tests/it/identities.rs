@@ -11,7 +11,7 @@ use kube::api::{Api, DeleteParams, ListParams};
 use kube::runtime::wait::{await_condition, conditions};
 use kube_api::auth::AuthorizationMode;
 use kube_api::{ApiServer, User, pki::Pki};
-use kube_cluster::cli::machine;
+use kube_cluster_programs::host;
 use kube_ctrl::ControllerManager;
 use kube_netproxy::{Proxy, Userspace, UserspaceConfig};
 use kube_node::runtime::fake::FakeRuntime;
@@ -55,7 +55,7 @@ fn kubelet_config(dir: &std::path::Path) -> kube_node::Config {
         node_ips: vec![IpAddr::from([192, 0, 2, 1])],
         eviction_hard: "memory.available<1Mi,nodefs.available<1Mi,imagefs.available<1Mi".parse().unwrap(),
         image_gc_high_percent: 100,
-        files: if machine::is_root() { PodFilesMode::Write } else { PodFilesMode::Skip },
+        files: if host::is_root() { PodFilesMode::Write } else { PodFilesMode::Skip },
         ..kube_node::Config::default()
     }
 }

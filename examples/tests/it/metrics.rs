@@ -10,7 +10,7 @@ use kube::api::{Api, PostParams};
 use kube::{Client, Resource};
 use kube_api::node::{Connection, NodeAddress, NodeConnector};
 use kube_api::{ApiServer, User};
-use kube_cluster::cli::kubelets::{KubeletConnector, measurements};
+use kube_cluster_compose::kubelets::{KubeletConnector, measurements};
 use kube_ctrl::ControllerManager;
 use kube_ctrl_metrics::MetricsServer;
 use kube_node::runtime::fake::FakeRuntime;

@@ -7,8 +7,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use clap::CommandFactory;
-use kube_cluster::cli::machine::{default_data_dir, host_name};
+use kube_cluster_programs::host::{default_data_dir, host_name};
 
 const CLUSTER: &str = env!("CARGO_BIN_EXE_cluster");
 const BINARIES: [(&str, &str); 9] = [
@@ -62,7 +61,7 @@ fn help_output_matches_snapshots() {
 fn flag_reference_matches_command_line() {
     assert_snapshot(
         "docs/reference/flags.md",
-        &flag_reference::render(&kube_cluster::cli::cluster::Command::command()),
+        &flag_reference::render(&kube_cluster::cli::cluster::internal::definition()),
     );
 }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kube_cluster::machine::procedure::LeaveProcedure;
-use kube_cluster::machine::{self, CustomBackends, Error, ErrorKind, Machine, MachineConfig};
+use kube_cluster::machine::{self, CustomBackends, ErrorKind, Machine, MachineConfig};
 use kube_cluster::wrap::{RuntimeWrapper, WrapperAdapter, async_trait};
 use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::{ContainerConfig, ContainerId, Mount, Runtime, RuntimeInfo, SandboxConfig, SandboxId};
@@ -79,8 +79,8 @@ impl RecordingRuntime {
 /// A node that is not simulated checks the host's disk, which may be nearly full.
 fn builtin_config(host: &MachineFixture, name: &str) -> MachineConfig {
     let mut config = crate::config(host, name);
-    config.cluster.eviction_hard = [("nodefs.available".to_owned(), "1Mi".to_owned())].into();
-    config.cluster.image_gc_high_threshold = 100;
+    config.cluster.eviction_hard = Some([("nodefs.available".to_owned(), "1Mi".to_owned())].into());
+    config.cluster.image_gc_high_threshold = Some(100);
     config
 }
 
@@ -190,7 +190,9 @@ async fn worker_with_custom_runtime_needs_it_to_leave() {
 
     let mut leave = LeaveProcedure::default();
     leave.data_dir = neighbor.path("data");
-    assert!(matches!(leave.execute().await, Err(Error::NeedsForce(text)) if text.contains("custom runtime")));
+    assert!(leave.execute().await.as_ref().is_err_and(
+        |error| error.kind() == ErrorKind::NeedsForce && error.to_string().contains("custom runtime")
+    ));
 
     let mut leave = LeaveProcedure::default();
     leave.data_dir = neighbor.path("data");
@@ -211,8 +213,8 @@ fn custom_runtime_refuses_options_of_built_in_ones() {
         assert!(config.validate().unwrap_err().to_string().starts_with(option), "{option}");
     };
 
-    check("--runtime", |config| config.node.runtime = Some(machine::Runtime::Fake));
-    check("--runtime", |config| config.node.runtime = Some(machine::Runtime::Auto));
+    check("--runtime", |config| config.node.runtime = Some(machine::RuntimeChoice::Fake));
+    check("--runtime", |config| config.node.runtime = Some(machine::RuntimeChoice::Auto));
     check("--cni", |config| config.node.cni.cni = Some(true));
     check("--static-pods", |config| config.control_plane.static_pods = true);
 }

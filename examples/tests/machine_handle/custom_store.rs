@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use jiff::SignedDuration;
-use kube_cluster::machine::procedure::{Report, Restore};
-use kube_cluster::machine::{CustomBackends, Error, Machine, admin};
+use kube_cluster::machine::procedure::{Backup, Report, Restore};
+use kube_cluster::machine::{CustomBackends, Error, ErrorKind, Machine};
 use kube_cluster::wrap::{StoreWrapper, WrapperAdapter, async_trait};
 use kube_store::{
     EmbeddedStore, LeaseRequest, MemoryStore, PutRequest, RangeRequest, RangeResponse, Revision,
@@ -93,7 +92,7 @@ async fn backup_migrates_encrypted_secret_to_custom_store_and_back() {
     host.start("--node-name one").await;
     host.cluster("encryption enable").unwrap();
     host.kubectl("create secret generic kept --from-literal key=value").unwrap();
-    let backup = admin::take_backup_with(&dir, Default::default(), None, Default::default()).await.unwrap();
+    let backup = Backup::new(&dir).execute().await.unwrap();
     host.stop().await;
 
     let store = Arc::new(MemoryStore::new());
@@ -101,15 +100,18 @@ async fn backup_migrates_encrypted_secret_to_custom_store_and_back() {
     restore(&host, &backup.file, &custom).execute().await.unwrap();
     let secret = store.get("/registry/core/secrets/default/kept").await.unwrap().unwrap();
     assert!(secret.value.starts_with(b"k8s:enc:"));
-    assert!(matches!(force(restore(&host, &backup.file, &custom)).await, Err(Error::Refused(_))));
+    assert!(
+        force(restore(&host, &backup.file, &custom))
+            .await
+            .is_err_and(|error| error.kind() == ErrorKind::Refused)
+    );
 
     let machine = start(&host, &custom).await.unwrap();
     assert!(host.has_object("secret/kept"));
     host.kubectl("create configmap later").unwrap();
-    let backup =
-        admin::take_backup_with(&dir, Default::default(), Some(host.path("custom")), Default::default())
-            .await
-            .unwrap();
+    let mut request = Backup::new(&dir);
+    request.file = Some(host.path("custom"));
+    let backup = request.execute().await.unwrap();
     machine.stop().await.unwrap();
 
     let other = host.neighbor();
@@ -131,15 +133,17 @@ async fn backup_of_stopped_custom_store_is_restored_with_force_after_interruptio
     machine.stop().await.unwrap();
 
     assert_fails_with(host.cluster("backup"), "another program's store");
-    let backup =
-        admin::take_backup_with(&host.path("data"), Default::default(), None, original).await.unwrap();
+    let mut request = Backup::new(host.path("data"));
+    request.backends = original;
+    let backup = request.execute().await.unwrap();
 
     let limited = backends(Arc::new(WrapperAdapter(LimitedStore::default())));
     let attempt = || restore(&host, &backup.file, &limited);
-    assert!(
-        matches!(attempt().execute().await, Err(Error::NeedsForce(text)) if text.contains("miss changes"))
-    );
-    assert!(matches!(force(attempt()).await, Err(Error::Failed(_))));
+    assert!(attempt().execute().await.as_ref().is_err_and(
+        |error| error.kind() == ErrorKind::NeedsForce && error.to_string().contains("miss changes")
+    ));
+    let failed = force(attempt()).await.unwrap_err();
+    assert!(!matches!(failed.kind(), ErrorKind::Refused | ErrorKind::NeedsForce), "{failed}");
     for host in [&host, &host.neighbor()] {
         let refusal = start(host, &limited).await.unwrap_err().to_string();
         assert!(refusal.contains("run the restore again"), "{refusal}");
@@ -157,7 +161,7 @@ async fn custom_store_has_scheduled_backups() {
     let Some(host) = MachineFixture::new().await else { return };
     let mut config = config(&host, "one");
     config.backends = backends(Arc::new(MemoryStore::new()));
-    config.maintenance.backup_interval = Some(SignedDuration::from_secs(1));
+    config.maintenance.backup_interval = Some(jiff::SignedDuration::from_secs(1));
     let machine = Machine::start(config).await.unwrap();
 
     wait_until(|| {

@@ -3,10 +3,10 @@
 use std::fs;
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::time::Duration;
 
-use jiff::SignedDuration;
 use kube_cluster::machine::admin::{ClusterAdminAccess, JoinRole};
-use kube_cluster::machine::{CustomBackends, Error, ErrorKind, Machine, MachineConfig, Store};
+use kube_cluster::machine::{CustomBackends, Error, ErrorKind, Machine, MachineConfig, StoreChoice};
 use kube_store::MemoryStore;
 
 use crate::config;
@@ -18,7 +18,6 @@ type Change = fn(&mut MachineConfig);
 fn assert_failed(started: Result<Machine, Error>, kind: ErrorKind) {
     let error = started.unwrap_err();
     assert_eq!(error.kind(), kind, "{error}");
-    assert!(matches!(error, Error::Failed(_)), "{error:?}");
 }
 
 fn with_empty_store(mut config: MachineConfig) -> MachineConfig {
@@ -49,10 +48,10 @@ async fn error_kind_names_busy_port() {
 async fn error_kind_names_invalid_setting() {
     let Some(host) = MachineFixture::new().await else { return };
     let changes: [Change; 14] = [
-        |config| config.cluster.image_gc_high_threshold = 200,
-        |config| config.cluster.cluster_domain = "no domain".into(),
+        |config| config.cluster.image_gc_high_threshold = Some(200),
+        |config| config.cluster.cluster_domain = Some("no domain".into()),
         |config| config.cluster.virtual_ip = Some([192, 0, 2, 10].into()),
-        |config| config.ranges.pods = "192.0.0.0/16".parse().unwrap(),
+        |config| config.ranges.pods = vec!["192.0.0.0/16".parse().unwrap()],
         |config| config.roles.node_label = vec!["no label".into()],
         |config| config.roles.metrics_bind_address = Some([192, 0, 2, 99].into()),
         |config| config.roles.kubelet_arg = vec!["no-such-flag=1".into()],
@@ -72,7 +71,7 @@ async fn error_kind_names_invalid_setting() {
         change(&mut config);
 
         match Machine::start(config).await {
-            Err(error @ Error::Failed(_)) if error.kind() == ErrorKind::InvalidConfig => {}
+            Err(error) if error.kind() == ErrorKind::InvalidConfig => {}
             Err(error) => wrong.push(format!("{index}: {:?}: {error}", error.kind())),
             Ok(machine) => {
                 wrong.push(format!("{index}: started, and stopped with {:?}", machine.stop().await))
@@ -92,7 +91,7 @@ async fn error_kind_names_conflict_with_data_directory() {
     assert_failed(Machine::start(config(&host, "other")).await, ErrorKind::InvalidConfig);
 
     let mut other_engine = config(&host, "one");
-    other_engine.control_plane.store = Store::RocksDb;
+    other_engine.control_plane.store = StoreChoice::RocksDb;
     assert_failed(Machine::start(other_engine).await, ErrorKind::WrongStore);
 
     fs::write(host.path("data/pki/ca.key"), "damaged").unwrap();
@@ -121,7 +120,6 @@ async fn error_kind_names_missing_or_emptied_custom_store() {
     assert_failed(Machine::start(config(&host, "one")).await, ErrorKind::WrongStore);
 
     let emptied = Machine::start(with_empty_store(config(&host, "one"))).await.unwrap_err();
-    assert!(matches!(emptied, Error::Refused(_)), "{emptied:?}");
     assert_eq!(emptied.kind(), ErrorKind::WrongStore, "{emptied}");
 }
 
@@ -129,7 +127,7 @@ async fn error_kind_names_missing_or_emptied_custom_store() {
 async fn error_kind_names_unreachable_etcd() {
     let Some(host) = MachineFixture::new().await else { return };
     let mut config = config(&host, "one");
-    config.control_plane.store = Store::Etcd(vec!["http://192.0.2.10:2379".into()]);
+    config.control_plane.store = StoreChoice::Etcd(vec!["http://192.0.2.10:2379".into()]);
 
     assert_failed(Machine::start(config).await, ErrorKind::Unreachable);
 }
@@ -139,12 +137,12 @@ async fn error_kind_tells_rejected_token_from_stopped_cluster() {
     let Some(host) = MachineFixture::new().await else { return };
     let first = Machine::start(config(&host, "one")).await.unwrap();
     let access = ClusterAdminAccess::new(host.path("data"), None);
-    let token = access.issue_token(JoinRole::Worker, SignedDuration::from_hours(1), None).await.unwrap();
+    let token = access.issue_token(JoinRole::Worker, Duration::from_hours(1), None).await.unwrap();
 
     let neighbor = host.neighbor();
     let join = |request| Machine::join(config(&neighbor, "two"), request);
     let mut request = token.request;
-    request.wait = std::time::Duration::ZERO;
+    request.wait = Duration::ZERO;
 
     let mut unknown = request.clone();
     unknown.token = Some("abcdef.0123456789abcdef".parse().unwrap());

@@ -43,7 +43,7 @@ async fn embedded_worker_drains_itself_and_leaves() {
 
     assert_eq!(first.leave_procedure().execute().await.unwrap_err().kind(), ErrorKind::Refused);
     let mut blocked = worker.leave_procedure();
-    blocked.timeout = 1;
+    blocked.timeout = std::time::Duration::from_secs(1);
     assert_eq!(blocked.execute().await.unwrap_err().kind(), ErrorKind::NeedsForce);
     assert!(first.is_ready() && worker.is_ready() && host.has_object("pod/web"));
 

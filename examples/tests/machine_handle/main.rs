@@ -22,13 +22,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
-use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use kube::Api;
-use kube_cluster::machine::admin::{self, ClusterAdminAccess, JoinRole, StatusReport};
-use kube_cluster::machine::procedure::{CaRotationPhase, CaRotationProcedure, LeaveProcedure, Restore};
+use kube_cluster::machine::admin::{ClusterAdminAccess, JoinRole, StatusReport};
+use kube_cluster::machine::procedure::{
+    Backup, CaRotationPhase, CaRotationProcedure, LeaveProcedure, Restore,
+};
 use kube_cluster::machine::{
-    CustomBackends, Error, ErrorKind, Machine, MachineConfig, MachineHealth, Runtime,
+    CustomBackends, Error, ErrorKind, Machine, MachineConfig, MachineHealth, RuntimeChoice,
 };
 use kube_store::{EmbeddedStore, Store};
 
@@ -39,7 +40,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 fn config(host: &MachineFixture, name: &str) -> MachineConfig {
     let mut config = MachineConfig::new(host.path("data"));
     config.node.name = Some(name.to_owned());
-    config.node.runtime = Some(Runtime::Fake);
+    config.node.runtime = Some(RuntimeChoice::Fake);
     config.control_plane.demo = false;
     config
 }
@@ -47,10 +48,10 @@ fn config(host: &MachineFixture, name: &str) -> MachineConfig {
 /// Joins a worker to the machine of `host`, which must have the second address 192.0.2.11.
 async fn join_worker(host: &MachineFixture, mut config: MachineConfig) -> Machine {
     let access = ClusterAdminAccess::new(host.path("data"), None);
-    let token = access.issue_token(JoinRole::Worker, SignedDuration::from_hours(1), None).await.unwrap();
+    let token = access.issue_token(JoinRole::Worker, Duration::from_hours(1), None).await.unwrap();
 
     config.node.kubelet_port = Some(10251);
-    config.node.ip = Some([192, 0, 2, 11].into());
+    config.node.ips = vec![[192, 0, 2, 11].into()];
     Machine::join(config, token.request).await.unwrap()
 }
 
@@ -72,7 +73,7 @@ async fn check_immediate_start_after_stop(backends: CustomBackends) {
     assert_eq!(host.kubectl("get node one -o jsonpath={.status.capacity.pods}").unwrap(), "50");
 
     let second = Machine::start(config.clone()).await.unwrap_err();
-    assert!(matches!(&second, Error::Refused(text) if text.contains("another process uses")), "{second:?}");
+    assert!(second.to_string().contains("another process uses"), "{second:?}");
     assert_eq!(second.kind(), ErrorKind::DataDirInUse);
 
     machine.stop().await.unwrap();
@@ -149,11 +150,14 @@ async fn worker_joins_with_issued_token_and_needs_force_to_leave_stopped_cluster
         leave.force = force;
         leave.execute()
     };
-    assert!(matches!(leave(true).await, Err(Error::Refused(_))), "this process runs the worker");
+    assert!(
+        leave(true).await.is_err_and(|error| error.kind() == ErrorKind::Refused),
+        "this process runs the worker"
+    );
 
     worker.stop().await.unwrap();
     first.stop().await.unwrap();
-    assert!(matches!(leave(false).await, Err(Error::NeedsForce(_))));
+    assert!(leave(false).await.is_err_and(|error| error.kind() == ErrorKind::NeedsForce));
 }
 
 #[tokio::test]
@@ -161,14 +165,15 @@ async fn revoke_token_deletes_only_that_token() {
     let Some(host) = MachineFixture::new().await else { return };
     let machine = Machine::start(config(&host, "one")).await.unwrap();
     let access = ClusterAdminAccess::new(host.path("data"), None);
-    let issue = async || access.issue_token(JoinRole::Worker, SignedDuration::from_hours(1), None).await;
+    let issue = async || access.issue_token(JoinRole::Worker, Duration::from_hours(1), None).await;
     let first = issue().await.unwrap().token;
     let second = issue().await.unwrap().token;
 
     access.revoke_token(&format!("{}.{}", first.id(), first.secret())).await.unwrap();
     let left = access.tokens().await.unwrap();
     assert_eq!(Vec::from_iter(left.iter().map(|info| info.token.id())), [second.id()]);
-    assert!(matches!(access.revoke_token(first.id()).await, Err(Error::Failed(_))));
+    let again = access.revoke_token(first.id()).await.unwrap_err();
+    assert!(matches!(again.get_ref().downcast_ref(), Some(kube::Error::Api(status)) if status.code == 404));
 
     access.revoke_token(second.id()).await.unwrap();
     assert!(access.tokens().await.unwrap().is_empty());
@@ -180,9 +185,7 @@ async fn machine_starts_from_restored_backup() {
     let Some(host) = MachineFixture::new().await else { return };
     let machine = Machine::start(config(&host, "one")).await.unwrap();
     host.kubectl("create configmap before").unwrap();
-    let backup = admin::take_backup_with(&host.path("data"), Default::default(), None, Default::default())
-        .await
-        .unwrap();
+    let backup = Backup::new(host.path("data")).execute().await.unwrap();
     host.kubectl("create configmap after").unwrap();
     machine.stop().await.unwrap();
 
@@ -202,9 +205,11 @@ async fn machine_starts_from_restored_backup() {
 async fn machine_start_names_missing_hook() {
     let Some(host) = MachineFixture::new().await else { return };
     let mut config = config(&host, "one");
-    config.node.runtime = Some(Runtime::Embedded);
+    config.node.runtime = Some(RuntimeChoice::Embedded);
 
     let started = tokio::spawn(Machine::start(config)).await.unwrap();
-    assert!(matches!(started, Err(Error::MissingHook(text)) if text.contains("run_helper")));
+    assert!(started.as_ref().is_err_and(
+        |error| error.kind() == ErrorKind::MissingHook && error.to_string().contains("run_helper")
+    ));
     assert!(!host.path("data").exists());
 }

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use kube_cluster::cli::state_dir;
 use kube_cluster::machine::{self, CustomBackends, Machine};
+use kube_cluster_programs::state_dir;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -26,7 +26,7 @@ async fn change_setting(host: &MachineFixture, first: Machine) -> Machine {
 
     first.stop().await.unwrap();
     let mut changed = config(host, "one");
-    changed.cluster.image_gc_high_threshold = 93;
+    changed.cluster.image_gc_high_threshold = Some(93);
     let first = Machine::start(changed).await.unwrap();
 
     wait_until(|| has_threshold(93)).await;

@@ -1,6 +1,7 @@
 //! Two control plane nodes over one custom store.
 
 use std::os::fd::AsRawFd;
+use std::time::Duration;
 
 use kube_store::{MemoryStore, RangeRequest, StoreExt};
 
@@ -15,7 +16,7 @@ fn config_with_store(
 ) -> MachineConfig {
     let store = store.clone();
     let mut config = config(host, name);
-    config.node.ip = Some([192, 0, 2, last_octet].into());
+    config.node.ips = vec![[192, 0, 2, last_octet].into()];
     config.backends = CustomBackends::default().store(move |_| std::future::ready(Ok(store.clone())));
     config
 }
@@ -43,7 +44,12 @@ async fn copy_of(store: &dyn Store) -> Arc<dyn Store> {
 
 #[track_caller]
 fn assert_refused(started: Result<Machine, Error>, cause: &str) {
-    assert!(matches!(&started, Err(Error::Refused(text)) if text.contains(cause)), "{started:?}");
+    assert!(
+        started
+            .as_ref()
+            .is_err_and(|error| error.kind() == ErrorKind::Refused && error.to_string().contains(cause)),
+        "{started:?}"
+    );
 }
 
 /// The store's task needs another thread while this one waits for a command.
@@ -53,8 +59,7 @@ async fn control_plane_joins_only_over_same_store_and_takes_over() {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
     let first = Machine::start(config_with_store(&first_host, "one", 10, &store)).await.unwrap();
     let access = ClusterAdminAccess::new(first_host.path("data"), None);
-    let token =
-        access.issue_token(JoinRole::ControlPlane, SignedDuration::from_hours(1), None).await.unwrap();
+    let token = access.issue_token(JoinRole::ControlPlane, Duration::from_hours(1), None).await.unwrap();
 
     // The open file keeps the link alive after the first machine has stopped.
     let first_namespace = fs::File::open("/proc/thread-self/ns/net").unwrap();

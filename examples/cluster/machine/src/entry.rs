@@ -25,7 +25,6 @@ pub fn main<F: Future<Output = Result<(), Failure>>>(run: impl FnOnce(Cancellati
 }
 
 /// Like [`main`], but `prepare` first chooses the runtime and how to log, for example from the command line.
-#[doc(hidden)]
 pub fn main_with<R, F>(prepare: impl FnOnce() -> (Builder, LogSetup<'static>, R)) -> ExitCode
 where
     R: FnOnce(CancellationToken) -> F,

@@ -1,5 +1,6 @@
-//! Runs one machine of a Kubernetes cluster from a typed [`MachineConfig`]. This is the library behind the
-//! `cluster` binary, without its command line. Requires the `machine` feature of `kube-cluster`.
+//! Runs one machine of a Kubernetes cluster from a typed [`MachineConfig`], as an internal crate that you use as
+//! `kube_cluster::machine`, with the feature of that name. This is the library behind the `cluster` binary, without its
+//! command line.
 //!
 //! [`Machine::start`] creates or resumes a cluster, and [`Machine::join`] joins an existing one as a node. Both
 //! modify the host (routes, packet filter, mounts). Linux only.
@@ -33,8 +34,8 @@
 //! | [`CustomBackends`] | your own store, runtime, network and plugins |
 //! | [`Error`], [`ErrorKind`] | why an operation failed, as a text and as a class to decide on |
 //!
-//! Most other types are fields of these. [`admin`] has status, backups, certificates, tokens and encryption;
-//! [`procedure`] has leave, recover, restore and the other destructive operations; and [`named`] runs clusters of
+//! Most other types are fields of these. [`admin`] has status, certificates, tokens and encryption;
+//! [`procedure`] has backup, restore, leave and the other operations with several steps; and [`named`] runs clusters of
 //! several real nodes on one host.
 //!
 //! # Layers
@@ -56,62 +57,60 @@ mod components;
 mod config;
 mod entry;
 mod host;
+#[doc(hidden)]
+pub mod internal;
 mod machine;
 pub mod named;
 mod procedures;
 mod resolve;
 mod state;
 
-#[doc(hidden)]
-pub use components::health::set_build;
 pub use components::health::{Condition, MachineHealth};
 pub use config::{
     BackupTarget, BuiltinComponent, CertificateKey, ClusterCidrs, ClusterSettings, ComponentOptions,
-    ControlPlaneConfig, CustomBackends, JoinRequest, MachineConfig, MaintenanceConfig, NodeConfig, Runtime,
-    Store,
+    ControlPlaneConfig, CustomBackends, JoinRequest, MachineConfig, MaintenanceConfig, NodeConfig,
+    RuntimeChoice, StoreChoice,
 };
-pub use entry::{main, main_with, run_helper};
-#[doc(hidden)]
-pub use host::executable::allow_upgrades;
-#[doc(hidden)]
-pub use host::neighbors::refuse_copy_of_running;
+pub use entry::{main, run_helper};
 pub use host::severity::Severity;
 #[doc(inline)]
-pub use kube_cluster_programs::failure::ErrorKind;
+pub use kube_cluster_programs::{
+    etcd::EtcdOptions,
+    failure::{Error, ErrorKind},
+    node_role::{CniOptions, ImageOptions},
+};
 pub use machine::handle::Machine;
 pub use machine::program::{join, run};
 pub use machine::start::write_certificates;
-pub use procedures::admin;
-#[doc(hidden)]
-pub use procedures::admin::status::format_table;
-pub use procedures::clean::{clean, force_clean};
-#[doc(hidden)]
-pub use procedures::doctor::{DoctorOptions, doctor_with};
-pub use procedures::error::Error;
-pub use state::joined::{has_joined, saved_log_flags};
-#[doc(hidden)]
-pub use state::rollout::rejected_settings;
+pub use procedures::clean::clean;
+pub use procedures::doctor::{Finding, doctor};
+pub use state::joined::has_joined;
 
-/// Procedures that change a machine's cluster membership or replace its data.
+/// Administrative operations on a machine's data directory or its running cluster. None of them prints.
 ///
-/// Each procedure reads the current state, plans its steps with a pure function that may refuse, and applies
-/// the steps in order. `dry_run` prints the steps instead. After an interruption, repeating the call
-/// completes the procedure.
-pub mod procedure {
-    pub use crate::procedures::report::Report;
-    pub use crate::procedures::{
-        CaRotationPhase, CaRotationProcedure, LeaveProcedure, QuorumRecoveryProcedure, Restore,
-        RolloutAction, RolloutProcedure, UninstallProcedure, UpgradeProcedure, VersionUpgradeProcedure,
+/// | subject | item |
+/// |---|---|
+/// | status | [`StatusReport::read`](admin::StatusReport::read) |
+/// | tokens, volumes and the encryption of Secrets | [`ClusterAdminAccess`](admin::ClusterAdminAccess) |
+/// | certificates | [`certificates`](admin::certificates), [`rotate_certificates`](admin::rotate_certificates) |
+/// | the next start | [`validate_config`](admin::validate_config), [`adopt_cluster`](admin::adopt_cluster) |
+pub mod admin {
+    pub use crate::procedures::admin::{
+        ClusterAdminAccess, EncryptionStatus, IssuedToken, JoinRole, MachineStatus, NodeCondition,
+        StatusReport, TokenInfo, VolumeInfo, adopt_cluster, certificates, rotate_certificates,
+        validate_config,
     };
 }
 
-/// Parsers for individual configuration values. Their errors describe the expected format.
-pub mod parse {
-    pub use crate::config::domain::parse as cluster_domain;
-    pub use crate::config::labels::{label, taint};
-    pub use crate::config::maintenance::parse_s3_url as s3_url;
-    pub use crate::config::node_name::parse as node_name;
-    pub use crate::config::store_quota::parse as store_quota;
-    #[doc(hidden)]
-    pub use crate::config::validation::{check_backup_interval, check_ip_range, parse_san as san};
+/// Procedures that back up a machine, change its cluster membership or replace its data.
+///
+/// A procedure that changes the machine reads the current state, plans its steps with a pure function that may refuse,
+/// and applies the steps in order. With `dry_run`, its report only lists them. After an interruption, repeating the
+/// call completes the procedure.
+pub mod procedure {
+    pub use crate::procedures::report::Report;
+    pub use crate::procedures::{
+        Backup, CaRotationPhase, CaRotationProcedure, LeaveProcedure, QuorumRecoveryProcedure, Restore,
+        TakenBackup, UninstallProcedure, UpgradeProcedure, VersionUpgradeProcedure,
+    };
 }

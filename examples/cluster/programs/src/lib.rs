@@ -1,8 +1,8 @@
-//! `kube-apiserver`, `kube-controller-manager`, `kube-scheduler`, `kubelet`, `kube-proxy`, `etcd` and `etcdctl` as
-//! functions that accept upstream's flags. Linux only.
+//! Internal crate, without a stable API: `kube-apiserver`, `kube-controller-manager`, `kube-scheduler`, `kubelet`,
+//! `kube-proxy`, `etcd` and `etcdctl` as functions that accept upstream's flags. Linux only.
 //!
-//! This is an internal crate: use `kube-cluster`, which re-exports it as `cli`. It turns flags into the configuration
-//! of the component crates, and holds none of their logic.
+//! `kube-cluster` re-exports their entry points in `cli`. The crate turns flags into the configuration of the component
+//! crates, and holds none of their logic.
 //!
 //! # Start here
 //! | goal | item |
@@ -17,7 +17,7 @@
 //!
 //! | layer | holds |
 //! |---|---|
-//! | `failure` | the kinds of errors, and which error has which kind |
+//! | `failure` | the machine's error, and which cause has which kind |
 //! | `output` | the log and its format, the components' log files, and progress on the terminal |
 //! | `system` | the host and the process: users, host name, node IP, systemd, the allocator and other global state |
 //! | `storage` | kubeconfig files, the data and state directories and their locks, and the etcd client and member |
@@ -28,7 +28,6 @@
 //! | [`binaries`] | one module for each binary, with its own flags, its configuration file and its startup |
 
 pub mod binaries;
-#[doc(hidden)]
 pub mod failure;
 mod flags;
 mod network;
@@ -39,12 +38,13 @@ mod storage;
 mod system;
 
 pub use binaries::etcdctl;
-#[doc(hidden)]
 pub use binaries::role_arguments;
 pub use binaries::scheduler;
 pub use flags::audit_flags;
 pub use flags::authorizers;
+pub use flags::defaulted;
 pub use flags::encryption;
+pub use flags::etcd_flags;
 pub use flags::serving_flags;
 pub use flags::stock_flags;
 pub use flags::tls_flags;
@@ -55,39 +55,28 @@ pub use network::health;
 pub use network::node_identity;
 pub use network::reach;
 pub use network::served;
-#[doc(hidden)]
 pub use node::containerd;
 pub use node::demo;
 pub use node::demo_image;
 pub use node::node_role;
 pub use node::pod_validation;
-#[doc(hidden)]
 pub use output::activity;
 pub use output::logging;
 pub use output::progress;
 pub use output::role_logs;
-#[doc(hidden)]
 pub use output::shell;
-#[doc(hidden)]
 pub use output::stdio;
-#[doc(hidden)]
 pub use storage::corruption;
-#[doc(hidden)]
 pub use storage::data_dir;
 pub use storage::etcd;
-#[doc(hidden)]
 pub use storage::json_file;
 pub use storage::kubeconfig;
 pub use storage::state_dir;
 pub use system::allocator::Allocator;
-#[doc(hidden)]
 pub use system::allocator::collect_periodically;
-#[doc(hidden)]
 pub use system::home;
 pub use system::host;
-#[doc(hidden)]
 pub use system::process_state;
-#[doc(hidden)]
 pub use system::systemd;
 
 /// An etcd-compatible store member for embedding in another process, and the `main` of [`binaries::etcd`].
@@ -97,8 +86,6 @@ pub mod etcd_member {
         BoundListener, GroupMember, InitialClusterConfig, MAX_REQUEST_BYTES, identity, listen, mutual_tls,
         pki_dir, serve,
     };
-    #[doc(hidden)]
     pub use crate::storage::etcd_member::{MemberRemovedError, client_tls};
 }
-#[doc(hidden)]
 pub use system::tls_provider::install_tls_provider;

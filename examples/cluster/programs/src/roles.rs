@@ -20,23 +20,25 @@ use crate::network::reach;
 use crate::output::logging::{LogFlags, LogSetup};
 use crate::output::stdio;
 use crate::storage::dir_lock;
-use crate::system::{allocator, host};
+use crate::system::{allocator, host, tls_provider};
 
 /// How long the exit waits for blocked threads. A call on a share that does not answer may never return.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs a component as a binary: logs to stderr, shuts down on SIGINT or SIGTERM, and prints any error.
+///
+/// Installs a rustls provider for the process, unless the program has installed its own before.
 pub fn main<F, W>(role: F) -> ExitCode
 where
     F: FnOnce(CancellationToken) -> W,
     W: Future<Output = Result<(), Failure>>,
 {
-    main_with(LogSetup::command(), role)
+    main_on(Builder::new_multi_thread(), LogSetup::command(), role)
 }
 
 /// Like [`main`], for a server: logs at `level`, by default `info`, and follows the logging flags that
 /// [`stock_flags::read`] has parsed.
-pub fn main_logging<F, W>(level: Option<&str>, role: F) -> ExitCode
+pub(crate) fn stock_main<F, W>(level: Option<&str>, role: F) -> ExitCode
 where
     F: FnOnce(CancellationToken) -> W,
     W: Future<Output = Result<(), Failure>>,
@@ -44,36 +46,26 @@ where
     server_main(LogSetup::server(stock_flags::log_flags()).or_level(level), role)
 }
 
-/// Like [`main_with`], and logs the program's version first.
+/// Like [`main`], with any log setup, and logs the program's version first.
 pub(crate) fn server_main<F, W>(log: LogSetup<'_>, role: F) -> ExitCode
 where
     F: FnOnce(CancellationToken) -> W,
     W: Future<Output = Result<(), Failure>>,
 {
-    main_with(log, |shutdown| {
+    main_on(Builder::new_multi_thread(), log, |shutdown| {
         let program = std::env::args_os().next().unwrap_or_default();
         tracing::info!(program = %program.display(), version = env!("CARGO_PKG_VERSION"), "starting");
         role(shutdown)
     })
 }
 
-/// Like [`main`], but with any log setup.
-#[doc(hidden)]
-pub fn main_with<F, W>(log: LogSetup<'_>, role: F) -> ExitCode
-where
-    F: FnOnce(CancellationToken) -> W,
-    W: Future<Output = Result<(), Failure>>,
-{
-    main_on(Builder::new_multi_thread(), log, role)
-}
-
-/// Like [`main_with`], but with any tokio runtime.
-#[doc(hidden)]
+/// Like [`main`], but with any tokio runtime and log setup.
 pub fn main_on<F, W>(mut runtime: Builder, log: LogSetup<'_>, role: F) -> ExitCode
 where
     F: FnOnce(CancellationToken) -> W,
     W: Future<Output = Result<(), Failure>>,
 {
+    tls_provider::install_tls_provider();
     allocator::purge_immediately();
     dir_lock::enable_hold_until_exit();
     log.install();
@@ -113,11 +105,12 @@ fn failed(error: &Failure) -> ExitCode {
 }
 
 /// An error that ends the process with a particular exit status.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct ExitError {
+    /// The exit status.
     pub status: u8,
+    /// The text to print.
     pub message: String,
 }
 

@@ -1,5 +1,4 @@
-//! Internal crate: use `kube-cluster` instead.
-//! Removes credentials from text, for support bundles and diagnoses. It does no I/O.
+//! Internal crate, without a stable API: removes credentials from text, for support bundles and diagnoses. It does no I/O.
 //!
 //! ```
 //! let mut redactor = kube_cluster_redact::Redactor::default();

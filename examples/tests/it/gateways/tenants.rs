@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::{Request, StatusCode};
 use serde_json::{Value, json};
 
-use super::{GROUP, GatewayFixture, machine};
+use super::{GROUP, GatewayFixture, host};
 
 const NGINX: &str = "nginx.ingress.kubernetes.io";
 
@@ -73,7 +73,7 @@ async fn gateway_and_ingress_cannot_claim_host_of_other_namespace() {
 
 #[tokio::test]
 async fn ingress_auth_url_respects_network_policy() {
-    if !test_support::require(!machine::node_ip().is_loopback(), "needs an address other than loopback") {
+    if !test_support::require(!host::node_ip().is_loopback(), "needs an address other than loopback") {
         return;
     }
     let fixture = GatewayFixture::start().await;

@@ -44,7 +44,7 @@ pub(super) struct Client(kube::Client);
 
 impl Client {
     pub(super) fn new(credentials: &Credentials) -> Self {
-        kube_cluster::cli::install_tls_provider();
+        kube_cluster_programs::install_tls_provider();
         let mut config = kube::Config::new(format!("https://{}:6443", address("one")).parse().unwrap());
         config.root_cert_file = Some(credentials.ca_file.clone().into());
         config.auth_info.token = Some(credentials.token.clone().into());

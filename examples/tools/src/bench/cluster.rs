@@ -14,7 +14,8 @@ use super::Measurement;
 use super::memory::{MemoryUsage, processes};
 use crate::watchdog::guard;
 use crate::{Failure, progress};
-use kube_cluster::cli::{client, demo_image};
+use kube_cluster::cli::client;
+use kube_cluster_programs::demo_image;
 use process::{ClusterProcess, StartupTimes};
 
 /// The number of starts from which the median is taken.

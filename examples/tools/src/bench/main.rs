@@ -43,7 +43,7 @@ struct BenchFlags {
     #[arg(long, global = true, value_name = "DIR")]
     peer_bin: Option<PathBuf>,
     /// The timeout of each step or phase, in minutes.
-    #[arg(long, visible_alias = "patience", global = true, default_value_t = 30, value_name = "MINUTES")]
+    #[arg(long, global = true, default_value_t = 30, value_name = "MINUTES")]
     timeout: u64,
     #[command(subcommand)]
     what: BenchSubcommand,
@@ -110,7 +110,6 @@ enum BenchSubcommand {
 }
 
 fn main() -> ExitCode {
-    kube_cluster::cli::install_tls_provider();
     let flags = BenchFlags::parse();
     roles::main(|shutdown| async move {
         let needs_namespaces = matches!(

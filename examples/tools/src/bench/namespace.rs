@@ -19,7 +19,7 @@ const SETUP: [&str; 6] = [
 pub(crate) async fn isolated<T: Send + 'static>(
     work: impl AsyncFnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
-    if !kube_cluster::cli::machine::is_root() {
+    if !kube_cluster_programs::host::is_root() {
         return Err("this benchmark needs root".into());
     }
     let (sender, done) = oneshot::channel();

@@ -50,7 +50,7 @@ pub(crate) async fn guard<T>(work: impl Future<Output = Result<T, Failure>>) -> 
 
 /// Adds the current step and the servers' logs to an error.
 pub(crate) fn explain(error: &Failure) -> Failure {
-    let cause = kube_cluster::cli::reach::explained(&**error);
+    let cause = kube_cluster_programs::reach::explained(&**error);
     format!("{}: {cause}{}", progress::current_step(), server_process::log_tails()).into()
 }
 

@@ -25,9 +25,7 @@ async fn bench_shows_log_of_exited_server() {
 }
 
 #[tokio::test]
-async fn bench_times_out_with_either_flag() {
-    for flag in ["--timeout", "--patience"] {
-        let error = failure(&format!("ctrl --workload pods --program ls {flag} 0")).await;
-        assert!(error.contains("timed out after 0 s"), "{error}");
-    }
+async fn bench_times_out() {
+    let error = failure("ctrl --workload pods --program ls --timeout 0").await;
+    assert!(error.contains("timed out after 0 s"), "{error}");
 }

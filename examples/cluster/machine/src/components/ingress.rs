@@ -63,9 +63,7 @@ pub(crate) async fn start(
         return Ok(());
     };
 
-    // A worker does not wait for the routes to sync, because a control plane of an earlier release does not
-    // allow it to read them.
-    if control_plane.is_none() || is_ready_in_time("the ingress", wait_until_ready(ready)).await? {
+    if is_ready_in_time("the ingress", wait_until_ready(ready)).await? {
         progress.ready("ingress", &format!("port {}", ports.join(" and ")));
     }
     Ok(())

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::host_setup;
-use crate::config::{CustomBackends, MachineConfig, Runtime, Store};
+use crate::config::{CustomBackends, MachineConfig, RuntimeChoice, StoreChoice};
 use crate::host::local_node::LocalNode;
 use crate::resolve::specs::{ControlPlaneArguments, KubeletSpec, ProxySpec};
 
@@ -11,7 +11,7 @@ type MachineConfigMutator = fn(&mut MachineConfig);
 
 fn kubelet_config(change: MachineConfigMutator) -> Result<kube_node::Config, String> {
     let mut machine = MachineConfig::example(change);
-    machine.node.runtime = Some(Runtime::Fake);
+    machine.node.runtime = Some(RuntimeChoice::Fake);
     let mut config = kube_node::Config { node_name: "one".into(), ..Default::default() };
 
     machine.validate().map_err(|error| error.to_string())?;
@@ -55,7 +55,7 @@ fn kubelet_config_gets_labels_taints_and_arguments() {
         machine.roles.node_label = vec!["a=b".into(), "node.kubernetes.io/c".into()];
         machine.roles.node_taint = vec!["d=e:NoSchedule".into()];
         machine.roles.kubelet_arg = vec!["--max-pods=7".into()];
-        machine.cluster.system_reserved.insert("cpu".into(), "1".into());
+        machine.cluster.system_reserved = Some([("cpu".into(), "1".into())].into());
     })
     .unwrap();
     assert_eq!(
@@ -93,7 +93,7 @@ fn invalid_or_unsupported_component_settings_are_rejected() {
         (
             |machine| {
                 (machine.control_plane.store, machine.backends) =
-                    (Store::Memory, CustomBackends::default().store(|_| async { Err("unused".into()) }))
+                    (StoreChoice::Memory, CustomBackends::default().store(|_| async { Err("unused".into()) }))
             },
             "store of its own",
         ),
@@ -108,7 +108,7 @@ fn invalid_or_unsupported_component_settings_are_rejected() {
 fn cluster_domain_sets_token_issuer_unless_user_does() {
     let issuer = |arguments: &[&str]| {
         let mut machine =
-            MachineConfig::example(|machine| machine.cluster.cluster_domain = "k8s.example".into());
+            MachineConfig::example(|machine| machine.cluster.cluster_domain = Some("k8s.example".into()));
         machine.roles.kube_apiserver_arg = arguments.iter().map(|argument| (*argument).to_owned()).collect();
         ControlPlaneArguments::new(&machine).api_server_options().unwrap().config().unwrap().issuer
     };

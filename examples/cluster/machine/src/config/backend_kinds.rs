@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 /// The storage backend of the API server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Store {
+pub enum StoreChoice {
     /// An in-memory store, whose data is lost when the process exits.
     Memory,
     /// The embedded storage engine, in the data directory.
@@ -21,7 +21,7 @@ pub enum Store {
 ///
 /// A rootless node re-executes the program, which must start with [`main`](crate::main).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Runtime {
+pub enum RuntimeChoice {
     /// The embedded runtime, rootless for an ordinary user. Falls back to the fake one, with the reason, if the
     /// host cannot run pods and the data directory has never run any.
     Auto,
@@ -45,17 +45,17 @@ pub(crate) enum RuntimeKind {
     Custom,
 }
 
-impl From<Runtime> for RuntimeKind {
-    fn from(runtime: Runtime) -> Self {
+impl From<RuntimeChoice> for RuntimeKind {
+    fn from(runtime: RuntimeChoice) -> Self {
         match runtime {
-            Runtime::Auto | Runtime::Rootless | Runtime::Embedded => Self::Embedded,
-            Runtime::Cri(socket) => Self::Cri(socket),
-            Runtime::Fake => Self::Fake,
+            RuntimeChoice::Auto | RuntimeChoice::Rootless | RuntimeChoice::Embedded => Self::Embedded,
+            RuntimeChoice::Cri(socket) => Self::Cri(socket),
+            RuntimeChoice::Fake => Self::Fake,
         }
     }
 }
 
-impl FromStr for Store {
+impl FromStr for StoreChoice {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -71,7 +71,7 @@ impl FromStr for Store {
     }
 }
 
-impl FromStr for Runtime {
+impl FromStr for RuntimeChoice {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -88,7 +88,7 @@ impl FromStr for Runtime {
     }
 }
 
-impl fmt::Display for Runtime {
+impl fmt::Display for RuntimeChoice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Auto => f.write_str("auto"),

@@ -185,7 +185,7 @@ impl CustomBackends {
             );
         }
 
-        match self.has_store() && control_plane.store != super::Store::Embedded {
+        match self.has_store() && control_plane.store != super::StoreChoice::Embedded {
             true => Err("--store has no effect: this program has a store of its own".into()),
             false => Ok(()),
         }

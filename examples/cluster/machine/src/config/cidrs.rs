@@ -28,30 +28,65 @@ pub(crate) const KINDS: [CidrFlagSpec; 3] = [
     },
 ];
 
-/// A cluster's Service, pod and load balancer CIDRs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A cluster's Service, pod and load balancer CIDRs. For one that is unset, the first start takes the default, or a
+/// free range if that overlaps a host network, and later starts keep it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterCidrs {
-    /// The Service CIDR; its IP family is the primary one. Default: 10.96.0.0/12, or a free range if that overlaps a host network.
-    pub services: IpNet,
-    /// The pod CIDR. Default: 10.244.0.0/16, or a free range.
-    pub pods: IpNet,
-    /// The CIDR for Services of type LoadBalancer. Default: 10.112.0.0/24, or a free range.
-    pub load_balancers: IpNet,
-    /// The Service CIDR of the secondary IP family, for dual stack.
-    pub second_services: Option<IpNet>,
-    /// The pod CIDR of the secondary IP family.
-    pub second_pods: Option<IpNet>,
-}
-
-impl Default for ClusterCidrs {
-    fn default() -> Self {
-        let [services, pods, load_balancers] = KINDS.map(|kind| kind.default);
-        Self { services, pods, load_balancers, second_services: None, second_pods: None }
-    }
+    /// The Service CIDRs, at most one per IP family. The first one's family is the primary one. Default: 10.96.0.0/12.
+    pub services: Vec<IpNet>,
+    /// The pod CIDRs, with the same IP families in the same order. Default: 10.244.0.0/16.
+    pub pods: Vec<IpNet>,
+    /// The CIDR for Services of type LoadBalancer. Default: 10.112.0.0/24.
+    pub load_balancers: Option<IpNet>,
 }
 
 impl ClusterCidrs {
+    /// Returns the Service, pod and load balancer CIDRs of the primary IP family that are set.
+    pub(crate) fn primary(&self) -> [Option<IpNet>; 3] {
+        [self.services.first().copied(), self.pods.first().copied(), self.load_balancers]
+    }
+}
+
+/// [`ClusterCidrs`] with the defaults filled in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ResolvedCidrs {
+    pub(crate) services: IpNet,
+    pub(crate) pods: IpNet,
+    pub(crate) load_balancers: IpNet,
+    pub(crate) second_services: Option<IpNet>,
+    pub(crate) second_pods: Option<IpNet>,
+}
+
+impl Default for ResolvedCidrs {
+    fn default() -> Self {
+        Self::from(&ClusterCidrs::default())
+    }
+}
+
+impl From<&ClusterCidrs> for ResolvedCidrs {
+    fn from(set: &ClusterCidrs) -> Self {
+        let primary = set.primary();
+        let [services, pods, load_balancers] =
+            std::array::from_fn(|n| primary[n].unwrap_or(KINDS[n].default));
+
+        let second_services = set.services.get(1).copied();
+        let second_pods = set.pods.get(1).copied();
+        Self { services, pods, load_balancers, second_services, second_pods }
+    }
+}
+
+impl From<ResolvedCidrs> for ClusterCidrs {
+    fn from(resolved: ResolvedCidrs) -> Self {
+        Self {
+            services: resolved.service_cidrs(),
+            pods: resolved.cluster_cidrs(),
+            load_balancers: Some(resolved.load_balancers),
+        }
+    }
+}
+
+impl ResolvedCidrs {
     /// Returns the pod CIDRs, primary IP family first.
     pub(crate) fn cluster_cidrs(&self) -> Vec<IpNet> {
         [self.pods].into_iter().chain(self.second_pods).collect()

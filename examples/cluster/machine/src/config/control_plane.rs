@@ -2,23 +2,23 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use kube_api::auth::AuthorizationMode;
-use kube_cluster_programs::etcd::EtcdFlags;
+use kube_cluster_programs::etcd::EtcdOptions;
 
-use super::Store;
+use super::StoreChoice;
 
 /// The store and API server configuration of the machine that creates a cluster.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ControlPlaneConfig {
     /// The storage backend. Default: the embedded store in the data directory.
-    pub store: Store,
+    pub store: StoreChoice,
     /// The client options for an external etcd.
-    pub etcd: EtcdFlags,
+    pub etcd: EtcdOptions,
     /// The API server's TCP port, on all addresses. Default: 6443.
-    pub secure_port: u16,
+    pub secure_port: Option<u16>,
     /// The IP address at which other machines reach the API server. Default: the node IP.
     pub advertise_address: Option<IpAddr>,
-    /// The authorization modes, in order. Default: Node, RBAC.
+    /// The authorization modes, in order. Default, if empty: Node, RBAC.
     pub authorization_modes: Vec<AuthorizationMode>,
     /// Whether the control plane components run as static pods instead of in this process. Default: `false`.
     pub static_pods: bool,
@@ -31,21 +31,42 @@ pub struct ControlPlaneConfig {
     /// Whether the first start deploys the demo application. [`run`](crate::run) deploys none in a systemd service,
     /// or from a directory that was prepared for an unattended install. Default: `true`.
     pub demo: bool,
+    /// The address of this machine's etcd member, which is advertised unless another is set.
+    pub(crate) member_address: Option<IpAddr>,
 }
 
 impl Default for ControlPlaneConfig {
     fn default() -> Self {
         Self {
-            store: Store::Embedded,
-            etcd: EtcdFlags::default(),
-            secure_port: 6443,
+            store: StoreChoice::Embedded,
+            etcd: EtcdOptions::default(),
+            secure_port: None,
             advertise_address: None,
-            authorization_modes: vec![AuthorizationMode::Node, AuthorizationMode::Rbac],
+            authorization_modes: Vec::new(),
             static_pods: false,
             kubeconfig: None,
             addons_dir: None,
             simulated_nodes: 0,
             demo: true,
+            member_address: None,
         }
+    }
+}
+
+impl ControlPlaneConfig {
+    pub(crate) fn secure_port(&self) -> u16 {
+        self.secure_port.unwrap_or(6443)
+    }
+
+    pub(crate) fn authorization_modes(&self) -> Vec<AuthorizationMode> {
+        if self.authorization_modes.is_empty() {
+            return vec![AuthorizationMode::Node, AuthorizationMode::Rbac];
+        }
+        self.authorization_modes.clone()
+    }
+
+    /// Returns the advertised address, unless it follows the node IP.
+    pub(crate) fn fixed_address(&self) -> Option<IpAddr> {
+        self.advertise_address.or(self.member_address)
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::settings::DeclaredSettings;
-use super::{ClusterSettings, node_name};
+use super::{ResolvedSettings, node_name};
 
 pub(crate) const SETTING: &str = "cluster-domain";
 pub(crate) const DEFAULT: &str = "cluster.local";
@@ -32,7 +32,7 @@ pub(crate) fn check_unchanged(declared: &DeclaredSettings, stored: &str) -> Resu
     }
 }
 
-impl ClusterSettings {
+impl ResolvedSettings {
     /// Returns the fully qualified name of the API server's Service.
     pub(crate) fn api_server_name(&self) -> String {
         format!("kubernetes.default.svc.{}", self.cluster_domain)

@@ -5,7 +5,7 @@ use kube_node::{EvictionHard, Settings, ShutdownPolicy};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use super::ClusterSettings;
+use super::ResolvedSettings;
 
 pub(crate) const FIELDS: [&str; 6] = [
     "evictionHard",
@@ -34,7 +34,7 @@ const RESERVED_FIELDS: [(&str, &str); 12] = [
     ("tlsPrivateKeyFile", ""),
 ];
 
-impl ClusterSettings {
+impl ResolvedSettings {
     pub(crate) fn kubelet_fields(&self) -> Map<String, Value> {
         let high = self.image_gc_high_threshold;
         let grace = self.shutdown_grace_period.as_secs();
@@ -166,11 +166,11 @@ mod tests {
     fn invalid_kubelet_config_fields_are_skipped_and_named() {
         let fields = json!({"imageGCHighThresholdPercent": 150, "evictionHard": {"memory.available": "much"},
             "shutdownGracePeriod": "soon", "systemReserved": {"cpu": "1"}});
-        let mut settings = ClusterSettings::default();
+        let mut settings = ResolvedSettings::default();
         let skipped = settings.read_kubelet_fields(fields.as_object().unwrap());
         assert_eq!(skipped, ["evictionHard", "imageGCHighThresholdPercent", "shutdownGracePeriod"]);
         let system_reserved = [("cpu".into(), "1".into())].into();
-        assert_eq!(settings, ClusterSettings { system_reserved, ..Default::default() });
+        assert_eq!(settings, ResolvedSettings { system_reserved, ..Default::default() });
     }
 
     #[test]
@@ -179,7 +179,7 @@ mod tests {
             (json!({"memory.available": "1Mi"}), "memory.available<1Mi,pid.available<10%"),
             (json!({"pid.available": "5"}), "pid.available<5"),
         ] {
-            let mut settings = ClusterSettings::default();
+            let mut settings = ResolvedSettings::default();
             settings.read_kubelet_fields(json!({"evictionHard": stored}).as_object().unwrap());
             let mut config = kube_node::Config::default();
             settings.apply_to_kubelet(&json!({}), &mut config).unwrap();

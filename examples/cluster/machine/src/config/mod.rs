@@ -14,6 +14,7 @@ pub(crate) mod maintenance;
 pub(crate) mod nat;
 mod node;
 pub(crate) mod node_name;
+mod resolved_settings;
 mod roles;
 pub(crate) mod settings;
 pub(crate) mod store_quota;
@@ -23,25 +24,26 @@ mod tests;
 mod text;
 pub(crate) mod validation;
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use ipnet::IpNet;
 use kube_api::auth::AuthorizationMode;
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::failure::{ErrorKind, ResultExt};
+use kube_cluster_programs::failure::{Error, ErrorKind, ResultExt};
 use kube_node::adapter::cri::CgroupDriver;
 
 pub(crate) use backend_kinds::RuntimeKind;
-pub use backend_kinds::{Runtime, Store};
+pub use backend_kinds::{RuntimeChoice, StoreChoice};
 pub use backends::CustomBackends;
 pub use certificate_key::CertificateKey;
 pub use cidrs::ClusterCidrs;
+pub(crate) use cidrs::ResolvedCidrs;
 pub use control_plane::ControlPlaneConfig;
 pub use join_request::JoinRequest;
 pub use maintenance::{BackupTarget, MaintenanceConfig};
 pub use node::NodeConfig;
+pub(crate) use resolved_settings::ResolvedSettings;
 pub use roles::ComponentOptions;
 pub use settings::{BuiltinComponent, ClusterSettings};
 
@@ -61,13 +63,9 @@ pub struct MachineConfig {
     pub roles: ComponentOptions,
     /// The cluster's CIDRs, which are fixed at the first start. A joining machine gets them from the cluster.
     pub ranges: ClusterCidrs,
-    /// The cluster-wide settings. The machine writes non-default values to the cluster, and uses the
+    /// The cluster-wide settings. The machine writes those that are set to the cluster, and uses the
     /// cluster's stored values for the rest.
     pub cluster: ClusterSettings,
-    /// The names of the flags that count as explicitly set, even if they have their default values: CIDRs,
-    /// cluster-wide settings, `secure-port`, `authorization-mode`, `kubelet-port`, `cgroup-driver` and
-    /// `etcd-compaction-interval`.
-    pub explicit: BTreeSet<String>,
     /// Whether the cluster-wide, certificate and backup settings that this configuration omits keep the values that
     /// the machine gave them before, instead of being reset. An empty `config.yaml` sets it. Default: `false`.
     pub keeps_settings: bool,
@@ -92,7 +90,6 @@ impl MachineConfig {
             roles: ComponentOptions::default(),
             ranges: ClusterCidrs::default(),
             cluster: ClusterSettings::default(),
-            explicit: BTreeSet::new(),
             keeps_settings: false,
             maintenance: MaintenanceConfig::default(),
             max_grace_period: Self::DEFAULT_MAX_GRACE_PERIOD,
@@ -104,9 +101,17 @@ impl MachineConfig {
     ///
     /// # Errors
     /// Returns an error for the first invalid setting.
-    pub fn validate(&self) -> Result<(), Failure> {
+    ///
+    /// ```
+    /// use kube_cluster_machine::{ErrorKind, MachineConfig};
+    ///
+    /// let mut config = MachineConfig::new("/var/lib/platform");
+    /// config.cluster.image_gc_high_threshold = Some(200);
+    /// assert_eq!(config.validate().unwrap_err().kind(), ErrorKind::InvalidConfig);
+    /// ```
+    pub fn validate(&self) -> Result<(), Error> {
         let invalid = self.normalized()?.invalid_settings().into_iter().next();
-        invalid.map_or(Ok(()), |setting| Err(setting.to_string())).with_kind(ErrorKind::InvalidConfig)
+        invalid.map_or(Ok(()), |setting| Err(Error::new(ErrorKind::InvalidConfig, setting)))
     }
 
     /// Returns the settings in the form that the command line's parsers produce, unless no release starts with them.
@@ -117,8 +122,9 @@ impl MachineConfig {
     fn parse_values(&self) -> Result<Self, Failure> {
         let mut config = self.clone();
         config.node.name = self.node.name.as_deref().map(node_name::parse).transpose()?;
-        config.cluster.cluster_domain = domain::parse(&self.cluster.cluster_domain)
-            .map_err(|cause| format!("--cluster-domain: {cause}"))?;
+        let domain = self.cluster.cluster_domain.as_deref().map(domain::parse).transpose();
+        config.cluster.cluster_domain = domain.map_err(|cause| format!("--cluster-domain: {cause}"))?;
+        self.check_ip_families()?;
         config.roles = config.roles.normalized()?;
         local_storage::check(&config.local_storage_path(), &config.data_dir)?;
 
@@ -144,12 +150,20 @@ impl MachineConfig {
 
     /// Returns the pod CIDRs, primary IP family first.
     pub fn cluster_cidrs(&self) -> Vec<IpNet> {
-        self.ranges.cluster_cidrs()
+        self.cidrs().cluster_cidrs()
     }
 
     /// Returns the Service CIDRs, primary IP family first.
     pub fn service_cidrs(&self) -> Vec<IpNet> {
-        self.ranges.service_cidrs()
+        self.cidrs().service_cidrs()
+    }
+
+    pub(crate) fn settings(&self) -> ResolvedSettings {
+        self.cluster.clone().into()
+    }
+
+    pub(crate) fn cidrs(&self) -> ResolvedCidrs {
+        ResolvedCidrs::from(&self.ranges)
     }
 
     pub(crate) fn kubelet_port(&self) -> u16 {
@@ -161,17 +175,17 @@ impl MachineConfig {
     }
 
     pub(crate) fn has_rbac(&self) -> bool {
-        self.control_plane.authorization_modes.contains(&AuthorizationMode::Rbac)
+        self.control_plane.authorization_modes().contains(&AuthorizationMode::Rbac)
     }
 
     /// Returns whether the store is an external etcd or a custom backend, which the machine neither serves
     /// nor backs up.
     pub(crate) fn has_external_store(&self) -> bool {
-        matches!(self.control_plane.store, Store::Etcd(_)) || self.backends.has_store()
+        matches!(self.control_plane.store, StoreChoice::Etcd(_)) || self.backends.has_store()
     }
 
     pub(crate) fn has_store_on_disk(&self) -> bool {
-        !self.has_external_store() && self.control_plane.store != Store::Memory
+        !self.has_external_store() && self.control_plane.store != StoreChoice::Memory
     }
 
     #[cfg(test)]

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::etcd::EtcdFlags;
+use kube_cluster_programs::etcd::EtcdOptions;
 use tokio::sync::OnceCell;
 
 use super::backends::{CustomizeFnChain, StoreFactory};
-use super::{CustomBackends, MachineConfig, Store};
+use super::{CustomBackends, MachineConfig, StoreChoice};
 
 type DynStore = Arc<dyn kube_store::Store>;
 
@@ -17,14 +17,14 @@ type DynStore = Arc<dyn kube_store::Store>;
 #[derive(Clone)]
 pub(crate) struct StoreSpec {
     pub(crate) data_dir: PathBuf,
-    pub(crate) kind: Store,
+    pub(crate) kind: StoreChoice,
     /// The caller's own store, which takes the place of `kind`.
     pub(crate) custom: Option<StoreFactory>,
     pub(crate) wrappers: CustomizeFnChain<DynStore>,
     pub(crate) is_external: bool,
     /// Whether the caller replaces or wraps the store, or changes the control plane.
     pub(crate) is_customized: bool,
-    pub(crate) etcd: EtcdFlags,
+    pub(crate) etcd: EtcdOptions,
     pub(crate) egress_selector_file: Option<PathBuf>,
     pub(crate) quota: Option<u64>,
 }

@@ -4,9 +4,10 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use jiff::SignedDuration;
 
-use super::{ClusterSettings, MachineConfig, maintenance, node_name, store_quota};
+use super::{MachineConfig, ResolvedSettings, maintenance, node_name, store_quota};
 
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname=";
 /// The limit of a label's value.
@@ -32,30 +33,34 @@ fn require(condition: bool, cause: &str) -> Result<(), String> {
 
 impl MachineConfig {
     pub(crate) fn invalid_settings(&self) -> Vec<InvalidSetting> {
-        [self.cluster.invalid_settings(), self.invalid_local_settings()].concat()
+        [self.settings().invalid_settings(), self.invalid_local_settings()].concat()
     }
 
     /// Checks the settings that are not cluster-wide.
     pub(crate) fn invalid_local_settings(&self) -> Vec<InvalidSetting> {
         let maintenance = &self.maintenance;
         let name = self.node.name.as_deref().map(str::to_lowercase);
-        let families =
-            self.node.ip.zip(self.node.second_ip).map(|(one, other)| [one.is_ipv4(), other.is_ipv4()]);
 
         let sans = maintenance.tls_san.iter().try_for_each(|name| parse_san(name).map(drop));
         let s3_url = maintenance.target.backup_s3_url.as_deref().map(maintenance::parse_s3_url);
 
         failures([
             ("node-name", name.map_or(Ok(()), |name| self.check_node_name(&name))),
-            (
-                "node-ip",
-                require(families.is_none_or(|[one, other]| one != other), "expected one of each IP family"),
-            ),
+            ("node-ip", check_one_per_family(self.node.ips.iter().copied())),
             ("tls-san", sans),
             ("backup-interval", maintenance.backup_interval.map_or(Ok(()), check_backup_interval)),
             ("backup-s3-url", s3_url.transpose().map(drop).map_err(Into::into)),
             ("store-quota", self.roles.store_quota.map_or(Ok(()), store_quota::check)),
         ])
+    }
+
+    /// Checks that each list of CIDRs has at most one per IP family.
+    pub(super) fn check_ip_families(&self) -> Result<(), InvalidSetting> {
+        for (name, cidrs) in [("service-cidr", &self.ranges.services), ("cluster-cidr", &self.ranges.pods)] {
+            let checked = check_one_per_family(cidrs.iter().map(IpNet::addr));
+            checked.map_err(|cause| InvalidSetting { name, cause })?;
+        }
+        Ok(())
     }
 
     /// Checks that a node can register under this name, which is also its host name label.
@@ -69,7 +74,7 @@ impl MachineConfig {
     }
 }
 
-impl ClusterSettings {
+impl ResolvedSettings {
     pub(crate) fn invalid_settings(&self) -> Vec<InvalidSetting> {
         let is_class = |name: &String| node_name::parse(name).is_ok_and(|parsed| parsed == *name);
         let own = [
@@ -82,6 +87,11 @@ impl ClusterSettings {
         ];
         failures(own.into_iter().chain(self.kubelet_checks()))
     }
+}
+
+fn check_one_per_family(addresses: impl Iterator<Item = IpAddr>) -> Result<(), String> {
+    let (ipv4, ipv6): (Vec<_>, Vec<_>) = addresses.partition(IpAddr::is_ipv4);
+    require(ipv4.len() <= 1 && ipv6.len() <= 1, "expected one of each IP family")
 }
 
 fn check_lan_address(ip: IpAddr) -> Result<(), String> {
@@ -117,7 +127,7 @@ mod tests {
 
     #[test]
     fn validation_names_each_invalid_cluster_setting() {
-        assert_eq!(ClusterSettings::default().invalid_settings(), []);
+        assert_eq!(ResolvedSettings::default().invalid_settings(), []);
 
         for (name, value) in [
             ("eviction-hard", json!({"memory.available": "500MB"})),
@@ -153,6 +163,20 @@ mod tests {
         for (name, change) in cases {
             let invalid = MachineConfig::example(change).invalid_settings();
             assert_eq!(Vec::from_iter(invalid.iter().map(|setting| setting.name)), [name]);
+        }
+    }
+
+    #[test]
+    fn validation_refuses_two_addresses_of_one_family() {
+        let cidrs = ["10.1.0.0/16", "10.2.0.0/16"].map(|cidr| cidr.parse::<IpNet>().unwrap());
+        let pods = MachineConfig::example(|config| config.ranges.pods = cidrs.into());
+        let ips = MachineConfig::example(|config| config.node.ips = cidrs.map(|cidr| cidr.addr()).into());
+
+        for (config, name) in [(pods, "cluster-cidr"), (ips, "node-ip")] {
+            assert_eq!(
+                config.validate().unwrap_err().to_string(),
+                format!("--{name}: expected one of each IP family")
+            );
         }
     }
 

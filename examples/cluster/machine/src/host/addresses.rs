@@ -9,7 +9,7 @@ use kube_node::network::mesh::Mode;
 
 use super::local_node::LocalNode;
 use super::rootless;
-use crate::config::ClusterCidrs;
+use crate::config::ResolvedCidrs;
 
 /// Detects the node IP afresh, even if an earlier start has pinned one, and pins it for this process.
 pub(crate) fn pin_node_ip(node: &LocalNode) {
@@ -31,7 +31,7 @@ pub(crate) fn detect_node_ip(node: &LocalNode) -> Option<IpAddr> {
 }
 
 /// Returns the host's networks, excluding routes to pods when pod routing is managed externally.
-pub(crate) fn host_networks(ranges: &ClusterCidrs, mode: Mode) -> Result<HostNetwork, Failure> {
+pub(crate) fn host_networks(ranges: &ResolvedCidrs, mode: Mode) -> Result<HostNetwork, Failure> {
     let mut host = HostNetwork::read()?;
     host.networks.extend(rootless::host_networks());
 

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::node_role::{CniFlags, pod_network};
+use kube_cluster_programs::node_role::cni;
+use kube_cluster_programs::node_role::{CniOptions, pod_network};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{json_file, kubeconfig, shell};
 use kube_node::adapter::cni::{RuntimeDirs, conflist, run_plugin};
@@ -77,7 +78,7 @@ pub(crate) async fn reconcile(
     dirs.conf_dir = spec.cni.cni_conf_dir.clone().or(dirs.conf_dir);
     dirs.bin_dirs.splice(..0, spec.cni.cni_bin_dir.iter().cloned());
 
-    let network = pod_network(&spec.node.data_dir, &[])?;
+    let network = pod_network(&spec.node.data_dir, &[], None)?;
     if let Some(files) = desired_files(spec, &dirs) {
         if !dirs.bin_dirs.iter().any(|dir| dir.join("loopback").exists()) {
             let missing = files.link.with_file_name("loopback");
@@ -106,7 +107,7 @@ fn desired_files(spec: &PodNetworkSpec, dirs: &RuntimeDirs) -> Option<CniPluginF
 
 /// Installs the CNI plugin where the embedded runtime looks for it.
 pub(crate) fn install_for_embedded(spec: &PodNetworkSpec) -> Result<(), Failure> {
-    let config = spec.cni.config(&spec.node.data_dir);
+    let config = cni::config(&spec.cni, &spec.node.data_dir);
     let files = CniPluginFiles::new(&config.conf_dir, config.bin_dirs.first().ok_or("no --cni-bin-dir")?);
     install(spec, &files).map_err(|error| format!("install the CNI plugin: {error}").into())
 }
@@ -118,7 +119,7 @@ pub(crate) fn unused_configs(spec: &PodNetworkSpec) -> Vec<PathBuf> {
         !OTHER_ENGINES.iter().any(|engine| name.contains(engine))
     };
 
-    let conf_dir = spec.cni.config(&spec.node.data_dir).conf_dir;
+    let conf_dir = cni::config(&spec.cni, &spec.node.data_dir).conf_dir;
     let mut files = Vec::from_iter(other_configs(&conf_dir).filter(is_for_pods));
     files.sort();
     files
@@ -133,7 +134,7 @@ fn other_configs(conf_dir: &Path) -> impl Iterator<Item = PathBuf> {
 }
 
 /// Returns the conflist, with the plugins that others have added to the `installed` one.
-fn conflist_text(data_dir: &Path, flags: &CniFlags, installed: &str) -> String {
+fn conflist_text(data_dir: &Path, flags: &CniOptions, installed: &str) -> String {
     let mut list = conflist(PLUGIN_NAME, &data_dir.join(SOCKET));
     list["plugins"][0][DEL_WITHOUT_SERVER] = true.into();
     list["plugins"][0]["capabilities"]["bandwidth"] = false.into();
@@ -213,7 +214,7 @@ mod tests {
         let [default_config, cni, external] = [
             |_: &mut MachineConfig| {},
             |machine: &mut MachineConfig| machine.node.cni.cni = Some(true),
-            |machine: &mut MachineConfig| machine.cluster.pod_network = Mode::None,
+            |machine: &mut MachineConfig| machine.cluster.pod_network = Some(Mode::None),
         ]
         .map(|change: fn(&mut MachineConfig)| MachineConfig::example(change));
         let should_install = |machine: &MachineConfig, dirs: &RuntimeDirs| {
@@ -238,7 +239,7 @@ mod tests {
 
     #[test]
     fn cni_conflist_keeps_chained_plugins() {
-        let mut flags = CniFlags::default();
+        let mut flags = CniOptions::default();
         flags.cni_chaining = Some(true);
 
         let mut installed: Value = serde_json::from_str(&conflist_text("/old".as_ref(), &flags, "")).unwrap();

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use kube_cluster_programs::host;
 
 use super::local_node::LocalNode;
-use crate::config::{MachineConfig, Runtime, RuntimeKind};
+use crate::config::{MachineConfig, RuntimeChoice, RuntimeKind};
 
 impl MachineConfig {
     /// Returns the node name. Until startup has resolved the name, the default is the host name.
@@ -14,9 +14,9 @@ impl MachineConfig {
     }
 
     /// Returns the runtime that is to run the containers. It is the embedded one for the default, for
-    /// [`Runtime::Auto`] and for [`Runtime::Rootless`]. A [custom runtime](crate::CustomBackends::runtime) takes its place.
-    pub fn runtime(&self) -> Runtime {
-        self.node.concrete_runtime().cloned().unwrap_or(Runtime::Embedded)
+    /// [`RuntimeChoice::Auto`] and for [`RuntimeChoice::Rootless`]. A [custom runtime](crate::CustomBackends::runtime) takes its place.
+    pub fn runtime(&self) -> RuntimeChoice {
+        self.node.concrete_runtime().cloned().unwrap_or(RuntimeChoice::Embedded)
     }
 
     /// A custom runtime counts as real until it has been opened.
@@ -30,8 +30,8 @@ impl MachineConfig {
 
     /// Returns the node's primary IP address.
     pub fn node_ip(&self) -> IpAddr {
-        let ipv6 = || self.ranges.services.addr().is_ipv6().then(host::node_ipv6).flatten();
-        self.node.ip.or_else(ipv6).unwrap_or_else(host::node_ip)
+        let ipv6 = || self.cidrs().services.addr().is_ipv6().then(host::node_ipv6).flatten();
+        self.node.ips.first().copied().or_else(ipv6).unwrap_or_else(host::node_ip)
     }
 
     /// Returns the node's IP addresses, primary first. A dual-stack node has two, if the machine has an
@@ -42,18 +42,18 @@ impl MachineConfig {
 
     /// Returns the IP address at which other machines reach the API server.
     pub fn advertise_address(&self) -> IpAddr {
-        self.control_plane.advertise_address.unwrap_or_else(|| self.node_ip())
+        self.control_plane.fixed_address().unwrap_or_else(|| self.node_ip())
     }
 
     /// Returns the API server URL for other machines.
     pub fn server(&self) -> String {
-        format!("https://{}", SocketAddr::new(self.advertise_address(), self.control_plane.secure_port))
+        format!("https://{}", SocketAddr::new(self.advertise_address(), self.control_plane.secure_port()))
     }
 
     /// Returns the API server URL for generated kubeconfigs. The default is loopback, which stays valid when
     /// the machine's address changes.
     pub fn kubeconfigs_server(&self) -> String {
-        let address = self.control_plane.advertise_address.unwrap_or(IpAddr::from([127, 0, 0, 1]));
-        format!("https://{}", SocketAddr::new(address, self.control_plane.secure_port))
+        let address = self.control_plane.fixed_address().unwrap_or(IpAddr::from([127, 0, 0, 1]));
+        format!("https://{}", SocketAddr::new(address, self.control_plane.secure_port()))
     }
 }

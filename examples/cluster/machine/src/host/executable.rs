@@ -21,7 +21,6 @@ static PATH: LazyLock<PathBuf> = LazyLock::new(find_path);
 static HAS_CLUSTER_CLI: AtomicBool = AtomicBool::new(false);
 
 /// Records that this program has the command line of `cluster`, through which an upgrade checks its successor.
-#[doc(hidden)]
 pub fn allow_upgrades() {
     HAS_CLUSTER_CLI.store(true, Ordering::Relaxed);
 }

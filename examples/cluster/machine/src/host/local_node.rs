@@ -8,7 +8,7 @@ use kube_cluster_programs::host;
 
 use super::neighbors::Neighbors;
 use super::privileges::is_network_admin;
-use crate::config::{ClusterCidrs, MachineConfig, RuntimeKind};
+use crate::config::{MachineConfig, ResolvedCidrs, RuntimeKind};
 use crate::state::volume_dirs::VolumeDirs;
 
 /// The node's name, runtime and addresses. Facts that change while it runs are methods, which ask the host.
@@ -24,7 +24,7 @@ pub(crate) struct LocalNode {
     pub(crate) ip: IpAddr,
     configured_second_ip: Option<IpAddr>,
     /// The cluster's CIDRs, which decide the node's IP families.
-    pub(crate) ranges: ClusterCidrs,
+    pub(crate) ranges: ResolvedCidrs,
 }
 
 impl LocalNode {
@@ -43,8 +43,8 @@ impl LocalNode {
             runtime,
             has_pod_files,
             ip: config.node_ip(),
-            configured_second_ip: config.node.second_ip,
-            ranges: config.ranges,
+            configured_second_ip: config.node.ips.get(1).copied(),
+            ranges: config.cidrs(),
         }
     }
 

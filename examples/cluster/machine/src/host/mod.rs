@@ -15,7 +15,6 @@ pub(crate) mod orphans;
 pub(crate) mod pod_network;
 pub(crate) mod preflight;
 pub(crate) mod privileges;
-pub(crate) mod refusal;
 pub(crate) mod rootless;
 pub(crate) mod severity;
 pub(crate) mod standard_paths;

@@ -13,15 +13,15 @@ use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDir, DataDirRecord, generated_names};
+use kube_cluster_programs::failure::Refusal;
 use kube_cluster_programs::shell;
 use kube_cluster_programs::state_dir::{holder, is_other_file_for};
 use kube_node::shim;
 use kube_shared_transport::host_network;
 
-use super::refusal::Refusal;
 use super::rootless::processes::processes;
 use super::{dns_standby, rootless};
-use crate::config::{MachineConfig, Runtime};
+use crate::config::{MachineConfig, RuntimeChoice};
 use crate::state::last_runtime::{self, LastRuntime};
 use crate::state::volume_dirs::owner::is_same_file;
 
@@ -76,8 +76,8 @@ impl Neighbors {
     }
 
     /// Leaves out the directory of a `cluster runtime` that is this machine's own `runtime`.
-    pub(crate) fn except_runtime(mut self, runtime: &Runtime) -> Self {
-        if let Runtime::Cri(socket) = runtime
+    pub(crate) fn except_runtime(mut self, runtime: &RuntimeChoice) -> Self {
+        if let RuntimeChoice::Cri(socket) = runtime
             && let Some(dir) = socket.parent()
         {
             // A machine's directory has a CRI socket too.
@@ -156,7 +156,7 @@ pub(crate) fn other_runtime_dir(machine: &MachineConfig) -> Option<PathBuf> {
     let machine = last_runtime::apply(machine.clone());
     let runtime = machine.runtime();
     let is_rootless = rootless::is_requested(&machine) || host_network::is_separate();
-    if runtime == Runtime::Fake || machine.backends.has_runtime() || is_rootless {
+    if runtime == RuntimeChoice::Fake || machine.backends.has_runtime() || is_rootless {
         return None;
     }
 
@@ -329,13 +329,13 @@ mod tests {
         let runtime_dir = tempfile::tempdir().unwrap();
         fs::write(runtime_dir.path().join("images.json"), "").unwrap();
 
-        let owner = |runtime: Runtime| {
+        let owner = |runtime: RuntimeChoice| {
             let usage = Usage { has_pods: true, shares_network: true };
             let others = [(runtime_dir.path().to_owned(), usage)].into();
             let neighbors = Neighbors { dir: "machine".into(), has_own_pods: false, others };
             neighbors.except_runtime(&runtime).host_owner()
         };
-        assert_eq!(owner(Runtime::Embedded).as_deref(), Some(runtime_dir.path()));
-        assert_eq!(owner(Runtime::Cri(runtime_dir.path().join("cri.sock"))), None);
+        assert_eq!(owner(RuntimeChoice::Embedded).as_deref(), Some(runtime_dir.path()));
+        assert_eq!(owner(RuntimeChoice::Cri(runtime_dir.path().join("cri.sock"))), None);
     }
 }

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::Refusal;
 use kube_node::shim;
 use kube_node_host::cgroup::CgroupHierarchies;
 
 use super::neighbors::{command_line, has_veth, is_same_dir, open_files, processes_of_this_user};
 use super::preflight::disk::nearest_existing_dir;
-use super::refusal::Refusal;
 use super::rootless::members;
 use super::rootless::process::Process;
 use super::rootless::processes::{kill_all, parent, pid, processes};

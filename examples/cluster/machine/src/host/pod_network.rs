@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kube_cluster_programs::node_role::CniFlags;
+use kube_cluster_programs::node_role::CniOptions;
 use kube_node::network::mesh::Mode;
 use kube_node::seam::NetworkPlugin;
 use kube_shared_transport::host_network;
@@ -19,7 +19,7 @@ pub(super) const INSTALL_RECORD_FILE: &str = "network/cni-plugin.json";
 pub(crate) struct PodNetworkSpec {
     pub(crate) node: LocalNode,
     pub(crate) mode: Mode,
-    pub(crate) cni: CniFlags,
+    pub(crate) cni: CniOptions,
     pub(crate) allows_firewall_rules: bool,
     pub(crate) wrappers: CustomizeFnChain<Arc<dyn NetworkPlugin>>,
 }
@@ -28,7 +28,7 @@ impl PodNetworkSpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
         Self {
             node: node.clone(),
-            mode: config.cluster.pod_network,
+            mode: config.settings().pod_network,
             cni: config.node.cni.clone(),
             allows_firewall_rules: config.node.no_firewall_rules != Some(true),
             wrappers: config.backends.network.clone(),

@@ -17,7 +17,7 @@ use super::lifecycle::{Interrupted, Owner};
 use super::{join, start};
 use crate::Error;
 use crate::components::health::{HealthBoard, MachineHealth};
-use crate::config::{JoinRequest, MachineConfig, Runtime};
+use crate::config::{JoinRequest, MachineConfig, RuntimeChoice};
 use crate::host::{helper_hook, rootless};
 use crate::procedures::LeaveProcedure;
 use crate::procedures::leave::EmbeddedMachine;
@@ -32,7 +32,7 @@ const PANICKED: &str = "the machine's thread has panicked";
 /// its CAs or the cluster's settings change, and opens a [custom store](crate::CustomBackends::store) again then.
 /// Dropping the handle stops the machine without waiting for it.
 ///
-/// Machines in one process share the detected node IP, so set `node.ip` on each if their addresses differ. Those that
+/// Machines in one process share the detected node IP, so set `node.ips` on each if their addresses differ. Those that
 /// run at the same time also share the egress selector and the control plane pods' logs.
 pub struct Machine {
     /// The client of the running components, or `None` while they restart.
@@ -47,7 +47,7 @@ impl Machine {
     /// Creates a cluster in the data directory, or resumes the existing one, and returns once it is ready.
     ///
     /// # Errors
-    /// [`Error::MissingHook`] if containers run in the embedded or a CRI runtime,
+    /// `MissingHook` if containers run in the embedded or a CRI runtime,
     /// and the program has not called [`run_helper`](crate::run_helper),
     /// or are rootless and it has not called [`enter_rootless`](Self::enter_rootless). Also fails if the
     /// configuration is invalid, or if a component fails to start. [`Error::kind`] tells the causes apart.
@@ -62,7 +62,10 @@ impl Machine {
     /// root can join with the embedded runtime.
     pub async fn join(config: MachineConfig, request: JoinRequest) -> Result<Self, Error> {
         if request.dry_run || request.restart_arguments.is_some() {
-            return Err(Error::Refused("`dry_run` and `restart_arguments` need `machine::join`".into()));
+            return Err(Error::new(
+                ErrorKind::Refused,
+                "`dry_run` and `restart_arguments` need `machine::join`",
+            ));
         }
         Self::launch(join::with_runtime(config)?, Some(request)).await
     }
@@ -132,7 +135,7 @@ impl Machine {
     /// ```no_run
     /// # async fn retire(worker: kube_cluster_machine::Machine) -> Result<(), kube_cluster_machine::Error> {
     /// let mut leave = worker.leave_procedure();
-    /// leave.timeout = 60;
+    /// leave.timeout = std::time::Duration::from_secs(60);
     /// leave.execute().await?;
     /// worker.stop().await
     /// # }
@@ -232,15 +235,20 @@ async fn ready_client(mut current: watch::Receiver<Option<Client>>) -> Result<Cl
 fn check_hooks(config: &MachineConfig) -> Result<(), Error> {
     let config = last_runtime::apply(config.clone());
     if rootless::is_requested(&config) {
-        return Err(Error::MissingHook(
-            "without root, call `Machine::enter_rootless` before `Machine::start`, or simulate containers with `Runtime::Fake`",
+        return Err(Error::new(
+            ErrorKind::MissingHook,
+            "without root, call `Machine::enter_rootless` before `Machine::start`, or simulate containers with `RuntimeChoice::Fake`",
         ));
     }
 
-    let needs_helper = !config.backends.has_runtime() && config.runtime() != Runtime::Fake;
+    let needs_helper = !config.backends.has_runtime() && config.runtime() != RuntimeChoice::Fake;
     if needs_helper { require_helper_hook() } else { Ok(()) }
 }
 
 fn require_helper_hook() -> Result<(), Error> {
-    if helper_hook::is_installed() { Ok(()) } else { Err(Error::MissingHook(helper_hook::MISSING)) }
+    if helper_hook::is_installed() {
+        Ok(())
+    } else {
+        Err(Error::new(ErrorKind::MissingHook, helper_hook::MISSING))
+    }
 }

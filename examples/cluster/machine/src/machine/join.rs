@@ -2,7 +2,7 @@
 
 use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::data_dir::DataDir;
-use kube_cluster_programs::etcd::EtcdFlags;
+use kube_cluster_programs::etcd::EtcdOptions;
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
@@ -11,7 +11,7 @@ use super::lifecycle::{Interrupted, Lifecycle, RunningMachine};
 use super::{start, worker};
 use crate::components::restart::RestartRequest;
 use crate::components::{encryption, maintenance};
-use crate::config::{ControlPlaneConfig, JoinRequest, MachineConfig, Runtime, Store};
+use crate::config::{ControlPlaneConfig, JoinRequest, MachineConfig, RuntimeChoice, StoreChoice};
 use crate::host::neighbors;
 use crate::procedures::join::{self, JoinOutcome};
 use crate::resolve::{AwaitingSettings, custom_runtime};
@@ -77,14 +77,14 @@ fn with_runtime_as(mut machine: MachineConfig, is_root: bool) -> Result<MachineC
         let recorded = last_runtime::apply(machine.clone()).node.concrete_runtime().cloned();
 
         // Filling in the default would rewrite `joined.json`, and a restart must need no free space.
-        let is_default = has_joined(&machine.data_dir) && recorded == Some(Runtime::Embedded);
+        let is_default = has_joined(&machine.data_dir) && recorded == Some(RuntimeChoice::Embedded);
         if !is_default {
             machine.node.runtime = recorded;
         }
     }
 
     let runtime = machine.node.runtime.as_ref().or(remembered.as_ref());
-    if !is_root && matches!(runtime, None | Some(Runtime::Embedded)) {
+    if !is_root && matches!(runtime, None | Some(RuntimeChoice::Embedded)) {
         return Err(ErrorKind::UnsupportedHost.because(
             "only root can join a cluster: use sudo, or pass --runtime fake for a node that simulates its containers",
         ));
@@ -108,7 +108,7 @@ async fn start(
     let membership = ControlPlaneMembership::read(&dir)?;
     let shares_store = membership.as_ref().is_some_and(|membership| membership.shared_store.is_some());
     let ControlPlaneConfig { store, etcd, .. } = &requested.control_plane;
-    if !shares_store && (*store != Store::Embedded || *etcd != EtcdFlags::default()) {
+    if !shares_store && (*store != StoreChoice::Embedded || *etcd != EtcdOptions::default()) {
         tracing::warn!("--store and --etcd-* have no effect: this node does not use an external etcd");
     }
 
@@ -167,11 +167,11 @@ mod tests {
     fn join_without_root_simulates_only_on_request() {
         for (recorded, requested, expected) in [
             (None, None, Err("only root can join")),
-            (None, Some(Runtime::Embedded), Err("only root can join")),
+            (None, Some(RuntimeChoice::Embedded), Err("only root can join")),
             (Some("rootless"), None, Err("only root can join")),
-            (None, Some(Runtime::Auto), Err("cannot use --runtime auto")),
-            (None, Some(Runtime::Fake), Ok(Runtime::Fake)),
-            (Some("fake"), None, Ok(Runtime::Fake)),
+            (None, Some(RuntimeChoice::Auto), Err("cannot use --runtime auto")),
+            (None, Some(RuntimeChoice::Fake), Ok(RuntimeChoice::Fake)),
+            (Some("fake"), None, Ok(RuntimeChoice::Fake)),
         ] {
             let dir = tempfile::tempdir().unwrap();
             DataDir::inspect(dir.path()).unwrap().claim().unwrap();
@@ -191,13 +191,13 @@ mod tests {
     fn joined_machine_keeps_runtime_that_only_its_data_dir_records() {
         let dir = tempfile::tempdir().unwrap();
         DataDir::inspect(dir.path()).unwrap().claim().unwrap();
-        last_runtime::save(dir.path(), &Runtime::Fake).unwrap();
+        last_runtime::save(dir.path(), &RuntimeChoice::Fake).unwrap();
 
         let mut record = serde_json::json!(JoinRecord::example());
         record["runtime"] = serde_json::Value::Null;
         serde_json::from_value::<JoinRecord>(record).unwrap().write(dir.path()).unwrap();
 
         let machine = with_runtime_as(MachineConfig::new(dir.path()), false).unwrap();
-        assert_eq!(machine.runtime(), Runtime::Fake);
+        assert_eq!(machine.runtime(), RuntimeChoice::Fake);
     }
 }

@@ -4,6 +4,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::Error;
 use kube_cluster_programs::systemd;
 use kube_shared_transport::host_network;
 use tokio_util::sync::CancellationToken;
@@ -26,14 +27,14 @@ const PROGRAM: Owner = Owner::Program { needs_exec };
 ///
 /// # Errors
 /// Fails if the configuration is invalid, or if a component fails to start or fails later.
-pub async fn run(mut machine: MachineConfig, shutdown: CancellationToken) -> Result<(), Failure> {
+pub async fn run(mut machine: MachineConfig, shutdown: CancellationToken) -> Result<(), Error> {
     // Nobody watches an unattended start, so the demo would only stay behind among real workloads.
     if systemd::is_service() || admin::is_only_prepared(&machine.data_dir) {
         machine.control_plane.demo = false;
     }
 
     let config = enter_rootless(PROGRAM, machine).await?;
-    supervise(Machine::spawn(PROGRAM, config, None, &shutdown)?).await
+    Ok(supervise(Machine::spawn(PROGRAM, config, None, &shutdown)?).await?)
 }
 
 /// Joins this machine to a cluster as a node, or resumes an earlier join, and runs until `shutdown`.
@@ -51,8 +52,8 @@ pub async fn join(
     machine: MachineConfig,
     request: JoinRequest,
     shutdown: CancellationToken,
-) -> Result<(), Failure> {
-    supervise(Machine::spawn(PROGRAM, machine, Some(request), &shutdown)?).await
+) -> Result<(), Error> {
+    Ok(supervise(Machine::spawn(PROGRAM, machine, Some(request), &shutdown)?).await?)
 }
 
 async fn supervise(machine: Machine) -> Result<(), Failure> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::data_dir::DataDir;
-use kube_cluster_programs::failure::{ErrorKind, ResultExt};
+use kube_cluster_programs::failure::{Error, ErrorKind, ResultExt};
 use kube_cluster_programs::progress::Progress;
 
 use super::lifecycle::{Interrupted, Lifecycle, RunningMachine};
@@ -23,7 +23,7 @@ use crate::components::{
     settings, static_pods, virtual_ips,
 };
 use crate::config::store_spec::StoreSpec;
-use crate::config::{ClusterSettings, MachineConfig};
+use crate::config::{MachineConfig, ResolvedSettings};
 use crate::host::local_node::LocalNode;
 use crate::host::{copied_mounts, neighbors, rootless};
 use crate::procedures::admin::volume::path_update;
@@ -92,7 +92,7 @@ pub(super) async fn run(machine: MachineConfig, lifecycle: &Lifecycle) -> Result
 ///
 /// # Errors
 /// Fails if the data directory is not writable, or belongs to a machine that has joined a cluster.
-pub fn write_certificates(machine: MachineConfig) -> Result<(), Failure> {
+pub fn write_certificates(machine: MachineConfig) -> Result<(), Error> {
     role::refuse_joined(&machine.data_dir)?;
     let dir = DataDir::inspect(&machine.data_dir)?;
     dir.make_private()?;
@@ -240,7 +240,7 @@ async fn refuse_used_addresses(spec: &SettingsSpec) -> Result<(), Failure> {
         return Ok(());
     }
 
-    let checked = virtual_ips::check_unused(&ClusterSettings::default(), &spec.cluster).await;
+    let checked = virtual_ips::check_unused(&ResolvedSettings::default(), &spec.cluster).await;
     checked
         .map_err(|cause| format!("--virtual-ip and --load-balancer-range need unused addresses: {cause}"))
         .with_kind(ErrorKind::AddressInUse)
@@ -286,7 +286,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::config::{CustomBackends, MachineConfig, Runtime};
+    use crate::config::{CustomBackends, MachineConfig, RuntimeChoice};
 
     #[tokio::test]
     async fn custom_store_over_existing_cluster_must_have_its_objects() {
@@ -299,7 +299,7 @@ mod tests {
             Arc::new(MemoryStore::with_config(Config::default()).unwrap());
         let opened = store.clone();
         let mut machine = MachineConfig::new(dir.path());
-        machine.node.runtime = Some(Runtime::Fake);
+        machine.node.runtime = Some(RuntimeChoice::Fake);
         machine.backends = CustomBackends::default().store(move |_| std::future::ready(Ok(opened.clone())));
 
         // The cancelled token keeps a start that passes the checks from touching the host.

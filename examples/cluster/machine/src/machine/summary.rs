@@ -9,7 +9,7 @@ use kube_cluster_programs::{host, kubeconfig};
 use kube_shared_transport::host_network;
 
 use crate::config::store_spec::StoreSpec;
-use crate::config::{RuntimeKind, Store};
+use crate::config::{RuntimeKind, StoreChoice};
 use crate::host::local_node::LocalNode;
 use crate::resolve::ResolvedMachine;
 
@@ -72,10 +72,10 @@ pub(super) async fn summary(machine: &ResolvedMachine, client: &Client) -> Resul
 /// Describes what survives a shutdown, as the end of a sentence.
 pub(super) fn shutdown_note(machine: &ResolvedMachine) -> &'static str {
     match (&machine.node.local().runtime, &machine.control_plane.store.kind) {
-        (RuntimeKind::Fake, Store::Memory) => ", and everything is gone.",
+        (RuntimeKind::Fake, StoreChoice::Memory) => ", and everything is gone.",
         (RuntimeKind::Fake, _) => "; the next start with the same --data-dir resumes from here.",
         (RuntimeKind::Custom, _) => "; its containers are left to this program's runtime.",
-        (_, Store::Memory) => "; its containers run until the next start, which knows nothing of them.",
+        (_, StoreChoice::Memory) => "; its containers run until the next start, which knows nothing of them.",
         _ => "; its containers keep running, and the next start with the same --data-dir adopts them.",
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use kube::Client;
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::data_dir::DirectoryRefusal;
+use kube_cluster_programs::failure::ErrorKind;
 use kube_cluster_programs::state_dir::StateDir;
 use kube_cluster_programs::{client, host, json_file};
 use kube_node_host::user_namespace::UserNamespace;
@@ -140,7 +140,7 @@ impl NamedCluster {
 
         nodes.iter().find(|node| node.name == name || node.name == prefixed).cloned().ok_or_else(|| {
             let names = Vec::from_iter(nodes.iter().map(NamedNode::name)).join(", ");
-            Error::Refused(format!("there is no node {name}, only {names}"))
+            Error::new(ErrorKind::Refused, format!("there is no node {name}, only {names}"))
         })
     }
 
@@ -255,7 +255,7 @@ impl NamedCluster {
         let remedy = "repair that file, or use --force to leave the context in it";
         for kubeconfig in ClusterRecord::read(&self.dir)?.kubeconfigs {
             context::check_removal(&kubeconfig, &self.kubeconfig())
-                .map_err(|error| Error::Refused(format!("{error}: {remedy}")))?;
+                .map_err(|error| Error::new(ErrorKind::Refused, format!("{error}: {remedy}")))?;
         }
 
         let incomplete = |error| format!("the nodes are deleted, but not the context: {error}: {remedy}");
@@ -338,10 +338,10 @@ impl NamedCluster {
         if self.supervisor().is_some() && readiness::has_quorum_with(starting, &self.nodes()) {
             return Ok(());
         }
-        Err(Error::Refused(format!(
-            "the control plane of {} is stopped: start the whole cluster",
-            self.name()
-        )))
+        Err(Error::new(
+            ErrorKind::Refused,
+            format!("the control plane of {} is stopped: start the whole cluster", self.name()),
+        ))
     }
 
     /// Saves a change of the spec if it is valid, and returns whether there was one.
@@ -356,8 +356,8 @@ impl NamedCluster {
 
         let is_changed = record.spec != before;
         if is_changed {
-            let refused = |cause: Failure| Error::Refused(cause.to_string());
-            record.spec.validate().map_err(refused)?;
+            let refused = |cause: Failure| Error::new(ErrorKind::Refused, cause.to_string());
+            record.spec.check().map_err(refused)?;
             record
                 .has_started()
                 .then(|| record.spec.check_change_from(&before))
@@ -479,7 +479,8 @@ impl NamedCluster {
         let deadline = Instant::now() + LOCK_TIMEOUT;
         loop {
             match StateDir::lock(&self.dir) {
-                Err(error) if error.is::<DirectoryRefusal>() && Instant::now() < deadline => {}
+                Err(error)
+                    if ErrorKind::of(&*error) == ErrorKind::DataDirInUse && Instant::now() < deadline => {}
                 outcome => return outcome,
             }
             tokio::time::sleep(LOCK_POLL_INTERVAL).await;

@@ -1,17 +1,17 @@
 //! The directory that holds a user's named clusters.
 
 use std::fs::{self, DirBuilder};
-use std::io::ErrorKind;
+use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::ErrorKind;
 use kube_cluster_programs::host;
 
+use super::layer_cache::CachedLayer;
 use super::layout::{ClusterRecord, RECORD};
-use super::{
-    CachedLayer, ClusterSpec, NamedCluster, context, helper, host_checks, layer_cache, mounts, plan,
-};
+use super::{ClusterSpec, NamedCluster, context, helper, host_checks, layer_cache, mounts, plan};
 use crate::Error;
 
 pub(super) const DEFAULT_DIR_NAME: &str = "kube-clusters";
@@ -61,12 +61,18 @@ impl Clusters {
         fs::create_dir_all(&self.dir).map_err(|error| failed(&self.dir, &error))?;
 
         match DirBuilder::new().mode(0o700).create(&dir) {
-            Err(error) if error.kind() == ErrorKind::AlreadyExists && dir.join(RECORD).exists() => {
-                return Err(Error::Refused(format!("the cluster {name} exists: start or delete it")));
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && dir.join(RECORD).exists() => {
+                return Err(Error::new(
+                    ErrorKind::Refused,
+                    format!("the cluster {name} exists: start or delete it"),
+                ));
             }
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 let remedy = "move it away, or choose another name";
-                return Err(Error::Refused(format!("{} is not a cluster: {remedy}", dir.display())));
+                return Err(Error::new(
+                    ErrorKind::Refused,
+                    format!("{} is not a cluster: {remedy}", dir.display()),
+                ));
             }
             created => created.map_err(|error| failed(&dir, &error))?,
         }
@@ -98,16 +104,19 @@ impl Clusters {
         let dir = self.dir.join(name);
         refuse_foreign(&dir)?;
         if !dir.join(RECORD).exists() {
-            return Err(Error::Refused(format!("there is no cluster {name} in {}", self.dir.display())));
+            return Err(Error::new(
+                ErrorKind::Refused,
+                format!("there is no cluster {name} in {}", self.dir.display()),
+            ));
         }
 
         let cluster = NamedCluster::read(&dir.canonicalize().map_err(|error| failed(&dir, &error))?)?;
         match cluster.name() {
             own if own == name => Ok(cluster),
-            own => Err(Error::Refused(format!(
-                "{} holds the cluster {own}, which cannot be renamed",
-                dir.display()
-            ))),
+            own => Err(Error::new(
+                ErrorKind::Refused,
+                format!("{} holds the cluster {own}, which cannot be renamed", dir.display()),
+            )),
         }
     }
 
@@ -117,7 +126,7 @@ impl Clusters {
     /// Fails if the directory exists and cannot be read.
     pub fn list(&self) -> Result<Vec<NamedCluster>, Error> {
         let entries = match fs::read_dir(&self.dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries.map_err(|error| failed(&self.dir, &error))?,
         };
 
@@ -137,46 +146,46 @@ impl Clusters {
         };
         self.list().ok()?.into_iter().find(has_context)
     }
+}
 
-    /// Returns the image layers that the clusters share. They outlive the clusters.
-    ///
-    /// # Errors
-    /// Fails if the cache or a cluster cannot be read.
-    pub fn cached_layers(&self) -> Result<Vec<CachedLayer>, Error> {
-        Ok(layer_cache::list(&self.dir)?)
-    }
+/// Returns the image layers that the clusters share. They outlive the clusters.
+///
+/// # Errors
+/// Fails if the cache or a cluster cannot be read.
+pub fn cached_layers(clusters: &Clusters) -> Result<Vec<CachedLayer>, Error> {
+    Ok(layer_cache::list(&clusters.dir)?)
+}
 
-    /// Deletes the cached layers that no cluster uses, and returns them. Blocks until pulls in progress have ended.
-    ///
-    /// # Errors
-    /// Fails, and deletes nothing, if a cluster cannot be read.
-    pub fn prune_layers(&self) -> Result<Vec<CachedLayer>, Error> {
-        Ok(layer_cache::prune(&self.dir)?)
-    }
+/// Deletes the cached layers that no cluster uses, and returns them. Blocks until pulls in progress have ended.
+///
+/// # Errors
+/// Fails, and deletes nothing, if a cluster cannot be read.
+pub fn prune_layers(clusters: &Clusters) -> Result<Vec<CachedLayer>, Error> {
+    Ok(layer_cache::prune(&clusters.dir)?)
 }
 
 fn fit_to_host(mut spec: ClusterSpec) -> Result<ClusterSpec, Failure> {
     // The spec may be that of another cluster.
     spec.nodes.iter_mut().for_each(|node| node.identity = None);
     spec.honors_volume_mount = true;
-    spec.validate()?;
+    spec.check()?;
     spec.nodes.iter().flat_map(|node| &node.mounts).try_for_each(mounts::check_effect)?;
 
     host_checks::choose_ranges(&mut spec)?;
-    spec.validate().map(|()| spec)
+    spec.check().map(|()| spec)
 }
 
 fn refuse_foreign(dir: &Path) -> Result<(), Error> {
     if fs::metadata(dir).is_ok_and(|dir| dir.uid() != rustix::process::geteuid().as_raw()) {
-        return Err(Error::Refused(format!("{} belongs to another user", dir.display())));
+        return Err(Error::new(ErrorKind::Refused, format!("{} belongs to another user", dir.display())));
     }
     Ok(())
 }
 
 fn refused(cause: Failure) -> Error {
-    Error::Refused(cause.to_string())
+    Error::new(ErrorKind::Refused, cause.to_string())
 }
 
-fn failed(path: &Path, error: &std::io::Error) -> Failure {
+fn failed(path: &Path, error: &io::Error) -> Failure {
     format!("{}: {error}", path.display()).into()
 }

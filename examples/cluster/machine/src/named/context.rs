@@ -7,24 +7,26 @@ use base64::engine::general_purpose::STANDARD;
 use kube_api::pki::{KubeconfigContext, kubeconfig_yaml};
 use kube_api_values::yaml;
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::{Error, ErrorKind};
 use kube_cluster_programs::kubeconfig;
 use serde_json::Value;
-
-use crate::procedures::error::Error;
 
 /// Checks that a new cluster can have the context `name` in the kubeconfig `target`, which need not exist.
 ///
 /// # Errors
-/// Returns [`Error::Refused`] if the name is taken. Fails if the file is not a kubeconfig.
+/// Fails with the kind `Refused` if the name is taken. Fails if the file is not a kubeconfig.
 pub fn check_context(target: &Path, name: &str) -> Result<(), Error> {
     let is_taken = KubeconfigContext::exists_in(&kubeconfig::read(target)?, name)
         .map_err(|error| Failure::from(format!("{}: {error}", target.display())))?;
 
     if is_taken {
-        return Err(Error::Refused(format!(
-            "{} already has a context called {name}: choose another name, or run `kubectl config rename-context`",
-            target.display()
-        )));
+        return Err(Error::new(
+            ErrorKind::Refused,
+            format!(
+                "{} already has a context called {name}: choose another name, or run `kubectl config rename-context`",
+                target.display()
+            ),
+        ));
     }
     Ok(())
 }
@@ -214,7 +216,7 @@ mod tests {
         add(&target, DEV, &new_cluster(&dir.path().join("other"))).unwrap();
         let before = fs::read(&target).unwrap();
 
-        assert!(matches!(check_context(&target, "dev"), Err(Error::Refused(_))));
+        assert!(check_context(&target, "dev").is_err_and(|error| error.kind() == crate::ErrorKind::Refused));
         assert!(add(&target, DEV, &own).unwrap_err().to_string().contains("another cluster's"));
         remove(&target, &own).unwrap();
         assert_eq!(fs::read(&target).unwrap(), before);

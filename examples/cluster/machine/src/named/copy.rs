@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use kube_cluster_programs::data_dir::DataDirRecord;
+use kube_cluster_programs::failure::ErrorKind;
 
 use super::layout::ClusterRecord;
 use super::{Mount, NamedNode};
@@ -32,13 +33,16 @@ pub(super) fn refuse_shared_volumes(record: &ClusterRecord, dir: &Path) -> Resul
     let Some(shared) = own.find(|own| taken.iter().any(|other| is_same_file(own, other))) else {
         return Ok(());
     };
-    Err(Error::Refused(format!(
-        "{} is a copy of {}, whose volumes are in {}: copy those too and change the mount in the copy's \
+    Err(Error::new(
+        ErrorKind::Refused,
+        format!(
+            "{} is a copy of {}, whose volumes are in {}: copy those too and change the mount in the copy's \
          cluster.json, or move the original away",
-        dir.display(),
-        original.display(),
-        shared.display()
-    )))
+            dir.display(),
+            original.display(),
+            shared.display()
+        ),
+    ))
 }
 
 /// Returns the host's paths of those directories of a node's volumes that are in a user's mount.

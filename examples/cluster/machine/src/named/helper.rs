@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::ErrorKind;
 use kube_cluster_programs::stdio;
 use kube_node_host::daemon::close_inherited_files;
 
@@ -44,7 +45,7 @@ pub(crate) fn maybe_run() -> Option<ExitCode> {
 }
 
 pub(super) fn require_hook() -> Result<(), Error> {
-    helper_hook::is_installed().ok_or(Error::MissingHook(helper_hook::MISSING))
+    helper_hook::is_installed().ok_or(Error::new(ErrorKind::MissingHook, helper_hook::MISSING))
 }
 
 /// Returns a command that runs this executable, even if its file has been replaced, with a node's environment.

@@ -24,8 +24,7 @@ pub(super) fn choose_ranges(spec: &mut ClusterSpec) -> Result<(), Failure> {
 
     let fields = [&mut spec.service_cidr, &mut spec.pod_cidr, &mut spec.load_balancer_cidr];
     for (n, field) in fields.into_iter().enumerate() {
-        let is_default = field.is_none() && configured[n] == KINDS[n].default;
-        if is_default && chosen[n] != configured[n] {
+        if configured[n].is_none() && chosen[n] != KINDS[n].default {
             *field = Some(chosen[n]);
         }
     }
@@ -35,9 +34,9 @@ pub(super) fn choose_ranges(spec: &mut ClusterSpec) -> Result<(), Failure> {
 /// Describes the host's networks that the cluster's ranges hide from its pods.
 pub(super) fn hidden_networks(spec: &ClusterSpec) -> Result<Vec<String>, Failure> {
     let machine = spec.first_machine()?;
-    let host = host_networks(&machine.ranges, machine.cluster.pod_network)?;
+    let host = host_networks(&machine.cidrs(), machine.settings().pod_network)?;
 
-    let conflicts = ranges::conflicts(machine.ranges.primary(), &host).into_iter();
+    let conflicts = ranges::conflicts(machine.cidrs().primary(), &host).into_iter();
     Ok(conflicts
         .map(|it| format!("{it}, which pods cannot reach: create the cluster with other ranges"))
         .collect())

@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::failure::ErrorKind;
 use serde_json::json;
 
 use super::inside::admin::{AdminRequest, AdminResponse};
@@ -41,7 +42,7 @@ impl NamedCluster {
     pub async fn add_node(&self, spec: NodeSpec) -> Result<NamedNode, Error> {
         let is_new = |mount: &&Mount| self.spec().nodes.iter().all(|node| !node.mounts.contains(mount));
         let checked = spec.mounts.iter().filter(is_new).try_for_each(mounts::check_effect);
-        checked.map_err(|cause| Error::Refused(cause.to_string()))?;
+        checked.map_err(|cause| Error::new(ErrorKind::Refused, cause.to_string()))?;
 
         let credentials = run_in(&self.running_control_plane()?, AdminRequest::Issue(spec.role)).await?;
         let credentials = credentials.ok_or_else(|| Failure::from("no token was issued"))?;
@@ -61,7 +62,7 @@ impl NamedCluster {
     /// Drains a node of the running cluster, removes it, and deletes its files. Those of its mounts stay.
     ///
     /// # Errors
-    /// Refuses the first node and a stopped cluster. Returns [`Error::NeedsForce`] if the node has a volume, a
+    /// Refuses the first node and a stopped cluster. Fails with the kind `NeedsForce` if the node has a volume, a
     /// workload's `hostPath` data or a pod that `kubectl drain --ignore-daemonsets` refuses, is stopped, or cannot
     /// be drained.
     pub async fn remove_node(&self, name: &str) -> Result<(), Error> {
@@ -110,10 +111,10 @@ impl NamedCluster {
     fn removable_node(&self, name: &str) -> Result<NamedNode, Error> {
         let node = self.node(name)?;
         if node.is_first() {
-            return Err(Error::Refused(format!(
-                "{} has the cluster's settings and ports, and stays",
-                node.name
-            )));
+            return Err(Error::new(
+                ErrorKind::Refused,
+                format!("{} has the cluster's settings and ports, and stays", node.name),
+            ));
         }
 
         self.running_control_plane()?;
@@ -123,7 +124,8 @@ impl NamedCluster {
 
     fn running_control_plane(&self) -> Result<NamedNode, Error> {
         let mut members = self.nodes().into_iter().filter(|node| node.role() == NodeRole::ControlPlane);
-        let stopped = || Error::Refused(format!("{} is stopped: start it first", self.name()));
+        let stopped =
+            || Error::new(ErrorKind::Refused, format!("{} is stopped: start it first", self.name()));
         let member = members.find(NamedNode::is_running).ok_or_else(stopped)?;
 
         self.require_control_plane(&member).map(|()| member)
@@ -172,7 +174,7 @@ impl NamedCluster {
 }
 
 fn needs_force(cause: &str) -> Error {
-    Error::NeedsForce(format!("{cause}; to remove the node anyway, use --force"))
+    Error::new(ErrorKind::NeedsForce, format!("{cause}; to remove the node anyway, use --force"))
 }
 
 pub(super) async fn run_in(node: &NamedNode, request: AdminRequest) -> Result<AdminResponse, Failure> {

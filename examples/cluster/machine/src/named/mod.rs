@@ -26,15 +26,15 @@
 //! | machine | one per node | runs a [`Machine`](crate::Machine), which joins with a token as any other does |
 
 mod cluster;
-mod clusters;
-mod context;
+pub(crate) mod clusters;
+pub(crate) mod context;
 mod copy;
 mod helper;
 mod host_checks;
 mod host_paths;
 mod inside;
-mod kind_config;
-mod layer_cache;
+pub(crate) mod kind_config;
+pub(crate) mod layer_cache;
 mod layout;
 mod membership;
 mod mounts;
@@ -52,10 +52,7 @@ mod supervisor;
 
 pub use cluster::NamedCluster;
 pub use clusters::Clusters;
-pub use context::check_context;
 pub(crate) use helper::maybe_run;
-pub use kind_config::KindConfig;
-pub use layer_cache::CachedLayer;
 pub use node::NamedNode;
 pub use settings::MachineSettings;
 pub use spec::{ClusterSpec, HostPorts, Mount, NodeRole, NodeSpec, PortMapping, Protocol};

@@ -5,6 +5,8 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::Command;
 
+use kube_cluster_programs::failure::ErrorKind;
+
 use super::layout::{self, CONFIG, NODE_DATA_DIR, NODES};
 use super::plan::GATEWAY;
 use super::{NodeRole, NodeSpec, helper};
@@ -63,7 +65,9 @@ impl NamedNode {
     /// Refuses a stopped node.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Result<Command, Error> {
         helper::require_hook()?;
-        let init = self.init().ok_or_else(|| Error::Refused(format!("the node {} is stopped", self.name)))?;
+        let init = self
+            .init()
+            .ok_or_else(|| Error::new(ErrorKind::Refused, format!("the node {} is stopped", self.name)))?;
 
         let mut command = helper::command(helper::ENTER);
         command.arg(serde_json::json!(init).to_string()).arg(program);

@@ -9,12 +9,13 @@ use std::path::Path;
 use ipnet::{IpNet, Ipv4Net};
 use kube_api_schema::names::{dns1123_subdomain, label_key, label_value};
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::{Error, ErrorKind};
 
 use super::layout::NODE_DATA_DIR;
 use super::settings::merged;
 use super::spec::NodeIdentity;
 use super::{ClusterSpec, NamedNode, NodeRole, NodeSpec, mounts, registry};
-use crate::config::{ClusterCidrs, MachineConfig, MaintenanceConfig, Runtime};
+use crate::config::{MachineConfig, MaintenanceConfig, ResolvedCidrs, RuntimeChoice};
 
 /// The gateway in the nodes' network. The range is reserved for benchmarks (RFC 2544), so it hides no real host.
 pub(super) const GATEWAY: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(198, 19, 0, 1), 24);
@@ -55,7 +56,11 @@ impl ClusterSpec {
     ///
     /// # Errors
     /// Returns an error for the first invalid setting.
-    pub fn validate(&self) -> Result<(), Failure> {
+    pub fn validate(&self) -> Result<(), Error> {
+        self.check().map_err(|cause| Error::new(ErrorKind::InvalidConfig, cause))
+    }
+
+    pub(super) fn check(&self) -> Result<(), Failure> {
         if !self.nodes.iter().any(|node| node.role == NodeRole::ControlPlane) || self.nodes.len() > MAX_NODES
         {
             return Err(
@@ -63,7 +68,7 @@ impl ClusterSpec {
             );
         }
 
-        check_ranges(&self.first_machine()?.ranges)?;
+        check_ranges(&self.first_machine()?.cidrs())?;
         self.registry.as_deref().map(registry::port).transpose()?;
         self.nodes.iter().try_for_each(check_node)?;
         self.unnamed_nodes().iter().try_for_each(|node| self.check_machine(node))
@@ -117,8 +122,8 @@ impl ClusterSpec {
     /// Translates the fields of the spec, with the defaults of a named cluster's nodes.
     fn base_machine(&self, node: &NamedNode) -> MachineConfig {
         let mut config = MachineConfig::new(NODE_DATA_DIR);
-        config.node.ip = Some(node.ip.into());
-        config.node.runtime = Some(Runtime::Embedded);
+        config.node.ips = vec![node.ip.into()];
+        config.node.runtime = Some(RuntimeChoice::Embedded);
         config.node.cni.cni = self.cni.then_some(true);
         config.roles = self.components.clone();
 
@@ -133,19 +138,19 @@ impl ClusterSpec {
         }
 
         if node.is_first() {
-            config.ranges.pods = self.pod_cidr.unwrap_or(config.ranges.pods);
-            config.ranges.services = self.service_cidr.unwrap_or(config.ranges.services);
-            config.ranges.load_balancers = self.load_balancer_cidr.unwrap_or(config.ranges.load_balancers);
+            config.ranges.pods = Vec::from_iter(self.pod_cidr);
+            config.ranges.services = Vec::from_iter(self.service_cidr);
+            config.ranges.load_balancers = self.load_balancer_cidr;
             config.control_plane.demo = self.demo;
 
             // The disk is the host's, so a node cannot free it, and a loaded image cannot be pulled again.
-            config.cluster.eviction_hard.retain(|signal, _| signal.starts_with("memory"));
-            config.cluster.image_gc_high_threshold = 100;
+            let mut thresholds = config.settings().eviction_hard;
+            thresholds.retain(|signal, _| signal.starts_with("memory"));
+            config.cluster.eviction_hard = Some(thresholds);
+            config.cluster.image_gc_high_threshold = Some(100);
 
             config.cluster.disable.clone_from(&self.disable);
-            if let Some(domain) = &self.cluster_domain {
-                config.cluster.cluster_domain.clone_from(domain);
-            }
+            config.cluster.cluster_domain.clone_from(&self.cluster_domain);
         }
         config
     }
@@ -154,9 +159,9 @@ impl ClusterSpec {
     pub(super) fn check_change_from(&self, before: &Self) -> Result<(), Failure> {
         let fixed = |machine: MachineConfig| {
             [
-                ("service-cidr", machine.ranges.services.to_string()),
-                ("cluster-cidr", machine.ranges.pods.to_string()),
-                ("cluster-domain", machine.cluster.cluster_domain),
+                ("service-cidr", machine.cidrs().services.to_string()),
+                ("cluster-cidr", machine.cidrs().pods.to_string()),
+                ("cluster-domain", machine.settings().cluster_domain),
             ]
         };
 
@@ -182,7 +187,7 @@ impl ClusterSpec {
                 "--private-registry would replace --registry and the mirrors: list them in that file".into(),
             );
         }
-        config.validate()
+        Ok(config.validate()?)
     }
 
     fn unnamed_nodes(&self) -> Vec<NamedNode> {
@@ -190,7 +195,7 @@ impl ClusterSpec {
     }
 }
 
-fn check_ranges(ranges: &ClusterCidrs) -> Result<(), Failure> {
+fn check_ranges(ranges: &ResolvedCidrs) -> Result<(), Failure> {
     let nodes = IpNet::from(GATEWAY.trunc());
     for range in ranges.primary() {
         if range.addr().is_ipv6() {

@@ -27,7 +27,7 @@ pub(super) async fn initialize(
         set_labels(client, node).await?;
     }
 
-    if spec.standard_storage_class && spec.first_machine()?.cluster.has(BuiltinComponent::LocalStorage) {
+    if spec.standard_storage_class && spec.first_machine()?.settings().has(BuiltinComponent::LocalStorage) {
         let mut class = volumes::class(false);
         class["metadata"]["name"] = "standard".into();
         let classes = objects::all::<StorageClass>(client);

@@ -3,10 +3,11 @@
 //! A node's mounts exist only in its own namespace, so the host sees empty mount points whatever became of the node.
 
 use std::fs;
-use std::io::ErrorKind;
+use std::io;
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::ErrorKind;
 use kube_cluster_programs::{host, json_file};
 use kube_node_host::mount_table;
 use kube_node_host::safe_dir::SafeDir;
@@ -21,7 +22,10 @@ use crate::procedures::helper_process::HelperProcess;
 pub(super) fn refuse_mounts(dir: &Path) -> Result<(), Error> {
     let mut points = mount_table::read().map_err(Failure::from)?.into_iter().map(|mount| mount.point);
     match points.find(|point| point.starts_with(dir) && point != dir) {
-        Some(point) => Err(Error::Refused(format!("{} is a mount point: unmount it first", point.display()))),
+        Some(point) => Err(Error::new(
+            ErrorKind::Refused,
+            format!("{} is a mount point: unmount it first", point.display()),
+        )),
         None => Ok(()),
     }
 }
@@ -79,7 +83,7 @@ pub(super) fn remove_records(dir: &Path) -> Result<(), Failure> {
 pub(super) fn remove_tree(tree: &Path) -> Result<(), Failure> {
     match SafeDir::remove_path(tree) {
         // Images and volumes have files of the user's subordinate IDs.
-        Err(error) if error.kind() == ErrorKind::PermissionDenied && !host::is_root() => {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && !host::is_root() => {
             HelperProcess::DeleteTree.run(tree)
         }
         removed => Ok(removed?),

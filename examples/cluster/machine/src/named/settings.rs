@@ -5,7 +5,9 @@ use std::path::PathBuf;
 
 use ipnet::IpNet;
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::etcd::EtcdFlags;
+use kube_cluster_programs::etcd::EtcdOptions;
+use kube_cluster_programs::failure::ErrorKind;
+use kube_node::adapter::cri::CgroupDriver;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -14,7 +16,7 @@ use super::{NamedNode, NodeRole};
 use crate::Error;
 use crate::config::{
     ClusterSettings, ComponentOptions, ControlPlaneConfig, MachineConfig, MaintenanceConfig, NodeConfig,
-    Store,
+    StoreChoice,
 };
 
 const SECURE_PORT: &str = "secure-port";
@@ -29,7 +31,7 @@ const SECURE_PORT: &str = "secure-port";
 /// use kube_cluster_machine::named::ClusterSpec;
 ///
 /// let mut config = MachineConfig::new("unused");
-/// config.cluster.gateway_api = true;
+/// config.cluster.gateway_api = Some(true);
 ///
 /// let mut spec = ClusterSpec::new(1, 2);
 /// spec.settings = config.try_into()?;
@@ -44,6 +46,7 @@ pub struct MachineSettings {
     maintenance: MaintenanceConfig,
     /// The stated fields of [`FirstNodeSettings`].
     first_node: Map<String, Value>,
+    /// The names in `first_node`. Without them, release 0.1.3 ignores a value that equals its default.
     explicit: BTreeSet<String>,
 }
 
@@ -53,15 +56,15 @@ pub struct MachineSettings {
 struct FirstNodeSettings {
     #[serde(flatten)]
     cluster: ClusterSettings,
-    service_cidr: IpNet,
-    cluster_cidr: IpNet,
-    load_balancer_cidr: IpNet,
-    secure_port: u16,
+    service_cidr: Option<IpNet>,
+    cluster_cidr: Option<IpNet>,
+    load_balancer_cidr: Option<IpNet>,
+    secure_port: Option<u16>,
     authorization_mode: Vec<String>,
     static_pods: bool,
     addons_dir: Option<PathBuf>,
     nodes: usize,
-    etcd: EtcdFlags,
+    etcd: EtcdOptions,
 }
 
 impl TryFrom<MachineConfig> for MachineSettings {
@@ -70,15 +73,15 @@ impl TryFrom<MachineConfig> for MachineSettings {
     /// Refuses a setting that a named cluster decides itself. The data directory and the demo are left out.
     fn try_from(config: MachineConfig) -> Result<Self, Error> {
         if let Some(cause) = unsupported(&config) {
-            return Err(Error::Refused(cause.to_owned()));
+            return Err(Error::new(ErrorKind::Refused, cause.to_owned()));
         }
 
         let defaults = FirstNodeSettings::fields_of(&MachineConfig::new("/"));
         let mut first_node = FirstNodeSettings::fields_of(&config);
-        first_node.retain(|name, value| config.explicit.contains(name) || defaults.get(name) != Some(value));
+        first_node.retain(|name, value| defaults.get(name) != Some(value));
 
-        let MachineConfig { node, roles, maintenance, mut explicit, .. } = config;
-        explicit.remove(SECURE_PORT);
+        let MachineConfig { node, roles, maintenance, .. } = config;
+        let explicit = first_node.keys().filter(|name| *name != SECURE_PORT).cloned().collect();
         Ok(Self { node, roles, maintenance, first_node, explicit })
     }
 }
@@ -106,7 +109,6 @@ impl MachineSettings {
         part.roles.local_storage_path.iter_mut().for_each(|shared| shared.push(&node.name));
 
         if !node.is_first() {
-            part.explicit.retain(|name| !self.first_node.contains_key(name));
             part.first_node.clear();
         }
         if node.role() == NodeRole::Worker {
@@ -120,14 +122,14 @@ impl MachineSettings {
         config.node = merged(&config.node, &self.node)?;
         config.roles = merged(&config.roles, &self.roles)?;
         config.maintenance = merged(&config.maintenance, &self.maintenance)?;
-        config.explicit.extend(self.explicit.clone());
 
         let disabled = config.cluster.disable.clone();
         let mut fields = FirstNodeSettings::fields_of(config);
         fields.extend(self.first_node.clone());
         serde_json::from_value::<FirstNodeSettings>(fields.into())?.write_to(config)?;
 
-        let missing = Vec::from_iter(disabled.into_iter().filter(|part| config.cluster.has(*part)));
+        let missing =
+            Vec::from_iter(disabled.into_iter().filter(|part| !config.cluster.disable.contains(part)));
         config.cluster.disable.extend(missing);
         Ok(())
     }
@@ -139,13 +141,13 @@ impl FirstNodeSettings {
         // A new field does not compile until it is carried here, or refused in `unsupported`.
         let ControlPlaneConfig {
             etcd, secure_port, authorization_modes, static_pods, addons_dir, simulated_nodes: nodes,
-            store: _, advertise_address: _, kubeconfig: _, demo: _,
+            store: _, advertise_address: _, kubeconfig: _, demo: _, member_address: _,
         } = config.control_plane.clone();
 
         let settings = Self {
             cluster: config.cluster.clone(),
-            service_cidr: config.ranges.services,
-            cluster_cidr: config.ranges.pods,
+            service_cidr: config.ranges.services.first().copied(),
+            cluster_cidr: config.ranges.pods.first().copied(),
             load_balancer_cidr: config.ranges.load_balancers,
             authorization_mode: authorization_modes.iter().map(ToString::to_string).collect(),
             secure_port, static_pods, addons_dir, nodes, etcd,
@@ -155,8 +157,8 @@ impl FirstNodeSettings {
 
     fn write_to(self, config: &mut MachineConfig) -> Result<(), Failure> {
         config.cluster = self.cluster;
-        config.ranges.services = self.service_cidr;
-        config.ranges.pods = self.cluster_cidr;
+        config.ranges.services = Vec::from_iter(self.service_cidr);
+        config.ranges.pods = Vec::from_iter(self.cluster_cidr);
         config.ranges.load_balancers = self.load_balancer_cidr;
 
         let modes = self.authorization_mode.iter().map(|mode| mode.parse());
@@ -170,20 +172,20 @@ impl FirstNodeSettings {
 }
 
 fn unsupported(config: &MachineConfig) -> Option<&'static str> {
-    let MachineConfig { node, control_plane, ranges, maintenance, .. } = config;
+    let MachineConfig { node, control_plane, maintenance, .. } = config;
     let has_s3 = maintenance.target.backup_s3_url.is_some() || maintenance.target.backup_s3_region.is_some();
 
     let refusals = [
         (node.name.is_some(), "--node-name: nodes are named after their cluster"),
-        (node.ip.is_some(), "--node-ip: a named cluster gives each node its address"),
+        (!node.ips.is_empty(), "--node-ip: a named cluster gives each node its address"),
         (node.runtime.is_some(), "--runtime: nodes run the embedded runtime"),
-        (node.cgroup_driver.is_some(), "--cgroup-driver: nodes run no CRI runtime"),
+        (config.cgroup_driver() != CgroupDriver::Cgroupfs, "--cgroup-driver: nodes run no CRI runtime"),
         (node.kubelet_port == Some(0), "--kubelet-port 0: a start waits for the kubelet's API"),
         (node.tunnel.is_some(), "--node-tunnel: all nodes are on one network"),
-        (control_plane.store != Store::Embedded, "--store: the control plane nodes hold the store"),
+        (control_plane.store != StoreChoice::Embedded, "--store: the control plane nodes hold the store"),
         (control_plane.advertise_address.is_some(), "--advertise-address: other machines cannot join"),
         (control_plane.kubeconfig.is_some(), "--kubeconfig: only `create` chooses the kubeconfig"),
-        (ranges.secondary() != [None; 2], "a named cluster does not support IPv6"),
+        (config.cidrs().secondary() != [None; 2], "a named cluster does not support IPv6"),
         (has_s3, "--backup-s3-url, --backup-s3-region: nodes get no S3 credentials"),
         (!config.backends.is_empty(), "a named cluster cannot use custom backends"),
     ];

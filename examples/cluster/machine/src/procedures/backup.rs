@@ -1,18 +1,18 @@
 //! Takes and lists backups on demand, for `cluster backup`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use kube_cluster_backup::{BackupFileName, BackupReason, PartialFile};
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::Error;
 use kube_cluster_programs::progress::Progress;
 
-use super::volume::{VolumeInfo, stored};
+use super::admin::volume::{VolumeInfo, stored};
 use crate::components::maintenance::backups::{self, SnapshotSource, WrittenBackup};
 use crate::components::maintenance::s3;
 use crate::config::{BackupTarget, CustomBackends};
-use crate::procedures::error::Error;
 
-/// The result of [`take_backup_with`].
+/// The result of [`Backup::execute`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TakenBackup {
@@ -24,53 +24,74 @@ pub struct TakenBackup {
     pub omitted_volumes: Option<Vec<VolumeInfo>>,
 }
 
-/// A machine's backups, oldest first. [`Restore`](crate::procedure::Restore) accepts each path.
-#[derive(Clone, Debug)]
+/// Takes or lists backups of a machine.
+#[derive(Debug)]
 #[non_exhaustive]
-pub struct BackupFiles {
-    /// The files in the backup directory.
-    pub local: Vec<PathBuf>,
-    /// The objects in the S3 bucket, as `s3:NAME`.
-    pub remote: Vec<PathBuf>,
+pub struct Backup {
+    /// The machine's data directory.
+    pub data_dir: PathBuf,
+    /// The destination and the encryption. Unset fields default to the settings of the machine's last start.
+    pub target: BackupTarget,
+    /// The file to write. Default: a new one in the backup directory.
+    pub file: Option<PathBuf>,
+    /// The caller's custom backends, whose store is opened if the machine is stopped.
+    pub backends: CustomBackends,
 }
 
-/// Writes a verified backup to `file`, or to the backup directory, and prints nothing. Unset fields of `target` default
-/// to the settings of the machine's last start. If the machine is stopped, opens the custom store of `backends`.
-///
-/// # Errors
-/// Returns an error if the machine has no store, if it is stopped and its store is external or missing from
-/// `backends`, or if the backup cannot be written or uploaded.
-pub async fn take_backup_with(
-    dir: &Path,
-    target: BackupTarget,
-    file: Option<PathBuf>,
-    backends: CustomBackends,
-) -> Result<TakenBackup, Error> {
-    Ok(take_and_upload(dir, target, file, backends, &Progress::logged()).await?)
-}
-
-/// Like [`take_backup_with`], and reports each step to `progress`.
-#[doc(hidden)]
-pub async fn take_and_upload(
-    dir: &Path,
-    target: BackupTarget,
-    file: Option<PathBuf>,
-    backends: CustomBackends,
-    progress: &Progress,
-) -> Result<TakenBackup, Failure> {
-    let config = target.or_stored(dir)?;
-    let source = SnapshotSource::of(dir, backends)?;
-    let WrittenBackup { name, file, snapshot } =
-        backups::take_from(source, dir, &config, BackupReason::Manual, file, progress).await?;
-    progress.say(&format!("{} is written and verified", file.display()));
-    let omitted_volumes = report_volumes(snapshot, progress).await;
-
-    let _activity = progress.activity("uploading the backup to S3");
-    let is_uploaded = s3::upload(&config, &name, &file).await?;
-    if is_uploaded {
-        progress.say(&format!("s3:{name} is uploaded"));
+impl Backup {
+    /// Describes a backup with the settings of the machine in `data_dir`.
+    pub fn new(data_dir: impl Into<PathBuf>) -> Self {
+        Self {
+            data_dir: data_dir.into(),
+            target: BackupTarget::default(),
+            file: None,
+            backends: CustomBackends::default(),
+        }
     }
-    Ok(TakenBackup { file, remote: is_uploaded.then(|| remote_path(&name)), omitted_volumes })
+
+    /// Writes a verified backup, and uploads it if a bucket is configured.
+    ///
+    /// # Errors
+    /// Fails if the machine has no store, if it is stopped and its store is external or missing from `backends`, or if
+    /// the backup cannot be written or uploaded.
+    pub async fn execute(self) -> Result<TakenBackup, Error> {
+        Ok(self.perform(&Progress::logged()).await?)
+    }
+
+    /// Returns the files in the backup directory, oldest first. [`Restore`](crate::procedure::Restore) accepts each.
+    ///
+    /// # Errors
+    /// Fails if the machine's settings cannot be read.
+    pub fn local_files(&self) -> Result<Vec<PathBuf>, Error> {
+        let dir = self.target.clone().or_stored(&self.data_dir)?.backup_dir(&self.data_dir);
+        Ok(BackupFileName::in_folder(&dir).iter().map(|name| dir.join(name.to_string())).collect())
+    }
+
+    /// Returns the objects in the S3 bucket as `s3:NAME`, oldest first. [`Restore`](crate::procedure::Restore) accepts each.
+    ///
+    /// # Errors
+    /// Fails if the bucket cannot be listed.
+    pub async fn remote_files(&self) -> Result<Vec<PathBuf>, Error> {
+        let config = self.target.clone().or_stored(&self.data_dir)?;
+        Ok(s3::list(&config).await?.iter().map(remote_path).collect())
+    }
+
+    pub(crate) async fn perform(self, progress: &Progress) -> Result<TakenBackup, Failure> {
+        let dir = &self.data_dir;
+        let config = self.target.or_stored(dir)?;
+        let source = SnapshotSource::of(dir, self.backends)?;
+        let WrittenBackup { name, file, snapshot } =
+            backups::take_from(source, dir, &config, BackupReason::Manual, self.file, progress).await?;
+        progress.say(&format!("{} is written and verified", file.display()));
+        let omitted_volumes = report_volumes(snapshot, progress).await;
+
+        let _activity = progress.activity("uploading the backup to S3");
+        let is_uploaded = s3::upload(&config, &name, &file).await?;
+        if is_uploaded {
+            progress.say(&format!("s3:{name} is uploaded"));
+        }
+        Ok(TakenBackup { file, remote: is_uploaded.then(|| remote_path(&name)), omitted_volumes })
+    }
 }
 
 /// Lists the volumes whose data the backup lacks. The backup is good even if that fails.
@@ -83,32 +104,6 @@ async fn report_volumes(snapshot: PartialFile, progress: &Progress) -> Option<Ve
 
     note.iter().for_each(|note| progress.say(note));
     volumes.ok()
-}
-
-/// Prints the backups in the backup directory and in the S3 bucket, oldest first.
-///
-/// # Errors
-/// Returns an error if the S3 bucket cannot be listed.
-pub async fn list_backups(dir: &Path, target: BackupTarget) -> Result<(), Failure> {
-    let config = target.or_stored(dir)?;
-    let progress = Progress::new();
-    let backup_dir = config.backup_dir(dir);
-    BackupFileName::in_folder(&backup_dir)
-        .iter()
-        .for_each(|name| progress.say(&format!("{}/{name}", backup_dir.display())));
-    s3::list(&config).await?.iter().for_each(|name| progress.say(&format!("s3:{name}")));
-    Ok(())
-}
-
-/// Like [`list_backups`], but returns the paths and prints nothing.
-pub async fn backup_files(dir: &Path, target: BackupTarget) -> Result<BackupFiles, Error> {
-    let config = target.or_stored(dir)?;
-    let backup_dir = config.backup_dir(dir);
-    let names = BackupFileName::in_folder(&backup_dir);
-
-    let local = names.iter().map(|name| backup_dir.join(name.to_string())).collect();
-    let remote = s3::list(&config).await?.iter().map(remote_path).collect();
-    Ok(BackupFiles { local, remote })
 }
 
 fn remote_path(name: &BackupFileName) -> PathBuf {

@@ -7,25 +7,25 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDir, DataDirRecord, generated_names};
-use kube_cluster_programs::failure::{ErrorKind, ResultExt};
+use kube_cluster_programs::failure::{Error, ErrorKind, ResultExt};
 use kube_cluster_programs::host;
 use kube_cluster_programs::node_role::{open_cri, pod_network, reopen_embedded};
 use kube_cluster_programs::state_dir::StateDir;
 use kube_netproxy::{Dataplane, Nftables};
 use kube_node::network::mesh::Router;
-use kube_node::seam::{ContainerFilter, Runtime as Seam, SandboxFilter, SandboxStatus};
+use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter, SandboxStatus};
 use kube_node::{LocalVolumes, VolumeFolders};
 use kube_shared_transport::host_network;
 
 use crate::components::node::mesh;
 use crate::components::{dns, host_setup};
-use crate::config::{MachineConfig, Runtime, local_storage};
+use crate::config::{MachineConfig, RuntimeChoice, local_storage};
 use crate::host::mounts::unmount_pod_mounts;
 use crate::host::neighbors::Neighbors;
 use crate::host::orphans::{self, Orphans};
 use crate::host::pod_network::PodNetworkSpec;
 use crate::host::{privileges, rootless, standard_paths};
-use crate::procedures::report::Reporter;
+use crate::procedures::report::{Report, Reporter};
 use crate::procedures::termination::terminate;
 use crate::resolve::custom_runtime;
 use crate::state::last_runtime::{self, LastRuntime};
@@ -38,12 +38,19 @@ use crate::state::volume_dirs::{self, owner::other_owner};
 /// # Errors
 /// Returns an error if the directory is missing, in use or no data directory, or if a cleanup step fails.
 /// Also fails if the pods are in a custom runtime, and `machine` neither has it nor names another runtime.
-pub async fn clean(machine: MachineConfig) -> Result<(), Failure> {
-    suggest_force(&machine.data_dir);
-    check_and_clean(machine).await
+pub async fn clean(machine: MachineConfig) -> Result<Report, Error> {
+    let reporter = Reporter::logged();
+    perform_clean(machine, &reporter).await?;
+    Ok(reporter.finish())
 }
 
-async fn check_and_clean(machine: MachineConfig) -> Result<(), Failure> {
+/// Runs [`clean`] with the caller's reporter.
+pub async fn perform_clean(machine: MachineConfig, reporter: &Reporter) -> Result<(), Failure> {
+    suggest_force(&machine.data_dir, reporter);
+    check_and_clean(machine, reporter).await
+}
+
+async fn check_and_clean(machine: MachineConfig, reporter: &Reporter) -> Result<(), Failure> {
     machine.backends.check_node(&machine.node).with_kind(ErrorKind::InvalidConfig)?;
     if machine.node.concrete_runtime().is_none() {
         let alternative = "stop its containers yourself and pass --runtime";
@@ -51,7 +58,7 @@ async fn check_and_clean(machine: MachineConfig) -> Result<(), Failure> {
             .with_kind(ErrorKind::WrongRuntime)?;
     }
 
-    lock_and_clean(machine, &Reporter::printing()).await
+    lock_and_clean(machine, reporter).await
 }
 
 /// Like [`clean`], but also removes the embedded runtime's pods whose files have been deleted from the data
@@ -59,16 +66,16 @@ async fn check_and_clean(machine: MachineConfig) -> Result<(), Failure> {
 ///
 /// # Errors
 /// Fails like [`clean`], and while the process of the deleted cluster still runs.
-pub async fn force_clean(machine: MachineConfig) -> Result<(), Failure> {
+pub async fn force_clean(machine: MachineConfig, reporter: &Reporter) -> Result<(), Failure> {
     let dir = orphans::canonical_path(&machine.data_dir)?;
     let is_ours = DataDir::inspect(&dir)?.is_ours();
     let orphans = Orphans::find(&dir)?;
 
     if !is_ours && orphans.is_empty() {
-        return check_and_clean(machine).await;
+        return check_and_clean(machine, reporter).await;
     }
     if is_ours {
-        check_and_clean(machine).await?;
+        check_and_clean(machine, reporter).await?;
     }
 
     // The processes go last, because only they prove whose the mounts and the rules are.
@@ -78,8 +85,7 @@ pub async fn force_clean(machine: MachineConfig) -> Result<(), Failure> {
     orphans.kill().await?;
 
     let count = orphans.pod_count();
-    Reporter::printing()
-        .say(&format!("removed {count} pods whose files were deleted from {}", dir.display()));
+    reporter.say(&format!("removed {count} pods whose files were deleted from {}", dir.display()));
     Ok(())
 }
 
@@ -99,10 +105,10 @@ async fn clean_deleted(dir: &Path, orphans: &Orphans) -> Result<(), Failure> {
     clean_network(&MachineConfig::new(empty.path()), &neighbors).await
 }
 
-fn suggest_force(dir: &Path) {
+fn suggest_force(dir: &Path, reporter: &Reporter) {
     let orphans = orphans::canonical_path(dir).ok().and_then(|dir| Orphans::find(&dir).ok());
     if orphans.is_some_and(|orphans| orphans.pod_count() > 0) {
-        Reporter::printing().say("pods whose files were deleted still run: add --force to remove them");
+        reporter.say("pods whose files were deleted still run: add --force to remove them");
     }
 }
 
@@ -156,7 +162,7 @@ pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -
         remove_embedded_pods(machine).await?;
     }
 
-    if let Runtime::Cri(socket) = built_in {
+    if let RuntimeChoice::Cri(socket) = built_in {
         let uids = own_pod_uids(&dir, host_owner.as_deref())?;
         let runtime = Arc::new(open_cri(&socket, machine.cgroup_driver()).await?);
         remove_pods(machine.backends.runtime.apply(runtime), Some(uids), machine.max_grace_period).await?;
@@ -192,25 +198,26 @@ async fn detach_volumes(dir: &Path, host_owner: Option<&Path>) -> Result<(), Fai
 }
 
 /// Returns the configured runtime or, for a program with its own, the one that ran in the directory before.
-fn built_in_runtime(machine: &MachineConfig) -> Runtime {
+fn built_in_runtime(machine: &MachineConfig) -> RuntimeChoice {
     if !machine.backends.has_runtime() {
         return machine.runtime();
     }
     match LastRuntime::read(&machine.data_dir) {
         Some(LastRuntime::Known(runtime)) => runtime,
-        Some(LastRuntime::UnknownCri) => machine.node.runtime.clone().unwrap_or(Runtime::Fake),
-        _ => Runtime::Fake,
+        Some(LastRuntime::UnknownCri) => machine.node.runtime.clone().unwrap_or(RuntimeChoice::Fake),
+        _ => RuntimeChoice::Fake,
     }
 }
 
 /// Removes the embedded runtime's pods, including those from before a change to another runtime.
 async fn remove_embedded_pods(machine: &MachineConfig) -> Result<(), Failure> {
     let has_sandboxes = !generated_names(&machine.data_dir, "sandboxes").is_empty();
-    let is_wrapped = built_in_runtime(machine) == Runtime::Embedded && !machine.backends.runtime.is_empty();
+    let is_wrapped =
+        built_in_runtime(machine) == RuntimeChoice::Embedded && !machine.backends.runtime.is_empty();
     if !host::is_root() || (!has_sandboxes && !is_wrapped) {
         return Ok(());
     }
-    let runtime = reopen_embedded(&machine.data_dir, &[machine.ranges.pods]).await?;
+    let runtime = reopen_embedded(&machine.data_dir, &[machine.cidrs().pods]).await?;
     remove_pods(machine.backends.runtime.apply(Arc::new(runtime)), None, machine.max_grace_period).await
 }
 
@@ -218,7 +225,7 @@ async fn clean_network(machine: &MachineConfig, neighbors: &Neighbors) -> Result
     dns::stop_standby().await?;
     host_setup::clean(&machine.data_dir).await?;
     Router::new(mesh::config(&PodNetworkSpec::detect(machine), ""))?.cleanup().await?;
-    pod_network(&machine.data_dir, &[machine.ranges.pods])?.cleanup().await?;
+    pod_network(&machine.data_dir, &[machine.cidrs().pods], None)?.cleanup().await?;
 
     // A simulated cluster has no pod network, but it has rules for its Services.
     if neighbors.in_network().next().is_none() {
@@ -245,7 +252,7 @@ fn kubelet_pod_uids(dir: &Path) -> Result<BTreeSet<String>, Failure> {
 
 /// Stops and removes the pods with the given UIDs, or all pods for `None`.
 pub(super) async fn remove_pods(
-    runtime: Arc<dyn Seam>,
+    runtime: Arc<dyn Runtime>,
     uids: Option<BTreeSet<String>>,
     max_grace_period: Duration,
 ) -> Result<(), Failure> {
@@ -264,7 +271,7 @@ pub(super) async fn remove_pods(
     Ok(())
 }
 
-async fn remove_sandbox(runtime: &dyn Seam, sandbox: &SandboxStatus) -> Result<(), Failure> {
+async fn remove_sandbox(runtime: &dyn Runtime, sandbox: &SandboxStatus) -> Result<(), Failure> {
     let filter = ContainerFilter { sandbox: Some(sandbox.id.clone()), ..ContainerFilter::default() };
     for container in runtime.containers(&filter).await? {
         runtime.stop_container(&container.id, Duration::ZERO, None).await?;

@@ -1,10 +1,10 @@
 //! Operations on a machine from outside its components: membership changes, restore, admin commands and `doctor`.
 
-pub mod admin;
+pub(crate) mod admin;
+mod backup;
 pub(crate) mod clean;
 pub(crate) mod doctor;
 pub(crate) mod drain;
-pub(crate) mod error;
 pub(crate) mod helper_process;
 pub(crate) mod join;
 mod kept_data;
@@ -16,9 +16,12 @@ mod restore;
 mod rollout;
 mod rotate_ca;
 pub(crate) mod termination;
+#[cfg(test)]
+mod testing;
 mod trial_pod;
 mod uninstall;
 
+pub use backup::{Backup, TakenBackup};
 pub use leave::LeaveProcedure;
 pub use raise_version::VersionUpgradeProcedure;
 pub use recover::QuorumRecoveryProcedure;

@@ -19,8 +19,9 @@ pub struct Report {
 }
 
 /// Shows a procedure's progress as it happens, and collects its [`Report`].
-pub(crate) struct Reporter {
-    pub(super) progress: Progress,
+#[derive(Debug)]
+pub struct Reporter {
+    pub(crate) progress: Progress,
     is_printing: bool,
     report: Mutex<Report>,
 }
@@ -30,7 +31,8 @@ impl Reporter {
         Self { progress, is_printing: false, report: Mutex::default() }
     }
 
-    pub(crate) fn printing() -> Self {
+    /// Returns a reporter that shows the progress on the terminal.
+    pub fn printing() -> Self {
         Self { is_printing: true, ..Self::new(Progress::new()) }
     }
 
@@ -112,7 +114,7 @@ mod tests {
 
     use super::*;
     use crate::MachineConfig;
-    use crate::admin::{self, ClusterAdminAccess, JoinRole, StatusReport};
+    use crate::admin::{ClusterAdminAccess, JoinRole, StatusReport};
     use crate::procedure::*;
     use crate::procedures::join;
 
@@ -139,10 +141,11 @@ mod tests {
         require_send(CaRotationProcedure::default().execute(CaRotationPhase::Abort));
         require_send(VersionUpgradeProcedure::new(dir.into(), Default::default()).execute());
         require_send(UpgradeProcedure::new(dir.into()).execute());
-        require_send(RolloutProcedure::new(MachineConfig::new(dir), RolloutAction::Retry).execute());
         require_send(access.issue_token(JoinRole::Worker, Default::default(), None));
-        require_send(admin::take_backup_with(dir, Default::default(), None, Default::default()));
+        require_send(Backup::new(dir).execute());
         require_send(join::run(&MachineConfig::new(dir), &Default::default(), &Progress::logged()));
         require_send(StatusReport::read(dir));
+        require_send(crate::doctor(&MachineConfig::new(dir)));
+        require_send(access.enable_encryption());
     }
 }

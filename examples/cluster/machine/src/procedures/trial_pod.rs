@@ -29,7 +29,7 @@ pub(super) async fn run(dir: &Path) -> Result<(), Failure> {
 
 async fn open_runtime(dir: &Path) -> Result<EmbeddedRuntime, Failure> {
     let cidrs = [POD_CIDR.parse()?];
-    let mut config = EmbeddedConfig::new(dir.to_owned(), Arc::new(pod_network(dir, &cidrs)?));
+    let mut config = EmbeddedConfig::new(dir.to_owned(), Arc::new(pod_network(dir, &cidrs, None)?));
     // `/proc/self/exe` is on a mount of the namespace that this process has left, which cannot be cloned.
     config.shim_program = std::env::current_exe()?;
 

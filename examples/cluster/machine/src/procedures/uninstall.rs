@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDir, Removal};
+use kube_cluster_programs::failure::{Error, Refusal};
 use kube_cluster_programs::host;
 use kube_cluster_programs::state_dir::StateDir;
 use kube_node_host::safe_dir::SafeDir;
@@ -13,11 +14,9 @@ use super::clean::lock_and_clean;
 use super::helper_process::HelperProcess;
 use super::kept_data::KeptData;
 use super::leave::{refuse_own_process, stop_process};
-use crate::config::{CustomBackends, MachineConfig, NodeConfig, Runtime, local_storage};
+use crate::config::{CustomBackends, MachineConfig, NodeConfig, RuntimeChoice, local_storage};
 use crate::host::mounts::mount_points;
 use crate::host::neighbors::Neighbors;
-use crate::host::refusal::Refusal;
-use crate::procedures::error::Error;
 use crate::procedures::report::{Report, Reporter};
 use crate::state::history::DataDirState;
 use crate::state::role::{MachineRole, PersistedJoinState};
@@ -35,10 +34,10 @@ pub struct UninstallProcedure {
     /// The machine's data directory.
     pub data_dir: PathBuf,
     /// The container runtime that has the pods. Default: the one that the data directory shows.
-    pub runtime: Option<Runtime>,
+    pub runtime: Option<RuntimeChoice>,
     /// Uninstall even if the machine has not left a cluster of several machines.
     pub force: bool,
-    /// Runs the checks and prints the steps without changing anything.
+    /// Runs the checks and reports the steps without changing anything.
     pub dry_run: bool,
     /// The caller's custom backends.
     pub backends: CustomBackends,
@@ -64,26 +63,11 @@ impl fmt::Display for UninstallStep {
 }
 
 impl UninstallProcedure {
-    /// Uninstalls, if `confirm` accepts a description of what will be lost. `remove_service` keeps a service
-    /// manager from starting the machine again.
+    /// Uninstalls, without asking for confirmation. Disable any service that starts the machine first.
     ///
     /// # Errors
-    /// Fails if the directory is no data directory, if something else is mounted below it, or with the errors of the
-    /// two functions. Without `force`, also fails if the machine is still a member of a larger cluster.
-    pub async fn run(
-        self,
-        confirm: impl AsyncFnOnce(String) -> Result<(), Failure>,
-        remove_service: impl AsyncFn() -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        self.perform(confirm, remove_service, &Reporter::printing()).await
-    }
-
-    /// Like [`run`](Self::run), but returns a report and prints nothing. It asks for no confirmation.
-    /// Disable any service that starts the machine first.
-    ///
-    /// # Errors
-    /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
-    /// Refuses if the machine runs in the calling process: stop it first.
+    /// Fails if the directory is no data directory, if something else is mounted below it, or if the machine runs in the
+    /// calling process. Fails with the kind `NeedsForce` if the machine is still a member of a larger cluster.
     pub async fn execute(self) -> Result<Report, Error> {
         refuse_own_process(&self.data_dir)?;
 
@@ -92,7 +76,7 @@ impl UninstallProcedure {
         Ok(reporter.finish())
     }
 
-    async fn perform(
+    pub(crate) async fn perform(
         self,
         confirm: impl AsyncFnOnce(String) -> Result<(), Failure>,
         remove_service: impl AsyncFn() -> Result<(), Failure>,
@@ -301,13 +285,16 @@ fn remove(removal: &Removal) -> Result<Vec<String>, Failure> {
 mod tests {
     use super::*;
     use crate::procedures::admin::UnattendedInstall;
+    use crate::procedures::testing::checked_text;
 
     #[test]
     fn uninstall_of_cluster_member_needs_leave_or_force() {
         use MachineRole::*;
         for role in [Worker, FirstMember, ControlPlane, Learner, Enrolling, Leaving] {
-            let refusal =
-                plan(Ok(role), Vec::new(), false).unwrap_err().checked_text(plan(Ok(role), Vec::new(), true));
+            let refusal = checked_text(
+                plan(Ok(role), Vec::new(), false).unwrap_err(),
+                plan(Ok(role), Vec::new(), true),
+            );
             assert!(refusal.contains("`cluster leave`") && refusal.contains("--force"), "{refusal}");
             assert!(plan(Ok(role), Vec::new(), true).is_ok());
         }
@@ -326,7 +313,7 @@ mod tests {
         assert_eq!((report.dry_run, report.steps.len()), (true, 4));
 
         let _lock = StateDir::lock(dir.path()).unwrap();
-        assert!(matches!(procedure().execute().await, Err(Error::Refused(_))));
+        assert!(procedure().execute().await.is_err_and(|error| error.kind() == crate::ErrorKind::Refused));
     }
 
     #[tokio::test]
@@ -334,8 +321,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         DataDirState::default().write(dir.path()).unwrap();
         let procedure = UninstallProcedure { data_dir: dir.path().into(), ..UninstallProcedure::default() };
-        let refused =
-            procedure.run(async |_| Err("no".into()), async || Err("the service was touched".into())).await;
+        let refused = procedure
+            .perform(
+                async |_| Err("no".into()),
+                async || Err("the service was touched".into()),
+                &Reporter::logged(),
+            )
+            .await;
         assert_eq!(refused.unwrap_err().to_string(), "no");
         assert_eq!(Removal::all(dir.path()).entries(), ["state.json"]);
     }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_node::Clock;
 use kube_node::runtime::fake::FakeRuntime;
 
 use crate::config::backends::OpenedRuntime;
-use crate::config::{MachineConfig, Runtime};
-use crate::host::refusal::Refusal;
+use crate::config::{MachineConfig, RuntimeChoice};
 use crate::state::joined::JoinRecord;
 use crate::state::last_runtime;
 
@@ -20,18 +20,16 @@ pub(crate) async fn open(config: &MachineConfig) -> Result<Option<OpenedRuntime>
         Some(open) => {
             let runtime = open(config.data_dir.clone()).await?;
             let name = runtime.info().await?.name;
-            last_runtime::check_custom_name(&config.data_dir, &name).map_err(Refusal::Final)?;
+            last_runtime::check_custom_name(&config.data_dir, &name).with_kind(ErrorKind::WrongRuntime)?;
             (wrappers.apply(runtime), Some(name))
         }
-        None if config.runtime() == Runtime::Fake && !wrappers.is_empty() => {
+        None if config.runtime() == RuntimeChoice::Fake && !wrappers.is_empty() => {
             (wrappers.apply(Arc::new(FakeRuntime::new(Clock::system(), Vec::new()))), None)
         }
         None => return Ok(None),
     };
 
-    // A decorator that predates `is_simulated` does not forward it, but does forward the name.
-    let is_decorated_fake = name.is_none() && runtime.info().await.is_ok_and(|info| info.name == "fake");
-    let is_simulated = runtime.is_simulated() || is_decorated_fake;
+    let is_simulated = runtime.is_simulated();
     Ok(Some(OpenedRuntime { runtime, name, is_simulated }))
 }
 

@@ -3,7 +3,7 @@
 use kube_cluster_compose::Failure;
 use kube_shared_transport::host_network;
 
-use crate::config::{ControlPlaneConfig, MachineConfig, RuntimeKind, Store};
+use crate::config::{ControlPlaneConfig, MachineConfig, RuntimeKind, StoreChoice};
 use crate::host::local_node::LocalNode;
 use crate::state::membership::ControlPlaneMembership;
 
@@ -12,7 +12,7 @@ pub(crate) fn check_ha_supported(machine: &MachineConfig, node: &LocalNode) -> R
     let needs_static_pods = !machine.has_external_store();
     let blockers = [
         (
-            needs_static_pods && machine.control_plane.store != Store::Embedded,
+            needs_static_pods && machine.control_plane.store != StoreChoice::Embedded,
             "needs the embedded store or an external etcd",
         ),
         (
@@ -26,7 +26,7 @@ pub(crate) fn check_ha_supported(machine: &MachineConfig, node: &LocalNode) -> R
         (host_network::is_separate(), "cannot be rootless"),
         (machine.control_plane.simulated_nodes > 0, "cannot be used with --nodes"),
         (
-            machine.control_plane.advertise_address.unwrap_or(node.ip).is_loopback(),
+            machine.control_plane.fixed_address().unwrap_or(node.ip).is_loopback(),
             "needs an address that the other machines can reach: set --node-ip",
         ),
     ];
@@ -57,20 +57,18 @@ pub(crate) fn check_store_kind(
     }
 }
 
-/// Fails for a flag that the record overrides. A non-default value counts as explicit, because a library
-/// caller may set the field directly.
+/// Fails for a setting that the record overrides.
 pub(crate) fn check_shared_flags(
     machine: &MachineConfig,
     record: &ControlPlaneMembership,
 ) -> Result<(), Failure> {
-    let requested = shared_flags(&machine.control_plane);
+    let config = &machine.control_plane;
+    let is_set = [config.secure_port.is_some(), !config.authorization_modes.is_empty()];
     let recorded = shared_flags(&record.apply(machine.clone())?.control_plane);
-    let defaults = shared_flags(&ControlPlaneConfig::default());
 
-    for (n, (flag, value)) in requested.iter().enumerate() {
-        let is_explicit = machine.explicit.contains(*flag) || requested[n] != defaults[n];
+    for (n, (flag, value)) in shared_flags(config).iter().enumerate() {
         let (_, fixed) = &recorded[n];
-        if is_explicit && value != fixed {
+        if is_set[n] && value != fixed {
             let cause = "cannot change once the cluster is set up for high availability";
             return Err(format!("--{flag} {cause}: using {fixed} instead of {value}").into());
         }
@@ -79,8 +77,8 @@ pub(crate) fn check_shared_flags(
 }
 
 fn shared_flags(config: &ControlPlaneConfig) -> [(&'static str, String); 2] {
-    let modes = Vec::from_iter(config.authorization_modes.iter().map(ToString::to_string));
-    [("secure-port", config.secure_port.to_string()), ("authorization-mode", modes.join(","))]
+    let modes = Vec::from_iter(config.authorization_modes().iter().map(ToString::to_string));
+    [("secure-port", config.secure_port().to_string()), ("authorization-mode", modes.join(","))]
 }
 
 #[cfg(test)]
@@ -96,11 +94,16 @@ mod tests {
         };
 
         assert_eq!(check(|_| ()), Ok(()));
-        assert_eq!(check(|it| it.control_plane.secure_port = 7443), Ok(()));
+        assert_eq!(check(|it| it.control_plane.secure_port = Some(7443)), Ok(()));
         for (result, advice) in [
-            (check(|it| it.control_plane.secure_port = 8443), "using 7443 instead of 8443"),
-            (check(|it| it.explicit.extend(["secure-port".to_owned()])), "using 7443 instead of 6443"),
-            (check(|it| it.control_plane.authorization_modes.truncate(1)), "using Node,RBAC instead of Node"),
+            (check(|it| it.control_plane.secure_port = Some(8443)), "using 7443 instead of 8443"),
+            (check(|it| it.control_plane.secure_port = Some(6443)), "using 7443 instead of 6443"),
+            (
+                check(|it| {
+                    it.control_plane.authorization_modes = vec![kube_api::auth::AuthorizationMode::Node]
+                }),
+                "using Node,RBAC instead of Node",
+            ),
         ] {
             assert!(result.unwrap_err().ends_with(advice), "{advice}");
         }

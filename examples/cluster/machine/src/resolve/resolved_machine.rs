@@ -61,7 +61,7 @@ impl ResolvedMachine {
             health: HealthSpec::new(config, node),
             has_demo: config.control_plane.demo
                 && !config.roles.has_taints()
-                && config.cluster.disable.is_empty(),
+                && config.settings().disable.is_empty(),
         }
     }
 }

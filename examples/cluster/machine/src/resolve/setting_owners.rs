@@ -8,13 +8,13 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
-use crate::config::ClusterSettings;
+use crate::config::ResolvedSettings;
 use crate::config::settings::DeclaredSettings;
 use crate::state::settings::{LEGACY_OWNER_PREFIX, SettingOwners};
 
 #[derive(Debug, PartialEq)]
 pub(super) struct SettingsMergeResult {
-    pub(super) settings: ClusterSettings,
+    pub(super) settings: ResolvedSettings,
     pub(super) owners: SettingOwners,
     pub(super) notes: Vec<SettingChangeNotice>,
 }
@@ -51,7 +51,7 @@ impl fmt::Display for SettingChangeNotice {
 }
 
 pub(super) fn merge(
-    stored: &ClusterSettings,
+    stored: &ResolvedSettings,
     owners: &SettingOwners,
     node: &str,
     declared: &DeclaredSettings,
@@ -62,7 +62,7 @@ pub(super) fn merge(
     let earlier = owners.remove(node).unwrap_or_default();
 
     for ((setting, value), default) in
-        values.iter_mut().zip(ClusterSettings::default().values().into_values())
+        values.iter_mut().zip(ResolvedSettings::default().values().into_values())
     {
         let other_owner = owners.iter().find(|(owner, theirs)| {
             !owner.starts_with(LEGACY_OWNER_PREFIX) && theirs.get(setting) == Some(value)
@@ -101,7 +101,7 @@ mod tests {
     /// Starts machines in sequence, each with or without an HTTP port setting. Returns the effective port
     /// after each start.
     fn ports(starts: &[(&str, Option<u16>)]) -> Vec<u16> {
-        let mut settings = ClusterSettings::default();
+        let mut settings = ResolvedSettings::default();
         let mut owners = SettingOwners::new();
         let start = |(node, port): &(&str, Option<u16>)| {
             let declared =

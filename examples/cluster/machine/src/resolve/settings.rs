@@ -9,7 +9,7 @@ use super::specs::ApiEndpoint;
 use crate::config::settings::DeclaredSettings;
 use crate::config::store_spec::StoreSpec;
 use crate::config::validation::InvalidSetting;
-use crate::config::{ClusterSettings, MachineConfig, domain};
+use crate::config::{MachineConfig, ResolvedSettings, domain};
 use crate::host::local_node::LocalNode;
 use crate::state::rollout::Rejection;
 use crate::state::settings::{
@@ -23,7 +23,7 @@ pub(crate) struct SettingsSpec {
     pub(crate) endpoint: ApiEndpoint,
     pub(crate) store: StoreSpec,
     /// The settings that the machine runs with.
-    pub(crate) cluster: ClusterSettings,
+    pub(crate) cluster: ResolvedSettings,
     pub(crate) sources: SettingSources,
 }
 
@@ -33,7 +33,7 @@ impl SettingsSpec {
             node: node.clone(),
             endpoint: ApiEndpoint::new(config, node),
             store: StoreSpec::new(config),
-            cluster: config.cluster.clone(),
+            cluster: config.settings(),
             sources,
         }
     }
@@ -54,9 +54,9 @@ pub(crate) struct SettingSources {
 impl SettingSources {
     pub(crate) fn new(requested: &MachineConfig, inherited: Option<PublishedSettings>) -> Self {
         Self {
-            declared: declared_settings(requested),
+            declared: requested.cluster.declared(),
             inherited,
-            invalid: requested.cluster.invalid_settings(),
+            invalid: requested.settings().invalid_settings(),
             keeps_settings: requested.keeps_settings,
         }
     }
@@ -87,11 +87,11 @@ impl SettingSources {
 
 impl PublishedSettings {
     /// Combines a machine's CIDRs and DNS configuration with `settings`.
-    pub(crate) fn new(spec: &SettingsSpec, settings: ClusterSettings, owners: SettingOwners) -> Self {
+    pub(crate) fn new(spec: &SettingsSpec, settings: ResolvedSettings, owners: SettingOwners) -> Self {
         let kubelet = settings.kubelet_fields();
 
         let inherited = spec.sources.inherited.as_ref();
-        let ClusterSettings {
+        let ResolvedSettings {
             disable,
             ingress_class,
             ingress_http_port,
@@ -157,25 +157,21 @@ pub(crate) fn merge_stored(
         tracing::warn!("{note}");
     }
 
-    Ok(MachineConfig { cluster: desired.settings(), ranges: desired.ranges(), ..requested })
+    Ok(MachineConfig { cluster: desired.settings().into(), ranges: desired.ranges().into(), ..requested })
 }
 
 /// Rejects a worker whose flags set a cluster-wide setting to a value that differs from the cluster's.
 pub(crate) fn check_worker(machine: &MachineConfig, cluster: &PublishedSettings) -> Result<(), String> {
-    domain::check_unchanged(&declared_settings(machine), &cluster.domain)?;
+    domain::check_unchanged(&machine.cluster.declared(), &cluster.domain)?;
     let values = cluster.settings().values();
     let differing =
-        declared_settings(machine).into_iter().find(|(name, value)| values.get(name) != Some(value));
+        machine.cluster.declared().into_iter().find(|(name, value)| values.get(name) != Some(value));
 
     differing.map_or(Ok(()), |(name, _)| {
         Err(format!(
             "--{name} is for the whole cluster, and this machine is a worker: set it on a control plane node"
         ))
     })
-}
-
-fn declared_settings(machine: &MachineConfig) -> DeclaredSettings {
-    machine.cluster.declared(&machine.explicit)
 }
 
 /// Computes the settings that the cluster's ConfigMaps should hold, given the `stored` settings. Only the
@@ -259,14 +255,14 @@ mod tests {
         let joined = JoinRecord::example();
         let machine = joined.apply(MachineConfig::new("/data"));
         let spec = spec(&machine, Some(joined.settings.clone()));
-        assert_eq!(PublishedSettings::new(&spec, machine.cluster, Default::default()), joined.settings);
+        assert_eq!(PublishedSettings::new(&spec, machine.settings(), Default::default()), joined.settings);
     }
 
     /// Returns the settings stored by an earlier release that recorded no owners, for a cluster created at
     /// 192.0.2.1 with `--disable dns`.
     fn legacy() -> PublishedSettings {
         let first = MachineConfig::example(|machine| machine.cluster.disable = vec![BuiltinComponent::Dns]);
-        let settings = PublishedSettings::new(&spec(&first, None), first.cluster.clone(), Default::default());
+        let settings = PublishedSettings::new(&spec(&first, None), first.settings(), Default::default());
         let [mut cluster, kubelet] = settings.objects("https://192.0.2.1:6443", &json!({}));
         cluster["metadata"]["annotations"].as_object_mut().unwrap().remove("cluster.local/setting-owners");
         let object = |map: Value| serde_json::from_value(map).unwrap();
@@ -278,7 +274,7 @@ mod tests {
         let machine = |host: u8, has_joined: bool| {
             let machine = MachineConfig::example(|machine| {
                 machine.node.name = Some(format!("node-{host}"));
-                machine.node.ip = Some([192, 0, 2, host].into());
+                machine.node.ips = vec![[192, 0, 2, host].into()];
             });
             spec(&machine, has_joined.then(legacy))
         };
@@ -301,36 +297,52 @@ mod tests {
             "eviction-hard": {}, "image-gc-high-threshold": 100, "shutdown-grace-period": "2m", "system-reserved": {"cpu": "1"}});
         let machine =
             MachineConfig::example(|machine| machine.cluster = serde_json::from_value(values).unwrap());
-        assert_eq!(declared_settings(&machine).len(), machine.cluster.values().len());
+        assert_eq!(machine.cluster.declared().len(), machine.settings().values().len());
         let (written, _) = desired(&spec(&machine, None), None);
         let [cluster, kubelet] =
             written.objects("https://a", &json!({})).map(|map| serde_json::from_value(map).unwrap());
         let read = PublishedSettings::read(&cluster, &kubelet).unwrap();
-        assert_eq!((read.settings(), &read), (machine.cluster.clone(), &written));
+        assert_eq!((read.settings(), &read), (machine.settings(), &written));
         assert_eq!(check_worker(&machine, &read), Ok(()));
         let other = PublishedSettings::new(
             &spec(&machine, None),
-            ClusterSettings { disable: vec![], ..read.settings() },
+            ResolvedSettings { disable: vec![], ..read.settings() },
             read.owners,
         );
         assert!(check_worker(&machine, &other).unwrap_err().contains("is for the whole cluster"));
     }
 
     #[test]
+    fn setting_at_its_default_overrides_another_machine() {
+        let machine = |name: &str, port| {
+            let machine = MachineConfig::example(|machine| {
+                machine.node.name = Some(name.into());
+                machine.cluster.ingress_http_port = port;
+            });
+            spec(&machine, None)
+        };
+        let stored = desired(&machine("one", Some(8080)), None).0;
+        let port_after =
+            |port| desired(&machine("two", port), Some(stored.clone())).0.settings().ingress_http_port;
+
+        assert_eq!([port_after(None), port_after(Some(80))], [8080, 80]);
+    }
+
+    #[test]
     fn cluster_domain_is_fixed_at_first_start() {
-        let first = MachineConfig::example(|machine| machine.cluster.cluster_domain = "k8s.example".into());
-        let start = |stated: &str, is_explicit: bool| {
-            let mut machine =
-                MachineConfig::example(|machine| machine.cluster.cluster_domain = stated.into());
+        let first =
+            MachineConfig::example(|machine| machine.cluster.cluster_domain = Some("k8s.example".into()));
+        let start = |stated: Option<&str>| {
+            let machine =
+                MachineConfig::example(|machine| machine.cluster.cluster_domain = stated.map(Into::into));
 
             let inherited = Some(desired(&spec(&first, None), None).0);
-            machine.explicit.extend(is_explicit.then(|| domain::SETTING.to_owned()));
             let SettingsSpec { node, sources, .. } = spec(&machine, inherited);
             merge_stored(machine, &node, &sources, None)
-                .map_or_else(|error| error.to_string(), |merged| merged.cluster.cluster_domain)
+                .map_or_else(|error| error.to_string(), |merged| merged.settings().cluster_domain)
         };
-        assert_eq!([start("k8s.example", true), start(domain::DEFAULT, false)], ["k8s.example"; 2]);
-        for refusal in [start("other.example", false), start(domain::DEFAULT, true)] {
+        assert_eq!([start(Some("k8s.example")), start(None)], ["k8s.example"; 2]);
+        for refusal in [start(Some("other.example")), start(Some(domain::DEFAULT))] {
             assert!(refusal.contains("domain is k8s.example and cannot change"), "{refusal}");
         }
     }
@@ -339,7 +351,7 @@ mod tests {
     fn invalid_value_and_empty_config_change_no_stored_setting() {
         let with_memory = |size: &str| {
             let mut machine = MachineConfig::new("/data");
-            machine.cluster.system_reserved.insert("memory".into(), size.into());
+            machine.cluster.system_reserved = Some([("memory".into(), size.into())].into());
             spec(&machine, None)
         };
         let stored = desired(&with_memory("1Gi"), None).0;

@@ -13,7 +13,7 @@ use super::specs::{DataDirSpec, EncryptionSpec};
 use super::stored::{as_member, with_join_record, with_membership};
 use super::{custom_runtime, ranges, rollout, settings};
 use crate::config::store_spec::StoreSpec;
-use crate::config::{MachineConfig, Runtime};
+use crate::config::{MachineConfig, RuntimeChoice};
 use crate::host::addresses;
 use crate::host::local_node::LocalNode;
 use crate::host::pod_network::PodNetworkSpec;
@@ -26,7 +26,7 @@ use crate::state::settings::{PublishedSettings, read_latest};
 pub(crate) struct StartupFacts {
     pub(crate) node_name: String,
     /// The runtime to use because the host cannot run real containers.
-    pub(crate) fallback_runtime: Option<Runtime>,
+    pub(crate) fallback_runtime: Option<RuntimeChoice>,
 }
 
 /// The machine that created the cluster, resolved far enough to open its store.
@@ -111,7 +111,7 @@ impl AwaitingSettings {
     }
 
     pub(crate) fn requests_virtual_ips(&self) -> bool {
-        self.config.cluster.has_virtual_ips()
+        self.config.settings().has_virtual_ips()
     }
 
     /// Merges in the cluster's settings, and pins the node IP. `store` is `None` with static pods.
@@ -126,7 +126,8 @@ impl AwaitingSettings {
         let sources = SettingSources::new(&config, inherited);
         let mut merged = settings::merge_stored(config, &node, &sources, stored.clone())?;
         if let Some(stored) = stored.as_ref().or(sources.inherited.as_ref()) {
-            merged.cluster = rollout::stage(&SettingsSpec::new(&merged, &node, sources.clone()), stored);
+            merged.cluster =
+                rollout::stage(&SettingsSpec::new(&merged, &node, sources.clone()), stored).into();
         }
         Ok(pin_ip_and_resolve(&merged, NodeKind::ControlPlane, sources))
     }
@@ -136,7 +137,7 @@ impl AwaitingSettings {
 pub(crate) fn worker(requested: MachineConfig, joined: &JoinRecord) -> Arc<ResolvedMachine> {
     let sources = SettingSources::new(&requested, Some(joined.settings.clone()));
     let mut config = joined.apply(requested);
-    config.cluster = rollout::with_trial(config.cluster, &LocalRollout::read(&config.data_dir));
+    config.cluster = rollout::with_trial(config.settings(), &LocalRollout::read(&config.data_dir)).into();
     pin_ip_and_resolve(&config, NodeKind::Worker, sources)
 }
 

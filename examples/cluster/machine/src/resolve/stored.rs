@@ -19,14 +19,14 @@ impl MachineConfig {
     ///
     /// # Errors
     /// Returns an error if a file in the data directory is corrupt.
-    pub fn stored(data_dir: &Path) -> Result<Self, Failure> {
+    pub(crate) fn stored(data_dir: &Path) -> Result<Self, Failure> {
         let mut machine = Self { maintenance: MaintenanceConfig::stored(data_dir)?, ..Self::new(data_dir) };
         machine = match JoinRecord::read(data_dir)? {
             Some(joined) => joined.apply(machine),
             None => ranges::load_saved(&machine)?.unwrap_or(machine),
         };
         if let Some(published) = settings::cached(data_dir)? {
-            machine.cluster = published.settings();
+            machine.cluster = published.settings().into();
         }
 
         machine = node_name::apply(machine);
@@ -38,8 +38,7 @@ impl MachineConfig {
 
     /// Validates and normalizes the settings as a start does. A machine that has run before starts despite an invalid
     /// value that earlier releases accepted, and reports it.
-    #[doc(hidden)]
-    pub fn for_start(&self) -> Result<Self, Failure> {
+    pub(crate) fn for_start(&self) -> Result<Self, Failure> {
         let dir = &self.data_dir;
         let state = DataDirState::read(dir).unwrap_or_default();
         let has_run = state.is_ready || state.has_objects() || store::exists(dir) || has_joined(dir);

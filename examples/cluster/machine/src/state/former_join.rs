@@ -10,7 +10,7 @@ use kube_cluster_programs::json_file;
 use serde::{Deserialize, Serialize};
 
 use super::joined::has_joined;
-use crate::config::{ComponentOptions, ControlPlaneConfig, MachineConfig, NodeConfig};
+use crate::config::{ComponentOptions, MachineConfig, NodeConfig};
 
 pub(crate) const FORMER_JOIN_FILE: &str = "former-join.json";
 
@@ -41,33 +41,26 @@ pub(crate) fn save_former_settings(stored: &MachineConfig) -> Result<(), Failure
     let runtime = stored.node.concrete_runtime().cloned();
     let node = NodeConfig { tunnel, runtime, ..stored.node.clone() };
     let roles = stored.roles.clone();
-    let secure_port = stored.control_plane.secure_port;
+    let secure_port = stored.control_plane.secure_port();
     let authorization_modes =
-        stored.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
+        stored.control_plane.authorization_modes().iter().map(ToString::to_string).collect();
     json_file::write(&file, &FormerJoinSettings { node, roles, secure_port, authorization_modes })
 }
 
-/// Fills in the saved settings wherever `machine` has a default that was not set explicitly.
+/// Fills in the saved settings that `machine` leaves unset.
 pub(crate) fn with_former_settings(mut machine: MachineConfig) -> Result<MachineConfig, Failure> {
-    let Some(mut former) = json_file::read::<FormerJoinSettings>(&machine.data_dir.join(FORMER_JOIN_FILE))?
+    let Some(former) = json_file::read::<FormerJoinSettings>(&machine.data_dir.join(FORMER_JOIN_FILE))?
     else {
         return Ok(machine);
     };
-
-    let is_explicit = |flag: &str| machine.explicit.contains(flag);
-    former.node.kubelet_port.take_if(|_| is_explicit("kubelet-port"));
-    former.node.cgroup_driver.take_if(|_| is_explicit("cgroup-driver"));
 
     machine.node = machine.node.or(former.node);
     machine.roles = machine.roles.or(former.roles);
     machine.maintenance = machine.maintenance.or_stored(&machine.data_dir)?;
 
     let config = &mut machine.control_plane;
-    let defaults = ControlPlaneConfig::default();
-    if config.secure_port == defaults.secure_port && !is_explicit("secure-port") {
-        config.secure_port = former.secure_port;
-    }
-    if config.authorization_modes == defaults.authorization_modes && !is_explicit("authorization-mode") {
+    config.secure_port.get_or_insert(former.secure_port);
+    if config.authorization_modes.is_empty() {
         config.authorization_modes =
             former.authorization_modes.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
     }
@@ -86,19 +79,26 @@ mod tests {
         std::fs::write(dir.path().join(crate::state::joined::FILE), "{}").unwrap();
 
         let mut joined = MachineConfig::new(dir.path());
-        joined.control_plane.secure_port = 7443;
-        joined.control_plane.authorization_modes.truncate(1);
+        joined.control_plane.secure_port = Some(7443);
+        joined.control_plane.authorization_modes = vec![kube_api::auth::AuthorizationMode::Node];
         joined.node.kubelet_port = Some(1);
         joined.node.cgroup_driver = Some(CgroupDriver::Systemd);
         save_former_settings(&joined).unwrap();
 
         for flag in ["secure-port", "authorization-mode", "kubelet-port", "cgroup-driver"] {
             let mut machine = MachineConfig::new(dir.path());
-            machine.explicit.insert(flag.to_owned());
+            match flag {
+                "secure-port" => machine.control_plane.secure_port = Some(6443),
+                "authorization-mode" => {
+                    machine.control_plane.authorization_modes = machine.control_plane.authorization_modes()
+                }
+                "kubelet-port" => machine.node.kubelet_port = Some(10250),
+                _ => machine.node.cgroup_driver = Some(CgroupDriver::Cgroupfs),
+            }
             let machine = with_former_settings(machine).unwrap();
 
-            assert_eq!(machine.control_plane.secure_port == 6443, flag == "secure-port");
-            assert_eq!(machine.control_plane.authorization_modes.len() == 2, flag == "authorization-mode");
+            assert_eq!(machine.control_plane.secure_port() == 6443, flag == "secure-port");
+            assert_eq!(machine.control_plane.authorization_modes().len() == 2, flag == "authorization-mode");
             assert_eq!(machine.kubelet_port() == 10250, flag == "kubelet-port");
             assert_eq!(machine.cgroup_driver() == CgroupDriver::Cgroupfs, flag == "cgroup-driver");
         }

@@ -46,7 +46,7 @@ pub(crate) struct DataDirState {
     pub(crate) api_features: Vec<String>,
     /// Whether the last start completed.
     pub(crate) is_ready: bool,
-    /// Whether the release that wrote this file takes over the sockets of the DNS standby.
+    /// Only for the DNS standby of release 0.1.3, which exits unless the next start can take over its sockets.
     pub(crate) takes_over_dns: bool,
     /// `None` if an earlier release ran last.
     #[serde(skip_serializing_if = "Option::is_none")]

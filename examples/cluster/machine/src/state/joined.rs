@@ -49,7 +49,6 @@ pub(crate) struct JoinRecord {
 }
 
 /// Returns the log flags of a joined machine's last start. An unreadable record is left for the start to report.
-#[doc(hidden)]
 pub fn saved_log_flags(data_dir: &Path) -> LogFlags {
     JoinRecord::read(data_dir).ok().flatten().and_then(|joined| joined.log).unwrap_or_default()
 }
@@ -148,17 +147,14 @@ impl JoinRecord {
 
     /// Applies the saved node settings and the settings inherited from the cluster to `machine`.
     pub(crate) fn apply(&self, machine: MachineConfig) -> MachineConfig {
-        let MachineConfig {
-            data_dir, explicit, keeps_settings, maintenance, max_grace_period, backends, ..
-        } = machine;
+        let MachineConfig { data_dir, keeps_settings, maintenance, max_grace_period, backends, .. } = machine;
         MachineConfig {
             data_dir,
             node: NodeConfig { name: Some(self.node_name.clone()), ..self.node.clone() },
             control_plane: ControlPlaneConfig::default(),
             roles: self.roles.clone(),
-            ranges: self.settings.ranges(),
-            cluster: self.settings.settings(),
-            explicit,
+            ranges: self.settings.ranges().into(),
+            cluster: self.settings.settings().into(),
             keeps_settings,
             maintenance,
             max_grace_period,
@@ -190,7 +186,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::config::{BuiltinComponent, Runtime};
+    use crate::config::{BuiltinComponent, RuntimeChoice};
 
     pub(super) const SNAPSHOT: &str = include_str!("../../snapshots/joined.json");
 
@@ -201,10 +197,10 @@ mod tests {
         let machine = joined.apply(MachineConfig::new("/data"));
         assert_eq!(
             (machine.node_name().as_str(), machine.runtime(), machine.kubelet_port()),
-            ("two", Runtime::Fake, 10251)
+            ("two", RuntimeChoice::Fake, 10251)
         );
         assert_eq!(
-            (&machine.cluster.disable[..], machine.cluster.pod_network.to_string()),
+            (&machine.settings().disable[..], machine.settings().pod_network.to_string()),
             (&[BuiltinComponent::Dns][..], "vxlan".into())
         );
         let again =
@@ -232,7 +228,7 @@ mod tests {
         let machine = again(|machine| machine.node.kubelet_port = Some(10250))
             .unwrap()
             .apply(MachineConfig::new("/data"));
-        assert_eq!((machine.runtime(), machine.kubelet_port()), (Runtime::Fake, 10250));
+        assert_eq!((machine.runtime(), machine.kubelet_port()), (RuntimeChoice::Fake, 10250));
         let error = again(|machine| machine.node.name = Some("three".into())).unwrap_err().to_string();
         assert!(error.contains("/data belongs to the node two of https://192.0.2.1:6443"), "{error}");
     }

@@ -12,7 +12,7 @@ use kube_shared_transport::host_network;
 
 use super::history::DataDirState;
 use crate::config::backends::OpenedRuntime;
-use crate::config::{CustomBackends, MachineConfig, Runtime};
+use crate::config::{CustomBackends, MachineConfig, RuntimeChoice};
 
 const ROOTLESS: &str = "rootless";
 /// Precedes the name of a custom runtime.
@@ -22,13 +22,13 @@ const REPLACED_FAKE: &str = "replaced-fake";
 /// The pods have been removed, and any runtime may follow.
 const RELEASED: &str = "none";
 
-pub(crate) const CHANGE_HINT: &str = "run that with --clean before changing the runtime";
+const CHANGE_HINT: &str = "run that with --clean before changing the runtime";
 const UNKNOWN_CRI: &str = "this machine's pods are in another runtime: first run `cluster --clean` with the --runtime that it ran with";
 
 /// The runtime that a data directory last ran with.
 #[derive(Debug, PartialEq)]
 pub(crate) enum LastRuntime {
-    Known(Runtime),
+    Known(RuntimeChoice),
     Rootless,
     /// A CRI runtime, whose socket an earlier release did not record.
     UnknownCri,
@@ -42,7 +42,7 @@ impl LastRuntime {
         let record = DataDirRecord::read(dir).unwrap_or_default();
         let recorded = match record.runtime.as_deref() {
             Some(ROOTLESS) => Some(Self::Rootless),
-            Some(REPLACED_FAKE) => return Some(Self::Known(Runtime::Fake)),
+            Some(REPLACED_FAKE) => return Some(Self::Known(RuntimeChoice::Fake)),
             Some(RELEASED) => return None,
             Some(text) => match text.strip_prefix(CUSTOM_PREFIX) {
                 Some(name) => Some(Self::Custom(name.to_owned())),
@@ -66,16 +66,16 @@ impl LastRuntime {
             _ if has("rootless/holder.json") => Some(Self::Rootless),
             _ if has("network/cni-plugin.json") && !has_sandboxes => Some(Self::UnknownCri),
             Ok(index) if index.uid() != 0 => Some(Self::Rootless),
-            Ok(_) => Some(Self::Known(Runtime::Embedded)),
+            Ok(_) => Some(Self::Known(RuntimeChoice::Embedded)),
             Err(_) if has("sandboxes") || !has_run => None,
             // A simulated node writes logs, but has no directory for its pods.
             Err(_) if has("kubelet/pods") => Some(Self::UnknownCri),
-            Err(_) => (has("logs") && !has("network/host.json")).then_some(Self::Known(Runtime::Fake)),
+            Err(_) => (has("logs") && !has("network/host.json")).then_some(Self::Known(RuntimeChoice::Fake)),
         }
     }
 
     pub(crate) fn is_simulated(&self) -> bool {
-        *self == Self::Known(Runtime::Fake)
+        *self == Self::Known(RuntimeChoice::Fake)
     }
 }
 
@@ -88,8 +88,8 @@ pub(crate) fn apply(mut machine: MachineConfig) -> MachineConfig {
 
     let recorded = match (&machine.node.runtime, LastRuntime::read(&machine.data_dir)) {
         (None, Some(LastRuntime::Known(runtime)))
-        | (Some(Runtime::Auto), Some(LastRuntime::Known(runtime @ Runtime::Cri(_)))) => runtime,
-        (None, Some(LastRuntime::Rootless)) => Runtime::Rootless,
+        | (Some(RuntimeChoice::Auto), Some(LastRuntime::Known(runtime @ RuntimeChoice::Cri(_)))) => runtime,
+        (None, Some(LastRuntime::Rootless)) => RuntimeChoice::Rootless,
         _ => return machine,
     };
     machine.node.runtime = Some(recorded);
@@ -124,11 +124,11 @@ pub(crate) fn check_custom(machine: &MachineConfig) -> Result<(), String> {
     }
 
     let previous = match LastRuntime::read(dir) {
-        Some(LastRuntime::Known(runtime @ Runtime::Cri(_))) => runtime,
+        Some(LastRuntime::Known(runtime @ RuntimeChoice::Cri(_))) => runtime,
         Some(LastRuntime::Known(_) | LastRuntime::Rootless)
             if !generated_names(dir, "sandboxes").is_empty() =>
         {
-            Runtime::Embedded
+            RuntimeChoice::Embedded
         }
         Some(LastRuntime::UnknownCri) => return Err(UNKNOWN_CRI.to_owned()),
         _ => return Ok(()),
@@ -173,20 +173,20 @@ pub(crate) fn check_is_known(machine: &MachineConfig) -> Result<(), Failure> {
 }
 
 /// Records the runtime. Called once it has opened, so that a mistyped one is not remembered.
-pub(crate) fn save(dir: &Path, runtime: &Runtime) -> Result<(), Failure> {
+pub(crate) fn save(dir: &Path, runtime: &RuntimeChoice) -> Result<(), Failure> {
     let runtime = match runtime {
-        Runtime::Cri(socket) => Runtime::Cri(std::path::absolute(socket)?),
+        RuntimeChoice::Cri(socket) => RuntimeChoice::Cri(std::path::absolute(socket)?),
         runtime => runtime.clone(),
     };
     let name = if host_network::is_separate() { ROOTLESS.to_owned() } else { runtime.to_string() };
-    let leftover_pods = if runtime == Runtime::Fake { real_pods(dir) } else { BTreeSet::new() };
+    let leftover_pods = if runtime == RuntimeChoice::Fake { real_pods(dir) } else { BTreeSet::new() };
     write(dir, name, leftover_pods)
 }
 
 /// Like [`save`], for a runtime from the caller's code.
 pub(crate) fn save_custom(dir: &Path, opened: &OpenedRuntime) -> Result<(), Failure> {
     match &opened.name {
-        _ if opened.is_simulated => save(dir, &Runtime::Fake),
+        _ if opened.is_simulated => save(dir, &RuntimeChoice::Fake),
         Some(name) => write(dir, format!("{CUSTOM_PREFIX}{name}"), BTreeSet::new()),
         None => write(dir, REPLACED_FAKE.to_owned(), BTreeSet::new()),
     }
@@ -241,12 +241,12 @@ mod tests {
     fn recorded_runtime_changes_only_on_request() {
         for (recorded, requested, expected) in [
             ("rootless", None, "rootless"),
-            ("rootless", Some(Runtime::Fake), "fake"),
+            ("rootless", Some(RuntimeChoice::Fake), "fake"),
             ("embedded", None, "embedded"),
             ("fake", None, "fake"),
-            ("fake", Some(Runtime::Auto), "auto"),
+            ("fake", Some(RuntimeChoice::Auto), "auto"),
             ("cri=/a", None, "cri=/a"),
-            ("cri=/a", Some(Runtime::Auto), "cri=/a"),
+            ("cri=/a", Some(RuntimeChoice::Auto), "cri=/a"),
         ] {
             let dir = tempfile::tempdir().unwrap();
             DataDir::inspect(dir.path()).unwrap().claim().unwrap();
@@ -303,14 +303,14 @@ mod tests {
     fn runtime_of_earlier_release_is_read_from_content() {
         let uid = "0".repeat(32);
         let embedded =
-            if host::is_root() { LastRuntime::Known(Runtime::Embedded) } else { LastRuntime::Rootless };
+            if host::is_root() { LastRuntime::Known(RuntimeChoice::Embedded) } else { LastRuntime::Rootless };
         for (entries, expected) in [
             ("store pki".to_owned(), None),
             ("images.json".to_owned(), Some(embedded)),
             ("images.json rootless/holder.json".to_owned(), Some(LastRuntime::Rootless)),
             (format!("logs/a_b_{uid} kubelet/pods/{uid}"), Some(LastRuntime::UnknownCri)),
             (format!("logs/a_b_{uid} kubelet/pods"), Some(LastRuntime::UnknownCri)),
-            (format!("logs/a_b_{uid}"), Some(LastRuntime::Known(Runtime::Fake))),
+            (format!("logs/a_b_{uid}"), Some(LastRuntime::Known(RuntimeChoice::Fake))),
         ] {
             let dir = tempfile::tempdir().unwrap();
             entries.split(' ').for_each(|entry| std::fs::create_dir_all(dir.path().join(entry)).unwrap());
@@ -324,13 +324,13 @@ mod tests {
         let is_simulated = || LastRuntime::read(dir.path()).unwrap().is_simulated();
 
         DataDir::inspect(dir.path()).unwrap().claim().unwrap();
-        save(dir.path(), &Runtime::Fake).unwrap();
+        save(dir.path(), &RuntimeChoice::Fake).unwrap();
 
         std::fs::write(dir.path().join("images.json"), "").unwrap();
         std::fs::create_dir_all(dir.path().join("sandboxes").join("0".repeat(64))).unwrap();
         assert!(!is_simulated());
 
-        save(dir.path(), &Runtime::Fake).unwrap();
+        save(dir.path(), &RuntimeChoice::Fake).unwrap();
         assert!(is_simulated(), "it was requested again");
     }
 }

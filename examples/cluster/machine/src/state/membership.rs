@@ -17,7 +17,6 @@ const FILE: &str = "control-plane.json";
 /// etcd's client port.
 pub(crate) const CLIENT_PORT: u16 = 2379;
 pub(crate) const PEER_PORT: u16 = 2380;
-const ADVERTISE_ADDRESS: &str = "advertise-address";
 
 /// A machine's membership in a multi-node control plane.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -94,27 +93,26 @@ impl ControlPlaneMembership {
         let config = &mut machine.control_plane;
         config.authorization_modes =
             self.authorization_mode.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
-        config.secure_port = self.secure_port;
+        config.secure_port = Some(self.secure_port);
         machine.node.name = Some(self.node.clone());
 
         match &self.shared_store {
             Some(SharedStore { etcd: Some(etcd), .. }) if !machine.backends.has_store() => {
-                etcd.apply(config, &machine.explicit);
+                etcd.apply(config);
             }
             Some(_) => {}
             None => {
                 config.static_pods = true;
-                machine.explicit.extend(config.advertise_address.map(|_| ADVERTISE_ADDRESS.to_owned()));
-                config.advertise_address.get_or_insert(self.address);
+                config.member_address = Some(self.address);
             }
         }
 
         Ok(machine)
     }
 
-    /// Returns the advertise address that was configured explicitly before [`apply`](Self::apply).
+    /// Returns the advertise address that the configuration of an etcd member sets.
     pub(crate) fn explicit_advertise_address(machine: &MachineConfig) -> Option<IpAddr> {
-        machine.control_plane.advertise_address.filter(|_| machine.explicit.contains(ADVERTISE_ADDRESS))
+        machine.control_plane.member_address.and(machine.control_plane.advertise_address)
     }
 
     /// Returns the URL of the API server on the given control plane node.
@@ -162,8 +160,8 @@ impl ControlPlaneMembership {
         let defaults = crate::config::ControlPlaneConfig::default();
         Self::first(
             "one".into(),
-            ([192, 0, 2, 1], defaults.secure_port).into(),
-            &defaults.authorization_modes,
+            ([192, 0, 2, 1], defaults.secure_port()).into(),
+            &defaults.authorization_modes(),
         )
     }
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use x509_parser::pem::parse_x509_pem;
 
 use super::membership::ControlPlaneMembership;
-use crate::config::{MachineConfig, Store};
+use crate::config::{MachineConfig, StoreChoice};
 
 const FILE: &str = "node.json";
 
@@ -56,7 +56,7 @@ pub(crate) fn resolve(machine: &MachineConfig) -> Result<String, Failure> {
             )));
         }
         Some(membership) => Some(membership.node),
-        None if machine.control_plane.store == Store::Memory => None,
+        None if machine.control_plane.store == StoreChoice::Memory => None,
         // An earlier release may have saved a name under which the node never registered.
         None => {
             recorded(dir)?.filter(|name| machine.node.name.is_none() || machine.check_node_name(name).is_ok())
@@ -107,7 +107,7 @@ mod tests {
             })
         };
         let mut in_memory = machine(Some("two"));
-        in_memory.control_plane.store = Store::Memory;
+        in_memory.control_plane.store = StoreChoice::Memory;
         assert_eq!(resolve(&machine(Some("one"))).unwrap(), "one");
         pki::kubelet_serving(&pki::open(dir.path()).unwrap(), "earlier", &[]).unwrap();
         std::fs::create_dir(dir.path().join("kubelet")).unwrap();

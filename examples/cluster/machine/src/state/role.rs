@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::data_dir::DirectoryRefusal;
+use kube_cluster_programs::failure::ErrorKind;
 use serde::{Deserialize, Serialize};
 
 use super::former_join;
@@ -113,7 +113,7 @@ pub(crate) fn refuse_joined(dir: &Path) -> Result<(), Failure> {
     });
     role.interruption_message(dir)
         .or(belongs)
-        .map_or(Ok(()), |refusal| Err(DirectoryRefusal::because(refusal)))
+        .map_or(Ok(()), |refusal| Err(ErrorKind::Refused.because(refusal)))
 }
 
 #[cfg(test)]

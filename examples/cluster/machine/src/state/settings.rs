@@ -1,7 +1,7 @@
 //! The settings that every node needs, stored in kubeadm's format in the `kubeadm-config` and
 //! `kubelet-config` ConfigMaps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::store::peek;
 use crate::config::settings::DeclaredSettings;
-use crate::config::{BuiltinComponent, ClusterCidrs, ClusterSettings, Store, cidrs, domain, kubelet};
+use crate::config::{BuiltinComponent, ResolvedCidrs, ResolvedSettings, StoreChoice, cidrs, domain, kubelet};
 
 pub(crate) const CLUSTER: (&str, &str) = ("kubeadm-config", "ClusterConfiguration");
 pub(crate) const KUBELET: (&str, &str) = ("kubelet-config", "kubelet");
@@ -76,7 +76,7 @@ pub(crate) struct BuiltInComponentSettings {
 }
 
 impl PublishedSettings {
-    pub(crate) fn settings(&self) -> ClusterSettings {
+    pub(crate) fn settings(&self) -> ResolvedSettings {
         let BuiltInComponentSettings {
             disable,
             ingress_class,
@@ -88,7 +88,7 @@ impl PublishedSettings {
             dns_pods,
         } = self.features.clone();
 
-        let mut settings = ClusterSettings {
+        let mut settings = ResolvedSettings {
             disable,
             ingress_class,
             gateway_api,
@@ -110,8 +110,8 @@ impl PublishedSettings {
         settings
     }
 
-    pub(crate) fn ranges(&self) -> ClusterCidrs {
-        ClusterCidrs {
+    pub(crate) fn ranges(&self) -> ResolvedCidrs {
+        ResolvedCidrs {
             services: self.service_cidr,
             pods: self.cluster_cidr,
             load_balancers: self.load_balancer_cidr.unwrap_or(self.service_cidr),
@@ -213,7 +213,9 @@ impl PublishedSettings {
     /// earlier release that did not record which node set each setting.
     fn with_first_machine_as_owner(mut self, endpoint: &str) -> Self {
         if self.owners.is_empty() {
-            let declared = self.settings().declared(&BTreeSet::new());
+            let defaults = ResolvedSettings::default().values();
+            let mut declared = self.settings().values();
+            declared.retain(|name, value| defaults.get(name) != Some(value));
             self.owners.insert(format!("{LEGACY_OWNER_PREFIX}{endpoint}"), declared);
         }
         self
@@ -272,14 +274,14 @@ pub(crate) fn cached(dir: &Path) -> Result<Option<PublishedSettings>, Failure> {
 /// cluster, and is ignored.
 pub(crate) async fn read_latest(
     dir: &Path,
-    kind: &Store,
+    kind: &StoreChoice,
     store: Option<&dyn kube_store::Store>,
 ) -> Result<Option<PublishedSettings>, Failure> {
     let in_store = match store {
         Some(store) => read_store(store).await?,
         None => None,
     };
-    let cache = cached(dir)?.filter(|_| *kind != Store::Memory);
+    let cache = cached(dir)?.filter(|_| *kind != StoreChoice::Memory);
     Ok(in_store.or(cache))
 }
 

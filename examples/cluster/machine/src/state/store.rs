@@ -99,9 +99,9 @@ pub(crate) fn check(spec: &StoreSpec) -> Result<(), Failure> {
                 .because("--store-quota has no effect on an external etcd: set its --quota-backend-bytes"));
         }
         _ if spec.is_external => return Ok(()),
-        config::Store::Embedded => ENGINE_DIRS,
-        config::Store::RocksDb => [ENGINE_DIRS[1], ENGINE_DIRS[0]],
-        config::Store::Memory | config::Store::Etcd(_) => return Ok(()),
+        config::StoreChoice::Embedded => ENGINE_DIRS,
+        config::StoreChoice::RocksDb => [ENGINE_DIRS[1], ENGINE_DIRS[0]],
+        config::StoreChoice::Memory | config::StoreChoice::Etcd(_) => return Ok(()),
     };
 
     let dir = spec.data_dir.join(dir_name);

@@ -8,7 +8,7 @@ use kube_cluster_programs::failure::ErrorKind;
 
 use super::history::{self, DataDirState};
 use super::store::{exists, peek, refuse_unfinished_restore};
-use crate::config::Store;
+use crate::config::StoreChoice;
 use crate::config::store_spec::StoreSpec;
 
 const CUSTOM: &str = "custom";
@@ -59,10 +59,10 @@ pub(crate) fn was_etcd(dir: &Path) -> bool {
 pub(crate) fn save(spec: &StoreSpec) {
     let kind = match spec.kind {
         _ if spec.custom.is_some() => CUSTOM,
-        Store::Memory => "memory",
-        Store::Embedded => "embedded",
-        Store::RocksDb => "rocksdb",
-        Store::Etcd(_) => ETCD,
+        StoreChoice::Memory => "memory",
+        StoreChoice::Embedded => "embedded",
+        StoreChoice::RocksDb => "rocksdb",
+        StoreChoice::Etcd(_) => ETCD,
     };
     if let Err(error) = DataDirRecord::update(&spec.data_dir, |record| record.store = Some(kind.into())) {
         tracing::warn!(%error, "failed to record the kind of store");

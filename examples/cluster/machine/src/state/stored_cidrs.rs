@@ -34,8 +34,8 @@ fn is_single_stack(second: &SecondaryCidrs) -> bool {
 
 impl From<&MachineConfig> for RangesFile {
     fn from(machine: &MachineConfig) -> Self {
-        let [services, pods, load_balancers] = machine.ranges.primary();
-        Self { services, pods, load_balancers, second_family: machine.ranges.secondary() }
+        let [services, pods, load_balancers] = machine.cidrs().primary();
+        Self { services, pods, load_balancers, second_family: machine.cidrs().secondary() }
     }
 }
 

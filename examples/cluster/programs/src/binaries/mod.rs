@@ -4,13 +4,15 @@
 pub mod cloud_controller_manager;
 pub mod etcd;
 pub mod etcdctl;
+#[expect(missing_docs, reason = "internal")]
 pub mod kube_apiserver;
+#[expect(missing_docs, reason = "internal")]
 pub mod kube_controller_manager;
-#[doc(hidden)]
 pub mod kube_dns;
 pub mod kube_proxy;
+#[expect(missing_docs, reason = "internal")]
 pub mod kubelet;
-#[doc(hidden)]
+#[expect(missing_docs, reason = "internal")]
 pub mod role_arguments;
 pub mod scheduler;
 
@@ -33,7 +35,6 @@ const PROGRAMS: [(&str, Program); 6] = [
 ];
 
 /// Calls [`kube_node::shim::maybe_run`], with shims that release the allocator's free memory.
-#[doc(hidden)]
 pub fn maybe_run_shim() {
     kube_node::shim::maybe_run_with(crate::system::allocator::collect_free_memory);
 }

@@ -45,7 +45,7 @@ pub struct ProxyOptions {
 
 impl ProxyOptions {
     /// Checks the feature gates, and returns whether they turn `externalIPs` off.
-    pub fn ignores_external_ips(&self) -> bool {
+    pub fn ignores_external_ips(&self) -> Result<bool, Failure> {
         crate::flags::component_gates::proxy_ignores_external_ips(&self.feature_gates)
     }
 }

@@ -7,13 +7,14 @@ use kube_api::audit::AuditError;
 use kube_api::auth::{ConfigurationError, UnknownMode};
 use kube_api::pki::PkiError;
 
-use super::{ClassifiedError, ErrorKind, UnreachableError};
+use super::{ErrorKind, Refusal, UnreachableError};
 
 /// Returns the kind of `error` itself, without looking at its sources.
 pub(super) fn own_kind(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
-    let classified = error.downcast_ref::<ClassifiedError>().map(|error| error.kind);
+    let classified = error.downcast_ref().map(super::Error::kind);
 
     classified
+        .or_else(|| error.downcast_ref().map(refusal_kind))
         .or_else(|| error.is::<UnreachableError>().then_some(ErrorKind::Unreachable))
         .or_else(|| io_kind(error.downcast_ref()?))
         .or_else(|| store_kind(error.downcast_ref()?))
@@ -25,11 +26,18 @@ pub(super) fn own_kind(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
         .or_else(|| cluster_kind(error.downcast_ref()?))
 }
 
+fn refusal_kind(refusal: &Refusal) -> ErrorKind {
+    match refusal {
+        Refusal::NeedsForce(_) => ErrorKind::NeedsForce,
+        Refusal::Final(_) => ErrorKind::Refused,
+    }
+}
+
 fn io_kind(error: &io::Error) -> Option<ErrorKind> {
     use io::ErrorKind as Io;
 
-    if let Some(classified) = error.get_ref().and_then(|payload| payload.downcast_ref::<ClassifiedError>()) {
-        return Some(classified.kind);
+    if let Some(classified) = error.get_ref().and_then(|payload| payload.downcast_ref::<super::Error>()) {
+        return Some(classified.kind());
     }
 
     match error.kind() {

@@ -27,7 +27,6 @@ pub struct EncryptionFlags {
 
 impl EncryptionFlags {
     /// Converts these flags back to `NAME=VALUE` arguments.
-    #[doc(hidden)]
     pub fn arguments(&self) -> impl Iterator<Item = String> + use<> {
         let name = "encryption-provider-config";
         let all = [

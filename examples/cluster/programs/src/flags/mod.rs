@@ -10,7 +10,9 @@
 pub mod audit_flags;
 pub mod authorizers;
 pub(crate) mod component_gates;
+pub mod defaulted;
 pub mod encryption;
+pub mod etcd_flags;
 pub mod serving_flags;
 pub(crate) mod stock_defaults;
 pub mod stock_flags;

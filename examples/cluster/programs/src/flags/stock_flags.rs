@@ -132,7 +132,6 @@ pub fn ended(error: &clap::Error) -> ExitCode {
 }
 
 /// Returns a clap error's message without the usage text.
-#[doc(hidden)]
 pub fn cause(error: &clap::Error) -> String {
     let text = error.to_string();
     let cause = text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
@@ -140,7 +139,6 @@ pub fn cause(error: &clap::Error) -> String {
 }
 
 /// Returns a "did you mean" suffix naming the flag closest to `key`, or an empty string.
-#[doc(hidden)]
 pub fn nearest(command: &clap::Command, key: &str) -> String {
     let error = command
         .clone()

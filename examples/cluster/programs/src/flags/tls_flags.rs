@@ -35,7 +35,6 @@ impl TlsFlags {
 }
 
 /// Returns the TLS restrictions of a kubelet's API.
-#[doc(hidden)]
 pub fn kubelet_limits(config: &kube_node::Config) -> TlsLimits {
     let mut limits = TlsLimits::default();
     limits.curves.clone_from(&config.tls_curves);

@@ -61,7 +61,6 @@ async fn read(path: &Path) -> Result<Config, Failure> {
 }
 
 /// Reads a kubeconfig. `kube`'s own parse errors lack the path, quote lines that may hold a token, and give advice about Rust options.
-#[doc(hidden)]
 pub fn read_kubeconfig(path: &Path) -> Result<Kubeconfig, Failure> {
     // `kube` reads a file of any size, so it gets only one that has passed our limits.
     let text = text::read(path).map_err(|error| KubeconfigError::ReadConfig(error, path.to_owned()))?;

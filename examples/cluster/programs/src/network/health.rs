@@ -2,9 +2,7 @@
 
 mod delegated_auth;
 pub(crate) mod metrics;
-#[doc(hidden)]
 pub mod plain;
-#[doc(hidden)]
 pub mod zpages;
 
 use std::convert::Infallible;
@@ -111,7 +109,6 @@ impl Health {
     }
 
     /// Like `serve_if_free`, for one of several components in this process.
-    #[doc(hidden)]
     pub async fn serve_component(self, name: &str, endpoint: Endpoint, shutdown: CancellationToken) {
         let served = self.listen(zpages::of_component(name), endpoint, &TlsLimits::default(), shutdown).await;
         served.unwrap_or_else(warn_not_serving);

@@ -9,25 +9,16 @@ use kube::{Client, Config};
 use kube_cluster_compose::Failure;
 use kube_node::identity::{ClientIdentity, IdentityConfig, NodeCertificate};
 
-use crate::network::{client, reach};
+use crate::network::client;
 use crate::storage::kubeconfig;
 
 /// Loads the node's stored client certificate, or requests one using `bootstrap` or else the node's
-/// kubeconfig. If that kubeconfig is missing, it is created and refers to the certificate.
+/// kubeconfig. If that kubeconfig is missing, it is created and refers to the certificate. `make_client` creates the
+/// API clients.
 ///
 /// # Errors
 /// Fails if there is no usable kubeconfig or the cluster does not issue a certificate.
 pub async fn obtain(
-    kubeconfig_path: &Path,
-    bootstrap: Option<Kubeconfig>,
-    config: &IdentityConfig,
-) -> Result<ClientIdentity, Failure> {
-    obtain_with(kubeconfig_path, bootstrap, config, reach::client).await
-}
-
-/// Like [`obtain`], but creates API clients with `make_client`.
-#[doc(hidden)]
-pub async fn obtain_with(
     kubeconfig_path: &Path,
     bootstrap: Option<Kubeconfig>,
     config: &IdentityConfig,

@@ -1,6 +1,5 @@
 //! API clients whose connection errors name the server and the cause, and human-readable error formatting.
 
-#[doc(hidden)]
 pub mod proxy;
 
 use http::HeaderValue;

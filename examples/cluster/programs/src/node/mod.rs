@@ -7,7 +7,6 @@
 //! | `node_role` | opens the runtime and the network, and serves the kubelet API |
 //! | `pod_validation` | validates static pods |
 
-#[doc(hidden)]
 pub mod containerd;
 pub mod demo;
 pub mod demo_image;

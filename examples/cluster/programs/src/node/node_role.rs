@@ -1,11 +1,10 @@
 //! Node setup around the kubelet: the embedded runtime and its network or a CRI runtime, and the kubelet API
 //! over TLS.
 
-#[doc(hidden)]
+pub mod cni;
 pub mod cri;
-#[doc(hidden)]
+mod flags;
 pub mod images;
-mod network;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -14,49 +13,40 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use kube_api::pki::Identity;
 use kube_api::serve::{tls_config, tls_config_with};
-use kube_cluster_compose::{Failure, kubelets};
-use kube_node::Kubelet;
+use kube_cluster_compose::Failure;
 use kube_node::adapter::cri::{CgroupDriver, CriConfig, CriRuntime};
 use kube_node::identity::ServingIdentity;
 use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::runtime::embedded::{EmbeddedConfig, EmbeddedRuntime};
 use kube_node::seam::NetworkPlugin;
-use kube_node::server::AllowedClients;
 use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
 
 use crate::failure::about;
 use crate::node::demo_image;
 
-pub use self::images::ImageFlags;
-pub use self::network::CniFlags;
+pub use self::cni::CniOptions;
+pub use self::flags::{CniFlags, ImageFlags};
+pub use self::images::ImageOptions;
 
-/// Opens the embedded runtime in `dir` with the pod network from its last start, and builds the demo image.
-///
-/// # Errors
-/// Fails without root privileges or if the directory is unusable.
-pub async fn open_embedded(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<EmbeddedRuntime, Failure> {
-    open_embedded_with(dir, network::last_used(dir, cluster_cidrs, |_| {})?).await
+/// Returns the network that the pods in `dir` are attached to, regardless of the current flags.
+pub fn last_pod_network(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<Arc<dyn NetworkPlugin>, Failure> {
+    cni::last_used(dir, cluster_cidrs, |_| {})
 }
 
 /// Opens the embedded runtime to remove its pods. A full disk has no room for the demo image, and a plugin such as
 /// Calico's fails without the API server.
-#[doc(hidden)]
 pub async fn reopen_embedded(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<EmbeddedRuntime, Failure> {
-    let network = network::last_used(dir, cluster_cidrs, |config| config.ignores_del_errors = true)?;
+    let network = cni::last_used(dir, cluster_cidrs, |config| config.ignores_del_errors = true)?;
     Ok(EmbeddedRuntime::open(EmbeddedConfig::new(dir.to_owned(), network)).await?)
 }
 
-/// Like [`open_embedded`], but with the given pod network.
+/// Opens the embedded runtime in `dir`, and builds the demo image.
 ///
 /// # Errors
 /// Fails without root privileges or if the directory is unusable.
-pub async fn open_embedded_with(
-    dir: &Path,
-    network: Arc<dyn NetworkPlugin>,
-) -> Result<EmbeddedRuntime, Failure> {
+pub async fn open_embedded(dir: &Path, network: Arc<dyn NetworkPlugin>) -> Result<EmbeddedRuntime, Failure> {
     let mut config = EmbeddedConfig::new(dir.to_owned(), network);
-    config.netns_dir = network::netns_dir(dir)?;
+    config.netns_dir = cni::netns_dir(dir)?;
 
     let runtime = EmbeddedRuntime::open(config).await?;
     demo_image::build(runtime.image_store()).await?;
@@ -73,27 +63,18 @@ pub async fn open_cri(socket: &Path, cgroup_driver: CgroupDriver) -> Result<CriR
     Ok(CriRuntime::connect(socket).await?.with_config(config))
 }
 
-/// Opens the built-in pod network of the embedded runtime in `dir`.
+/// Opens the built-in pod network of the embedded runtime in `dir`, with another `mtu` than the default if given.
 ///
 /// # Errors
 /// Fails if the network's state cannot be read.
-pub fn pod_network(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<RoutedNetwork, Failure> {
-    let config = NetworkConfig::new(dir.join("network"));
-    pod_network_with(dir, cluster_cidrs, config.mtu)
-}
-
-/// Like [`pod_network`], but with the given MTU.
-///
-/// # Errors
-/// Fails if the network's state cannot be read.
-pub fn pod_network_with(dir: &Path, cluster_cidrs: &[IpNet], mtu: u32) -> Result<RoutedNetwork, Failure> {
-    let cluster_cidrs = cluster_cidrs.to_vec();
-    let config = NetworkConfig { cluster_cidrs, mtu, ..NetworkConfig::new(dir.join("network")) };
+pub fn pod_network(dir: &Path, cluster_cidrs: &[IpNet], mtu: Option<u32>) -> Result<RoutedNetwork, Failure> {
+    let mut config = NetworkConfig::new(dir.join("network"));
+    config.cluster_cidrs = cluster_cidrs.to_vec();
+    config.mtu = mtu.unwrap_or(config.mtu);
     Ok(RoutedNetwork::open(config)?)
 }
 
 /// Returns the wildcard address for `port`, using IPv6 if the host supports it.
-#[doc(hidden)]
 pub fn wildcard_address(port: u16) -> SocketAddr {
     let has_ipv6 = std::net::UdpSocket::bind(("::", 0)).is_ok();
     if has_ipv6 { SocketAddr::from(([0_u16; 8], port)) } else { SocketAddr::from(([0, 0, 0, 0], port)) }
@@ -108,29 +89,7 @@ pub enum ServingCertSource<'i> {
     Newest(&'i ServingIdentity),
 }
 
-/// Listens on `address` and returns a future that serves the kubelet API (logs, exec, port forwarding) to
-/// clients with a certificate signed by `ca_pem`.
-///
-/// # Errors
-/// Fails if the port is in use or the certificates are invalid.
-pub async fn serve_kubelet_at(
-    agent: &Kubelet,
-    cert_source: ServingCertSource<'_>,
-    ca_pem: &str,
-    address: SocketAddr,
-    shutdown: CancellationToken,
-) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
-    let (listener, tls) = kubelet_listener(cert_source, ca_pem, address).await?;
-    Ok(kubelets::serve_tls(
-        agent.server(AllowedClients::default()).with_host_pages(kubelet_pages()),
-        listener,
-        tls,
-        shutdown,
-    ))
-}
-
 /// Returns the listener and TLS config for [`Node::listen`](kube_cluster_compose::Node::listen).
-#[doc(hidden)]
 pub async fn kubelet_listener(
     cert_source: ServingCertSource<'_>,
     ca_pem: &str,
@@ -144,7 +103,6 @@ pub async fn kubelet_listener(
 }
 
 /// Binds a TCP listener. The error message includes the port.
-#[doc(hidden)]
 pub async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
     Ok(TcpListener::bind(address).await.map_err(|error| about(format!("port {}", address.port()), &error))?)
 }

@@ -65,7 +65,6 @@ impl LogLevel {
 
 impl LogFlags {
     /// Returns the flags with which this process's log was set up, if this crate did that.
-    #[doc(hidden)]
     pub fn active() -> Option<Self> {
         ACTIVE.get().copied()
     }
@@ -76,7 +75,6 @@ impl LogFlags {
     }
 
     /// Takes the flags that are not set from `other`.
-    #[doc(hidden)]
     #[must_use]
     pub fn or(self, other: Self) -> Self {
         Self {
@@ -86,7 +84,6 @@ impl LogFlags {
     }
 
     /// Returns the arguments that give a control plane component the same level and format.
-    #[doc(hidden)]
     pub fn arguments_for(self, component: &str) -> Vec<String> {
         let is_etcd = component == "etcd";
         let level = self

@@ -11,7 +11,6 @@ use crate::output::log_format::LineFormat;
 use crate::output::{activity, role_logs};
 
 /// How a process logs.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogSetup<'a> {
     flags: LogFlags,

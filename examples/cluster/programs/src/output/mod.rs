@@ -10,14 +10,11 @@
 //! | `shell` | commands for a user to paste |
 //! | `stdio` | standard output and error, and the exit status if output is lost |
 
-#[doc(hidden)]
 pub mod activity;
 pub(crate) mod log_flags;
 pub(crate) mod log_format;
 pub mod logging;
 pub mod progress;
 pub mod role_logs;
-#[doc(hidden)]
 pub mod shell;
-#[doc(hidden)]
 pub mod stdio;

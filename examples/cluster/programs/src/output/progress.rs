@@ -25,13 +25,11 @@ impl Progress {
     }
 
     /// Like [`new`](Self::new), but logs its lines and leaves the terminal alone.
-    #[doc(hidden)]
     pub fn logged() -> Self {
         Self { is_logged: true, ..Self::new() }
     }
 
     /// Shows a long-running task, unless the lines are logged.
-    #[doc(hidden)]
     pub fn activity(&self, name: impl Into<String>) -> Activity {
         if self.is_logged { Activity::hidden() } else { Activity::start(name) }
     }

@@ -10,12 +10,7 @@ use kube_cluster_compose::Failure;
 use parking_lot::Mutex;
 use rustix::process::Pid;
 
-use crate::failure::about;
-use crate::storage::refusal::DirectoryRefusal;
-
-/// The start of [`in_use_message`].
-#[doc(hidden)]
-pub const IN_USE_PREFIX: &str = "another process uses ";
+use crate::failure::{ErrorKind, about};
 
 /// Duplicates of the locks that [`StateDir::hold_until_exit`] keeps, by the lock file's path. `None` in a process that
 /// may go on after its role has ended.
@@ -35,7 +30,6 @@ pub struct StateDir {
 
 impl StateDir {
     /// Locks an existing directory, and leaves its mode as it is.
-    #[doc(hidden)]
     pub fn lock(dir: &Path) -> Result<Self, Failure> {
         let lock = dir.join("lock");
         if let Some(held) = &mut *HELD_UNTIL_EXIT.lock() {
@@ -46,21 +40,19 @@ impl StateDir {
         match file.try_lock() {
             Ok(()) => Ok(Self { path: lock, file }),
             Err(fs::TryLockError::WouldBlock) => {
-                Err(DirectoryRefusal::because(in_use_message(dir.display())))
+                Err(ErrorKind::DataDirInUse.because(in_use_message(dir.display())))
             }
             Err(fs::TryLockError::Error(error)) => Err(format!("{}: {error}", lock.display()).into()),
         }
     }
 
     /// Releases the lock at once, even if a forked child has not yet closed its copy of the file.
-    #[doc(hidden)]
     pub fn unlock(self) {
         let _closed_anyway = self.file.unlock();
     }
 
     /// In a process that exits when its role ends, keeps other processes out until then. A role's last tasks end,
     /// and its store closes, only when the tokio runtime shuts down. This process can open the directory again.
-    #[doc(hidden)]
     #[must_use]
     pub fn hold_until_exit(self) -> Self {
         if let (Some(held), Ok(duplicate)) = (&mut *HELD_UNTIL_EXIT.lock(), self.file.try_clone()) {
@@ -71,13 +63,11 @@ impl StateDir {
 }
 
 /// Returns the text that refuses a locked directory.
-#[doc(hidden)]
 pub fn in_use_message(dir: impl Display) -> String {
-    format!("{IN_USE_PREFIX}{dir}: stop it first")
+    format!("another process uses {dir}: stop it first")
 }
 
 /// Returns the process that holds the state directory, found by its open lock file.
-#[doc(hidden)]
 pub fn holder(dir: &Path) -> Option<Pid> {
     let lock = dir.canonicalize().ok()?.join("lock");
     let has_lock_open = |process: &PathBuf| {
@@ -96,7 +86,6 @@ pub fn holder(dir: &Path) -> Option<Pid> {
 
 /// Whether `path` is another file for a process, given by its directory in `/proc`, than for this one. Each node of
 /// a named cluster has its own `/var/lib/kube`.
-#[doc(hidden)]
 pub fn is_other_file_for(process: &Path, path: &Path) -> bool {
     let inode = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
     let theirs = inode(&process.join("root").join(path.trim_prefix("/")));

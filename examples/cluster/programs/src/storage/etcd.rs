@@ -1,12 +1,10 @@
-//! Opens the etcd-backed store from upstream's `--etcd-*` flags.
+//! Opens the etcd-backed store with its client options.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::Args;
 use jiff::SignedDuration;
-use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 use kube_shared_base::Outage;
 use kube_shared_transport::Dialer;
@@ -22,55 +20,45 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout of each read while waiting for etcd to have quorum.
 const QUORUM_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
+const DEFAULT_COMPACTION_INTERVAL: SignedDuration = SignedDuration::from_mins(5);
+
 /// The default key prefix.
 pub(crate) const DEFAULT_PREFIX: &str = "/registry";
 
 /// The key that marks a store while a restore fills it. A file would not stop the other machines that share the store.
-#[doc(hidden)]
 pub const RESTORE_MARKER_KEY: &str = "/registry/restore-in-progress";
 
-/// The etcd client flags other than the endpoints: TLS, key prefix and compaction.
-#[derive(Args, Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct EtcdFlags {
-    /// The CA that verifies etcd's certificates, PEM [default: the system's CAs].
-    #[arg(long, value_name = "FILE")]
-    etcd_cafile: Option<PathBuf>,
-    /// The client certificate for etcd, PEM.
-    #[arg(long, requires = "etcd_keyfile", value_name = "FILE")]
-    etcd_certfile: Option<PathBuf>,
-    /// The private key for --etcd-certfile.
-    #[arg(long, requires = "etcd_certfile", value_name = "FILE")]
-    etcd_keyfile: Option<PathBuf>,
-    /// The prefix of all keys in etcd, so that several clusters can share one etcd; objects are stored under
-    /// PREFIX/registry.
-    #[arg(long, default_value = DEFAULT_PREFIX, value_name = "PREFIX")]
-    etcd_prefix: String,
-    /// The interval between etcd compactions; 0s disables compaction by this server.
-    #[arg(long, default_value = "5m", value_parser = duration::parse_setting, value_name = "DURATION")]
-    etcd_compaction_interval: SignedDuration,
-    #[arg(skip)]
-    #[serde(skip)]
-    dialer: Option<Dialer>,
+/// The client options for an external etcd, other than its endpoints.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct EtcdOptions {
+    /// The PEM file of the CA that verifies etcd's certificates. Default: the system's CAs.
+    #[serde(rename = "etcdCafile")]
+    pub ca_file: Option<PathBuf>,
+    /// The PEM file of the client certificate.
+    #[serde(rename = "etcdCertfile")]
+    pub cert_file: Option<PathBuf>,
+    /// The PEM file of the client certificate's private key.
+    #[serde(rename = "etcdKeyfile")]
+    pub key_file: Option<PathBuf>,
+    /// The prefix of all keys, so that several clusters can share one etcd. Default: `/registry`.
+    #[serde(rename = "etcdPrefix")]
+    pub prefix: String,
+    /// The interval between compactions. Zero disables compaction by this server. Default: 5 minutes.
+    #[serde(rename = "etcdCompactionInterval", skip_serializing_if = "Option::is_none")]
+    pub compaction_interval: Option<SignedDuration>,
 }
 
-impl Default for EtcdFlags {
+impl Default for EtcdOptions {
     fn default() -> Self {
         Self {
-            etcd_cafile: None,
-            etcd_certfile: None,
-            etcd_keyfile: None,
-            etcd_prefix: DEFAULT_PREFIX.into(),
-            etcd_compaction_interval: SignedDuration::from_mins(5),
-            dialer: None,
+            ca_file: None,
+            cert_file: None,
+            key_file: None,
+            prefix: DEFAULT_PREFIX.into(),
+            compaction_interval: None,
         }
-    }
-}
-
-/// Compares the flags, and not the dialer.
-impl PartialEq for EtcdFlags {
-    fn eq(&self, other: &Self) -> bool {
-        serde_json::to_value(self).ok() == serde_json::to_value(other).ok()
     }
 }
 
@@ -80,61 +68,32 @@ fn read(path: &Path) -> Result<String, Failure> {
         .with_kind(ErrorKind::InvalidConfig)
 }
 
-impl EtcdFlags {
-    /// Returns these flags with the dialer of an egress proxy.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_dialer(&self, dialer: Option<Dialer>) -> Self {
-        Self { dialer, ..self.clone() }
-    }
+/// Opens the store in an etcd.
+#[derive(Debug)]
+pub struct EtcdConnector {
+    options: EtcdOptions,
+    dialer: Option<Dialer>,
+}
 
-    /// Returns these flags, with those that have their defaults taken from `earlier`.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn or(&self, earlier: Self) -> Self {
-        let mut merged = self.clone();
-        merged.etcd_cafile = merged.etcd_cafile.or(earlier.etcd_cafile);
-        merged.etcd_certfile = merged.etcd_certfile.or(earlier.etcd_certfile);
-        merged.etcd_keyfile = merged.etcd_keyfile.or(earlier.etcd_keyfile);
-
-        if self.etcd_prefix == DEFAULT_PREFIX {
-            merged.etcd_prefix = earlier.etcd_prefix;
-        }
-        if self.etcd_compaction_interval == Self::default().etcd_compaction_interval {
-            merged.etcd_compaction_interval = earlier.etcd_compaction_interval;
-        }
-        merged
-    }
-
-    /// Resets the compaction interval to its default.
-    #[doc(hidden)]
-    pub fn reset_compaction_interval(&mut self) {
-        self.etcd_compaction_interval = Self::default().etcd_compaction_interval;
-    }
-
-    /// Returns these flags in a form that does not depend on the working directory.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_absolute_paths(&self) -> Self {
-        let mut flags = self.clone();
-        for path in [&mut flags.etcd_cafile, &mut flags.etcd_certfile, &mut flags.etcd_keyfile] {
-            *path = path.take().map(|path| std::path::absolute(&path).unwrap_or(path));
-        }
-        flags
+impl EtcdConnector {
+    /// Creates a connector, which goes through the `dialer` of an egress proxy if there is one.
+    pub fn new(options: EtcdOptions, dialer: Option<Dialer>) -> Self {
+        Self { options, dialer }
     }
 
     fn config(&self, urls: &[String]) -> Result<EtcdConfig, Failure> {
         let mut config = EtcdConfig::new(urls);
         config.dialer.clone_from(&self.dialer);
-        config.ca_pem = self.etcd_cafile.as_deref().map(read).transpose()?;
-        if let Some((certificate, key)) = self.etcd_certfile.as_deref().zip(self.etcd_keyfile.as_deref()) {
+        config.ca_pem = self.options.ca_file.as_deref().map(read).transpose()?;
+        if let Some((certificate, key)) =
+            self.options.cert_file.as_deref().zip(self.options.key_file.as_deref())
+        {
             config.identity_pem = Some((read(certificate)?, read(key)?));
         }
         Ok(config)
     }
 
     /// Checks that the TLS files are readable.
-    #[doc(hidden)]
     pub fn check(&self, urls: &[String]) -> Result<(), Failure> {
         self.config(urls).map(drop)
     }
@@ -173,13 +132,13 @@ impl EtcdFlags {
                 opened => break opened?,
             }
         };
-        if self.etcd_compaction_interval.is_positive() {
+        let interval = self.options.compaction_interval.unwrap_or(DEFAULT_COMPACTION_INTERVAL);
+        if interval.is_positive() {
             let compacted = store.clone();
-            let interval = self.etcd_compaction_interval.unsigned_abs();
-            tokio::spawn(async move { compacted.compact_every(interval).await });
+            tokio::spawn(async move { compacted.compact_every(interval.unsigned_abs()).await });
         }
         let store: Arc<dyn Store> = Arc::new(store);
-        let prefix = format!("/{}", self.etcd_prefix.trim_matches('/'));
+        let prefix = format!("/{}", self.options.prefix.trim_matches('/'));
         Ok(match prefix.as_str() {
             DEFAULT_PREFIX | "/" => (store, None),
             _ if !has_stock_cluster(&*store, &prefix).await? => {
@@ -190,7 +149,6 @@ impl EtcdFlags {
     }
 
     /// Waits without a timeout until etcd serves a linearizable read, then opens the store.
-    #[doc(hidden)]
     pub async fn open_with_quorum(&self, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
         let config = self.config(urls)?;
         let mut outage = Outage::default();
@@ -222,7 +180,6 @@ pub(crate) async fn has_stock_cluster(store: &dyn Store, prefix: &str) -> Result
 }
 
 /// Rejects a store that a restore has only partly filled.
-#[doc(hidden)]
 pub async fn refuse_unfinished_restore(store: &dyn Store) -> Result<(), Failure> {
     match store.get(RESTORE_MARKER_KEY).await? {
         Some(_) => Err(ErrorKind::DataLoss

@@ -38,7 +38,6 @@ pub fn add(path: &Path, server: &str, ca_pem: &str, identity: &Identity, user: &
 }
 
 /// Updates the credentials that [`add`] wrote, and leaves the current context as it is.
-#[doc(hidden)]
 pub fn renew(
     path: &Path,
     server: &str,
@@ -50,7 +49,6 @@ pub fn renew(
 }
 
 /// Applies `change` to the `tls-server-name` of the kubeconfig cluster entry that has this CA.
-#[doc(hidden)]
 pub fn change_server_name(
     path: &Path,
     ca_pem: &str,
@@ -74,7 +72,6 @@ pub fn change_server_name(
 }
 
 /// Returns a notice for the user if kubectl is not on `PATH`.
-#[doc(hidden)]
 pub fn missing_kubectl_notice() -> Option<&'static str> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let is_missing = !std::env::split_paths(&path).any(|dir| dir.join("kubectl").is_file());
@@ -82,14 +79,12 @@ pub fn missing_kubectl_notice() -> Option<&'static str> {
 }
 
 /// Returns the indented lines that tell the user how to point kubectl to a kubeconfig.
-#[doc(hidden)]
 pub fn export_hint(path: &Path) -> String {
     let notice = missing_kubectl_notice().map(|notice| format!("  # {notice}\n")).unwrap_or_default();
     format!("{notice}  export KUBECONFIG={}", crate::output::shell::quote(path))
 }
 
 /// Reads a kubeconfig that is to be edited. A missing file is empty.
-#[doc(hidden)]
 pub fn read(path: &Path) -> Result<String, Failure> {
     // An edit would replace a device such as /dev/null.
     if path.exists() && !path.is_file() {
@@ -103,7 +98,6 @@ pub fn read(path: &Path) -> Result<String, Failure> {
 }
 
 /// Replaces a kubeconfig's text as [`add`] does, unless `change` returns `None`.
-#[doc(hidden)]
 pub fn edit(path: &Path, change: impl Fn(&str) -> Result<Option<String>, Failure>) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::from(format!("{}: {error}", path.display()));
     let path = link_target(path);
@@ -153,7 +147,6 @@ fn create_parents(path: &Path, owner: Option<FileOwner>) -> std::io::Result<()> 
 
 /// Atomically replaces a file, readable only by its owner. Even a power loss leaves either the old or the new
 /// content. An unchanged file is not written.
-#[doc(hidden)]
 pub fn replace(path: &Path, text: &str) -> std::io::Result<()> {
     if kube_shared_base::file::is_current(path, 0o600, text.as_bytes()) {
         return Ok(());

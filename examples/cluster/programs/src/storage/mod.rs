@@ -9,16 +9,13 @@
 //! | `etcd`, `etcd_member` | the client of an external etcd; an embedded member |
 //! | `corruption` | explains a store that cannot be opened |
 
-#[doc(hidden)]
 pub mod corruption;
-#[doc(hidden)]
 pub mod data_dir;
 pub(crate) mod dir_lock;
 pub mod etcd;
 pub(crate) mod etcd_member;
-#[doc(hidden)]
+#[expect(missing_docs, reason = "internal")]
 pub mod json_file;
 pub mod kubeconfig;
 pub(crate) mod private_dir;
-pub(crate) mod refusal;
 pub mod state_dir;

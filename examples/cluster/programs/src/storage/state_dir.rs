@@ -6,8 +6,7 @@ use kube_cluster_compose::Failure;
 
 use crate::storage::data_dir;
 pub use crate::storage::dir_lock::StateDir;
-#[doc(hidden)]
-pub use crate::storage::dir_lock::{IN_USE_PREFIX, holder, in_use_message, is_other_file_for};
+pub use crate::storage::dir_lock::{holder, in_use_message, is_other_file_for};
 use crate::storage::private_dir::{is_accessible_to_others, restrict};
 
 impl StateDir {
@@ -33,7 +32,6 @@ pub fn make_private(dir: &Path) -> Result<(), Failure> {
 }
 
 /// Runs the checks of [`make_private`] without changing anything.
-#[doc(hidden)]
 pub fn check(dir: &Path) -> Result<(), Failure> {
     if is_accessible_to_others(dir) { data_dir::check_component_dir(dir) } else { Ok(()) }
 }

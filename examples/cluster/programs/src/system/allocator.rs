@@ -51,7 +51,6 @@ fn set_purge_delay(milliseconds: std::ffi::c_long) {
 
 /// Releases the free memory that threads have cached, shortly after startup and then periodically. An idle
 /// thread would otherwise keep it forever.
-#[doc(hidden)]
 pub async fn collect_periodically() -> Infallible {
     let mut pause = Duration::from_secs(1);
     loop {

@@ -17,7 +17,6 @@ pub use crate::system::privileges::is_root;
 static NODE_IP: Mutex<Option<IpAddr>> = Mutex::new(None);
 
 /// The poll interval for host state that can change.
-#[doc(hidden)]
 pub const POLL: Duration = Duration::from_secs(2);
 
 /// Returns the hostname in lower case, as required for node names.
@@ -32,7 +31,6 @@ pub fn node_ip() -> IpAddr {
 }
 
 /// Pins the node IP so that all components in this process agree on it, even if DHCP changes the address.
-#[doc(hidden)]
 pub fn pin_node_ip(address: IpAddr) {
     *NODE_IP.lock() = Some(address);
 }
@@ -42,7 +40,6 @@ pub(crate) fn unpin_node_ip() {
 }
 
 /// Detects the node IP. Sends no packets, because connecting a UDP socket only looks up the route.
-#[doc(hidden)]
 pub fn find_node_ip() -> IpAddr {
     let routed = || {
         let socket = UdpSocket::bind("0.0.0.0:0")?;
@@ -56,14 +53,12 @@ pub fn find_node_ip() -> IpAddr {
 }
 
 /// Returns the node IP for a cluster whose primary IP family is IPv6.
-#[doc(hidden)]
 pub fn node_ipv6() -> Option<IpAddr> {
     let pinned = *NODE_IP.lock();
     pinned.filter(IpAddr::is_ipv6).or_else(find_node_ipv6)
 }
 
 /// Returns the source address of the default IPv6 route, else the first routable IPv6 address. Sends no packets.
-#[doc(hidden)]
 pub fn find_node_ipv6() -> Option<IpAddr> {
     let routed = || {
         let socket = UdpSocket::bind("[::]:0")?;
@@ -77,7 +72,6 @@ pub fn find_node_ipv6() -> Option<IpAddr> {
 
 /// Polls `read` and publishes changes until all receivers are dropped. `read` must be quick. If it returns
 /// `None`, the previous value is kept.
-#[doc(hidden)]
 pub fn follow<T>(read: impl Fn() -> Option<T> + Send + 'static) -> watch::Receiver<T>
 where
     T: Default + PartialEq + Send + Sync + 'static,

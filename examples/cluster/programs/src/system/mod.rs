@@ -10,12 +10,9 @@
 
 pub(crate) mod allocator;
 pub(crate) mod egress;
-#[doc(hidden)]
 pub mod home;
 pub mod host;
 pub(crate) mod privileges;
-#[doc(hidden)]
 pub mod process_state;
-#[doc(hidden)]
 pub mod systemd;
 pub(crate) mod tls_provider;

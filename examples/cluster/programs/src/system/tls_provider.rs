@@ -1,4 +1,4 @@
-//! The default TLS provider of our own binaries. Libraries leave that choice to the binary.
+//! The default TLS provider of a process whose `main` is one of ours. Other code leaves that choice to the program.
 
 use rustls::NamedGroup;
 use rustls::crypto::CryptoProvider;
@@ -6,7 +6,6 @@ use rustls::crypto::CryptoProvider;
 /// Installs a provider whose clients prefer X25519 to P-384, as Go's do, unless the process has one already.
 ///
 /// ring's provider prefers P-384, which costs a server several times the CPU when all nodes reconnect.
-#[doc(hidden)]
 pub fn install_tls_provider() {
     let _ = with_p384_last(kube_shared_transport::crypto_provider()).install_default();
 }

@@ -20,16 +20,11 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::CommandFactory;
-use kube_cluster_compose::Failure;
-use kube_cluster_machine::{self as machine, CustomBackends};
+use kube_cluster_machine::{CustomBackends, internal as machine};
 use kube_cluster_programs::stdio;
-use tokio_util::sync::CancellationToken;
 
-pub use command::Command;
-pub use flags::{
-    BuiltinComponent, Features, Flags, KubeletFlags, MaintenanceFlags, RoleOptions, SecondFamily, TypedRanges,
-};
-pub use kube_cluster_machine::{Runtime, Store};
+use command::Command;
+use flags::Flags;
 
 /// The subcommand that follows kind, also in its exit status 1 for a wrong command line.
 const KIND: &str = "kind";
@@ -83,9 +78,7 @@ impl CliRunner {
                 std::process::exit(if is_kind && status != 0 { 1 } else { status.into() })
             });
             command.exit_if_standalone();
-            (command.runtime(), command.log_setup(), move |shutdown| {
-                command.run_with(self.backends, shutdown)
-            })
+            (command.runtime(), command.log_setup(), move |shutdown| command.run(self.backends, shutdown))
         })
     }
 }
@@ -99,25 +92,11 @@ fn command_line() -> Vec<OsString> {
     arguments
 }
 
-/// Starts a cluster, prints its progress, and runs it until `shutdown` is cancelled.
-///
-/// # Errors
-/// Returns an error if a component fails to start, or fails while running.
-pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
-    run_with(flags, CustomBackends::default(), shutdown).await
-}
-
-async fn run_with(
-    flags: Flags,
-    backends: CustomBackends,
-    shutdown: CancellationToken,
-) -> Result<(), Failure> {
-    let certificates_only = flags.certificates_only;
-    let clean = flags.clean;
-    let config = assign!(machine::MachineConfig::try_from(flags)?; backends);
-    match (certificates_only, clean) {
-        (true, _) => machine::write_certificates(config),
-        (false, true) => machine::clean(config).await,
-        (false, false) => machine::run(config, shutdown).await,
+/// For the test that generates the manual's flag reference.
+#[doc(hidden)]
+pub mod internal {
+    /// Returns clap's definition of `cluster`.
+    pub fn definition() -> clap::Command {
+        <super::Command as clap::CommandFactory>::command()
     }
 }

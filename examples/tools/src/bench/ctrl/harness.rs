@@ -11,7 +11,7 @@ use http::{Method, Request};
 use hyper::body::Incoming;
 use kube::Client;
 use kube_api::{ApiServer, User};
-use kube_cluster::cli::served;
+use kube_cluster_programs::served;
 use kube_store::MemoryStore;
 use serde_json::Value;
 use tempfile::TempDir;

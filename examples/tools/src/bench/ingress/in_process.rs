@@ -10,7 +10,7 @@ use k8s_openapi::api::networking::v1::Ingress;
 use kube::api::PostParams;
 use kube::{Api, Client};
 use kube_api::{ApiServer, User};
-use kube_cluster::cli::cores::PerCoreRuntimes;
+use kube_cluster_compose::cores::PerCoreRuntimes;
 use kube_netproxy_ingress::{Config, IngressProxy};
 use kube_store::MemoryStore;
 use serde_json::{from_value, json};

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use kube_cluster::cli::cores::PerCoreRuntimes;
+use kube_cluster_compose::cores::PerCoreRuntimes;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{ADDRESS, ClientProtocol, ProxyUnderTest, cpu_time_of_threads};

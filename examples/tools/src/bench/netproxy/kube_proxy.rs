@@ -14,7 +14,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client};
 use kube_api::{ApiServer, User};
-use kube_cluster::cli::served;
+use kube_cluster_programs::served;
 use kube_store::MemoryStore;
 use serde_json::{from_value, json};
 use tempfile::TempDir;

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kube_cluster::cli::machine;
+use kube_cluster_programs::host;
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
@@ -82,7 +82,7 @@ impl BenchEnvironment {
 
 /// Re-executes this binary with the same arguments in the benchmark's namespaces.
 pub(crate) async fn run_in_namespaces(shutdown: CancellationToken) -> Result<(), Failure> {
-    if !machine::is_root() {
+    if !host::is_root() {
         return Err("this benchmark needs root".into());
     }
     let dir = tempfile::Builder::new().prefix("bench-node-").tempdir()?;

@@ -259,7 +259,7 @@ mod tests {
         let cluster = ControlPlane::Cluster("cluster".into());
         let upstream = ControlPlane::Upstream("bin".into());
 
-        assert_eq!(phases(&cluster, "--patience=5"), Phase::value_variants());
+        assert_eq!(phases(&cluster, "--timeout=5"), Phase::value_variants());
         assert_eq!(phases(&cluster, "--stop-after=create"), [Join, Idle, Create]);
         assert_eq!(phases(&cluster, "--no-faults"), [Join, Idle, Create, Update, Lists, Backup, Delete]);
         assert_eq!(phases(&upstream, "--stop-after=restart"), [Join, Idle, Create, Update, Lists]);

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use kube_cluster::cli::served;
+use kube_cluster_programs::served;
 use kube_sched::testing::BenchWorkload;
 use tokio_util::sync::CancellationToken;
 

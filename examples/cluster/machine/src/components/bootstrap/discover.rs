@@ -139,7 +139,7 @@ pub(crate) async fn identity(
 
     let servers = servers.clone();
     let connect = move |config| Ok(servers.client(config));
-    node_identity::obtain_with(&kubeconfig_path, bootstrap, &config, connect)
+    node_identity::obtain(&kubeconfig_path, bootstrap, &config, connect)
         .await
         .map_err(|error| certificate_request_error(joined, &error))
 }

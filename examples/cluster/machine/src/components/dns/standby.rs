@@ -21,7 +21,6 @@ use tokio::time::{Instant, sleep};
 
 use super::sockets::{DnsSockets, check_peer};
 use crate::host::dns_standby::PROGRAM;
-use crate::state::history::DataDirState;
 
 /// The first process only starts the second and exits, so that `cluster` has no child to reap after an `exec`.
 pub(super) const DETACH: &str = "detach";
@@ -104,10 +103,7 @@ async fn serve(
 }
 
 fn is_needed(data_dir: &Path, downtime: Duration) -> bool {
-    // An earlier release cannot take over the sockets and needs the port to be free.
-    let is_rolled_back =
-        DataDirState::read(data_dir).is_ok_and(|state| !state.version.is_empty() && !state.takes_over_dns);
-    data_dir.exists() && !is_rolled_back && (downtime < RESTART_PERIOD || has_pods(data_dir))
+    data_dir.exists() && (downtime < RESTART_PERIOD || has_pods(data_dir))
 }
 
 /// The in-process components have pod directories too, but no sandbox, and UIDs without hyphens like all static pods.
@@ -151,20 +147,16 @@ async fn hand_over(sockets: &DnsSockets) -> io::Result<(u8, tokio::net::UnixStre
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::history;
 
     #[test]
-    fn dns_standby_ends_without_pods_or_data_directory_and_for_earlier_release() {
+    fn dns_standby_ends_without_pods_or_data_directory() {
         let dir = tempfile::tempdir().unwrap();
         let needed = || [Duration::ZERO, RESTART_PERIOD].map(|downtime| is_needed(dir.path(), downtime));
         let add_pod = |uid| std::fs::create_dir_all(dir.path().join("kubelet/pods").join(uid)).unwrap();
         add_pod("20ca2a9bfb0f105b758dae1fe2f86998");
         assert_eq!(needed(), [true, false]);
         add_pod("20ca2a9b-fb0f-405b-858d-ae1fe2f86998");
-        DataDirState::default().write(dir.path()).unwrap();
         assert_eq!(needed(), [true, true]);
-        std::fs::write(dir.path().join(history::FILE), r#"{"format": 3, "version": "0.1.0"}"#).unwrap();
-        assert_eq!(needed(), [false, false]);
         std::fs::remove_dir_all(dir.path()).unwrap();
         assert_eq!(needed(), [false, false]);
     }

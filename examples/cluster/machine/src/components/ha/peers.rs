@@ -1,7 +1,7 @@
 //! Decides from the state of the other control plane nodes whether this node may safely continue without
 //! them. Does no I/O.
 
-use crate::host::refusal::Refusal;
+use kube_cluster_programs::failure::Refusal;
 
 /// The state of another voting member, as seen from this machine.
 #[derive(Clone, Debug, PartialEq)]

@@ -125,7 +125,7 @@ pub(crate) async fn check_static_pod_runtime(node: &LocalNode) -> Result<(), Fai
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{CustomBackends, MachineConfig, Runtime, Store};
+    use crate::config::{CustomBackends, MachineConfig, RuntimeChoice, StoreChoice};
 
     type MachineConfigMutator = fn(&mut MachineConfig);
 
@@ -133,8 +133,8 @@ mod tests {
     async fn promote_with(change: MachineConfigMutator) -> Result<ControlPlaneMembership, Failure> {
         let dir = tempfile::tempdir().unwrap();
         let mut machine = MachineConfig::new(dir.path());
-        machine.node.runtime = Some(Runtime::Embedded);
-        machine.node.ip = Some([192, 0, 2, 1].into());
+        machine.node.runtime = Some(RuntimeChoice::Embedded);
+        machine.node.ips = vec![[192, 0, 2, 1].into()];
         change(&mut machine);
         let spec = PromotionSpec::new(&machine, &LocalNode::detect(&machine));
         tokio::spawn(async move { await_promotion(&spec).await });
@@ -149,11 +149,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn conversion_to_ha_control_plane_succeeds_or_names_obstacle() {
-        let first = promote_with(|machine| machine.control_plane.secure_port = 7443).await.unwrap();
+        let first = promote_with(|machine| machine.control_plane.secure_port = Some(7443)).await.unwrap();
         let second = first.for_joining_node("two", [192, 0, 2, 2].into());
         assert_eq!(second.apply(MachineConfig::new("/data")).unwrap().server(), "https://192.0.2.2:7443");
         let obstacles: [(MachineConfigMutator, &str); 4] = [
-            (|machine| machine.control_plane.store = Store::Memory, "embedded store"),
+            (|machine| machine.control_plane.store = StoreChoice::Memory, "embedded store"),
             (|machine| machine.control_plane.simulated_nodes = 1, "--nodes"),
             (|machine| machine.backends = CustomBackends::default().wrap_store(|store| store), "own store"),
             (|machine| machine.control_plane.advertise_address = Some([127, 0, 0, 1].into()), "an address"),

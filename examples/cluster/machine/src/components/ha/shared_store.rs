@@ -7,12 +7,12 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::DynamicObject;
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::failure::{ErrorKind, Refusal};
 use kube_store::{RangeRequest, Store, StoreExt};
 
 use super::promotion::wait_for_leader;
 use super::{LEASE, retry_for};
 use crate::host::local_node::LocalNode;
-use crate::host::refusal::{Refusal, STORE_FLAGS};
 use crate::resolve::specs::ControlPlaneSpec;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::shared_keys::SharedKeys;
@@ -34,10 +34,8 @@ pub(crate) async fn prove_same(store: &dyn Store, client: &Client) -> Result<(),
         if has_lease(store, &leases.get(LEASE).await?).await? {
             return Ok(());
         }
-        let message = format!(
-            "this machine does not see the cluster's store, but another one or a copy: check {STORE_FLAGS}"
-        );
-        Err(Refusal::Final(message).into())
+        let message = "this machine does not see the cluster's store, but another one or a copy: check --store and --etcd-prefix";
+        Err(ErrorKind::WrongStore.because(message))
     })
     .await
 }
@@ -68,11 +66,10 @@ pub(crate) async fn admit(store: &dyn Store, node: &LocalNode) -> Result<(), Fai
     match store.get(CONTROL_PLANE_KEY).await? {
         Some(marker) if marker.value == token => Ok(()),
         None if is_promotion => Ok(store.put(CONTROL_PLANE_KEY, token.to_owned()).await.map(drop)?),
-        _ => Err(Refusal::Final(format!(
-            "the store does not hold this cluster: check {STORE_FLAGS}; if it was restored, run \
-             `cluster leave --force` and join again"
-        ))
-        .into()),
+        _ => Err(ErrorKind::WrongStore.because(
+            "the store does not hold this cluster: check --store and --etcd-prefix; if it was restored, run \
+             `cluster leave --force` and join again",
+        )),
     }
 }
 

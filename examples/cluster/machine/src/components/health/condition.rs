@@ -17,7 +17,6 @@ const MAX_CONDITIONS: usize = 32;
 static BUILD: OnceLock<&str> = OnceLock::new();
 
 /// Sets the text that identifies this program's build to other machines. The first call wins.
-#[doc(hidden)]
 pub fn set_build(version: &'static str) {
     BUILD.get_or_init(|| version);
 }

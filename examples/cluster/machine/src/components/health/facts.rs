@@ -60,20 +60,19 @@ pub(crate) struct BackupFacts {
 /// The status of a machine's store.
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct StoreFacts {
+pub(crate) struct StoreFacts {
     /// The current revision.
-    pub revision: u64,
+    pub(crate) revision: u64,
     /// The bytes that count against the quota.
-    pub size_bytes: u64,
+    pub(crate) size_bytes: u64,
     /// Zero if there is no quota.
-    pub quota_bytes: u64,
+    pub(crate) quota_bytes: u64,
     /// Whether the store has a quorum.
-    pub has_quorum: bool,
+    pub(crate) has_quorum: bool,
     /// The etcd members.
-    pub members: Vec<MemberFacts>,
+    pub(crate) members: Vec<MemberFacts>,
     /// The errors and alarms of etcd's status response.
-    pub errors: Vec<String>,
+    pub(crate) errors: Vec<String>,
     /// The largest namespaces in descending order, if the store is nearly full and the API server names them.
     #[serde(skip)]
     pub(crate) largest_namespaces: Vec<NamespaceUsage>,
@@ -90,17 +89,16 @@ pub(crate) struct NamespaceUsage {
 
 /// The status of an etcd member.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
-pub struct MemberFacts {
+pub(crate) struct MemberFacts {
     /// The member's name.
-    pub name: String,
+    pub(crate) name: String,
     /// The member ID in hexadecimal.
-    pub id: String,
+    pub(crate) id: String,
     /// The URL at which its peers reach it.
     #[serde(rename = "peerURL")]
-    pub peer_url: String,
+    pub(crate) peer_url: String,
     /// Its role, as seen from this machine.
-    pub state: MemberState,
+    pub(crate) state: MemberState,
     #[serde(skip)]
     pub(crate) address: Option<IpAddr>,
     #[serde(skip)]
@@ -110,8 +108,7 @@ pub struct MemberFacts {
 /// The Raft role of an etcd member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum MemberState {
+pub(crate) enum MemberState {
     /// The leader.
     Leader,
     /// A voter that is not the leader.

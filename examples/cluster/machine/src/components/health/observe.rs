@@ -271,7 +271,7 @@ async fn builds(client: &Client) -> Result<BTreeMap<String, String>, Failure> {
     let nodes = objects::all::<Node>(client).list(&ListParams::default().labels(CONTROL_PLANE_LABEL)).await?;
     let builds = nodes.iter().map(|node| {
         let build = MachineHealth::of_node(&node.metadata).map(|health| health.build);
-        (node.name_any(), build.unwrap_or_else(|| "an earlier release".to_owned()))
+        (node.name_any(), build.unwrap_or_else(|| "unknown".to_owned()))
     });
     Ok(builds.collect())
 }

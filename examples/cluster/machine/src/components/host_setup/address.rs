@@ -14,7 +14,7 @@ use kube_shared_transport::host_network;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::config::ClusterCidrs;
+use crate::config::ResolvedCidrs;
 use crate::host::addresses::{self, detect_node_ip, select_node_ip};
 use crate::resolve::ranges;
 use crate::resolve::specs::AddressSpec;
@@ -105,7 +105,7 @@ fn fallbacks(spec: &AddressSpec, host: &HostNetwork) -> LoopbackFallbacks {
 }
 
 /// Watches the host networks that lie within the CIDRs that the service proxy handles.
-pub(crate) fn watch_overlapping_networks(ranges: &ClusterCidrs) -> watch::Receiver<Vec<IpNet>> {
+pub(crate) fn watch_overlapping_networks(ranges: &ResolvedCidrs) -> watch::Receiver<Vec<IpNet>> {
     host::networks_within(ranges.proxied_cidrs())
 }
 

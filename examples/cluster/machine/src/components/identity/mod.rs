@@ -20,10 +20,10 @@ use std::path::Path;
 
 use kube::Client;
 use kube_cluster_compose::{Failure, TaskSupervisor};
+use kube_cluster_programs::failure::ErrorKind;
 
 use super::health::Reason;
 use crate::host::local_node::LocalNode;
-use crate::host::refusal::Refusal;
 use crate::state::history::{DataDirState, StartRefusal};
 
 pub(crate) use cluster::{ClusterCheck, ClusterMismatch};
@@ -59,7 +59,8 @@ fn stand_down(dir: &Path, reason: Reason, cause: String) -> Failure {
         tracing::warn!(%error, "failed to record why the machine stops");
     }
 
-    Refusal::Final(condition.message()).into()
+    let kind = if reason == Reason::ForeignCluster { ErrorKind::WrongStore } else { ErrorKind::Refused };
+    kind.because(condition.message())
 }
 
 #[cfg(test)]

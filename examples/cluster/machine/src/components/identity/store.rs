@@ -32,7 +32,7 @@ enum Admission {
 pub(crate) async fn admit(store: &dyn Store, spec: &StoreSpec) -> Result<bool, Failure> {
     let dir = &spec.data_dir;
     let is_custom = spec.custom.is_some();
-    if spec.kind == config::Store::Memory && !is_custom {
+    if spec.kind == config::StoreChoice::Memory && !is_custom {
         return Ok(true);
     }
 

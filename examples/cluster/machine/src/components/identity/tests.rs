@@ -119,7 +119,7 @@ async fn clone_stands_down_while_lease_is_renewed_and_takes_over_afterwards() {
 
     let mut config = MachineConfig::new(dir.path());
     config.node.name = Some("n".into());
-    config.node.ip = Some([192, 0, 2, 2].into());
+    config.node.ips = vec![[192, 0, 2, 2].into()];
     let clone = LocalNode::detect(&config);
 
     let original = async {

@@ -19,6 +19,7 @@ use kube_api::pki::Pki;
 use kube_api::serve::{TlsLimits, write_process_metrics};
 use kube_cluster_compose::{ComponentAssembler, Failure, Node, RunningNode, volumes};
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
+use kube_cluster_programs::node_role::images;
 use kube_cluster_programs::node_role::{bind, wildcard_address};
 use kube_cluster_programs::pod_validation;
 use kube_cluster_programs::progress::Progress;
@@ -191,7 +192,8 @@ fn kubelet_config(spec: &KubeletSpec, role: &ControlPlaneHosting<'_>) -> Result<
         spec.node.name.clone(),
         spec.node.ips(),
     );
-    config.credential_providers = spec.images.credential_providers().with_kind(ErrorKind::InvalidConfig)?;
+    config.credential_providers =
+        images::credential_providers(&spec.images).with_kind(ErrorKind::InvalidConfig)?;
 
     match role {
         ControlPlaneHosting::Worker { cluster_dns, .. } => {

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use kube_cluster_compose::{Failure, NetworkPolicyEnforcer, TaskSupervisor};
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
-use kube_cluster_programs::node_role::{pod_network, pod_network_with};
+use kube_cluster_programs::node_role::cni;
+use kube_cluster_programs::node_role::pod_network;
 use kube_cluster_programs::progress::Progress;
 use kube_ctrl_informer::next_poll;
 use kube_node::adapter::cni::CniServer;
@@ -33,7 +34,7 @@ pub(crate) async fn select_network(spec: &PodNetworkSpec, progress: &Progress) -
             Err(ErrorKind::InvalidConfig.because("--cni-timeout is for the embedded runtime"))
         }
         RuntimeKind::Cri(_) if spec.cni.is_chaining() && spec.cni.is_on() => {
-            spec.cni.check().with_kind(ErrorKind::InvalidConfig)
+            cni::check(&spec.cni).with_kind(ErrorKind::InvalidConfig)
         }
         RuntimeKind::Cri(socket) => cni_plugin::reconcile(spec, socket, progress).await,
         RuntimeKind::Embedded | RuntimeKind::Fake | RuntimeKind::Custom => Ok(()),
@@ -49,7 +50,7 @@ pub(crate) async fn select_network(spec: &PodNetworkSpec, progress: &Progress) -
 }
 
 fn built_in(spec: &PodNetworkSpec) -> Result<RoutedNetwork, Failure> {
-    pod_network_with(&spec.node.data_dir, &spec.node.ranges.cluster_cidrs(), mesh::mtu(spec)?)
+    pod_network(&spec.node.data_dir, &spec.node.ranges.cluster_cidrs(), Some(mesh::mtu(spec)?))
 }
 
 fn wrap_network(
@@ -68,13 +69,13 @@ pub(super) async fn embedded(
 ) -> Result<Arc<dyn NetworkPlugin>, Failure> {
     let dir = &spec.node.data_dir;
     if !spec.cni.is_chaining() {
-        let network = spec.cni.choose(dir, built_in(spec)?).await?;
+        let network = cni::choose(&spec.cni, dir, built_in(spec)?).await?;
         cni_plugin::uninstall(dir)?;
         return Ok(wrap_network(spec, network, policies));
     }
 
     // Policies then hold from the first packet, also one that a later plugin of the chain sends.
-    let network = spec.cni.chain(dir, wrap_network(spec, Arc::new(built_in(spec)?), policies)).await?;
+    let network = cni::chain(&spec.cni, dir, wrap_network(spec, Arc::new(built_in(spec)?), policies)).await?;
     supervisor.spawn_until_shutdown("CNI plugin", network.listen(&dir.join(cni_plugin::SOCKET))?);
     cni_plugin::install_for_embedded(spec)?;
     Ok(Arc::new(network))
@@ -128,6 +129,6 @@ pub(crate) async fn wait_for_node(
 
 /// Removes the CNI plugin, and the IP leases of pods that a CRI runtime removed while this process was down.
 pub(crate) async fn clean(data_dir: &Path) -> Result<(), Failure> {
-    pod_network(data_dir, &[])?.gc(&[]).await?;
+    pod_network(data_dir, &[], None)?.gc(&[]).await?;
     cni_plugin::uninstall(data_dir)
 }

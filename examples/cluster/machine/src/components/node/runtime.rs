@@ -4,23 +4,24 @@ use std::sync::Arc;
 
 use kube_cluster_compose::wrap::WrapperAdapter;
 use kube_cluster_compose::{Failure, NetworkPolicyEnforcer, TaskSupervisor};
+use kube_cluster_programs::node_role::images;
 use kube_cluster_programs::node_role::open_cri;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{containerd, demo_image};
 use kube_netproxy::Nftables;
 use kube_node::Clock;
 use kube_node::runtime::fake::FakeRuntime;
-use kube_node::seam::{Runtime as Seam, SandboxFilter};
+use kube_node::seam::{Runtime, SandboxFilter};
 
 use super::bridge_check::BridgeCheck;
 use super::pod_network;
 use crate::config::backends::OpenedRuntime;
-use crate::config::{Runtime, RuntimeKind};
+use crate::config::{RuntimeChoice, RuntimeKind};
 use crate::resolve::specs::RuntimeSpec;
 use crate::state::last_runtime;
 
 pub(crate) struct NodeRuntime {
-    pub(crate) runtime: Arc<dyn Seam>,
+    pub(crate) runtime: Arc<dyn Runtime>,
     /// The NetworkPolicy enforcer. New pods wait until their policies are applied.
     pub(super) policies: Option<NetworkPolicyEnforcer>,
 }
@@ -50,10 +51,13 @@ fn attach_custom(
     opened: &OpenedRuntime,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
-) -> Result<Arc<dyn Seam>, Failure> {
+) -> Result<Arc<dyn Runtime>, Failure> {
     let node = &spec.network.node;
     if node.runtime == RuntimeKind::Custom {
-        supervisor.spawn_until_shutdown("images", spec.images.beside_cri(&node.data_dir, &*opened.runtime)?);
+        supervisor.spawn_until_shutdown(
+            "images",
+            images::beside_cri(&spec.images, &node.data_dir, &*opened.runtime)?,
+        );
     }
     last_runtime::save_custom(&node.data_dir, opened)?;
 
@@ -67,12 +71,12 @@ async fn open_built_in(
     policies: Option<&NetworkPolicyEnforcer>,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
-) -> Result<Arc<dyn Seam>, Failure> {
+) -> Result<Arc<dyn Runtime>, Failure> {
     let node = &spec.network.node;
     Ok(match &node.runtime {
         RuntimeKind::Embedded => {
             let network = pod_network::embedded(&spec.network, policies, supervisor).await?;
-            let (runtime, images) = spec.images.open_embedded(&node.data_dir, network).await?;
+            let (runtime, images) = images::open_embedded(&spec.images, &node.data_dir, network).await?;
             supervisor.spawn_until_shutdown("images", images);
             if spec.needs_own_image {
                 demo_image::build_roles(runtime.image_store()).await?;
@@ -81,19 +85,20 @@ async fn open_built_in(
             let adopted = runtime.sandboxes(&SandboxFilter::default()).await?.len();
 
             progress.ready("containers", &format!("embedded runtime, {adopted} pods adopted"));
-            last_runtime::save(&node.data_dir, &Runtime::Embedded)?;
+            last_runtime::save(&node.data_dir, &RuntimeChoice::Embedded)?;
             Arc::new(runtime)
         }
         RuntimeKind::Fake => {
             progress.ready("containers", "simulated");
-            last_runtime::save(&node.data_dir, &Runtime::Fake)?;
+            last_runtime::save(&node.data_dir, &RuntimeChoice::Fake)?;
             Arc::new(FakeRuntime::new(Clock::system(), Vec::new()))
         }
         RuntimeKind::Cri(socket) => {
             let runtime = open_cri(socket, spec.cgroup_driver).await?;
             let runtime = pod_network::attach_to_cri(&spec.network, runtime, policies, supervisor)?;
 
-            supervisor.spawn_until_shutdown("images", spec.images.beside_cri(&node.data_dir, &runtime)?);
+            supervisor
+                .spawn_until_shutdown("images", images::beside_cri(&spec.images, &node.data_dir, &runtime)?);
             if spec.needs_own_image {
                 containerd::import_roles(socket, &*runtime.images()).await?;
             }
@@ -108,7 +113,7 @@ async fn open_built_in(
                     .say(&format!("  it has no pod network yet, for which the node waits: {}", info.message));
             }
 
-            last_runtime::save(&node.data_dir, &Runtime::Cri(socket.clone()))?;
+            last_runtime::save(&node.data_dir, &RuntimeChoice::Cri(socket.clone()))?;
             Arc::new(runtime)
         }
         RuntimeKind::Custom => return Err("this program's own runtime has not been opened".into()),

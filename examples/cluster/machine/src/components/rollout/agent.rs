@@ -20,7 +20,7 @@ use crate::components::restart::RestartRequest;
 use crate::components::settings::SettingsFollower;
 use crate::components::static_pods::generated_roles;
 use crate::components::virtual_ips;
-use crate::config::{ComponentOptions, RuntimeKind, Store, kubelet};
+use crate::config::{ComponentOptions, RuntimeKind, StoreChoice, kubelet};
 use crate::host::executable;
 use crate::resolve::rollout::{check, headroom};
 use crate::resolve::settings::SettingsSpec;
@@ -80,7 +80,7 @@ impl<'s> RolloutAgent<'s> {
 
     /// Runs until the machine must restart, and returns the [`RestartRequest`].
     pub(crate) async fn run(mut self) -> Failure {
-        if self.spec.store.kind == Store::Memory {
+        if self.spec.store.kind == StoreChoice::Memory {
             return std::future::pending().await;
         }
 

@@ -41,14 +41,9 @@ pub(crate) struct RolloutApi(pub(crate) Client);
 
 impl RolloutApi {
     pub(crate) async fn read(&self) -> Result<StoredRollout, Failure> {
-        let request = async {
-            match self.maps().get_opt(CONFIG_MAP).await {
-                // A control plane of an earlier release does not let workers read it.
-                Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
-                read => read,
-            }
+        let Some(map) = bounded(self.maps().get_opt(CONFIG_MAP)).await? else {
+            return Ok(StoredRollout::default());
         };
-        let Some(map) = bounded(request).await? else { return Ok(StoredRollout::default()) };
 
         let text = |key: &str| map.data["data"][key].as_str();
         Ok(StoredRollout {

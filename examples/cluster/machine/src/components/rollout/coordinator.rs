@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::api::{RolloutApi, StoredRollout, bounded};
 use super::{plan, verdict};
 use crate::components::{settings, virtual_ips};
-use crate::config::Store;
+use crate::config::StoreChoice;
 use crate::resolve::rollout::{Proposal, headroom};
 use crate::resolve::settings::SettingsSpec;
 use crate::state::fence;
@@ -29,7 +29,7 @@ pub(super) struct RolloutCoordinator<'s> {
 
 /// Checks a starting machine's change against the current Nodes, before it announces addresses or deletes objects.
 pub(crate) async fn propose_at_start(spec: &SettingsSpec, admin: Client) {
-    if spec.store.kind == Store::Memory {
+    if spec.store.kind == StoreChoice::Memory {
         return;
     }
 

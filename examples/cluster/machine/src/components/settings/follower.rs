@@ -9,7 +9,7 @@ use kube_ctrl_informer::outage::{self, Outage};
 use tokio::time::{Instant, timeout};
 
 use crate::components::restart::RestartRequest;
-use crate::config::Store;
+use crate::config::StoreChoice;
 use crate::config::settings::DeclaredSettings;
 use crate::resolve::rollout::{SWITCH_TOGETHER, with_trial};
 use crate::resolve::settings::{SettingsSpec, committed};
@@ -78,7 +78,7 @@ impl<'s> SettingsFollower<'s> {
     /// full, because the machine would stop and not start again.
     async fn changed_names(&mut self) -> Option<Vec<String>> {
         self.is_current = false;
-        if self.spec.store.kind == Store::Memory {
+        if self.spec.store.kind == StoreChoice::Memory {
             return None;
         }
         let dir = &self.spec.node.data_dir;

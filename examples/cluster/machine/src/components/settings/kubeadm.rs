@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::components::node::proxy;
-use crate::config::Store;
+use crate::config::StoreChoice;
 use crate::config::store_spec::StoreSpec;
 use crate::host::local_node::LocalNode;
 
@@ -15,10 +15,10 @@ pub(super) fn local_paths(spec: &StoreSpec) -> Value {
 
     fields["etcd"] = match &spec.kind {
         _ if spec.custom.is_some() => return fields,
-        Store::Memory => return fields,
-        Store::Etcd(urls) => json!({"external": {"endpoints": urls}}),
-        Store::RocksDb => json!({"local": {"dataDir": dir("rocksdb")}}),
-        Store::Embedded => json!({"local": {"dataDir": dir("store")}}),
+        StoreChoice::Memory => return fields,
+        StoreChoice::Etcd(urls) => json!({"external": {"endpoints": urls}}),
+        StoreChoice::RocksDb => json!({"local": {"dataDir": dir("rocksdb")}}),
+        StoreChoice::Embedded => json!({"local": {"dataDir": dir("store")}}),
     };
     fields
 }
@@ -38,7 +38,7 @@ mod tests {
     fn published_kubeadm_config_reflects_flags() {
         let machine = MachineConfig::example(|machine| {
             (machine.data_dir, machine.control_plane.store) =
-                ("/d".into(), Store::Etcd(vec!["http://a:1".into()]))
+                ("/d".into(), StoreChoice::Etcd(vec!["http://a:1".into()]))
         });
         let etcd = json!({"external": {"endpoints": ["http://a:1"]}});
         assert_eq!(
@@ -48,6 +48,6 @@ mod tests {
         let map = proxy(&LocalNode::detect(&machine));
         let text = map["data"]["config.conf"].as_str().expect("a document");
         let read = kube_netproxy::Settings::from_yaml(text).expect("settings");
-        assert_eq!(read.proxy.cluster_cidrs, [machine.ranges.pods]);
+        assert_eq!(read.proxy.cluster_cidrs, [machine.cidrs().pods]);
     }
 }

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use kube::Client;
 use kube_cluster_compose::{ComponentAssembler, Failure, objects};
 
-use crate::config::ClusterSettings;
+use crate::config::ResolvedSettings;
 use crate::config::settings::DeclaredSettings;
 use crate::resolve::setting_owners::SettingChangeNotice;
 use crate::resolve::settings::{SettingsSpec, committed};
@@ -38,7 +38,7 @@ pub(crate) async fn write(
         .and_then(|(cluster, kubelet)| PublishedSettings::read(cluster, kubelet).ok());
 
     for field in
-        stored.iter().flat_map(|stored| ClusterSettings::default().read_kubelet_fields(&stored.kubelet))
+        stored.iter().flat_map(|stored| ResolvedSettings::default().read_kubelet_fields(&stored.kubelet))
     {
         tracing::warn!("{field} in kube-system/{} is invalid, and is replaced", KUBELET.0);
     }

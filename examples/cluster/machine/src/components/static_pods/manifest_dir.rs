@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
+use kube_cluster_programs::node_role::last_pod_network;
 use kube_cluster_programs::node_role::open_embedded;
 use kube_node::adapter::cri::CriRuntime;
 use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
@@ -144,10 +145,12 @@ pub(crate) async fn stop(node: &LocalNode, components: &[&str]) -> Result<bool, 
     }
 
     let runtime: Box<dyn Runtime> = match LastRuntime::read(&node.data_dir) {
-        Some(LastRuntime::Known(config::Runtime::Cri(socket))) => {
+        Some(LastRuntime::Known(config::RuntimeChoice::Cri(socket))) => {
             Box::new(CriRuntime::connect(&socket).await?)
         }
-        _ => Box::new(open_embedded(&node.data_dir, &[node.ranges.pods]).await?),
+        _ => Box::new(
+            open_embedded(&node.data_dir, last_pod_network(&node.data_dir, &[node.ranges.pods])?).await?,
+        ),
     };
 
     for role in roles {

@@ -26,7 +26,7 @@ use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::reach::proxy;
 use kube_cluster_programs::state_dir::make_private;
 use kube_cluster_programs::{demo_image, etcd_member};
-use kube_node::seam::Runtime as Seam;
+use kube_node::seam::Runtime;
 
 use super::control_plane::{ControlPlaneHandle, machine_controllers};
 use super::gateway_forwarding::GatewayForwarding;
@@ -213,7 +213,7 @@ async fn join_etcd_cluster(
 }
 
 /// Returns the ID of the control plane image, which differs between builds.
-async fn build_id(runtime: &dyn Seam) -> Result<String, Failure> {
+async fn build_id(runtime: &dyn Runtime) -> Result<String, Failure> {
     let image =
         runtime.images().status(demo_image::ROLES).await?.ok_or("the image of this program is missing")?;
     let id = image.id.rsplit(':').next().unwrap_or_default();

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::manifest_patch::{manifest_patches, patch_manifest};
 use super::{ROLES, manifest_dir, manifest_params};
-use crate::config::{BuiltinComponent, MachineConfig, Store};
+use crate::config::{BuiltinComponent, MachineConfig, StoreChoice};
 use crate::host::local_node::LocalNode;
 use crate::resolve::settings::SettingSources;
 use crate::resolve::specs::{ControlPlaneArguments, StaticPodsSpec};
@@ -16,7 +16,7 @@ fn static_pod_manifests_match_snapshots() {
     let dir = tempfile::tempdir().unwrap();
     let machine = MachineConfig::example(|machine| {
         machine.data_dir = "DATA_DIR".into();
-        machine.node.ip = Some([192, 0, 2, 1].into());
+        machine.node.ips = vec![[192, 0, 2, 1].into()];
         machine.roles.store_quota = Some(1 << 30);
         machine.roles.kube_apiserver_arg = vec!["--event-ttl=2h".into()];
         machine.roles.kube_controller_manager_arg = vec!["--node-monitor-grace-period=20s".into()];
@@ -60,7 +60,7 @@ fn manifest_patch_tracks_options_and_keeps_manual_edits() {
     let container = json!({"image": kube_cluster_programs::demo_image::ROLES, "command": ["kube-apiserver", "--authorization-mode=RBAC", "--v=2"]});
     let edited = json!({"metadata": {}, "spec": {"containers": [container], "volumes": [{"name": "mine"}]}})
         .to_string();
-    let plain = MachineConfig::example(|machine| machine.control_plane.store = Store::Memory);
+    let plain = MachineConfig::example(|machine| machine.control_plane.store = StoreChoice::Memory);
     let with = |text: &str, machine: &MachineConfig| {
         patch_manifest(
             text.to_owned(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use http::Uri;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::binaries::kube_apiserver::install_egress_selector;
+use kube_cluster_programs::etcd::EtcdConnector;
 use kube_node::network::host::HostNetwork;
 use kube_store::Store;
 
@@ -14,14 +15,14 @@ use crate::state::membership::ControlPlaneMembership;
 
 pub(super) async fn open(spec: &StoreSpec, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
     let dialer = install_egress_selector(spec.egress_selector_file.as_deref())?;
-    let flags = spec.etcd.with_dialer(dialer);
+    let etcd = EtcdConnector::new(spec.etcd.clone(), dialer);
     if ControlPlaneMembership::read(&spec.data_dir)?.is_none() {
-        return flags.open(urls).await;
+        return etcd.open(urls).await;
     }
 
     // After a power failure, the machines of the other etcd members may come back at any time.
     let host = HostNetwork::read()?;
-    flags.open_with_quorum(&local_first(urls, |address| host.has(address))).await
+    etcd.open_with_quorum(&local_first(urls, |address| host.has(address))).await
 }
 
 /// Prefers a member on this machine. If all API servers used one member, its loss would stall them all.

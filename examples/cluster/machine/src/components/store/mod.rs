@@ -13,9 +13,9 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::corruption;
 use kube_cluster_programs::etcd_member::MAX_REQUEST_BYTES;
 use kube_cluster_programs::progress::Progress;
-use kube_store::{Config, EmbeddedStore, MemoryStore, Store as Backend};
+use kube_store::{Config, EmbeddedStore, MemoryStore, Store};
 
-use crate::config::Store;
+use crate::config::StoreChoice;
 use crate::config::store_spec::StoreSpec;
 use crate::state::store::{check, refuse_unfinished_restore};
 
@@ -24,9 +24,9 @@ pub(crate) use release::StoreRelease;
 /// The machine's open store, with and without the caller's wrappers.
 pub(crate) struct OpenedStore {
     /// The unwrapped store, for backups and etcdctl.
-    pub(crate) inner: Arc<dyn Backend>,
+    pub(crate) inner: Arc<dyn Store>,
     /// The store behind the caller's wrappers, for the API server.
-    pub(crate) wrapped: Arc<dyn Backend>,
+    pub(crate) wrapped: Arc<dyn Store>,
     pub(crate) release: StoreRelease,
     /// Whether the next start may find it empty.
     pub(crate) is_ephemeral: bool,
@@ -45,33 +45,35 @@ pub(crate) async fn open(spec: &StoreSpec, progress: &mut Progress) -> Result<Op
     Ok(OpenedStore { release, wrapped: spec.wrappers.apply(inner.clone()), inner, is_ephemeral: false })
 }
 
-async fn open_built_in(spec: &StoreSpec) -> Result<(Arc<dyn Backend>, String), Failure> {
+async fn open_built_in(spec: &StoreSpec) -> Result<(Arc<dyn Store>, String), Failure> {
     check(spec)?;
     let limits = kube_cluster_compose::store::config(spec.quota);
     let config = Config { max_request_bytes: MAX_REQUEST_BYTES, pack: true, ..limits };
 
     Ok(match &spec.kind {
-        Store::Memory => (Arc::new(MemoryStore::with_config(config)?), "in memory".into()),
-        Store::Embedded => {
+        StoreChoice::Memory => (Arc::new(MemoryStore::with_config(config)?), "in memory".into()),
+        StoreChoice::Embedded => {
             let dir = spec.data_dir.join("store");
             let store = EmbeddedStore::open(&dir, config).await;
             let store = store.map_err(|error| corruption::explain(error, &dir, corruption::RESTORE))?;
             (Arc::new(store), dir.display().to_string())
         }
-        Store::Etcd(urls) => (external_etcd::open(spec, urls).await?, format!("etcd at {}", urls.join(", "))),
-        Store::RocksDb => rocksdb(&spec.data_dir.join("rocksdb"), config).await?,
+        StoreChoice::Etcd(urls) => {
+            (external_etcd::open(spec, urls).await?, format!("etcd at {}", urls.join(", ")))
+        }
+        StoreChoice::RocksDb => rocksdb(&spec.data_dir.join("rocksdb"), config).await?,
     })
 }
 
 #[cfg(feature = "rocksdb")]
-async fn rocksdb(dir: &Path, config: Config) -> Result<(Arc<dyn Backend>, String), Failure> {
+async fn rocksdb(dir: &Path, config: Config) -> Result<(Arc<dyn Store>, String), Failure> {
     let store = EmbeddedStore::open_rocksdb(dir, config).await;
     let store = store.map_err(|error| corruption::explain(error, dir, corruption::RESTORE))?;
     Ok((Arc::new(store), format!("RocksDB in {}", dir.display())))
 }
 
 #[cfg(not(feature = "rocksdb"))]
-async fn rocksdb(_: &Path, _: Config) -> Result<(Arc<dyn Backend>, String), Failure> {
+async fn rocksdb(_: &Path, _: Config) -> Result<(Arc<dyn Store>, String), Failure> {
     let cause = "built without RocksDB, which needs a C++ compiler and libclang: add --features rocksdb to cargo's \
         command line";
     Err(kube_cluster_programs::failure::ErrorKind::InvalidConfig.because(cause))

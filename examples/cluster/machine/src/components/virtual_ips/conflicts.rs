@@ -11,14 +11,14 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::components::health::{HealthBoard, Reason};
-use crate::config::ClusterSettings;
+use crate::config::ResolvedSettings;
 
 /// The number of a range's addresses that are asked for. The others are checked once they are in use.
 const MAX_PROBED: usize = 1024;
 const INTERVAL: Duration = Duration::from_secs(20);
 
 /// Fails if a host answers for an address that the `new` settings add.
-pub(crate) async fn check_unused(old: &ClusterSettings, new: &ClusterSettings) -> Result<(), String> {
+pub(crate) async fn check_unused(old: &ResolvedSettings, new: &ResolvedSettings) -> Result<(), String> {
     let added = addresses(new).difference(&addresses(old)).copied().collect();
     foreign_hosts(&added).await.into_iter().next().map_or(Ok(()), Err)
 }
@@ -45,7 +45,7 @@ async fn foreign_hosts(addresses: &BTreeSet<IpAddr>) -> Vec<String> {
     found.iter().flatten().map(ToString::to_string).collect()
 }
 
-fn addresses(settings: &ClusterSettings) -> BTreeSet<IpAddr> {
+fn addresses(settings: &ResolvedSettings) -> BTreeSet<IpAddr> {
     let range: Option<IpAddrRange> = match settings.load_balancer_range {
         Some((IpAddr::V4(first), IpAddr::V4(last))) => Some(Ipv4AddrRange::new(first, last).into()),
         Some((IpAddr::V6(first), IpAddr::V6(last))) => Some(Ipv6AddrRange::new(first, last).into()),

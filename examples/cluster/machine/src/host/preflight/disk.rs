@@ -5,7 +5,7 @@ use std::path::Path;
 use rustix::fs::{statfs, statvfs};
 
 use super::PreflightCheckResult;
-use crate::config::ClusterSettings;
+use crate::config::ResolvedSettings;
 
 /// The magic numbers of file systems that cannot be the upper layer of an overlayfs mount.
 const UNSUPPORTED_FILE_SYSTEMS: [(u32, &str); 3] =
@@ -23,14 +23,14 @@ pub(crate) fn unsupported_file_system(dir: &Path) -> Option<&'static str> {
 }
 
 /// Returns a human-readable explanation if the node would report DiskPressure.
-pub(crate) fn pressure(data_dir: &Path, cluster: &ClusterSettings) -> Option<String> {
+pub(crate) fn pressure(data_dir: &Path, cluster: &ResolvedSettings) -> Option<String> {
     check_eviction_threshold(data_dir, cluster)
         .map(|finding| format!("{}; {}", finding.message, finding.remedy))
 }
 
 pub(crate) fn check_eviction_threshold(
     data_dir: &Path,
-    cluster: &ClusterSettings,
+    cluster: &ResolvedSettings,
 ) -> Option<PreflightCheckResult> {
     let space = statvfs(nearest_existing_dir(data_dir)).ok()?;
     let mut config = kube_node::Config::default();

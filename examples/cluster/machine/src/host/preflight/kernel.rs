@@ -10,7 +10,7 @@ use kube_node_host::kernel::KernelVersion;
 use kube_node_host::user_namespace;
 
 use super::PreflightCheckResult;
-use crate::config::{BuiltinComponent, MachineConfig, Runtime, RuntimeKind};
+use crate::config::{BuiltinComponent, MachineConfig, RuntimeChoice, RuntimeKind};
 use crate::host::rootless::Limitation;
 use crate::state::last_runtime;
 
@@ -25,7 +25,7 @@ fn release() -> String {
 
 pub(crate) fn kernel(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
     let is_simulated =
-        !host::is_root() && machine.runtime() == Runtime::Fake && !last_runtime::is_custom(machine);
+        !host::is_root() && machine.runtime() == RuntimeChoice::Fake && !last_runtime::is_custom(machine);
     let simulated = is_simulated.then(|| {
         PreflightCheckResult::warning("containers would be simulated", "use --runtime rootless for real ones")
     });
@@ -71,8 +71,8 @@ fn check_modules(
 ) -> Option<PreflightCheckResult> {
     let runtime = machine.runtime_kind();
     let runs_pods = runtime != RuntimeKind::Fake;
-    let mode = runs_pods.then_some(machine.cluster.pod_network);
-    let has_service_rules = host::is_root() && machine.cluster.has(BuiltinComponent::KubeProxy);
+    let mode = runs_pods.then_some(machine.settings().pod_network);
+    let has_service_rules = host::is_root() && machine.settings().has(BuiltinComponent::KubeProxy);
 
     let modules = [
         ("overlay", runtime == RuntimeKind::Embedded),
@@ -139,17 +139,17 @@ mod tests {
     #[test]
     fn preflight_requires_only_the_modules_that_the_settings_use() {
         for (runtime, mode, missing, expected) in [
-            (Runtime::Embedded, Mode::Vxlan, "vxlan", Some(Severity::Error)),
-            (Runtime::Embedded, Mode::Auto, "vxlan", Some(Severity::Warning)),
-            (Runtime::Embedded, Mode::Direct, "vxlan", None),
-            (Runtime::Embedded, Mode::WireGuard, "vxlan", None),
-            (Runtime::Embedded, Mode::WireGuard, "wireguard", Some(Severity::Error)),
-            (Runtime::Embedded, Mode::None, "overlay", Some(Severity::Error)),
-            (Runtime::Fake, Mode::Vxlan, "vxlan", None),
+            (RuntimeChoice::Embedded, Mode::Vxlan, "vxlan", Some(Severity::Error)),
+            (RuntimeChoice::Embedded, Mode::Auto, "vxlan", Some(Severity::Warning)),
+            (RuntimeChoice::Embedded, Mode::Direct, "vxlan", None),
+            (RuntimeChoice::Embedded, Mode::WireGuard, "vxlan", None),
+            (RuntimeChoice::Embedded, Mode::WireGuard, "wireguard", Some(Severity::Error)),
+            (RuntimeChoice::Embedded, Mode::None, "overlay", Some(Severity::Error)),
+            (RuntimeChoice::Fake, Mode::Vxlan, "vxlan", None),
         ] {
             let mut machine = MachineConfig::new("unused");
             machine.node.runtime = Some(runtime);
-            machine.cluster.pod_network = mode;
+            machine.cluster.pod_network = Some(mode);
 
             let finding = check_modules(&machine, |module| module != missing);
             assert_eq!(finding.and_then(|finding| finding.level), expected, "{mode} without {missing}");

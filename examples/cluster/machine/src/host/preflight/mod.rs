@@ -36,19 +36,4 @@ impl PreflightCheckResult {
         let problems: Vec<_> = problems.into_iter().collect();
         if problems.is_empty() { vec![Self::ok(ok_message)] } else { problems }
     }
-
-    pub(crate) fn render(&self, subject: &str) -> String {
-        let level = match self.level {
-            None => "ok",
-            Some(Severity::Warning) => "warning",
-            Some(Severity::Error) => "FAILED",
-        };
-
-        let remedy = if self.remedy.is_empty() {
-            String::new()
-        } else {
-            format!("\n{:24}remedy: {}", "", self.remedy)
-        };
-        format!("  {level:<8} {subject:<13}{}{remedy}", self.message)
-    }
 }

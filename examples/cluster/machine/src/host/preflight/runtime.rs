@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use rustix::thread::{CapabilitySet, capabilities};
 
 use super::{PreflightCheckResult, disk, kernel};
-use crate::config::{MachineConfig, Runtime};
+use crate::config::{MachineConfig, RuntimeChoice};
 use crate::host::rootless::{self, Limitation};
 use crate::host::severity::Severity;
 use crate::state::last_runtime;
@@ -57,7 +57,7 @@ pub(crate) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
         };
     }
 
-    if machine.runtime() != Runtime::Embedded {
+    if machine.runtime() != RuntimeChoice::Embedded {
         return Vec::new();
     }
     PreflightCheckResult::problems_or_ok(probe(dir), "overlayfs and veth work")

@@ -10,7 +10,7 @@ use kube_shared_transport::host_network::is_separate as is_inside;
 
 use super::entry;
 use super::holder::Holder;
-use crate::config::{MachineConfig, Runtime, Store};
+use crate::config::{MachineConfig, RuntimeChoice, StoreChoice};
 use crate::host::preflight::runtime;
 use crate::state::last_runtime::LastRuntime;
 
@@ -19,8 +19,8 @@ pub(crate) fn runtime_name(machine: &MachineConfig) -> String {
     match &machine.node.runtime {
         _ if machine.backends.has_runtime() => "custom".to_owned(),
         Some(runtime) => runtime.to_string(),
-        None if host::is_root() => Runtime::Embedded.to_string(),
-        None => Runtime::Rootless.to_string(),
+        None if host::is_root() => RuntimeChoice::Embedded.to_string(),
+        None => RuntimeChoice::Rootless.to_string(),
     }
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn is_requested(machine: &MachineConfig) -> bool {
 pub(crate) async fn select_runtime(
     machine: &MachineConfig,
     progress: &Progress,
-) -> Result<Option<Runtime>, Failure> {
+) -> Result<Option<RuntimeChoice>, Failure> {
     if is_inside() {
         return Ok(None);
     }
@@ -49,10 +49,10 @@ pub(crate) async fn select_runtime(
 
     let outcome = match &machine.node.runtime {
         _ if is_requested(machine) => enter(machine).await.map(drop),
-        Some(Runtime::Rootless) => {
+        Some(RuntimeChoice::Rootless) => {
             return Err(ErrorKind::InvalidConfig.because("--runtime rootless is not for root: use embedded"));
         }
-        Some(Runtime::Auto) => runtime::check_host(&machine.data_dir),
+        Some(RuntimeChoice::Auto) => runtime::check_host(&machine.data_dir),
         _ => return Ok(None),
     };
     let Err(cause) = outcome else { return Ok(None) };
@@ -60,9 +60,9 @@ pub(crate) async fn select_runtime(
     // Simulated containers must not take the place of real ones.
     let was_real = LastRuntime::read(&machine.data_dir).is_some_and(|runtime| !runtime.is_simulated());
     match &machine.node.runtime {
-        Some(Runtime::Auto) if !has_holder && !was_real => {
+        Some(RuntimeChoice::Auto) if !has_holder && !was_real => {
             progress.say(&format!("no real containers, because {cause}"));
-            Ok(Some(Runtime::Fake))
+            Ok(Some(RuntimeChoice::Fake))
         }
         Some(_) => Err(ErrorKind::UnsupportedHost.because(cause)),
         None => Err(ErrorKind::UnsupportedHost
@@ -79,16 +79,16 @@ async fn enter(machine: &MachineConfig) -> Result<Infallible, Failure> {
 pub(crate) fn check_options(machine: &MachineConfig) -> Result<(), Failure> {
     let MachineConfig { node, control_plane, cluster, .. } = machine;
     let options = [
-        ("--node-ip", node.ip.is_some()),
+        ("--node-ip", !node.ips.is_empty()),
         ("--cni", node.cni.is_on()),
         ("--cni-chaining", node.cni.is_chaining()),
         ("--advertise-address", control_plane.advertise_address.is_some()),
         ("--static-pods", control_plane.static_pods),
-        ("--store etcd", matches!(control_plane.store, Store::Etcd(_))),
+        ("--store etcd", matches!(control_plane.store, StoreChoice::Etcd(_))),
         ("--virtual-ip", cluster.virtual_ip.is_some()),
         ("--load-balancer-range", cluster.load_balancer_range.is_some()),
-        ("--load-balancer-on-nodes", cluster.load_balancer_on_nodes),
-        ("IPv6", machine.ranges.has_ipv6()),
+        ("--load-balancer-on-nodes", cluster.load_balancer_on_nodes == Some(true)),
+        ("IPv6", machine.cidrs().has_ipv6()),
     ];
 
     match options.into_iter().find(|(_, is_set)| *is_set) {
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn default_runtime_is_real_for_every_user() {
         let machine = MachineConfig::example(|_| {});
-        assert_eq!(machine.runtime(), Runtime::Embedded);
+        assert_eq!(machine.runtime(), RuntimeChoice::Embedded);
         assert_eq!(is_requested(&machine), !host::is_root());
         assert_eq!(runtime_name(&machine), if host::is_root() { "embedded" } else { "rootless" });
     }

@@ -8,7 +8,6 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::SignedDuration;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::logging::LogSetup;
 use kube_cluster_programs::node_role::reopen_embedded;
@@ -29,9 +28,9 @@ use crate::procedures::termination::terminate;
 
 /// A directory that keeps the node's first process from restarting the machine.
 pub(super) const NO_RESTART_MARKER: &str = "/run/cluster/leaving";
-const TOKEN_TTL: SignedDuration = SignedDuration::from_mins(30);
-const DRAIN_SECONDS: u64 = 300;
-const FORCED_DRAIN_SECONDS: u64 = 30;
+const TOKEN_TTL: Duration = Duration::from_mins(30);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
+const FORCED_DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Serialize, Deserialize)]
 pub(in crate::named) enum AdminRequest {
@@ -74,7 +73,7 @@ pub(super) async fn issue(role: NodeRole) -> Result<JoinCredentials, Failure> {
 }
 
 async fn leave(force: bool) -> Result<(), Failure> {
-    let timeout = if force { FORCED_DRAIN_SECONDS } else { DRAIN_SECONDS };
+    let timeout = if force { FORCED_DRAIN_TIMEOUT } else { DRAIN_TIMEOUT };
     let procedure =
         LeaveProcedure { data_dir: NODE_DATA_DIR.into(), timeout, force, ..LeaveProcedure::default() };
 
@@ -98,7 +97,7 @@ async fn terminate_without_machine(dir: &Path, max_grace_period: Duration) -> Re
     }
     let _lock = wait_for_lock(dir).await?;
 
-    let pod_cidr = MachineConfig::stored(dir)?.ranges.pods;
+    let pod_cidr = MachineConfig::stored(dir)?.cidrs().pods;
     let runtime: Arc<dyn Runtime> = Arc::new(reopen_embedded(dir, &[pod_cidr]).await?);
     let sandboxes = runtime.sandboxes(&SandboxFilter::default()).await?;
     terminate(&runtime, sandboxes, max_grace_period).await

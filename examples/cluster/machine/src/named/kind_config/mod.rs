@@ -12,13 +12,13 @@ use std::path::Path;
 
 use kube_api_values::yaml::Document;
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::{Error, ErrorKind};
 use kube_shared_base::bounded;
 use serde_json::Value;
 
 use self::conversion::Conversion;
 use self::document::{KindCluster, KindNode};
 use super::spec::ClusterSpec;
-use crate::procedures::error::Error;
 
 const API_VERSION: &str = "kind.x-k8s.io/v1alpha4";
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -35,26 +35,20 @@ pub struct KindConfig {
 
 impl KindConfig {
     /// Reads a `kind.x-k8s.io/v1alpha4` file, or standard input for `-`. As in kind, relative host paths start at the
-    /// working directory.
+    /// working directory. `image` replaces that of each node, and no `path` is kind's default cluster.
     ///
     /// # Errors
-    /// Returns [`Error::Refused`] if the file is invalid, or with the name of each field that cannot be honored.
-    pub fn read(path: &Path) -> Result<Self, Error> {
-        Self::read_with_image(Some(path), None)
-    }
-
-    /// Like [`read`](Self::read), but `image` replaces that of each node, and no `path` is kind's default cluster.
-    ///
-    /// # Errors
+    /// Fails with the kind `Refused` if the file is invalid, or with the name of each field that cannot be honored.
     /// Also refuses an image of a Kubernetes version that is not served.
-    pub fn read_with_image(path: Option<&Path>, image: Option<&str>) -> Result<Self, Error> {
+    pub fn read(path: Option<&Path>, image: Option<&str>) -> Result<Self, Error> {
         let origin = path.map(|path| format!("{}: ", path.display())).unwrap_or_default();
         let text =
             path.map(read_text).transpose().map_err(|error| Failure::from(format!("{origin}{error}")))?;
         let text = text.unwrap_or_else(|| format!("{{kind: Cluster, apiVersion: {API_VERSION}}}"));
         let working_dir = std::env::current_dir().map_err(Failure::from)?;
 
-        Self::parse(&text, &working_dir, image).map_err(|cause| Error::Refused(format!("{origin}{cause}")))
+        Self::parse(&text, &working_dir, image)
+            .map_err(|cause| Error::new(ErrorKind::Refused, format!("{origin}{cause}")))
     }
 
     fn parse(text: &str, working_dir: &Path, image: Option<&str>) -> Result<Self, Failure> {

@@ -43,8 +43,8 @@ fn named_worker_skips_control_plane_arguments() {
 fn machine_settings_reach_the_nodes_that_use_them() {
     let stated = MachineConfig::example(|config| {
         config.cluster.disable = vec![BuiltinComponent::Ingress];
-        config.explicit.insert("image-gc-high-threshold".into());
-        config.control_plane.secure_port = 7443;
+        config.cluster.image_gc_high_threshold = Some(85);
+        config.control_plane.secure_port = Some(7443);
         config.node.kubelet_port = Some(10350);
         config.roles.emulated_version = Some("1.36".into());
     });
@@ -53,17 +53,36 @@ fn machine_settings_reach_the_nodes_that_use_them() {
     spec.settings = stated.try_into().unwrap();
 
     let [first, second, worker] = &machines(&spec)[..] else { panic!("three nodes") };
-    assert_eq!(first.cluster.disable, [BuiltinComponent::Ingress, BuiltinComponent::KubeProxy]);
-    assert_eq!(first.cluster.image_gc_high_threshold, 85);
-    assert_eq!(first.cluster.eviction_hard.len(), 1);
-    assert_eq!((spec.api_port(), first.control_plane.secure_port), (7443, 6443));
+    assert_eq!(first.settings().disable, [BuiltinComponent::Ingress, BuiltinComponent::KubeProxy]);
+    assert_eq!(first.settings().image_gc_high_threshold, 85);
+    assert_eq!(first.settings().eviction_hard.len(), 1);
+    assert_eq!((spec.api_port(), first.control_plane.secure_port()), (7443, 6443));
 
-    assert!(second.cluster.declared(&second.explicit).is_empty());
+    assert!(second.cluster.declared().is_empty());
     assert_eq!(second.roles.emulated_version.as_deref(), Some("1.36"));
     assert_eq!((worker.kubelet_port(), &worker.roles.emulated_version), (10350, &None));
 
     spec.nodes[2].settings = spec.settings.clone();
     assert!(spec.validate().unwrap_err().to_string().contains("whole cluster"));
+}
+
+#[test]
+fn machine_settings_keep_their_stored_format() {
+    let stored = serde_json::json!({"explicit": ["cluster-cidr", "ingress-http-port"],
+        "firstNode": {"cluster-cidr": "10.244.0.0/16", "ingress-http-port": 80, "secure-port": 7443}});
+    let mut spec = ClusterSpec::new(1, 0);
+    spec.settings = serde_json::from_value(stored.clone()).unwrap();
+
+    let first = spec.first_machine().unwrap();
+    assert_eq!((first.cluster.ingress_http_port, first.ranges.pods.len()), (Some(80), 1));
+
+    let config = MachineConfig::example(|config| {
+        config.ranges.pods = first.ranges.pods;
+        config.cluster.ingress_http_port = Some(80);
+        config.control_plane.secure_port = Some(7443);
+    });
+    let written = serde_json::json!(crate::named::MachineSettings::try_from(config).unwrap());
+    assert_eq!([&written["explicit"], &written["firstNode"]], [&stored["explicit"], &stored["firstNode"]]);
 }
 
 #[test]

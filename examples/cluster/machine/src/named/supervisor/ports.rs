@@ -16,9 +16,10 @@ use tokio::task::JoinSet;
 use super::nodes::Nodes;
 use super::relay::{Listener, Relay};
 use super::route::{DNS_PORT, Target};
+use crate::BuiltinComponent;
+use crate::config::ResolvedCidrs;
 use crate::named::plan::GATEWAY;
 use crate::named::{ClusterSpec, Endpoint, HostPorts, NamedCluster, Protocol, registry};
-use crate::{BuiltinComponent, ClusterCidrs};
 
 /// The gateway's port to which outbound traffic is redirected.
 const OUTBOUND_PORT: u16 = 1;
@@ -68,7 +69,7 @@ impl Ports {
         let spec = cluster.spec();
         let machine = spec.first_machine()?;
         let addresses = AddressChoice { ports: spec.host_ports, dir: cluster.dir().to_owned() };
-        open_gateway(spec, &machine.ranges, nodes)?;
+        open_gateway(spec, &machine.cidrs(), nodes)?;
 
         let tcp = |name: &str, target| Forward { name: name.to_owned(), protocol: Protocol::Tcp, target };
         let last_port = cluster.record.api_port.filter(|_| spec.api_port() == 0);
@@ -87,7 +88,7 @@ impl Ports {
             }
         }
 
-        let settings = &machine.cluster;
+        let settings = &machine.settings();
         for (name, port) in
             [("HTTP ingress", settings.ingress_http_port), ("HTTPS ingress", settings.ingress_https_port)]
         {
@@ -189,7 +190,7 @@ impl Forward {
     }
 }
 
-fn open_gateway(spec: &ClusterSpec, ranges: &ClusterCidrs, nodes: &Arc<Nodes>) -> Result<(), Failure> {
+fn open_gateway(spec: &ClusterSpec, ranges: &ResolvedCidrs, nodes: &Arc<Nodes>) -> Result<(), Failure> {
     let open = |protocol, port: u16, target| -> io::Result<()> {
         let listener =
             Lan::run_in(&nodes.lan.namespace(), || Listener::bind(protocol, (GATEWAY.addr(), port).into()))?;

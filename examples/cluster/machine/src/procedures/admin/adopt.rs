@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use kube_cluster_programs::data_dir::DataDir;
+use kube_cluster_programs::failure::{Error, ErrorKind};
 
-use crate::procedures::error::Error;
 use crate::state::history::{ClusterBinding, DataDirState};
 
 /// Makes the machine follow the cluster whose `kube-system` has the UID `id`, or the next one that answers. A machine
@@ -15,7 +15,10 @@ use crate::state::history::{ClusterBinding, DataDirState};
 pub fn adopt_cluster(data_dir: &Path, id: Option<&str>) -> Result<(), Error> {
     DataDir::inspect(data_dir)?.require_ours()?;
     if let Some(id) = id.filter(|id| uuid::Uuid::try_parse(id).is_err()) {
-        return Err(Error::Refused(format!("{id:?} is not a cluster's ID: `cluster status` prints it")));
+        return Err(Error::new(
+            ErrorKind::Refused,
+            format!("{id:?} is not a cluster's ID: `cluster status` prints it"),
+        ));
     }
 
     let binding = id.map_or(ClusterBinding::Any, |id| ClusterBinding::Id(id.to_lowercase()));

@@ -1,60 +1,32 @@
-//! Implements `cluster certificate check` and `cluster certificate rotate`.
+//! Lists and reissues a machine's certificates.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use kube_cluster_compose::Failure;
-use kube_cluster_compose::certificates::{self, CertificateFile};
-use kube_cluster_programs::progress::Progress;
+use kube_cluster_compose::certificates::{CertificateFile, reissue};
+use kube_cluster_programs::failure::{Error, ErrorKind};
 
-use super::status::format_table;
-
-/// Prints a table of the machine's certificates and their expiry dates.
+/// Returns the certificates of the machine with the data directory `dir`.
 ///
 /// # Errors
-/// Returns an error if a certificate is invalid or expires within 30 days.
-pub fn check_certificates(dir: &Path) -> Result<(), Failure> {
+/// Refuses a directory that has none.
+pub fn certificates(dir: &Path) -> Result<Vec<CertificateFile>, Error> {
     let files = CertificateFile::all(dir);
-    let now = Timestamp::now();
     if files.is_empty() {
-        return Err(format!("{} has no certificates", dir.display()).into());
+        return Err(Error::new(ErrorKind::Refused, format!("{} has no certificates", dir.display())));
     }
-
-    let rows = files.iter().filter_map(|file| {
-        let certificate = file.certificate.as_ref()?;
-        let renewed_by = if file.is_renewed() { "cluster" } else { "operator" };
-        let expires = certificate.not_after.strftime("%F");
-        let days = certificate.not_after.duration_since(now).as_hours() / 24;
-        Some([
-            file.path.display().to_string(),
-            expires.to_string(),
-            days.to_string(),
-            certificate.issuer.clone(),
-            renewed_by.to_owned(),
-        ])
-    });
-    Progress::new().say(&format_table(["CERTIFICATE", "EXPIRES", "DAYS", "ISSUER", "RENEWED BY"], rows));
-
-    let warnings: Vec<String> = files.iter().filter_map(|file| file.warning(now)).collect();
-    if warnings.is_empty() { Ok(()) } else { Err(warnings.join("\n").into()) }
+    Ok(files)
 }
 
-/// Reissues the machine's certificates with new keys. A running cluster reloads them.
+/// Reissues the machine's certificates with new keys, and returns their files. A running cluster reloads them.
 ///
 /// # Errors
-/// Returns an error on a worker node, which has no CA.
-pub fn rotate_certificates(dir: &Path) -> Result<(), Failure> {
+/// Refuses a worker node, which has no CA.
+pub fn rotate_certificates(dir: &Path) -> Result<Vec<PathBuf>, Error> {
     if !dir.join("pki/ca.crt").exists() {
-        return Err(format!(
-            "{} has no CA: the kubelet of a worker rotates its own certificates",
-            dir.display()
-        )
-        .into());
+        let cause =
+            format!("{} has no CA: the kubelet of a worker rotates its own certificates", dir.display());
+        return Err(Error::new(ErrorKind::Refused, cause));
     }
-
-    for path in certificates::reissue(dir, Timestamp::now())? {
-        Progress::new().say(&format!("{} is issued again", path.display()));
-    }
-    Progress::new().say("a running cluster reloads them and updates its kubeconfigs within 10 s");
-    Ok(())
+    reissue(dir, Timestamp::now()).map_err(|cause| Error::new(ErrorKind::Other, cause))
 }

@@ -8,8 +8,8 @@ use k8s_openapi::api::core::v1::{Node, Secret};
 use kube::api::{ListParams, PostParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
-use kube_cluster_programs::activity::Activity;
 use kube_cluster_programs::client;
+use kube_cluster_programs::failure::{Error, ErrorKind};
 use kube_cluster_programs::progress::Progress;
 use tokio::time::{Instant, sleep};
 
@@ -25,54 +25,90 @@ const KEY_LOAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for all API servers to erase old revisions of Secrets, which rewrites each store's files.
 const ERASE_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
-/// The operation that [`encryption`] performs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// The state of the encryption of Secrets at rest.
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum EncryptionAction {
+pub struct EncryptionStatus {
+    /// The name of the key that encrypts Secrets, or `None` if encryption is off.
+    pub active_key: Option<String>,
+    /// Whether the last change was interrupted, and has to be repeated.
+    pub is_unfinished: bool,
+    /// The control plane nodes that have not loaded the keys, or `the API server` if there is only one.
+    pub not_loaded_by: Vec<String>,
+}
+
+/// Each of these methods fails if the cluster does not manage its own encryption keys. A change also fails if a control
+/// plane node does not load them, and can then be repeated.
+impl ClusterAdminAccess {
+    /// Returns the state of the encryption of Secrets.
+    pub async fn encryption_status(&self) -> Result<EncryptionStatus, Error> {
+        Ok(EncryptionKeyUpdater::open(self, Progress::logged()).await?.status().await?)
+    }
+
+    /// Encrypts all existing and future Secrets.
+    pub async fn enable_encryption(&self) -> Result<EncryptionStatus, Error> {
+        Ok(change_encryption(self, EncryptionChange::Enable, Progress::logged()).await?)
+    }
+
+    /// Encrypts all Secrets again, with a new key.
+    pub async fn rotate_encryption_key(&self) -> Result<EncryptionStatus, Error> {
+        Ok(change_encryption(self, EncryptionChange::Rotate, Progress::logged()).await?)
+    }
+
+    /// Decrypts all Secrets, and stores them unencrypted.
+    pub async fn disable_encryption(&self) -> Result<EncryptionStatus, Error> {
+        Ok(change_encryption(self, EncryptionChange::Disable, Progress::logged()).await?)
+    }
+}
+
+/// The change that [`change_encryption`] makes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum EncryptionChange {
     /// Encrypts all existing and future Secrets.
     Enable,
     /// Re-encrypts all Secrets with a new key.
     Rotate,
     /// Decrypts all Secrets, and stores them unencrypted.
     Disable,
-    /// Prints the active key, and the control plane nodes that have not loaded it.
-    Status,
 }
 
-/// Changes or reports the encryption of Secrets at rest.
-///
-/// # Errors
-/// Returns an error if the cluster does not manage its own encryption keys, or a control plane node does not
-/// load them.
-pub async fn encryption(administrator: &ClusterAdminAccess, action: EncryptionAction) -> Result<(), Failure> {
-    let mut session = EncryptionKeyUpdater::open(administrator).await?;
+/// Changes the encryption of Secrets at rest, and reports each step to `progress`.
+pub async fn change_encryption(
+    administrator: &ClusterAdminAccess,
+    change: EncryptionChange,
+    progress: Progress,
+) -> Result<EncryptionStatus, Failure> {
+    let mut session = EncryptionKeyUpdater::open(administrator, progress).await?;
     let active = session.keyring.active.clone();
-    match (action, active) {
-        (EncryptionAction::Status, _) => {}
-        (EncryptionAction::Rotate, None) => {
-            return Err("encryption is off: `cluster encryption enable` turns it on".into());
+    match (change, active) {
+        (EncryptionChange::Rotate, None) => {
+            return Err(
+                ErrorKind::Refused.because("encryption is off: `cluster encryption enable` turns it on")
+            );
         }
-        (EncryptionAction::Enable, Some(key)) => session.switch_to(Some(key)).await?,
-        (EncryptionAction::Enable | EncryptionAction::Rotate, _) => {
+        (EncryptionChange::Enable, Some(key)) => session.switch_to(Some(key)).await?,
+        (EncryptionChange::Enable | EncryptionChange::Rotate, _) => {
             let key = session.keyring.add()?;
             session.publish(KEY_LOAD_TIMEOUT).await?;
             session.switch_to(Some(key)).await?;
         }
-        (EncryptionAction::Disable, _) => session.switch_to(None).await?,
+        (EncryptionChange::Disable, _) => session.switch_to(None).await?,
     }
-
-    Progress::new().say(&session.status().await?);
-    Ok(())
+    session.status().await
 }
 
 struct EncryptionKeyUpdater {
     admin: Client,
     pki: PathBuf,
     keyring: Keyring,
+    progress: Progress,
 }
 
 impl EncryptionKeyUpdater {
-    async fn open(ClusterAdminAccess { data_dir, kubeconfig }: &ClusterAdminAccess) -> Result<Self, Failure> {
+    async fn open(
+        ClusterAdminAccess { data_dir, kubeconfig }: &ClusterAdminAccess,
+        progress: Progress,
+    ) -> Result<Self, Failure> {
         let pki = data_dir.join("pki");
         if Keyring::from_configuration(&pki).is_none() {
             let reason = "it is no control plane node, has its own --encryption-provider-config, or keeps its store in memory";
@@ -91,7 +127,7 @@ impl EncryptionKeyUpdater {
         let newer = PublishedKeyring::get(&admin)
             .await?
             .filter(|published| published.generation() > local.generation);
-        Ok(Self { keyring: newer.map_or(Ok(local), |published| published.open(&pki))?, admin, pki })
+        Ok(Self { keyring: newer.map_or(Ok(local), |published| published.open(&pki))?, admin, pki, progress })
     }
 
     /// Activates an encryption key that all API servers have loaded, or disables encryption for `None`, and
@@ -102,7 +138,7 @@ impl EncryptionKeyUpdater {
         self.publish(KEY_LOAD_TIMEOUT).await?;
 
         let count = self.rewrite_secrets().await?;
-        Progress::new().say(&format!("{count} Secrets are rewritten"));
+        self.progress.say(&format!("{count} Secrets are rewritten"));
 
         if previous != key {
             self.keyring
@@ -113,7 +149,7 @@ impl EncryptionKeyUpdater {
         self.publish(if key.is_some() { ERASE_TIMEOUT } else { KEY_LOAD_TIMEOUT }).await?;
 
         if key.is_some() {
-            Progress::new().say(match DataDirState::read(self.pki.parent().unwrap_or(&self.pki))?.external_store {
+            self.progress.say(match DataDirState::read(self.pki.parent().unwrap_or(&self.pki))?.external_store {
                 true => "their earlier versions stay in etcd's files and in backups: run `etcdctl compact` and `etcdctl defrag`",
                 false => "their earlier versions are erased from the store, but not from earlier backups",
             });
@@ -132,28 +168,27 @@ impl EncryptionKeyUpdater {
         self.keyring.generation += 1;
         PublishedKeyring::put(&self.admin, before.as_ref(), &self.keyring, &self.pki).await?;
 
-        let activity = Activity::start(match timeout == ERASE_TIMEOUT {
+        let activity = self.progress.activity(match timeout == ERASE_TIMEOUT {
             true => "waiting for earlier versions of Secrets to be erased",
             false => "waiting for the keys to be loaded",
         });
         loop {
-            match self.lagging_nodes().await? {
-                None => return Ok(()),
-                Some(nodes) if Instant::now() >= deadline => {
-                    return Err(format!("{nodes} did not load the keys: start or remove it, and run this command again. All Secrets stay readable").into());
-                }
-                Some(nodes) => {
-                    activity.set_detail(nodes);
-                    sleep(Duration::from_millis(250)).await;
-                }
+            let nodes = self.lagging_nodes().await?.join(", ");
+            if nodes.is_empty() {
+                return Ok(());
             }
+            if Instant::now() >= deadline {
+                return Err(format!("{nodes} did not load the keys: start or remove it, and run this command again. All Secrets stay readable").into());
+            }
+
+            activity.set_detail(nodes);
+            sleep(Duration::from_millis(250)).await;
         }
     }
 
-    /// Returns the comma-separated nodes whose API servers have not loaded the current keyring, or `None` if
-    /// all have.
-    async fn lagging_nodes(&self) -> Result<Option<String>, Failure> {
-        let Some(published) = PublishedKeyring::get(&self.admin).await? else { return Ok(None) };
+    /// Returns the nodes whose API servers have not loaded the current keyring.
+    async fn lagging_nodes(&self) -> Result<Vec<String>, Failure> {
+        let Some(published) = PublishedKeyring::get(&self.admin).await? else { return Ok(Vec::new()) };
         let nodes = objects::all::<Node>(&self.admin).list(&ListParams::default().labels(ha::LABEL)).await?;
 
         // The Node of a non-HA control plane may or may not have the control plane label.
@@ -162,10 +197,10 @@ impl EncryptionKeyUpdater {
         let lagging: Vec<_> =
             names.filter(|node| published.confirmed_by(node) != self.keyring.generation).collect();
 
-        Ok(match lagging.is_empty() {
-            true => (!published.is_confirmed()).then(|| "the API server".to_owned()),
-            false => Some(lagging.join(", ")),
-        })
+        if lagging.is_empty() && !published.is_confirmed() {
+            return Ok(vec!["the API server".to_owned()]);
+        }
+        Ok(lagging)
     }
 
     /// Rewrites all Secrets unchanged so that they use the active key, and returns the count. Skips Secrets
@@ -173,7 +208,7 @@ impl EncryptionKeyUpdater {
     async fn rewrite_secrets(&self) -> Result<usize, Failure> {
         let mut page = ListParams::default().limit(100);
         let mut count = 0;
-        let activity = Activity::start("rewriting Secrets");
+        let activity = self.progress.activity("rewriting Secrets");
 
         loop {
             let secrets = objects::all::<Secret>(&self.admin).list(&page).await?;
@@ -201,20 +236,12 @@ impl EncryptionKeyUpdater {
         }
     }
 
-    async fn status(&self) -> Result<String, Failure> {
+    async fn status(&self) -> Result<EncryptionStatus, Failure> {
         let Keyring { active, is_rewritten, keys, .. } = &self.keyring;
-        let mut text = active.as_ref().map_or("Secrets are not encrypted".to_owned(), |key| {
-            format!("Secrets are encrypted with {key}")
-        });
-        if !is_rewritten && !keys.is_empty() {
-            text += "\nthe last change is unfinished: run its command again";
-        }
-
-        Ok(text
-            + &self
-                .lagging_nodes()
-                .await?
-                .map(|nodes| format!("\nnot loaded yet by {nodes}"))
-                .unwrap_or_default())
+        Ok(EncryptionStatus {
+            active_key: active.clone(),
+            is_unfinished: !is_rewritten && !keys.is_empty(),
+            not_loaded_by: self.lagging_nodes().await?,
+        })
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::record_prepared_ca;
+use kube_cluster_programs::failure::{Error, ErrorKind};
 use kube_cluster_programs::state_dir::make_private;
 use kube_cluster_programs::{json_file, kubeconfig};
 use kube_node::identity::{BootstrapToken, KeyHash};
@@ -14,7 +15,6 @@ use super::token::format_token;
 use crate::components::bootstrap::discover;
 use crate::components::bootstrap::prepared_tokens::{FILE, PreparedToken, PreparedTokens};
 use crate::config::CertificateKey;
-use crate::procedures::error::Error;
 use crate::state::{node_name, pki, store};
 
 /// A cluster whose machines get their files beforehand, and then start in any order.
@@ -52,10 +52,16 @@ impl UnattendedInstall {
     /// Fails if `dir` has any content, or if the address or the lifetime is invalid.
     pub fn write(&self, dir: &Path) -> Result<PreparedInstall, Error> {
         if dir.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
-            return Err(Error::Refused(format!("{} is not empty; nothing was changed", dir.display())));
+            return Err(Error::new(
+                ErrorKind::Refused,
+                format!("{} is not empty; nothing was changed", dir.display()),
+            ));
         }
         if self.ttl.as_secs() == 0 {
-            return Err(Error::Refused("prepared tokens must expire: give a lifetime such as 24h".into()));
+            return Err(Error::new(
+                ErrorKind::Refused,
+                "prepared tokens must expire: give a lifetime such as 24h",
+            ));
         }
 
         Ok(self.write_files(dir)?)
@@ -110,7 +116,6 @@ impl UnattendedInstall {
 }
 
 /// Returns whether a data directory has the first machine's prepared files, and has never been started.
-#[doc(hidden)]
 pub fn is_only_prepared(data_dir: &Path) -> bool {
     data_dir.join(FILE).exists()
         && !store::exists(data_dir)
@@ -141,7 +146,7 @@ mod tests {
         let install =
             UnattendedInstall { control_plane: true, ..UnattendedInstall::new("[2001:db8::1]:7443") };
         let prepared = install.write(dir.path()).unwrap();
-        assert!(matches!(install.write(dir.path()), Err(Error::Refused(_))));
+        assert!(install.write(dir.path()).is_err_and(|error| error.kind() == crate::ErrorKind::Refused));
 
         let tokens: PreparedTokens = json_file::read(&dir.path().join("first").join(FILE)).unwrap().unwrap();
         let secret = tokens.control_plane.unwrap();

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::Client;
 use kube::api::{DeleteParams, DynamicObject, ListParams};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::client;
-use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::failure::Error;
 use kube_node::identity::{BootstrapToken, ClusterInfo, KeyHash};
 use serde_json::Value;
 
@@ -19,7 +19,6 @@ use crate::components::bootstrap::rbac;
 use crate::components::bootstrap::token_secret::{self, SECRET_TYPE};
 use crate::components::ha;
 use crate::config::{CertificateKey, JoinRequest};
-use crate::procedures::error::Error;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::shared_keys::SharedKeys;
 
@@ -29,19 +28,6 @@ const MAX_POLLS: usize = 2400;
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(25);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Selects the output of [`ClusterAdminAccess::create_token`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum TokenOutputFormat {
-    /// Prints only the bootstrap token.
-    Token,
-    /// Prints the `cluster join` command for a worker node.
-    JoinCommand,
-    /// Prints the `cluster join` command for a control plane node. The first time, this machine restarts its
-    /// control plane.
-    ControlPlaneJoinCommand,
-}
 
 /// The role in which a token lets a machine join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,55 +76,24 @@ impl ClusterAdminAccess {
         Self { data_dir, kubeconfig }
     }
 
-    /// Creates a bootstrap token and prints it. A token with a `ttl` of zero never expires.
+    /// Creates a bootstrap token. One with a `ttl` of zero never expires.
     ///
     /// # Errors
     /// Returns an error if the API server is unreachable, or the cluster cannot have additional control plane
     /// nodes.
-    pub async fn create_token(
-        &self,
-        ttl: SignedDuration,
-        description: Option<String>,
-        output: TokenOutputFormat,
-    ) -> Result<(), Failure> {
-        let role = match output {
-            TokenOutputFormat::ControlPlaneJoinCommand => JoinRole::ControlPlane,
-            TokenOutputFormat::JoinCommand | TokenOutputFormat::Token => JoinRole::Worker,
-        };
-        let SignedToken { token, cluster_info, key, .. } = self.signed_token(role, ttl, description).await?;
-
-        let line = match (output, key) {
-            (TokenOutputFormat::Token, _) => format_token(&token),
-            (_, None) => join_command(&cluster_info, &token)?,
-            (_, Some(key)) => {
-                format!("{} --control-plane --certificate-key {key}", join_command(&cluster_info, &token)?)
-            }
-        };
-
-        Progress::new().say(&line);
-        Ok(())
-    }
-
-    /// Prints a table of the bootstrap tokens.
-    ///
-    /// # Errors
-    /// Returns an error if the API server is unreachable.
-    pub async fn list_tokens(&self) -> Result<(), Failure> {
-        Progress::new().say(&format_token_table(&self.token_secrets().await?));
-        Ok(())
-    }
-
-    /// Like [`create_token`](Self::create_token), but returns the token and prints nothing.
     pub async fn issue_token(
         &self,
         role: JoinRole,
-        ttl: SignedDuration,
+        ttl: Duration,
         description: Option<String>,
     ) -> Result<IssuedToken, Error> {
         Ok(self.signed_token(role, ttl, description).await?.into_issued()?)
     }
 
-    /// Like [`list_tokens`](Self::list_tokens), but returns the well-formed tokens and prints nothing.
+    /// Returns the well-formed bootstrap tokens.
+    ///
+    /// # Errors
+    /// Returns an error if the API server is unreachable.
     pub async fn tokens(&self) -> Result<Vec<TokenInfo>, Error> {
         Ok(self.token_secrets().await?.iter().filter_map(token_info).collect())
     }
@@ -154,7 +109,7 @@ impl ClusterAdminAccess {
     async fn signed_token(
         &self,
         role: JoinRole,
-        ttl: SignedDuration,
+        ttl: Duration,
         description: Option<String>,
     ) -> Result<SignedToken, Failure> {
         if matches!(ControlPlaneMembership::read(&self.data_dir), Ok(Some(_))) {
@@ -224,16 +179,12 @@ fn token_info(secret: &DynamicObject) -> Option<TokenInfo> {
     Some(TokenInfo { token: token.parse().ok()?, expires, description: field(secret, "description") })
 }
 
-pub(super) fn format_token(token: &BootstrapToken) -> String {
+/// Returns a token as `ID.SECRET`.
+pub fn format_token(token: &BootstrapToken) -> String {
     format!("{}.{}", token.id(), token.secret())
 }
 
-fn token_secret(
-    token: &BootstrapToken,
-    ttl: SignedDuration,
-    description: Option<String>,
-    now: Timestamp,
-) -> Value {
+fn token_secret(token: &BootstrapToken, ttl: Duration, description: Option<String>, now: Timestamp) -> Value {
     let expires = now.checked_add(ttl).ok().filter(|_| !ttl.is_zero());
     let mut secret = token_secret::disabled(token, expires, description);
     token_secret::enable(&mut secret);
@@ -263,7 +214,7 @@ async fn wait_for_live_address(client: &Client) -> Result<(), Failure> {
 /// Creates a bootstrap token and waits until `cluster-info` is signed with it.
 async fn create_signed_token(
     client: &Client,
-    ttl: SignedDuration,
+    ttl: Duration,
     description: Option<String>,
 ) -> Result<SignedToken, Failure> {
     let token = BootstrapToken::generate()?;
@@ -287,27 +238,10 @@ async fn create_signed_token(
         .into())
 }
 
-/// Returns the `cluster join` command to run on a new worker node.
-fn join_command(data: &Value, token: &BootstrapToken) -> Result<String, Failure> {
-    let info = ClusterInfo::read(&serde_json::from_value(data.clone())?)?;
-    let server = info.server.trim_start_matches("https://");
-    let hash = KeyHash::of_certificate(&info.ca_pem)?;
-
-    let host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
-    if host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
-        return Err(format!(
-            "the API server is at {server}, which other machines cannot reach: start the cluster with --advertise-address"
-        )
-        .into());
-    }
-
-    Ok(format!("cluster join {server} --token {} --ca-hash {hash}", format_token(token)))
-}
-
 /// Creates a token, and uploads the cluster's encrypted keys for a new control plane node.
 async fn create_control_plane_token(
     administrator: &ClusterAdminAccess,
-    ttl: SignedDuration,
+    ttl: Duration,
     description: Option<String>,
 ) -> Result<SignedToken, Failure> {
     let client = administrator.client().await?;
@@ -328,21 +262,6 @@ fn field(token: &DynamicObject, key: &str) -> String {
     value.and_then(|value| String::from_utf8(value).ok()).unwrap_or_default()
 }
 
-fn format_token_table(tokens: &[DynamicObject]) -> String {
-    let mut lines = vec![format!("{:<24} {:<21} DESCRIPTION", "TOKEN", "EXPIRES")];
-    lines.extend(tokens.iter().map(|token| {
-        let full_token = format!("{}.{}", field(token, "token-id"), field(token, "token-secret"));
-        let expiration = Some(field(token, "expiration")).filter(|expiration| !expiration.is_empty());
-        format!(
-            "{full_token:<24} {:<21} {}",
-            expiration.as_deref().unwrap_or("never"),
-            field(token, "description")
-        )
-    }));
-
-    lines.iter().map(|line| line.trim_end()).collect::<Vec<_>>().join("\n")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -352,24 +271,10 @@ mod tests {
     }
 
     #[test]
-    fn join_command_includes_server_token_and_ca_hash() {
-        let dir = tempfile::tempdir().unwrap();
-        let pki = kube_api::pki::Pki::open(dir.path(), Timestamp::now()).unwrap();
-        let line = |server: &str| join_command(&ClusterInfo::new(server, pki.ca_pem()).to_data(), &token());
-        let hash = KeyHash::of_certificate(pki.ca_pem()).unwrap();
-        let expected =
-            format!("cluster join 192.0.2.1:6443 --token abcdef.0123456789abcdef --ca-hash {hash}");
-        assert_eq!(line("https://192.0.2.1:6443").unwrap(), expected);
-        for loopback in ["https://127.0.0.1:6443", "https://[::1]:6443"] {
-            assert!(line(loopback).unwrap_err().to_string().contains("--advertise-address"));
-        }
-    }
-
-    #[test]
     fn bootstrap_token_expiration_follows_ttl() {
         let now: Timestamp = "2026-01-01T00:00:00.5Z".parse().unwrap();
         let expiration = |ttl: &str| {
-            token_secret(&token(), ttl.parse().unwrap(), None, now)["stringData"]["expiration"].clone()
+            token_secret(&token(), ttl.parse::<jiff::SignedDuration>().unwrap().unsigned_abs(), None, now)["stringData"]["expiration"].clone()
         };
         assert_eq!(expiration("24h"), "2026-01-02T00:00:01Z");
         assert_eq!(expiration("0s"), Value::Null);

@@ -30,7 +30,7 @@ pub(super) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
     PreflightCheckResult::problems_or_ok(
         problems
             .chain(condition.map(Into::into))
-            .chain(check_eviction_threshold(&machine.data_dir, &machine.cluster)),
+            .chain(check_eviction_threshold(&machine.data_dir, &machine.settings())),
         format!("{free:.1} GiB free at {}", dir.display()),
     )
 }

@@ -7,11 +7,10 @@ mod network;
 mod runtime;
 mod store;
 
-use std::path::PathBuf;
+use std::path::Path;
 
 use ipnet::IpNet;
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir;
 
 use super::admin;
@@ -25,16 +24,10 @@ use crate::resolve::ranges;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::{joined, last_runtime, node_name};
 
-/// The options of [`doctor_with`].
+/// The options of [`diagnose`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct DoctorOptions {
-    /// The file to which a support bundle is written: a gzipped tar archive of the results, the status, the settings
-    /// and the control plane's logs, with credentials redacted. It must not exist. Default: no bundle.
-    pub bundle: Option<PathBuf>,
-    /// The errors that the caller found in the configuration file, each as `FILE:LINE: CAUSE`. They are reported as
-    /// failed checks.
-    pub config_errors: Vec<String>,
     /// Whether the embedded runtime runs a test container, with temporary files in the data directory or its nearest
     /// parent. Requires that the program has called [`run_helper`](crate::run_helper). Default: `false`.
     pub run_container: bool,
@@ -52,6 +45,20 @@ struct PreflightCheckContext {
     is_new: bool,
     is_worker: bool,
     is_running: bool,
+}
+
+/// The result of one check of [`doctor`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Finding {
+    /// The subject of the check, such as `config`, `kernel` or `ports`.
+    pub subject: &'static str,
+    /// `None` if the check has passed.
+    pub severity: Option<Severity>,
+    /// The result. The text is for people.
+    pub message: String,
+    /// A suggested fix, which may be empty.
+    pub remedy: String,
 }
 
 impl From<Condition> for PreflightCheckResult {
@@ -93,48 +100,34 @@ async fn check_config(machine: MachineConfig) -> PreflightCheckResult {
     }
 }
 
-/// Checks whether this host can run a node with the given configuration, and prints each result with a
-/// suggested fix. Changes nothing.
-///
-/// # Errors
-/// Fails if any check fails, or if the bundle cannot be written. Warnings are not errors, and a failed check does not
-/// prevent the bundle.
-pub async fn doctor_with(machine: MachineConfig, options: DoctorOptions) -> Result<(), Failure> {
-    let machine = machine.normalized_if_valid();
-    let mut findings = Vec::new();
-    let configuration = check_config(machine.clone()).await;
-    if options.config_errors.is_empty() || configuration.level.is_some() {
-        findings.push(("config", configuration));
+/// Checks whether this host can run a node with the given configuration. Changes nothing, and runs no container.
+pub async fn doctor(config: &MachineConfig) -> Vec<Finding> {
+    diagnose(config, &DoctorOptions::default()).await
+}
+
+/// Runs [`doctor`] with the options of its command.
+pub async fn diagnose(config: &MachineConfig, options: &DoctorOptions) -> Vec<Finding> {
+    let machine = config.clone().normalized_if_valid();
+    let mut results = vec![("config", check_config(machine.clone()).await)];
+
+    match PreflightCheckContext::new(machine).await {
+        Ok(target) => results.extend(check_host_and_data(&target, options).await),
+        Err(error) => results.push(("data", PreflightCheckResult::failure(error.to_string(), ""))),
     }
 
-    match PreflightCheckContext::new(machine.clone()).await {
-        Ok(target) => findings.extend(check_host_and_data(&target, &options).await),
-        Err(error) => findings.push(("data", PreflightCheckResult::failure(error.to_string(), ""))),
-    }
-
-    let rest = Vec::from_iter(findings.iter().map(|(subject, finding)| finding.render(subject)));
-    let render = |show: fn(&str) -> &str| {
-        let errors = options.config_errors.iter();
-        let errors = errors
-            .map(|error| PreflightCheckResult::failure(show(error), "correct the file").render("config"));
-        Vec::from_iter(errors.chain(rest.iter().cloned())).join("\n")
+    let finding = |(subject, PreflightCheckResult { level, message, remedy })| Finding {
+        subject,
+        severity: level,
+        message,
+        remedy,
     };
-    Progress::new().say(&render(|error| error));
+    results.into_iter().map(finding).collect()
+}
 
-    if let Some(file) = &options.bundle {
-        // The cause of an error may quote the file, so the bundle gets only its location.
-        let results = render(|error| error.split(": ").next().unwrap_or_default());
-        let machine = node_name::apply(machine);
-        bundle::write(&machine, results, file).await?;
-        Progress::new().say(&format!("wrote {}; look through it before you share it", file.display()));
-    }
-
-    let failures = findings.iter().filter(|(_, finding)| finding.level == Some(Severity::Error));
-    match failures.count() + options.config_errors.len() {
-        0 => Ok(()),
-        1 => Err("1 check has failed".into()),
-        failed => Err(format!("{failed} checks have failed").into()),
-    }
+/// Writes a support bundle to the new `file`: a gzipped tar archive of the `results`, the status, the settings and the
+/// control plane's logs, with credentials redacted.
+pub async fn write_bundle(config: MachineConfig, results: String, file: &Path) -> Result<(), Failure> {
+    bundle::write(&node_name::apply(config.normalized_if_valid()), results, file).await
 }
 
 async fn check_host_and_data(

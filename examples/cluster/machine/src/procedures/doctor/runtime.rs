@@ -7,7 +7,7 @@ use kube_cluster_programs::{host, shell};
 use kube_node_host::{mount_table, user_namespace};
 
 use super::DoctorOptions;
-use crate::config::{MachineConfig, Runtime};
+use crate::config::{MachineConfig, RuntimeChoice};
 use crate::host::preflight::{self, PreflightCheckResult, disk};
 use crate::host::severity::Severity;
 use crate::host::{helper_hook, neighbors};
@@ -43,7 +43,7 @@ fn check_neighbors(machine: &MachineConfig) -> Option<PreflightCheckResult> {
 }
 
 fn is_embedded(machine: &MachineConfig) -> bool {
-    machine.runtime() == Runtime::Embedded && !last_runtime::is_custom(machine)
+    machine.runtime() == RuntimeChoice::Embedded && !last_runtime::is_custom(machine)
 }
 
 async fn start_container(machine: &MachineConfig) -> Result<(), Failure> {

@@ -4,10 +4,12 @@ use std::path::Path;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::Removal;
+use kube_cluster_programs::failure::ErrorKind;
 use kube_cluster_programs::json_file;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::make_private;
 
+use super::ExchangeError;
 use super::plan::JoinStep;
 use crate::components;
 use crate::components::bootstrap::discover;
@@ -15,7 +17,6 @@ use crate::components::control_plane::version;
 use crate::components::ha::{EtcdMembershipClient, shared_store};
 use crate::components::identity::cluster::ClusterIdentity;
 use crate::config::{JoinRequest, MachineConfig};
-use crate::procedures::error::Error;
 use crate::procedures::report::Reporter;
 use crate::resolve::AwaitingSettings;
 use crate::state::fence::{self, RecoveryEpoch};
@@ -62,7 +63,7 @@ impl JoinExecutor<'_> {
             JoinStep::RequestCertificate => {
                 let token = self.request.token.as_ref().ok_or("a certificate needs a token")?;
                 let requested = discover::request_certificate(&self.enrollment.joined, dir, token).await;
-                Ok(requested.map_err(Error::Failed)?)
+                requested.map_err(|cause| ErrorKind::of(&*cause).because(ExchangeError(cause)))
             }
             JoinStep::RecordCluster => {
                 let binding =

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::DataDir;
+use kube_cluster_programs::failure::Error;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::StateDir;
 use tokio::time::{Instant, sleep};
@@ -18,7 +19,6 @@ use tokio::time::{Instant, sleep};
 use crate::components::bootstrap::discover;
 use crate::config::{JoinRequest, MachineConfig};
 use crate::host::copied_mounts;
-use crate::procedures::error::Error;
 use crate::procedures::report::Reporter;
 use crate::state::joined::JoinRecord;
 use executor::JoinExecutor;
@@ -62,9 +62,14 @@ pub(crate) async fn run(
     }
 }
 
+/// A failed exchange with the cluster, which a join repeats while it waits.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct ExchangeError(Failure);
+
 /// Returns whether an exchange with the cluster failed. Refusals and errors in the configuration are final.
 fn is_retryable(error: &Failure) -> bool {
-    matches!(error.downcast_ref(), Some(Error::Failed(_)))
+    error.downcast_ref::<Error>().is_some_and(|error| error.get_ref().is::<ExchangeError>())
 }
 
 async fn attempt(

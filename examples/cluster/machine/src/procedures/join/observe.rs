@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use k8s_openapi::api::core::v1::Node;
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::etcd::EtcdConnector;
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::{reach, state_dir};
 use kube_node::identity::KeyHash;
@@ -19,7 +20,7 @@ use crate::components::bootstrap::epochs;
 use crate::components::ha::{EtcdMember, EtcdMembershipClient, check_static_pod_runtime};
 use crate::components::maintenance::s3;
 use crate::config::store_spec::StoreSpec;
-use crate::config::{CertificateKey, JoinRequest, MachineConfig, Store};
+use crate::config::{CertificateKey, JoinRequest, MachineConfig, StoreChoice};
 use crate::host::addresses;
 use crate::host::local_node::LocalNode;
 use crate::resolve::{AwaitingSettings, ranges, settings};
@@ -215,8 +216,8 @@ async fn observe_control_plane(
 }
 
 fn check_etcd_files(store: &StoreSpec) -> Result<(), String> {
-    let Store::Etcd(urls) = &store.kind else { return Ok(()) };
-    store.etcd.check(urls).map_err(|error| {
+    let StoreChoice::Etcd(urls) = &store.kind else { return Ok(()) };
+    EtcdConnector::new(store.etcd.clone(), None).check(urls).map_err(|error| {
         format!("{error}: name this machine's files with --etcd-cafile, --etcd-certfile and --etcd-keyfile")
     })
 }
@@ -245,8 +246,8 @@ fn check_ranges(joined: &JoinRecord, machine: &MachineConfig) -> Result<(), Fail
         joined.server.strip_prefix("https://").and_then(|server| server.parse::<std::net::SocketAddr>().ok());
 
     ranges::refuse_overlap(
-        config.ranges.primary(),
-        &addresses::host_networks(&config.ranges, config.cluster.pod_network)?,
+        config.cidrs().primary(),
+        &addresses::host_networks(&config.cidrs(), config.settings().pod_network)?,
         server.map(|server| server.ip()),
     )
     .with_kind(ErrorKind::InvalidConfig)?;

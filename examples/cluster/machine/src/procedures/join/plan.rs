@@ -4,11 +4,11 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use kube_cluster_programs::failure::ErrorKind;
+use kube_cluster_programs::failure::{Error, ErrorKind};
 use kube_cluster_programs::state_dir::in_use_message;
 
+use super::ExchangeError;
 use crate::components::bootstrap::discover::ADVICE;
-use crate::procedures::error::Error;
 use crate::state::role::MachineRole;
 
 pub(super) struct JoinPlanInput {
@@ -122,13 +122,16 @@ pub(super) fn plan(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
             return Ok(vec![JoinStep::StartOwnCluster]);
         }
         MachineRole::First | MachineRole::FirstMember => {
-            return Err(Error::Refused(format!(
-                "{dir} belongs to this machine's own cluster: start `cluster` without `join`, or set --data-dir to another directory"
-            )));
+            return Err(Error::new(
+                ErrorKind::Refused,
+                format!(
+                    "{dir} belongs to this machine's own cluster: start `cluster` without `join`, or set --data-dir to another directory"
+                ),
+            ));
         }
-        MachineRole::Leaving => return Err(Error::Refused(interrupted(facts))),
+        MachineRole::Leaving => return Err(Error::new(ErrorKind::Refused, interrupted(facts))),
         _ if facts.is_running => {
-            return Err(Error::Refused(in_use_message(dir)));
+            return Err(Error::new(ErrorKind::DataDirInUse, in_use_message(dir)));
         }
         _ => {}
     }
@@ -161,21 +164,29 @@ fn first_join(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
 
     match &facts.discovery {
         DiscoveryOutcome::Skipped if facts.role == MachineRole::Enrolling => {
-            Err(Error::Refused(interrupted(facts)))
+            Err(Error::new(ErrorKind::Refused, interrupted(facts)))
         }
-        DiscoveryOutcome::Skipped => Err(Error::Refused(format!(
-            "{dir} has not joined a cluster yet; joining needs an address, a token and a CA hash: {ADVICE}"
-        ))),
-        DiscoveryOutcome::Failed(kind, reason) => Err(Error::Failed(kind.because(reason.clone()))),
+        DiscoveryOutcome::Skipped => Err(Error::new(
+            ErrorKind::Refused,
+            format!(
+                "{dir} has not joined a cluster yet; joining needs an address, a token and a CA hash: {ADVICE}"
+            ),
+        )),
+        DiscoveryOutcome::Failed(kind, reason) => {
+            Err(Error::new(*kind, ExchangeError(reason.clone().into())))
+        }
         DiscoveryOutcome::Verified { node: ExistingNodeOwnership::Absent, .. } => {
             let discard = (facts.role == MachineRole::Enrolling).then_some(JoinStep::DiscardKeys);
             let steps = [JoinStep::RemoveLeftovers, JoinStep::RequestCertificate, JoinStep::RecordCluster];
             Ok(discard.into_iter().chain(steps).collect())
         }
         // A second machine with the same node name would take over the first one's pods.
-        DiscoveryOutcome::Verified { server, .. } => Err(Error::Refused(format!(
-            "{server} has a node {name} already: choose another name with --node-name, or `kubectl delete node {name}` if that machine is gone"
-        ))),
+        DiscoveryOutcome::Verified { server, .. } => Err(Error::new(
+            ErrorKind::Refused,
+            format!(
+                "{server} has a node {name} already: choose another name with --node-name, or `kubectl delete node {name}` if that machine is gone"
+            ),
+        )),
     }
 }
 
@@ -226,7 +237,11 @@ fn rejoin(facts: &JoinPlanInput, joined_server: &str) -> Result<Vec<JoinStep>, E
     let name = &facts.node;
     let text =
         format!("{dir} belongs to the node {name} of {joined_server}: `cluster leave` ends that{detail}");
-    Err(if needs_force { Error::NeedsForce(text) } else { Error::Refused(text) })
+    Err(if needs_force {
+        Error::new(ErrorKind::NeedsForce, text)
+    } else {
+        Error::new(ErrorKind::Refused, text)
+    })
 }
 
 /// Plans the steps to become a control plane node. The HA membership record is written before the CA keys.
@@ -238,21 +253,21 @@ fn become_control_plane(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
         ControlPlaneJoinOutcome::NotRequested
             if facts.role == MachineRole::Enrolling && facts.joined_server.is_some() =>
         {
-            return Err(Error::Refused(interrupted(facts)));
+            return Err(Error::new(ErrorKind::Refused, interrupted(facts)));
         }
         ControlPlaneJoinOutcome::NotRequested => return Ok(Vec::new()),
         ControlPlaneJoinOutcome::Failed(kind, reason) => {
-            return Err(Error::Failed(kind.because(reason.clone())));
+            return Err(Error::new(*kind, ExchangeError(reason.clone().into())));
         }
         ControlPlaneJoinOutcome::SharedStore => {
             return Ok(vec![JoinStep::VerifyStore, JoinStep::WriteMembership, JoinStep::WriteKeys]);
         }
         ControlPlaneJoinOutcome::Available(_) if facts.has_store => {
             let store = facts.dir.join("store");
-            return Err(Error::Refused(format!(
-                "{} holds the data of an earlier cluster: move it away",
-                store.display()
-            )));
+            return Err(Error::new(
+                ErrorKind::Refused,
+                format!("{} holds the data of an earlier cluster: move it away", store.display()),
+            ));
         }
         ControlPlaneJoinOutcome::Available(conflicts) => conflicts,
     };
@@ -271,5 +286,5 @@ fn replace_member(
         }
         (false, true) => format!("run `kubectl delete node {name}` if that machine is gone"),
     };
-    Err(Error::Refused(format!("etcd already has a member {name} at {address}: {remedy}")))
+    Err(Error::new(ErrorKind::Refused, format!("etcd already has a member {name} at {address}: {remedy}")))
 }

@@ -57,7 +57,7 @@ fn assert_plan(facts: &JoinPlanInput, expected: &str) {
         Err(refusal) => {
             assert!(refusal.to_string().contains(expected), "{refusal:?} lacks {expected:?}");
             if expected == "--force" {
-                assert!(matches!(refusal, crate::Error::NeedsForce(_)), "{refusal:?}");
+                assert_eq!(refusal.kind(), crate::ErrorKind::NeedsForce, "{refusal}");
             }
         }
     }

@@ -23,7 +23,6 @@ impl EmbeddedMachine {
     pub(crate) fn leave_procedure(&self) -> LeaveProcedure {
         LeaveProcedure {
             data_dir: self.data_dir.clone(),
-            timeout: LeaveProcedure::DRAIN_TIMEOUT_SECONDS,
             backends: self.backends.clone(),
             embedded: Some(self.clone()),
             ..LeaveProcedure::default()

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use kube::api::DeleteParams;
 use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::failure::Refusal;
 use kube_cluster_programs::reach;
 use kube_cluster_programs::state_dir::{StateDir, holder};
 use rustix::process::{Signal, getpid, kill_process};
@@ -21,7 +22,6 @@ use crate::components::health::observe::within;
 use crate::components::static_pods::{self, ROLES};
 use crate::config::MachineConfig;
 use crate::host::local_node::LocalNode;
-use crate::host::refusal::Refusal;
 use crate::procedures::clean;
 use crate::procedures::drain::{check_pods, drain};
 use crate::procedures::report::Reporter;
@@ -160,7 +160,7 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
         let node = &self.facts.node;
         let mut progress = self.reporter.new_timer();
         progress.say(&format!("draining node {node}"));
-        drain(&self.client(server).await?, node, Duration::from_secs(self.leave.timeout), &progress).await?;
+        drain(&self.client(server).await?, node, self.leave.timeout, &progress).await?;
         progress.ready("pods", "none is left");
         Ok(())
     }

@@ -9,13 +9,15 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
+use std::path::PathBuf;
+use std::time::Duration;
+
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::{Error, Refusal};
 use kube_cluster_programs::reach;
 
 use crate::config::CustomBackends;
 use crate::host::neighbors;
-use crate::host::refusal::Refusal;
-use crate::procedures::error::Error;
 use crate::procedures::report::{Report, Reporter};
 use crate::state::role::PersistedJoinState;
 use crate::state::{last_runtime, volume_dirs};
@@ -29,61 +31,43 @@ pub(crate) use executor::{refuse_own_process, stop_process, wait_for_lock};
 /// Removes a machine from its cluster: drains and deletes its Node, removes its etcd member, and reverts the
 /// changes to the host. For a machine that runs in this process, use
 /// [`Machine::leave_procedure`](crate::Machine::leave_procedure).
-#[derive(Debug, Default)]
+#[derive(Debug)]
 #[non_exhaustive]
 pub struct LeaveProcedure {
     /// The machine's data directory.
-    pub data_dir: std::path::PathBuf,
-    /// How long to wait for the drain, in seconds.
-    pub timeout: u64,
+    pub data_dir: PathBuf,
+    /// How long to wait for the drain. Default: 5 minutes.
+    pub timeout: Duration,
     /// Leave even if a pod has no controller or has `emptyDir` data, the drain fails, or the cluster is unreachable.
     pub force: bool,
-    /// Runs the checks and prints the steps without changing anything.
+    /// Runs the checks and reports the steps without changing anything.
     pub dry_run: bool,
     /// The caller's custom backends.
     pub backends: CustomBackends,
     pub(crate) embedded: Option<EmbeddedMachine>,
 }
 
-// The closures in `backends` would take these released auto traits away.
-impl std::panic::UnwindSafe for LeaveProcedure {}
-impl std::panic::RefUnwindSafe for LeaveProcedure {}
+impl Default for LeaveProcedure {
+    fn default() -> Self {
+        Self {
+            data_dir: PathBuf::new(),
+            timeout: Duration::from_secs(300),
+            force: false,
+            dry_run: false,
+            backends: CustomBackends::default(),
+            embedded: None,
+        }
+    }
+}
 
 impl LeaveProcedure {
-    /// The `timeout` of `cluster leave` and of [`Machine::leave_procedure`](crate::Machine::leave_procedure).
-    #[doc(hidden)]
-    pub const DRAIN_TIMEOUT_SECONDS: u64 = 300;
-
-    /// Removes the machine from its cluster.
+    /// Removes the machine from its cluster. Disable any service that starts the machine first.
     ///
     /// # Errors
-    /// Fails if the machine has not joined a cluster, or the data directory is a copy.
-    /// Without `force`, also fails if the cluster is unreachable, etcd would lose quorum, or
+    /// Fails if the machine has not joined a cluster, if the data directory is a copy, or if the machine runs in the
+    /// calling process and this is not its [`leave_procedure`](crate::Machine::leave_procedure).
+    /// Fails with the kind `NeedsForce` if the cluster is unreachable, etcd would lose quorum, or
     /// `kubectl drain --ignore-daemonsets` would refuse a pod.
-    pub async fn run(self) -> Result<(), Failure> {
-        self.run_with(async || Ok(())).await
-    }
-
-    /// Like [`run`](Self::run), for a machine that a service manager starts. `remove_service` is called while
-    /// the leave marker in the data directory still blocks startup, because a service that restarted later
-    /// would create a new cluster there.
-    ///
-    /// # Errors
-    /// Returns the errors of `run` and of `remove_service`.
-    pub async fn run_with(
-        self,
-        remove_service: impl AsyncFn() -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        self.perform(remove_service, &Reporter::printing()).await
-    }
-
-    /// Like [`run`](Self::run), but returns a report and prints nothing.
-    /// Disable any service that starts the machine first.
-    ///
-    /// # Errors
-    /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
-    /// Refuses if the machine runs in the calling process, unless this is its
-    /// [`leave_procedure`](crate::Machine::leave_procedure).
     pub async fn execute(self) -> Result<Report, Error> {
         if self.running_machine().is_none() {
             let hint = ", or use `Machine::leave_procedure`";
@@ -100,7 +84,9 @@ impl LeaveProcedure {
         self.embedded.as_ref().filter(|machine| machine.runs_in(&self.data_dir))
     }
 
-    async fn perform(
+    /// `remove_service` is called while the leave marker in the data directory still blocks startup, because a service
+    /// that restarted later would create a new cluster there.
+    pub(crate) async fn perform(
         self,
         remove_service: impl AsyncFn() -> Result<(), Failure>,
         reporter: &Reporter,
@@ -125,7 +111,7 @@ impl LeaveProcedure {
         let facts = observe::observe(self, records).await;
         let Some(server) = facts.standing.successor().filter(|_| !self.dry_run) else { return (facts, None) };
 
-        match LeaveLock::acquire(&self.data_dir, server, &facts.node, self.timeout).await {
+        match LeaveLock::acquire(&self.data_dir, server, &facts.node, self.timeout.as_secs()).await {
             Ok(lock) => (observe::observe(self, records).await, Some(lock)),
             // A store that refuses writes must not keep a forced leave from removing its member.
             Err(error) if self.force && error.is::<kube::Error>() => (facts, None),

@@ -4,7 +4,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use crate::host::refusal::Refusal;
+use kube_cluster_programs::failure::Refusal;
+
 use crate::state::role::LeaveMarker;
 
 pub(super) struct LeavePlanInput {

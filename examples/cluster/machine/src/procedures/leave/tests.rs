@@ -6,6 +6,7 @@ use super::plan::{
 };
 use super::{LeaveProcedure, observe};
 use crate::procedures::report::Reporter;
+use crate::procedures::testing::checked_text;
 use crate::state::role::{MachineRole, PersistedJoinState, refuse_joined};
 
 const LOCAL_STEPS: &str = "RecordDeparture CleanHost RemoveFiles RemoveService Forget";
@@ -108,7 +109,7 @@ fn leave_failing_checks_requires_force_and_keeps_etcd_data() {
     ];
     for (standing, obstacle, forced) in cases {
         let refusal = plan(&facts(standing(), true, false)).unwrap_err();
-        let refusal = refusal.checked_text(plan(&facts(standing(), true, true)));
+        let refusal = checked_text(refusal, plan(&facts(standing(), true, true)));
         assert!(refusal.contains(obstacle) && refusal.contains("--force"), "{refusal}");
         assert_eq!(outcome(&facts(standing(), true, true)), forced, "{obstacle}");
     }
@@ -238,7 +239,9 @@ async fn leave_dry_run_changes_nothing() {
             dry_run: true,
             ..LeaveProcedure::default()
         };
-        assert_eq!(leave.run_with(async || Err("the service was removed".into())).await.is_ok(), is_allowed);
+        let outcome =
+            leave.perform(async || Err("the service was removed".into()), &Reporter::logged()).await;
+        assert_eq!(outcome.is_ok(), is_allowed);
         assert_eq!((entries(dir.path()), PersistedJoinState::read(dir.path()).unwrap().role), (before, role));
     }
 }

@@ -16,6 +16,7 @@ use kube_api::{ApiServer, Level};
 use kube_api_storage::level::ClusterVersionRecord;
 use kube_cluster_backup::BackupReason;
 use kube_cluster_compose::{Failure, explained, objects};
+use kube_cluster_programs::failure::{Error, Refusal};
 use kube_cluster_programs::{process_state, state_dir};
 use kube_store::MemoryStore;
 
@@ -24,9 +25,7 @@ use crate::components::control_plane::version::{LocalStoreClient, served_version
 use crate::components::ha::{self, internal_ip, retry};
 use crate::components::health::MachineHealth;
 use crate::components::maintenance::backups;
-use crate::config::{MachineConfig, MaintenanceConfig, Store};
-use crate::host::refusal::Refusal;
-use crate::procedures::error::Error;
+use crate::config::{MachineConfig, MaintenanceConfig, StoreChoice};
 use crate::procedures::report::{Report, Reporter};
 use crate::resolve::specs::ControlPlaneArguments;
 use crate::state::history::DataDirState;
@@ -43,7 +42,7 @@ pub struct VersionUpgradeProcedure {
     pub version: Level,
     /// Proceeds even if a control plane node is down or runs a different build, which may not support the version.
     pub force: bool,
-    /// Prints the steps without applying them.
+    /// Reports the steps without applying them.
     pub dry_run: bool,
 }
 
@@ -163,20 +162,11 @@ impl VersionUpgradeProcedure {
         Self { data_dir, version, force: false, dry_run: false }
     }
 
-    /// Upgrades the cluster's emulated Kubernetes version, and returns once every reachable control plane
-    /// node serves the new version.
+    /// Upgrades the version, and returns once every reachable control plane node serves it.
     ///
     /// # Errors
-    /// Fails without changing anything if the plan is refused. Also fails if a node does not serve the new
-    /// version within three minutes.
-    pub async fn run(self) -> Result<(), Failure> {
-        self.perform(&Reporter::printing()).await
-    }
-
-    /// Like [`run`](Self::run), but returns a report and prints nothing.
-    ///
-    /// # Errors
-    /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
+    /// Fails if a node does not serve the new version within three minutes. A refusal changes nothing, and has the kind
+    /// `NeedsForce` if `force` overrides it.
     pub async fn execute(self) -> Result<Report, Error> {
         let reporter = Reporter::logged();
         // The check of the feature gates would print notes.
@@ -184,7 +174,7 @@ impl VersionUpgradeProcedure {
         Ok(reporter.finish())
     }
 
-    async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
+    pub(crate) async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
         let steps = plan(&self.observe().await?, self.version, self.force)
             .map_err(|refusal| refusal.with_suffix("; nothing was changed"))?;
         for (step, _activity) in reporter.steps(steps, self.dry_run) {
@@ -225,7 +215,7 @@ impl VersionUpgradeProcedure {
 /// API server with them.
 async fn check_features(arguments: Vec<String>, version: Level) -> Result<(), Failure> {
     let mut machine = MachineConfig::new("/nonexistent");
-    machine.control_plane.store = Store::Memory;
+    machine.control_plane.store = StoreChoice::Memory;
     machine.roles.kube_apiserver_arg = arguments;
     let options = ControlPlaneArguments::new(&machine).api_server_options()?;
     let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(options.config()?);

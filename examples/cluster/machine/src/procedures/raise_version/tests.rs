@@ -1,4 +1,5 @@
 use super::*;
+use crate::procedures::testing::checked_text;
 
 fn level(minor: u8) -> Level {
     format!("1.{minor}").parse().unwrap()
@@ -23,7 +24,7 @@ fn running(peers: &[&str]) -> VersionUpgradePlanInput {
 fn outcome(facts: &VersionUpgradePlanInput, minor: u8, force: bool) -> String {
     let steps = plan(facts, level(minor), force);
     steps.map_or_else(
-        |refusal| refusal.checked_text(plan(facts, level(minor), true)),
+        |refusal| checked_text(refusal, plan(facts, level(minor), true)),
         |steps| Vec::from_iter(steps.iter().map(ToString::to_string)).join("; "),
     )
 }

@@ -110,7 +110,8 @@ impl RecoverExecutor {
         let dir = &self.machine.data_dir;
         fence::reissue(dir)?;
 
-        let address = SocketAddr::from(([127, 0, 0, 1], self.machine.control_plane.secure_port)).to_string();
+        let address =
+            SocketAddr::from(([127, 0, 0, 1], self.machine.control_plane.secure_port())).to_string();
         let ca = std::fs::read_to_string(dir.join("pki/ca.crt"))?;
         retry(|| async {
             match epochs::fetch_epochs(&address, &ca).await {

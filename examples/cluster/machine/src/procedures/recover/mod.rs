@@ -8,13 +8,13 @@ mod tests;
 use std::path::PathBuf;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::Error;
 use kube_cluster_programs::state_dir::{StateDir, holder};
 
 use crate::components::ha::EtcdMembershipClient;
 use crate::components::store::local_store;
 use crate::config::MachineConfig;
 use crate::host::neighbors;
-use crate::procedures::error::Error;
 use crate::procedures::report::{Report, Reporter};
 use crate::state::history::DataDirState;
 use crate::state::membership::ControlPlaneMembership;
@@ -32,7 +32,7 @@ pub struct QuorumRecoveryProcedure {
     pub data_dir: PathBuf,
     /// Proceeds even if the other control plane nodes cannot be reached.
     pub force: bool,
-    /// Prints the steps without applying them.
+    /// Reports the steps without applying them.
     pub dry_run: bool,
 }
 
@@ -41,21 +41,14 @@ impl QuorumRecoveryProcedure {
     ///
     /// # Errors
     /// Fails if this machine is not an etcd member, the other members may have quorum, or a step fails.
-    pub async fn run(self) -> Result<(), Failure> {
-        self.perform(&Reporter::printing()).await
-    }
-
-    /// Like [`run`](Self::run), but returns a report and prints nothing.
-    ///
-    /// # Errors
-    /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
+    /// A refusal has the kind `NeedsForce` if `force` overrides it.
     pub async fn execute(self) -> Result<Report, Error> {
         let reporter = Reporter::logged();
         self.perform(&reporter).await?;
         Ok(reporter.finish())
     }
 
-    async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
+    pub(crate) async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
         let dir = &self.data_dir;
         neighbors::refuse_copy(dir, self.force)?;
         // Lock only an existing store, so that locking does not create a mistyped directory.

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use kube_cluster_programs::failure::Refusal;
+
 use crate::components::ha::peers::{self, ControlPlanePeer};
-use crate::host::refusal::Refusal;
 
 #[derive(Debug)]
 pub(super) struct RecoveryPlanInput {

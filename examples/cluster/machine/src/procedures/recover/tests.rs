@@ -9,6 +9,7 @@ use crate::components::certificates::write_all;
 use crate::components::ha;
 use crate::components::ha::peers::example;
 use crate::procedures::report::Reporter;
+use crate::procedures::testing::checked_text;
 use crate::resolve::specs::CertificatesSpec;
 
 fn facts(member: LocalMemberState) -> RecoveryPlanInput {
@@ -32,7 +33,7 @@ fn recover_is_refused_unless_quorum_is_lost() {
         for (force, expected) in [(false, plain), (true, forced)] {
             let outcome = |force| plan(&RecoveryPlanInput { force, ..facts(member()) });
             let refusal =
-                outcome(force).err().map(|refusal| refusal.checked_text(outcome(true))).unwrap_or_default();
+                outcome(force).err().map(|refusal| checked_text(refusal, outcome(true))).unwrap_or_default();
             assert!(
                 refusal.contains(expected) && refusal.is_empty() == expected.is_empty(),
                 "{:?}: {refusal}",
@@ -58,8 +59,8 @@ fn recover_advances_fencing_epoch_unless_resuming_interrupted_run() {
 async fn survivor(dir: &Path, has_joined: bool, port: u16) -> MachineConfig {
     let mut machine = MachineConfig::new(dir);
     machine.node.name = Some("one".into());
-    machine.node.ip = Some([192, 0, 2, 1].into());
-    machine.control_plane.secure_port = port;
+    machine.node.ips = vec![[192, 0, 2, 1].into()];
+    machine.control_plane.secure_port = Some(port);
     write_all(&CertificatesSpec::detect(&machine)).unwrap();
     let mut membership = ControlPlaneMembership::example();
     membership.secure_port = port;

@@ -39,7 +39,7 @@ pub(super) fn read_config_best_effort(dir: &Path) -> MachineConfig {
         None => ranges::load_saved(&machine).ok().flatten().unwrap_or(machine),
     };
     if let Ok(Some(published)) = settings::cached(dir) {
-        machine.cluster = published.settings();
+        machine.cluster = published.settings().into();
     }
 
     machine.node.name = machine.node.name.take().or_else(|| node_name::recorded(dir).ok().flatten());
@@ -141,10 +141,10 @@ pub(super) async fn preflight(
     // Skip the overlap check on a machine that has run pods, where the CIDRs would overlap the cluster's own
     // networks.
     let networks = (!current.data_dir.join("kubelet").exists())
-        .then(|| addresses::host_networks(&restored.ranges, restored.cluster.pod_network));
+        .then(|| addresses::host_networks(&restored.cidrs(), restored.settings().pod_network));
     let overlap = networks.and_then(|networks| match networks {
         Ok(networks) => {
-            ranges::conflicts(restored.ranges.primary(), &networks).first().map(ToString::to_string)
+            ranges::conflicts(restored.cidrs().primary(), &networks).first().map(ToString::to_string)
         }
         Err(error) => Some(format!("cannot tell which networks this machine has ({error})")),
     });

@@ -26,6 +26,7 @@ use jiff::Timestamp;
 use kube_cluster_backup::{Manifest, Restore as Staged, RestoreConfig};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::{DataDir, DataDirRecord, Removal};
+use kube_cluster_programs::failure::{Error, Refusal};
 use kube_cluster_programs::state_dir::{StateDir, holder};
 use kube_store::{Config, EmbeddedStore, Store, StoreExt};
 
@@ -33,8 +34,6 @@ use crate::components::maintenance::{backups, s3};
 use crate::config::store_spec::StoreSpec;
 use crate::config::{BackupTarget, ClusterCidrs, CustomBackends, MachineConfig};
 use crate::host::neighbors;
-use crate::host::refusal::Refusal;
-use crate::procedures::error::Error;
 use crate::procedures::report::{Report, Reporter};
 use crate::resolve::ranges;
 use crate::state::history;
@@ -51,8 +50,7 @@ pub struct Restore {
     pub file: PathBuf,
     /// The age identity file that decrypts the backup.
     pub identity: Option<PathBuf>,
-    /// Validates the file and prints the steps, or the reason why the restore would be refused. The cluster
-    /// may be running.
+    /// Validates the file and reports the steps. The cluster may be running.
     pub dry_run: bool,
     /// Restores even if this machine is a worker, other control plane nodes are running or unreachable, a
     /// CIDR overlaps a host network, or a custom store lacks [`Store::raise_revision`].
@@ -81,16 +79,8 @@ impl Restore {
     /// Runs the restore.
     ///
     /// # Errors
-    /// Fails if the file is unusable. Except in a dry run, also fails if the restore is refused or a step fails.
-    pub async fn run(self) -> Result<(), Failure> {
-        self.perform(&Reporter::printing()).await.map(drop)
-    }
-
-    /// Like [`run`](Self::run), but returns a report and prints nothing.
-    ///
-    /// # Errors
-    /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
-    /// Unlike `run`, it does so in a dry run too.
+    /// Fails if the file is unusable, the restore is refused, or a step fails. A dry run is refused as well.
+    /// A refusal has the kind `NeedsForce` if `force` overrides it.
     pub async fn execute(self) -> Result<Report, Error> {
         let reporter = Reporter::logged();
         if let Some(refusal) = self.perform(&reporter).await? {
@@ -100,7 +90,7 @@ impl Restore {
     }
 
     /// Returns the refusal that a dry run has found, if any.
-    async fn perform(self, reporter: &Reporter) -> Result<Option<Refusal>, Failure> {
+    pub(crate) async fn perform(self, reporter: &Reporter) -> Result<Option<Refusal>, Failure> {
         let dir = &self.data_dir;
         let is_new = !dir.exists();
         let inspected = DataDir::inspect(dir)?;
@@ -217,9 +207,11 @@ impl Restore {
         store: &EmbeddedStore,
         reporter: &Reporter,
     ) -> Result<MachineConfig, Failure> {
-        let mut ranges = ClusterCidrs::default();
-        ranges.services = self.service_cidr.unwrap_or(ranges.services);
-        ranges.pods = self.cluster_cidr.unwrap_or(ranges.pods);
+        let ranges = ClusterCidrs {
+            services: Vec::from_iter(self.service_cidr),
+            pods: Vec::from_iter(self.cluster_cidr),
+            load_balancers: None,
+        };
         let restored = MachineConfig { data_dir: staged.dir().to_owned(), ranges, ..machine.clone() };
         let settled = ranges::resolve_and_save(&restored, Some(store), &reporter.progress).await;
         Ok(settled.map_err(|error| format!("{error}; nothing was changed"))?.0)

@@ -2,9 +2,10 @@
 
 use std::fmt;
 
+use kube_cluster_programs::failure::Refusal;
+
 use super::config_file::{ConfigFileSummary, JOIN_KEYS};
 use crate::components::ha::peers::{self, ControlPlanePeer};
-use crate::host::refusal::Refusal;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct RestorePlanInput {

@@ -7,5 +7,5 @@ mod upgrade;
 mod upgrade_plan;
 
 pub use settings::{RolloutAction, RolloutProcedure};
-pub use status::{RolloutState, RolloutStatus};
+pub(crate) use status::RolloutStatus;
 pub use upgrade::UpgradeProcedure;

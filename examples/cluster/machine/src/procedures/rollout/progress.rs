@@ -4,13 +4,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::Refusal;
 use tokio::time::{Instant, sleep};
 
 use crate::components::admin_client::admin_client;
 use crate::components::health::observe::is_control_plane;
 use crate::components::rollout::api::RolloutApi;
 use crate::components::rollout::plan::REPORT_DELAY;
-use crate::host::refusal::Refusal;
 use crate::procedures::report::Reporter;
 use crate::state::rollout::{Change, LocalRollout, Phase, Rollout};
 

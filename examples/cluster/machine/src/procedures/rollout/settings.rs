@@ -3,15 +3,14 @@
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::Refusal;
 
 use super::progress::{self, connect_timeout};
 use crate::components::ha::retry_for;
 use crate::components::rollout::api::RolloutApi;
 use crate::components::rollout::plan;
 use crate::config::MachineConfig;
-use crate::host::refusal::Refusal;
-use crate::procedures::error::Error;
-use crate::procedures::report::{Report, Reporter};
+use crate::procedures::report::Reporter;
 use crate::resolve::rollout::preview;
 use crate::state::disk_space;
 use crate::state::rollout::{Change, LocalRollout, Rollout};
@@ -48,25 +47,11 @@ impl RolloutProcedure {
         Self { config, action }
     }
 
-    /// Performs the action, and prints the progress.
+    /// Performs the action.
     ///
     /// # Errors
     /// Fails if the settings are rejected, or if the rollout that it follows stops.
-    pub async fn run(self) -> Result<(), Failure> {
-        self.perform(&Reporter::printing()).await
-    }
-
-    /// Like [`run`](Self::run), but returns a report and prints nothing.
-    ///
-    /// # Errors
-    /// Returns [`Error::Refused`] for rejected settings.
-    pub async fn execute(self) -> Result<Report, Error> {
-        let reporter = Reporter::logged();
-        Box::pin(self.perform(&reporter)).await?;
-        Ok(reporter.finish())
-    }
-
-    async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
+    pub async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
         let api = progress::connect(&self.config.data_dir).await?;
         match self.action {
             RolloutAction::Follow => self.follow(&api, reporter).await,
@@ -143,7 +128,7 @@ impl RolloutProcedure {
         // The running machine begins a rollout, rejects the values again, or commits them if it is the only one.
         retry_for(connect_timeout(dir), || async {
             let has_begun = api.read().await?.rollout != before;
-            let committed = MachineConfig::stored(dir)?.cluster;
+            let committed = MachineConfig::stored(dir)?.settings();
             let is_committed = committed.with_values(&rejection.values) == committed;
 
             let is_decided = has_begun || is_committed || !LocalRollout::read(dir).rejected.is_empty();

@@ -10,21 +10,19 @@ use crate::state::rollout::Phase;
 
 /// The cluster's current or last rollout of settings or binaries.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
-pub struct RolloutStatus {
+pub(crate) struct RolloutStatus {
     /// Whether it still runs.
-    pub state: RolloutState,
+    pub(crate) state: RolloutState,
     /// The change, its progress, and the cause of a stop.
-    pub summary: String,
+    pub(crate) summary: String,
     /// The time of its last step.
-    pub updated: Timestamp,
+    pub(crate) updated: Timestamp,
 }
 
 /// The state of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum RolloutState {
+pub(crate) enum RolloutState {
     /// Machines are changing.
     Running,
     /// All machines that took part have changed.

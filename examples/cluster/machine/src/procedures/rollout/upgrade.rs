@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kube_cluster_backup::BackupReason;
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::{Error, Refusal};
 use tokio::time::{Instant, sleep};
 
 use super::progress::{self, POLL_INTERVAL, connect_timeout};
@@ -13,8 +14,6 @@ use crate::components::ha::retry_for;
 use crate::components::maintenance::backups::{self, SnapshotSource};
 use crate::components::rollout::api::RolloutApi;
 use crate::config::{CustomBackends, MachineConfig, MaintenanceConfig};
-use crate::host::refusal::Refusal;
-use crate::procedures::error::Error;
 use crate::procedures::report::{Report, Reporter};
 use crate::state::history::DataDirState;
 use crate::state::rollout::{Change, NodeFacts, Rollout, new_id};
@@ -34,7 +33,7 @@ pub struct UpgradeProcedure {
     pub timeout: Duration,
     /// Skips machines that do not respond, or that run a release without rollouts.
     pub force: bool,
-    /// Checks the binaries, and prints the steps without applying them.
+    /// Checks the binaries, and reports the steps without applying them.
     pub dry_run: bool,
 }
 
@@ -44,26 +43,19 @@ impl UpgradeProcedure {
         Self { data_dir, timeout: Duration::from_secs(300), force: false, dry_run: false }
     }
 
-    /// Upgrades the cluster, and prints the progress.
+    /// Upgrades the cluster.
     ///
     /// # Errors
     /// Fails without changing anything unless all machines have the same working binary. Also fails at the first
     /// machine that does not return, and describes the way back.
-    pub async fn run(self) -> Result<(), Failure> {
-        self.perform(&Reporter::printing()).await
-    }
-
-    /// Like [`run`](Self::run), but returns a report and prints nothing.
-    ///
-    /// # Errors
-    /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
+    /// A refusal has the kind `NeedsForce` if `force` overrides it.
     pub async fn execute(self) -> Result<Report, Error> {
         let reporter = Reporter::logged();
         Box::pin(self.perform(&reporter)).await?;
         Ok(reporter.finish())
     }
 
-    async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
+    pub(crate) async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
         let api = progress::connect(&self.data_dir).await?;
         let stored = retry_for(connect_timeout(&self.data_dir), || api.read()).await?;
         if let Some(running) = stored.running() {

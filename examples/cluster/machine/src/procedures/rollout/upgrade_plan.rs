@@ -1,9 +1,9 @@
 //! Plans an upgrade from the machines' checks of their installed binaries. Does no I/O.
 
 use jiff::Timestamp;
+use kube_cluster_programs::failure::Refusal;
 
 use crate::components::health::{Reason, printable};
-use crate::host::refusal::Refusal;
 use crate::state::rollout::{Change, InstalledBinary, NodeFacts, Phase, Rollout};
 
 pub(super) struct UpgradeFacts {
@@ -88,6 +88,7 @@ fn absence(node: &NodeFacts) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::procedures::testing::checked_text;
     use crate::state::rollout::{BinaryCheck, NodeReport};
 
     /// Plans on `cp2`. Each node has an installed build, or one of the words that are matched below.
@@ -132,7 +133,7 @@ mod tests {
             ("older", "by hand"),
         ] {
             let nodes = [("cp2", "2"), ("a", state)];
-            let text = order(&nodes, false).unwrap_err().checked_text(order(&nodes, true));
+            let text = checked_text(order(&nodes, false).unwrap_err(), order(&nodes, true));
             assert!(text.contains(cause), "{text}");
         }
     }

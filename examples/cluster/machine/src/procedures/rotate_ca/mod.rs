@@ -13,13 +13,12 @@ use kube::ResourceExt;
 use kube_api::pki::{Rotation, RotationStep};
 use kube_cluster_compose::certificates::AUTHORITIES;
 use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::failure::{Error, Refusal};
 use kube_cluster_programs::{json_file, reach, state_dir};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::components::admin_client;
 use crate::components::ha::retry;
-use crate::host::refusal::Refusal;
-use crate::procedures::error::Error;
 use crate::procedures::report::{Report, Reporter};
 use crate::state::history::DataDirState;
 use crate::state::keys::{self, TrustedKeys};
@@ -40,7 +39,7 @@ pub struct CaRotationProcedure {
     pub data_dir: PathBuf,
     /// Proceeds regardless of which phase the other nodes are in.
     pub force: bool,
-    /// Prints the steps without applying them.
+    /// Reports the steps without applying them.
     pub dry_run: bool,
 }
 
@@ -59,7 +58,7 @@ pub enum CaRotationPhase {
 }
 
 impl CaRotationProcedure {
-    /// Writes new CAs and a new service account key to `file`, which must not exist. Prints nothing.
+    /// Writes new CAs and a new service account key to `file`, which must not exist.
     pub fn write_keys(file: &Path) -> Result<(), Error> {
         Ok(Self::generate_keys(file, &AUTHORITIES)?)
     }
@@ -79,32 +78,17 @@ impl CaRotationProcedure {
         json_file::write(file, &rotation)
     }
 
-    /// Phase 1: trusts the keys in `file` in addition to the old keys.
-    pub async fn trust(&self, file: &Path) -> Result<(), Failure> {
-        let rotation = self.read_keys(file)?;
-        self.run(RotationPhase::Trust(rotation), &Reporter::printing()).await
-    }
-
-    /// Phase 2: signs with the new keys.
-    pub async fn switch(&self) -> Result<(), Failure> {
-        self.run(RotationPhase::Switch, &Reporter::printing()).await
-    }
-
-    /// Phase 3: deletes the old keys.
-    pub async fn finish(&self) -> Result<(), Failure> {
-        self.run(RotationPhase::Finish, &Reporter::printing()).await
-    }
-
-    /// Aborts the rotation after phase 1 by deleting the new keys.
-    pub async fn abort(&self) -> Result<(), Failure> {
-        self.run(RotationPhase::Abort, &Reporter::printing()).await
-    }
-
-    /// Runs one phase, returns a report and prints nothing.
+    /// Runs one phase.
     ///
     /// # Errors
-    /// Returns [`Error::NeedsForce`] if `force` overrides the refusal, and [`Error::Refused`] if it does not.
+    /// A refusal has the kind `NeedsForce` if `force` overrides it.
     pub async fn execute(&self, phase: CaRotationPhase) -> Result<Report, Error> {
+        let reporter = Reporter::logged();
+        self.perform(phase, &reporter).await?;
+        Ok(reporter.finish())
+    }
+
+    pub(crate) async fn perform(&self, phase: CaRotationPhase, reporter: &Reporter) -> Result<(), Failure> {
         let phase = match phase {
             CaRotationPhase::Trust(file) => RotationPhase::Trust(self.read_keys(&file)?),
             CaRotationPhase::Switch => RotationPhase::Switch,
@@ -112,9 +96,18 @@ impl CaRotationProcedure {
             CaRotationPhase::Abort => RotationPhase::Abort,
         };
 
-        let reporter = Reporter::logged();
-        self.run(phase, &reporter).await?;
-        Ok(reporter.finish())
+        self.run_phase(phase, reporter).await
+    }
+
+    async fn run_phase(&self, phase: RotationPhase, reporter: &Reporter) -> Result<(), Failure> {
+        let steps = plan(&phase, &self.observe(&phase).await?)?;
+        for (step, _activity) in reporter.steps(steps, self.dry_run) {
+            apply(&self.data_dir, step).await?;
+        }
+        if !self.dry_run {
+            reporter.say(phase.closing_message());
+        }
+        Ok(())
     }
 
     fn read_keys(&self, file: &Path) -> Result<Rotation, Failure> {
@@ -127,17 +120,6 @@ impl CaRotationProcedure {
         TrustedKeys::read(&self.data_dir)?;
         rotation.validate(&self.data_dir.join("pki"))?;
         Ok(rotation)
-    }
-
-    async fn run(&self, phase: RotationPhase, reporter: &Reporter) -> Result<(), Failure> {
-        let steps = plan(&phase, &self.observe(&phase).await?)?;
-        for (step, _activity) in reporter.steps(steps, self.dry_run) {
-            apply(&self.data_dir, step).await?;
-        }
-        if !self.dry_run {
-            reporter.say(phase.closing_message());
-        }
-        Ok(())
     }
 
     async fn observe(&self, phase: &RotationPhase) -> Result<RotationPlanInput, Failure> {

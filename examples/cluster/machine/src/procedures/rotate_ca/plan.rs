@@ -1,10 +1,9 @@
 //! Plans the steps of each phase of a CA rotation. Does no I/O.
 
-use crate::host::refusal::Refusal;
-
 use std::fmt;
 
 use kube_api::pki::{Rotation, RotationStep};
+use kube_cluster_programs::failure::Refusal;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum RotationPhase {

@@ -6,6 +6,7 @@ use super::*;
 use crate::components::certificates::write_all;
 use crate::config::MachineConfig;
 use crate::procedures::report::Reporter;
+use crate::procedures::testing::checked_text;
 use crate::resolve::specs::CertificatesSpec;
 
 fn facts(taken: Option<RotationStep>, obstacles: Result<Vec<String>, String>) -> RotationPlanInput {
@@ -23,7 +24,7 @@ fn facts(taken: Option<RotationStep>, obstacles: Result<Vec<String>, String>) ->
 #[track_caller]
 fn check(phase: &RotationPhase, facts: &RotationPlanInput, expected: &str) {
     let forced = plan(phase, &RotationPlanInput { force: true, ..facts.clone() });
-    let refusal = plan(phase, facts).err().map(|refusal| refusal.checked_text(forced)).unwrap_or_default();
+    let refusal = plan(phase, facts).err().map(|refusal| checked_text(refusal, forced)).unwrap_or_default();
     assert!(
         refusal.contains(expected) && refusal.is_empty() == expected.is_empty(),
         "{phase:?} {facts:?}: {refusal}"
@@ -89,16 +90,23 @@ async fn rotation_abort_undoes_trust_of_wrong_key_file() {
     let rotate = CaRotationProcedure { force: false, ..machine(dir) };
     let before = keys::digest(dir);
     let dry_run = CaRotationProcedure { data_dir: dir.to_owned(), force: false, dry_run: true };
-    dry_run.trust(&dir.join("wrong")).await.unwrap();
+    dry_run.execute(CaRotationPhase::Trust(dir.join("wrong"))).await.unwrap();
     assert_eq!(keys::digest(dir), before);
-    rotate.trust(&dir.join("wrong")).await.unwrap();
-    dry_run.abort().await.unwrap();
-    assert!(rotate.trust(&dir.join("right")).await.unwrap_err().to_string().contains("abort"));
+    rotate.execute(CaRotationPhase::Trust(dir.join("wrong"))).await.unwrap();
+    dry_run.execute(CaRotationPhase::Abort).await.unwrap();
+    assert!(
+        rotate
+            .execute(CaRotationPhase::Trust(dir.join("right")))
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("abort")
+    );
     for _ in 0..2 {
-        rotate.abort().await.unwrap();
+        rotate.execute(CaRotationPhase::Abort).await.unwrap();
         assert_eq!(keys::digest(dir), before);
     }
-    rotate.trust(&dir.join("right")).await.unwrap();
+    rotate.execute(CaRotationPhase::Trust(dir.join("right"))).await.unwrap();
 }
 
 #[tokio::test]
@@ -126,7 +134,10 @@ fn service_account_key_file_is_private_and_never_overwritten() {
     CaRotationProcedure::write_service_account_key(&file).unwrap();
     let written = std::fs::read(&file).unwrap();
 
-    assert!(matches!(CaRotationProcedure::write_service_account_key(&file), Err(Error::Refused(_))));
+    assert!(
+        CaRotationProcedure::write_service_account_key(&file)
+            .is_err_and(|error| error.kind() == crate::ErrorKind::Refused)
+    );
     assert_eq!(std::fs::read(&file).unwrap(), written);
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
 }
@@ -136,7 +147,14 @@ async fn rotation_is_refused_without_ca() {
     let temp_dir = tempfile::tempdir().unwrap();
     let rotate =
         CaRotationProcedure { data_dir: temp_dir.path().to_owned(), ..CaRotationProcedure::default() };
-    assert!(rotate.abort().await.unwrap_err().to_string().contains("is this a control plane node?"));
+    assert!(
+        rotate
+            .execute(CaRotationPhase::Abort)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("is this a control plane node?")
+    );
 }
 
 #[tokio::test]
@@ -154,15 +172,15 @@ async fn rotation_resumes_after_interruption_at_any_file() {
             // A directory at the temporary file's path makes the write fail.
             let obstacle = dir.join(format!("pki/{file}.tmp"));
             std::fs::create_dir(&obstacle).unwrap();
-            rotate.run(phase.clone(), &Reporter::logged()).await.unwrap_err();
+            rotate.run_phase(phase.clone(), &Reporter::logged()).await.unwrap_err();
             std::fs::remove_dir(obstacle).unwrap();
             write_all(&CertificatesSpec::detect(&MachineConfig::new(dir))).expect("the machine can start");
-            rotate.run(phase, &Reporter::logged()).await.unwrap();
+            rotate.run_phase(phase, &Reporter::logged()).await.unwrap();
         }
 
         // Trusting the current keys again and aborting that rewrites none of these files.
         for phase in [right, RotationPhase::Abort] {
-            rotate.run(phase, &Reporter::logged()).await.unwrap();
+            rotate.run_phase(phase, &Reporter::logged()).await.unwrap();
         }
         let new = std::fs::read_to_string(dir.join("pki/ca.crt")).unwrap();
         assert!(keys::split_certificates(&new).count() == 1 && new != old, "{file}");

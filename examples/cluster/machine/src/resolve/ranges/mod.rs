@@ -6,7 +6,6 @@ mod second;
 #[cfg(test)]
 mod tests;
 
-use ipnet::IpNet;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::json_file;
@@ -15,7 +14,7 @@ use kube_node::network::host::Network;
 use kube_store::Store;
 
 use crate::config::cidrs::{KINDS, PrimaryCidrs};
-use crate::config::{ClusterCidrs, MachineConfig};
+use crate::config::{MachineConfig, ResolvedCidrs};
 use crate::host::addresses::host_networks;
 use crate::state::stored_cidrs::{self, RangesFile, StoredCidrs};
 
@@ -46,23 +45,23 @@ pub(crate) fn load_saved(machine: &MachineConfig) -> Result<Option<MachineConfig
 }
 
 fn apply_stored(machine: &MachineConfig, stored: &StoredCidrs) -> Result<MachineConfig, Failure> {
-    let mut config = with_primary_cidrs(
-        machine,
-        choice::resolve_existing(explicit_cidrs(machine), stored).with_kind(ErrorKind::InvalidConfig)?,
-    );
-    [config.ranges.second_services, config.ranges.second_pods] =
-        second::resolve_existing(machine.ranges.secondary(), stored.second)
-            .with_kind(ErrorKind::InvalidConfig)?;
-    Ok(config)
+    let primary =
+        choice::resolve_existing(machine.ranges.primary(), stored).with_kind(ErrorKind::InvalidConfig)?;
+    let [second_services, second_pods] = second::resolve_existing(machine.cidrs().secondary(), stored.second)
+        .with_kind(ErrorKind::InvalidConfig)?;
+
+    let config = with_primary_cidrs(machine, primary);
+    let ranges = ResolvedCidrs { second_services, second_pods, ..config.cidrs() };
+    Ok(MachineConfig { ranges: ranges.into(), ..config })
 }
 
 /// Refuses to join if a CIDR of the secondary IP family overlaps a host network. Routes into those CIDRs do
 /// not count.
 pub(crate) fn refuse_second_overlap(machine: &MachineConfig) -> Result<(), Failure> {
-    let mut host = host_networks(&machine.ranges, machine.cluster.pod_network)?;
-    let second = machine.ranges.secondary();
+    let mut host = host_networks(&machine.cidrs(), machine.settings().pod_network)?;
+    let second = machine.cidrs().secondary();
     host.networks.retain(|network| !matches!(network, Network::Route(to, Some(_)) if second.iter().flatten().any(|range| range.contains(to))));
-    second::refuse_overlap(second, machine.ranges.load_balancers, &host).with_kind(ErrorKind::InvalidConfig)
+    second::refuse_overlap(second, machine.cidrs().load_balancers, &host).with_kind(ErrorKind::InvalidConfig)
 }
 
 /// Chooses a new cluster's CIDRs. Calls `report` for each default that overlaps a host network.
@@ -71,18 +70,18 @@ pub(crate) fn choose_initial(
     mut report: impl FnMut(String),
 ) -> Result<PrimaryCidrs, Failure> {
     second::check_families(machine).with_kind(ErrorKind::InvalidConfig)?;
-    let host = host_networks(&machine.ranges, machine.cluster.pod_network)?;
+    let host = host_networks(&machine.cidrs(), machine.settings().pod_network)?;
 
-    let mut explicit = explicit_cidrs(machine);
+    let mut explicit = machine.ranges.primary();
     explicit[2] = explicit[2].or(machine
-        .ranges
+        .cidrs()
         .services
         .addr()
         .is_ipv6()
         .then_some(choice::DEFAULT_LOAD_BALANCER_CIDR_V6));
 
     let ranges = choice::choose(explicit, &host).with_kind(ErrorKind::InvalidConfig)?;
-    second::refuse_overlap(machine.ranges.secondary(), ranges[2], &host)
+    second::refuse_overlap(machine.cidrs().secondary(), ranges[2], &host)
         .with_kind(ErrorKind::InvalidConfig)?;
 
     for ((kind, range), explicit) in KINDS.iter().zip(ranges).zip(explicit) {
@@ -93,21 +92,12 @@ pub(crate) fn choose_initial(
     Ok(ranges)
 }
 
-fn with_primary_cidrs(
+pub(crate) fn with_primary_cidrs(
     machine: &MachineConfig,
     [services, pods, load_balancers]: PrimaryCidrs,
 ) -> MachineConfig {
     MachineConfig {
-        ranges: ClusterCidrs { services, pods, load_balancers, ..machine.ranges },
+        ranges: ResolvedCidrs { services, pods, load_balancers, ..machine.cidrs() }.into(),
         ..machine.clone()
     }
-}
-
-/// Returns the explicitly set CIDRs. A non-default value counts as explicit, because a library caller may set
-/// the field directly.
-fn explicit_cidrs(machine: &MachineConfig) -> [Option<IpNet>; 3] {
-    let ranges = machine.ranges.primary();
-    std::array::from_fn(|n| {
-        (machine.explicit.contains(KINDS[n].flag) || ranges[n] != KINDS[n].default).then_some(ranges[n])
-    })
 }

@@ -10,14 +10,12 @@ fn machine(line: &str) -> MachineConfig {
     let words = Vec::from_iter(line.split_whitespace());
     for pair in words.chunks(2) {
         let name = &pair[0][2..];
-        let ranges = &mut machine.ranges;
-        let mut values = pair[1].split(',').map(|range| range.parse().unwrap());
-        match (name, (values.next().unwrap(), values.next())) {
-            ("service-cidr", both) => (ranges.services, ranges.second_services) = both,
-            ("cluster-cidr", both) => (ranges.pods, ranges.second_pods) = both,
-            (_, (range, _)) => ranges.load_balancers = range,
+        let values = Vec::from_iter(pair[1].split(',').map(|range| range.parse().unwrap()));
+        match name {
+            "service-cidr" => machine.ranges.services = values,
+            "cluster-cidr" => machine.ranges.pods = values,
+            _ => machine.ranges.load_balancers = Some(values[0]),
         }
-        machine.explicit.insert(name.to_owned());
     }
     machine
 }
@@ -55,7 +53,7 @@ fn new_cluster_cidrs_avoid_host_networks() {
         ),
     ] {
         let actual =
-            format_result(choice::choose(explicit_cidrs(&machine(line)), &HostNetwork::new([network])));
+            format_result(choice::choose(machine(line).ranges.primary(), &HostNetwork::new([network])));
         assert!(actual.starts_with(expected), "{line}: {actual}");
     }
 }
@@ -75,7 +73,7 @@ fn existing_cluster_keeps_its_cidrs() {
             "--service-cidr 10.96.0.0/12: this cluster's Services have addresses of 10.43.0.0/16",
         ),
     ] {
-        let actual = format_result(choice::resolve_existing(explicit_cidrs(&machine(line)), &stored));
+        let actual = format_result(choice::resolve_existing(machine(line).ranges.primary(), &stored));
         assert!(actual.starts_with(expected), "{line}: {actual}");
     }
 }
@@ -85,7 +83,7 @@ async fn cidrs_of_earlier_releases_are_read_from_store() {
     let store = MemoryStore::new();
     let kept = async |line| {
         let stored = StoredCidrs::read(&machine(""), Some(&store)).await.unwrap();
-        stored.map(|stored| format_result(choice::resolve_existing(explicit_cidrs(&machine(line)), &stored)))
+        stored.map(|stored| format_result(choice::resolve_existing(machine(line).ranges.primary(), &stored)))
     };
     assert_eq!(kept("").await, None);
     store.put("/registry/core/namespaces/default", "{}").await.unwrap();
@@ -107,7 +105,7 @@ async fn cidrs_of_earlier_releases_are_read_from_store() {
 
 #[test]
 fn routes_into_cluster_are_not_cidr_overlaps() {
-    let ranges = machine("").ranges.primary();
+    let ranges = machine("").cidrs().primary();
     let server = "192.0.2.10".parse().ok();
     let routed = HostNetwork::new([route("10.112.0.0/24")]);
     assert_eq!((refuse_overlap(ranges, &routed, server), conflicts(ranges, &routed)), (Ok(()), Vec::new()));
@@ -123,9 +121,9 @@ fn ip_families_are_fixed_at_first_start() {
     for line in ["--cluster-cidr fd00:1::/56", "--service-cidr 10.2.0.0/16,fd00:2::/112"] {
         assert!(second::check_families(&machine(line)).is_err(), "{line}");
     }
-    let ranges = dual.ranges.secondary();
+    let ranges = dual.cidrs().secondary();
     let host = HostNetwork::new([lan("fd00:1::7/64")]);
-    let refusal = second::refuse_overlap(ranges, dual.ranges.load_balancers, &host).unwrap_err();
+    let refusal = second::refuse_overlap(ranges, dual.cidrs().load_balancers, &host).unwrap_err();
     assert!(refusal.starts_with("--cluster-cidr fd00:1::/56 overlaps this machine's address"), "{refusal}");
     assert_eq!(second::resolve_existing([None; 2], ranges), Ok(ranges));
     assert!(second::resolve_existing(ranges, [None; 2]).unwrap_err().contains("single-stack"));

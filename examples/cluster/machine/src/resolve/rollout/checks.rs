@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use kube_api::quantity::parse_nanos;
 
-use crate::config::ClusterSettings;
+use crate::config::ResolvedSettings;
 use crate::host::headroom::Headroom;
 use crate::state::rollout::NodeFacts;
 
@@ -17,8 +17,8 @@ const RESOURCES: [(&str, Option<&str>); 3] =
 
 /// Checks the change from `old` to `new`. `headroom` is that of the node `local`.
 pub(crate) fn check(
-    old: &ClusterSettings,
-    new: &ClusterSettings,
+    old: &ResolvedSettings,
+    new: &ResolvedSettings,
     nodes: &[NodeFacts],
     (local, headroom): (&str, &[Headroom]),
 ) -> Result<(), String> {
@@ -46,8 +46,8 @@ pub(crate) fn check(
     Ok(())
 }
 
-fn check_addresses(old: &ClusterSettings, new: &ClusterSettings, node: &NodeFacts) -> Result<(), String> {
-    let covers = |settings: &ClusterSettings, ip: IpAddr| {
+fn check_addresses(old: &ResolvedSettings, new: &ResolvedSettings, node: &NodeFacts) -> Result<(), String> {
+    let covers = |settings: &ResolvedSettings, ip: IpAddr| {
         let is_in_range =
             settings.load_balancer_range.is_some_and(|(first, last)| (first..=last).contains(&ip));
         is_in_range || settings.virtual_ip == Some(ip)
@@ -57,14 +57,14 @@ fn check_addresses(old: &ClusterSettings, new: &ClusterSettings, node: &NodeFact
     taken.map_or(Ok(()), |ip| Err(format!("{ip} is an address of node {}", node.name)))
 }
 
-fn check_capacity(old: &ClusterSettings, new: &ClusterSettings, node: &NodeFacts) -> Result<(), String> {
+fn check_capacity(old: &ResolvedSettings, new: &ResolvedSettings, node: &NodeFacts) -> Result<(), String> {
     let applies = |field| !node.overrides.contains(field);
 
     for (resource, signal) in RESOURCES {
         let Some(text) = node.capacity.get(resource) else { continue };
         let Some(capacity) = amount(text).filter(|capacity| *capacity > 0.0) else { continue };
 
-        let withheld = |settings: &ClusterSettings| {
+        let withheld = |settings: &ResolvedSettings| {
             let reserved = settings.system_reserved.get(resource).filter(|_| applies(RESERVED_FIELD));
             let reserved = reserved.and_then(|text| amount(text)).unwrap_or_default();
             let signal = signal.filter(|_| applies(EVICTION_FIELD));
@@ -81,7 +81,7 @@ fn check_capacity(old: &ClusterSettings, new: &ClusterSettings, node: &NodeFacts
     Ok(())
 }
 
-fn threshold(settings: &ClusterSettings, signal: &str, capacity: f64) -> f64 {
+fn threshold(settings: &ResolvedSettings, signal: &str, capacity: f64) -> f64 {
     let parse = |text: &String| match text.strip_suffix('%') {
         Some(percent) => percent.parse::<f64>().ok().map(|percent| capacity * percent / 100.0),
         None => amount(text),

@@ -1,7 +1,7 @@
 //! The difference between a control plane node's requested settings and the cluster's.
 
 use super::check;
-use crate::config::ClusterSettings;
+use crate::config::ResolvedSettings;
 use crate::config::settings::DeclaredSettings;
 use crate::host::headroom::Headroom;
 use crate::resolve::settings::{SettingsSpec, declared_earlier, desired};
@@ -14,8 +14,8 @@ pub(crate) const SWITCH_TOGETHER: [&str; 3] =
 
 pub(crate) struct Proposal {
     pub(crate) node: String,
-    pub(crate) committed: ClusterSettings,
-    pub(crate) requested: ClusterSettings,
+    pub(crate) committed: ResolvedSettings,
+    pub(crate) requested: ResolvedSettings,
     /// The invalid values, which `requested` leaves out.
     pub(crate) invalid: Vec<Rejection>,
 }
@@ -97,7 +97,7 @@ fn includes(all: &DeclaredSettings, part: &DeclaredSettings) -> bool {
     part.iter().all(|(name, value)| all.get(name) == Some(value))
 }
 
-impl ClusterSettings {
+impl ResolvedSettings {
     pub(crate) fn changes_from(&self, old: &Self) -> DeclaredSettings {
         let old = old.values();
         self.values().into_iter().filter(|(name, value)| old.get(name) != Some(value)).collect()

@@ -3,7 +3,7 @@
 use kube_cluster_compose::Failure;
 
 use super::Proposal;
-use crate::config::{ClusterSettings, MachineConfig, Store};
+use crate::config::{MachineConfig, ResolvedSettings, StoreChoice};
 use crate::host::headroom::{self, Headroom};
 use crate::host::local_node::LocalNode;
 use crate::resolve::settings::{SettingSources, SettingsSpec};
@@ -13,7 +13,7 @@ use crate::state::settings::{PublishedSettings, cached};
 
 /// Returns the settings that a control plane node starts with. It is the first machine to try its own change, and
 /// does not wait for the API server, which the change may be meant to repair.
-pub(crate) fn stage(spec: &SettingsSpec, stored: &PublishedSettings) -> ClusterSettings {
+pub(crate) fn stage(spec: &SettingsSpec, stored: &PublishedSettings) -> ResolvedSettings {
     let dir = &spec.node.data_dir;
     let proposal = Proposal::new(spec, stored);
 
@@ -27,7 +27,7 @@ pub(crate) fn stage(spec: &SettingsSpec, stored: &PublishedSettings) -> ClusterS
     with_trial(proposal.committed, &LocalRollout::read(dir))
 }
 
-pub(crate) fn with_trial(committed: ClusterSettings, local: &LocalRollout) -> ClusterSettings {
+pub(crate) fn with_trial(committed: ResolvedSettings, local: &LocalRollout) -> ResolvedSettings {
     local.trial_values().map(|values| committed.with_values(values)).unwrap_or(committed)
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn rejections(requested: &MachineConfig) -> Result<Vec<Rejection>, Fa
 /// Returns the proposal of the next start, with this host's headroom. A worker and a new cluster have none.
 pub(crate) fn preview(requested: &MachineConfig) -> Result<Option<(Proposal, Vec<Headroom>)>, Failure> {
     let dir = &requested.data_dir;
-    let is_persistent = requested.control_plane.store != Store::Memory;
+    let is_persistent = requested.control_plane.store != StoreChoice::Memory;
     let Some(stored) = cached(dir)?.filter(|_| is_persistent) else { return Ok(None) };
 
     let machine = MachineConfig::stored(dir)?;

@@ -2,13 +2,13 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::config::settings::DeclaredSettings;
-use crate::config::{ClusterSettings, MachineConfig};
+use crate::config::{MachineConfig, ResolvedSettings};
 use crate::host::headroom::Headroom;
 use crate::host::local_node::LocalNode;
 use crate::resolve::settings::{SettingSources, SettingsSpec, committed, desired};
 use crate::state::rollout::{LocalRollout, NodeFacts};
 
-fn settings(values: &Value) -> ClusterSettings {
+fn settings(values: &Value) -> ResolvedSettings {
     serde_json::from_value(values.clone()).unwrap()
 }
 
@@ -29,7 +29,7 @@ fn check_change(old: &Value, new: &Value, node: NodeFacts) -> Result<(), String>
 
 /// Starts the node `one` with these settings, and returns the values of its trial.
 fn start(requested: &Value, local: &mut LocalRollout) -> Value {
-    let committed = ClusterSettings::default();
+    let committed = ResolvedSettings::default();
     let proposal =
         Proposal { invalid: Vec::new(), node: "one".into(), committed, requested: settings(requested) };
     proposal.review(local, &[]);
@@ -94,7 +94,9 @@ fn pod_network_gets_its_own_rollout() {
 #[test]
 fn change_and_reset_are_published_only_once_accepted() {
     let spec = |values: &Value| {
-        let machine = MachineConfig::example(|machine| machine.cluster = settings(values));
+        let machine = MachineConfig::example(|machine| {
+            machine.cluster = serde_json::from_value(values.clone()).unwrap()
+        });
         SettingsSpec::new(&machine, &LocalNode::detect(&machine), SettingSources::new(&machine, None))
     };
     let stored = desired(&spec(&json!({"gateway-api": true})), None).0;

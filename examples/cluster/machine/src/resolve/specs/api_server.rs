@@ -16,8 +16,8 @@ pub(crate) struct ApiEndpoint {
 
 impl ApiEndpoint {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
-        let ip = config.control_plane.advertise_address.unwrap_or(node.ip);
-        Self { address: SocketAddr::new(ip, config.control_plane.secure_port) }
+        let ip = config.control_plane.fixed_address().unwrap_or(node.ip);
+        Self { address: SocketAddr::new(ip, config.control_plane.secure_port()) }
     }
 
     pub(crate) fn url(&self) -> String {
@@ -45,8 +45,8 @@ impl CertificatesSpec {
         Self {
             node: node.clone(),
             advertise_address: ApiEndpoint::new(config, node).address.ip(),
-            virtual_ip: config.cluster.virtual_ip,
-            service_name: config.cluster.api_server_name(),
+            virtual_ip: config.settings().virtual_ip,
+            service_name: config.settings().api_server_name(),
             extra_names: extra_names.into_iter().map(str::to_owned).collect(),
             extra_ips,
             admin_kubeconfig: config.kubeconfig(),
@@ -63,15 +63,15 @@ impl CertificatesSpec {
 /// Returns the DNS names and CIDRs that a kubelet's serving certificate must not claim.
 pub(super) fn reserved_names(machine: &MachineConfig) -> Vec<String> {
     let (names, ips) = machine.maintenance.sans();
-    let ips = ips.into_iter().chain(machine.cluster.virtual_ip).map(IpNet::from);
-    let balancers: Vec<IpNet> = match machine.cluster.load_balancer_range {
+    let ips = ips.into_iter().chain(machine.settings().virtual_ip).map(IpNet::from);
+    let balancers: Vec<IpNet> = match machine.settings().load_balancer_range {
         Some((IpAddr::V4(first), IpAddr::V4(last))) => {
             Ipv4Subnets::new(first, last, 0).map(IpNet::V4).collect()
         }
         Some((IpAddr::V6(first), IpAddr::V6(last))) => {
             Ipv6Subnets::new(first, last, 0).map(IpNet::V6).collect()
         }
-        _ => vec![machine.ranges.load_balancers],
+        _ => vec![machine.cidrs().load_balancers],
     };
 
     let ranges = ips.chain(machine.service_cidrs()).chain(balancers).map(|range| range.to_string());

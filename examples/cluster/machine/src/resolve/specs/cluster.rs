@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use ipnet::IpNet;
 
-use crate::config::{BuiltinComponent, MachineConfig, Store};
+use crate::config::{BuiltinComponent, MachineConfig, StoreChoice};
 use crate::host::local_node::LocalNode;
 
 /// The addon manager's directories.
@@ -45,7 +45,7 @@ impl EncryptionSpec {
     }
 
     pub(super) fn is_managed(config: &MachineConfig) -> bool {
-        !config.roles.has_encryption() && config.control_plane.store != Store::Memory
+        !config.roles.has_encryption() && config.control_plane.store != StoreChoice::Memory
     }
 }
 
@@ -69,16 +69,16 @@ impl IngressSpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
         Self {
             node: node.clone(),
-            is_enabled: config.cluster.has(BuiltinComponent::Ingress),
-            runs_on_workers: config.cluster.has(BuiltinComponent::IngressOnWorkers),
-            http_port: config.cluster.ingress_http_port,
-            https_port: config.cluster.ingress_https_port,
-            classes: config.cluster.ingress_class.clone(),
-            trusted_proxies: config.cluster.ingress_trusted_proxies.clone(),
-            gateway_api: config.cluster.gateway_api,
-            has_proxy: config.cluster.has(BuiltinComponent::KubeProxy),
+            is_enabled: config.settings().has(BuiltinComponent::Ingress),
+            runs_on_workers: config.settings().has(BuiltinComponent::IngressOnWorkers),
+            http_port: config.settings().ingress_http_port,
+            https_port: config.settings().ingress_https_port,
+            classes: config.settings().ingress_class,
+            trusted_proxies: config.settings().ingress_trusted_proxies,
+            gateway_api: config.settings().gateway_api,
+            has_proxy: config.settings().has(BuiltinComponent::KubeProxy),
             load_balancers: LoadBalancerSpec::new(config),
-            cluster_domain: config.cluster.cluster_domain.clone(),
+            cluster_domain: config.settings().cluster_domain,
         }
     }
 }
@@ -96,10 +96,10 @@ pub(crate) struct LoadBalancerSpec {
 impl LoadBalancerSpec {
     pub(crate) fn new(config: &MachineConfig) -> Self {
         Self {
-            is_enabled: config.cluster.has(BuiltinComponent::LoadBalancer),
-            cidr: config.ranges.load_balancers,
-            range: config.cluster.load_balancer_range,
-            on_nodes: config.cluster.load_balancer_on_nodes,
+            is_enabled: config.settings().has(BuiltinComponent::LoadBalancer),
+            cidr: config.cidrs().load_balancers,
+            range: config.settings().load_balancer_range,
+            on_nodes: config.settings().load_balancer_on_nodes,
         }
     }
 
@@ -122,9 +122,9 @@ impl VirtualIpSpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
         Self {
             node: node.clone(),
-            api_server_ip: config.cluster.virtual_ip,
-            api_server_port: config.control_plane.secure_port,
-            has_proxy: config.cluster.has(BuiltinComponent::KubeProxy),
+            api_server_ip: config.settings().virtual_ip,
+            api_server_port: config.control_plane.secure_port(),
+            has_proxy: config.settings().has(BuiltinComponent::KubeProxy),
             load_balancers: LoadBalancerSpec::new(config),
         }
     }
@@ -142,7 +142,7 @@ impl StorageSpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
         Self {
             node: node.clone(),
-            is_enabled: config.cluster.has(BuiltinComponent::LocalStorage),
+            is_enabled: config.settings().has(BuiltinComponent::LocalStorage),
             simulated_nodes: config.control_plane.simulated_nodes,
         }
     }
@@ -160,7 +160,7 @@ impl DisabledSpec {
     pub(crate) fn new(config: &MachineConfig) -> Self {
         Self {
             data_dir: config.data_dir.clone(),
-            components: config.cluster.disable.clone(),
+            components: config.settings().disable,
             load_balancers: LoadBalancerSpec::new(config),
         }
     }

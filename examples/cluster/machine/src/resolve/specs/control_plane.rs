@@ -63,7 +63,7 @@ impl StaticPodsSpec {
             node: node.clone(),
             control_plane: ControlPlaneSpec::new(config, node),
             address: AddressSpec::new(config, node),
-            cluster_domain: config.cluster.cluster_domain.clone(),
+            cluster_domain: config.settings().cluster_domain,
             has_joined: sources.inherited.is_some(),
         }
     }
@@ -86,10 +86,10 @@ impl ControlPlaneArguments {
         Self {
             data_dir: config.data_dir.clone(),
             roles: config.roles.clone(),
-            authorization_modes: config.control_plane.authorization_modes.clone(),
+            authorization_modes: config.control_plane.authorization_modes(),
             cluster_cidrs: config.cluster_cidrs(),
-            issuer_argument: config.cluster.issuer_argument(),
-            has_metrics_api: config.cluster.has(BuiltinComponent::MetricsServer),
+            issuer_argument: config.settings().issuer_argument(),
+            has_metrics_api: config.settings().has(BuiltinComponent::MetricsServer),
             manages_encryption: EncryptionSpec::is_managed(config),
         }
     }
@@ -152,7 +152,7 @@ impl PromotionSpec {
             node: node.clone(),
             shared_store: SharedStore::new(&StoreSpec::new(config)),
             endpoint: ApiEndpoint::new(config, node),
-            authorization_modes: config.control_plane.authorization_modes.clone(),
+            authorization_modes: config.control_plane.authorization_modes(),
             refusal: check_ha_supported(config, node).err(),
         }
     }

@@ -31,7 +31,7 @@ pub(crate) struct FirewallSpec {
 
 impl FirewallSpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode, kind: NodeKind) -> Self {
-        let cluster = &config.cluster;
+        let cluster = &config.settings();
         let proxy = ProxySpec::new(config, node);
         let is_control_plane = kind == NodeKind::ControlPlane;
         let has_ingress = cluster.has(BuiltinComponent::Ingress)
@@ -39,7 +39,7 @@ impl FirewallSpec {
 
         let mut tcp_ports = BTreeSet::from([config.kubelet_port()]);
         if is_control_plane {
-            tcp_ports.insert(config.control_plane.secure_port);
+            tcp_ports.insert(config.control_plane.secure_port());
         }
         if has_ingress {
             tcp_ports.extend([cluster.ingress_http_port, cluster.ingress_https_port]);

@@ -6,7 +6,7 @@ use kube_node::network::mesh::Mode;
 
 use super::cluster::DisabledSpec;
 use super::{FirewallSpec, NodeKind};
-use crate::config::{BuiltinComponent, ClusterSettings, MachineConfig, Store};
+use crate::config::{BuiltinComponent, MachineConfig, ResolvedSettings, StoreChoice};
 use crate::host::local_node::LocalNode;
 use crate::host::pod_network::PodNetworkSpec;
 use crate::state::membership::ControlPlaneMembership;
@@ -20,7 +20,7 @@ pub(crate) struct HostSpec {
     pub(crate) disabled: DisabledSpec,
     pub(crate) ports: HostPorts,
     /// The source of the kubelet's eviction thresholds.
-    pub(crate) cluster: ClusterSettings,
+    pub(crate) cluster: ResolvedSettings,
 }
 
 impl HostSpec {
@@ -31,7 +31,7 @@ impl HostSpec {
             firewall: FirewallSpec::new(config, node, kind),
             disabled: DisabledSpec::new(config),
             ports: HostPorts::new(config),
-            cluster: config.cluster.clone(),
+            cluster: config.settings(),
         }
     }
 }
@@ -50,10 +50,10 @@ impl AddressSpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
         Self {
             node: node.clone(),
-            configured_node_ip: config.node.ip,
+            configured_node_ip: config.node.ips.first().copied(),
             configured_advertise_address: ControlPlaneMembership::explicit_advertise_address(config),
-            pod_network: config.cluster.pod_network,
-            has_memory_store: config.control_plane.store == Store::Memory,
+            pod_network: config.settings().pod_network,
+            has_memory_store: config.control_plane.store == StoreChoice::Memory,
         }
     }
 }
@@ -69,11 +69,11 @@ pub(crate) struct HostPorts {
 
 impl HostPorts {
     pub(crate) fn new(config: &MachineConfig) -> Self {
-        let ingress = |port| if config.cluster.has(BuiltinComponent::Ingress) { port } else { 0 };
+        let ingress = |port| if config.settings().has(BuiltinComponent::Ingress) { port } else { 0 };
         Self {
-            api_server: config.control_plane.secure_port,
-            ingress_http: ingress(config.cluster.ingress_http_port),
-            ingress_https: ingress(config.cluster.ingress_https_port),
+            api_server: config.control_plane.secure_port(),
+            ingress_http: ingress(config.settings().ingress_http_port),
+            ingress_https: ingress(config.settings().ingress_https_port),
             kubelet: config.kubelet_port(),
         }
     }

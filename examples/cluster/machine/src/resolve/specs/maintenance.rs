@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::api_server::CertificatesSpec;
 use crate::config::store_spec::StoreSpec;
-use crate::config::{MachineConfig, MaintenanceConfig, Store};
+use crate::config::{MachineConfig, MaintenanceConfig, StoreChoice};
 use crate::host::local_node::LocalNode;
 
 /// The values that a start checks against the data directory and records there, before the store opens.
@@ -46,7 +46,7 @@ impl MaintenanceSpec {
             backups: config.maintenance.clone(),
             certificates: CertificatesSpec::new(config, node),
             has_store_on_disk: config.has_store_on_disk(),
-            has_memory_store: config.control_plane.store == Store::Memory,
+            has_memory_store: config.control_plane.store == StoreChoice::Memory,
         }
     }
 }

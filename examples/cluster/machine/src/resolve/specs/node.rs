@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use kube_api::node::reverse;
 use kube_cluster_compose::{Failure, Node};
-use kube_cluster_programs::node_role::ImageFlags;
+use kube_cluster_programs::node_role::ImageOptions;
 use kube_cluster_programs::role_arguments::{PROXY, ProxyOptions};
 use kube_node::adapter::cri::CgroupDriver;
 use kube_node::seam::Runtime;
 
 use super::MetricsSpec;
 use crate::config::backends::{CustomizeFnChain, OpenedRuntime};
-use crate::config::{BuiltinComponent, ClusterSettings, ComponentOptions, MachineConfig};
+use crate::config::{BuiltinComponent, ComponentOptions, MachineConfig, ResolvedSettings};
 use crate::host::local_node::LocalNode;
 use crate::host::pod_network::PodNetworkSpec;
 
@@ -55,9 +55,9 @@ pub(crate) struct KubeletSpec {
     pub(crate) node: LocalNode,
     pub(crate) port: u16,
     pub(crate) has_tunnel: bool,
-    pub(crate) cluster: ClusterSettings,
+    pub(crate) cluster: ResolvedSettings,
     pub(crate) roles: ComponentOptions,
-    pub(crate) images: ImageFlags,
+    pub(crate) images: ImageOptions,
 }
 
 impl KubeletSpec {
@@ -70,7 +70,7 @@ impl KubeletSpec {
             node: node.clone(),
             port: config.kubelet_port(),
             has_tunnel: config.node.tunnel == Some(true),
-            cluster: config.cluster.clone(),
+            cluster: config.settings(),
             roles,
             images: config.node.images.clone(),
         }
@@ -81,7 +81,7 @@ impl KubeletSpec {
 #[derive(Clone)]
 pub(crate) struct RuntimeSpec {
     pub(crate) network: PodNetworkSpec,
-    pub(crate) images: ImageFlags,
+    pub(crate) images: ImageOptions,
     pub(crate) cgroup_driver: CgroupDriver,
     pub(crate) enforces_network_policies: bool,
     /// Whether pods run this executable: the static pods of the control plane, or those of cluster DNS.
@@ -96,8 +96,8 @@ impl RuntimeSpec {
             network: PodNetworkSpec::new(config, node),
             images: config.node.images.clone(),
             cgroup_driver: config.cgroup_driver(),
-            enforces_network_policies: config.cluster.has(BuiltinComponent::NetworkPolicy),
-            needs_own_image: config.control_plane.static_pods || config.cluster.has_dns_pods(),
+            enforces_network_policies: config.settings().has(BuiltinComponent::NetworkPolicy),
+            needs_own_image: config.control_plane.static_pods || config.settings().has_dns_pods(),
             opened: config.backends.opened_runtime.clone(),
             wrappers: config.backends.runtime.clone(),
         }
@@ -118,16 +118,17 @@ pub(crate) struct ProxySpec {
 
 impl ProxySpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
-        let mut configured_ports = vec![config.control_plane.secure_port, config.kubelet_port()];
-        if config.cluster.has(BuiltinComponent::Ingress) {
-            configured_ports.extend([config.cluster.ingress_http_port, config.cluster.ingress_https_port]);
+        let mut configured_ports = vec![config.control_plane.secure_port(), config.kubelet_port()];
+        if config.settings().has(BuiltinComponent::Ingress) {
+            configured_ports
+                .extend([config.settings().ingress_http_port, config.settings().ingress_https_port]);
         }
         Self {
             node: node.clone(),
-            is_enabled: config.cluster.has(BuiltinComponent::KubeProxy),
+            is_enabled: config.settings().has(BuiltinComponent::KubeProxy),
             arguments: config.roles.kube_proxy_arg.clone(),
             metrics_address: MetricsSpec::new(&config.roles).proxy,
-            serves_load_balancers: config.cluster.load_balancer_on_nodes && node.owns_nftables(),
+            serves_load_balancers: config.settings().load_balancer_on_nodes && node.owns_nftables(),
             configured_ports,
         }
     }
@@ -143,7 +144,7 @@ impl ProxySpec {
         let defaults = kube_netproxy::Config::default();
 
         Ok(kube_netproxy::Config {
-            ignores_external_ips: options.ignores_external_ips(),
+            ignores_external_ips: options.ignores_external_ips()?,
             node_port_addresses: options.nodeport_addresses,
             masquerade_all: options.masquerade_all.unwrap_or(defaults.masquerade_all),
             masquerade_bit: options.iptables_masquerade_bit.unwrap_or(defaults.masquerade_bit),
@@ -167,9 +168,9 @@ impl DnsSpec {
         Self {
             node: node.clone(),
             metrics_address: MetricsSpec::new(&config.roles).dns,
-            is_enabled: config.cluster.has(BuiltinComponent::Dns),
-            has_pods: config.cluster.has_dns_pods(),
-            cluster_domain: config.cluster.cluster_domain.clone(),
+            is_enabled: config.settings().has(BuiltinComponent::Dns),
+            has_pods: config.settings().has_dns_pods(),
+            cluster_domain: config.settings().cluster_domain,
         }
     }
 }
@@ -187,7 +188,7 @@ impl SimulatedNodesSpec {
         Self {
             data_dir: config.data_dir.clone(),
             count: config.control_plane.simulated_nodes,
-            cluster_domain: config.cluster.cluster_domain.clone(),
+            cluster_domain: config.settings().cluster_domain,
         }
     }
 }

@@ -63,7 +63,6 @@ pub(crate) struct Rejection {
 }
 
 /// Describes a change of settings that this machine requests in vain.
-#[doc(hidden)]
 pub fn rejected_settings(data_dir: &Path) -> Option<String> {
     LocalRollout::read(data_dir).rejected.first().map(Rejection::to_string)
 }

@@ -30,7 +30,6 @@ enum DialAddress {
 }
 
 /// A client for one etcd endpoint.
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
 pub struct EndpointClient {
     /// The endpoint URL as the user wrote it.

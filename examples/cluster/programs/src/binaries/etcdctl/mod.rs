@@ -11,15 +11,14 @@ use std::process::ExitCode;
 
 use crate::output::stdio;
 
-#[doc(hidden)]
 pub use client::EndpointClient;
-#[doc(hidden)]
 pub use commands::number;
 use flags::EtcdctlFlags;
 pub use flags::PKI_VARIABLE;
 
 /// Runs `etcdctl`.
 pub fn main() -> ExitCode {
+    crate::install_tls_provider();
     let flags = stdio::parse_or_exit::<EtcdctlFlags>();
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -8,7 +8,6 @@ mod flags;
 mod ignored;
 mod options;
 mod peers;
-#[doc(hidden)]
 pub mod simulation;
 
 use std::process::ExitCode;
@@ -27,12 +26,9 @@ use crate::flags::authorizers;
 use crate::roles;
 use flags::ApiServerFlags;
 
-#[doc(hidden)]
 pub use crate::system::egress::install_egress_selector;
-#[doc(hidden)]
 pub use features::emulated_version;
 pub(crate) use ignored::FLAGS as IGNORED;
-#[doc(hidden)]
 pub use options::{ApiServerOptions, AppliedOptions};
 
 /// Drains the server once `shutdown` is cancelled. Returns a token that is cancelled when draining has finished.
@@ -65,7 +61,7 @@ pub fn main() -> ExitCode {
         Ok(flags) => flags,
         Err(error) => return crate::flags::stock_flags::ended(&error),
     };
-    roles::main_logging(flags.log_level(), |shutdown| run(flags, shutdown))
+    roles::stock_main(flags.log_level(), |shutdown| run(flags, shutdown))
 }
 
 async fn run(flags: ApiServerFlags, shutdown: CancellationToken) -> Result<(), Failure> {

@@ -23,7 +23,6 @@ use crate::flags::users::UserFlags;
 use crate::network::health::zpages;
 
 #[derive(Parser)]
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
 pub struct ApiServerOptions {
     #[command(flatten)]
@@ -85,7 +84,6 @@ pub struct ApiServerOptions {
 }
 
 /// The result of [`ApiServerOptions::apply`].
-#[doc(hidden)]
 #[non_exhaustive]
 #[expect(missing_debug_implementations, reason = "no public API")]
 pub struct AppliedOptions {

@@ -32,11 +32,9 @@ const PORT: u16 = 10257;
 
 /// The kube-controller-manager flags that the `cluster` binary accepts through --kube-controller-manager-arg.
 #[derive(clap::Parser)]
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
 pub struct ControllerManagerOptions {
     #[command(flatten)]
-    #[doc(hidden)]
     pub settings: settings::ControllerTuningFlags,
     /// The address of the health and metrics endpoints.
     #[arg(long, value_name = "IP")]
@@ -49,7 +47,7 @@ pub fn main() -> ExitCode {
         Ok(flags) => flags,
         Err(error) => return crate::flags::stock_flags::ended(&error),
     };
-    roles::main_logging(flags.log_level(), |shutdown| run(flags, shutdown))
+    roles::stock_main(flags.log_level(), |shutdown| run(flags, shutdown))
 }
 
 async fn run(flags: ControllerManagerFlags, shutdown: CancellationToken) -> Result<(), Failure> {

@@ -13,7 +13,6 @@ use super::volumes::VolumeFlags;
 use crate::flags::component_gates::Component;
 
 #[derive(clap::Args)]
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
 pub struct ControllerTuningFlags {
     /// The controllers to run; `*` enables all, `-NAME` disables one.
@@ -119,7 +118,7 @@ impl ControllerTuningFlags {
         if self.node_cidr_mask_size.is_some() && self.cluster_cidr.contains(',') {
             return Err("usage of --node-cidr-mask-size is not allowed with dual-stack clusters".into());
         }
-        Component::ControllerManager.gates(&self.feature_gates);
+        Component::ControllerManager.gates(&self.feature_gates)?;
         let switches = [
             (self.allocate_node_cidrs, "-node-ipam-controller"),
             (self.enable_garbage_collector, "-garbage-collector-controller"),

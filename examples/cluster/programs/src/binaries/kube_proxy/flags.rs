@@ -132,7 +132,7 @@ impl KubeProxyFlags {
             Some(_) => component_gates::settings_in(&configz["kubeproxy.config.k8s.io"]),
             None => self.document.feature_gates.clone(),
         };
-        settings.proxy.ignores_external_ips = component_gates::proxy_ignores_external_ips(&gates);
+        settings.proxy.ignores_external_ips = component_gates::proxy_ignores_external_ips(&gates)?;
         if let Some(name) = &self.hostname_override {
             let name = name.trim().to_lowercase();
             if name.is_empty() {

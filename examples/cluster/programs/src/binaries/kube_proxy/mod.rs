@@ -21,7 +21,6 @@ use crate::network::client;
 use crate::roles;
 use flags::KubeProxyFlags;
 
-#[doc(hidden)]
 pub use serving::HealthAndMetricsServers;
 
 /// Runs `kube-proxy`.
@@ -30,7 +29,7 @@ pub fn main() -> ExitCode {
         Ok(flags) => flags,
         Err(error) => return crate::flags::stock_flags::ended(&error),
     };
-    roles::main_logging(flags.log_level(), |shutdown| async move {
+    roles::stock_main(flags.log_level(), |shutdown| async move {
         let settings = flags.settings()?;
         if let Some(path) = &flags.write_config_to {
             return Ok(std::fs::write(path, settings.to_yaml()?)?);

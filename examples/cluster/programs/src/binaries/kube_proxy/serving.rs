@@ -28,7 +28,6 @@ const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
 
 /// The health and metrics servers of kube-proxy.
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
 pub struct HealthAndMetricsServers {
     health: SocketAddr,

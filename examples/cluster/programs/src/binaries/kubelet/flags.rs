@@ -149,7 +149,6 @@ impl KubeletFlags {
 
 /// Returns the taint for a value of `--cloud-provider`. The cloud-controller-manager removes it after initializing
 /// the node.
-#[doc(hidden)]
 pub fn cloud_provider_taint(provider: &str) -> Option<Taint> {
     (provider == "external").then(|| Taint {
         key: "node.cloudprovider.kubernetes.io/uninitialized".into(),

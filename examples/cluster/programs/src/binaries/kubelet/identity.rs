@@ -36,8 +36,13 @@ pub(crate) async fn client(
     }
     let bootstrap = flags.bootstrap_kubeconfig.as_ref().filter(|file| file.exists());
     let bootstrap = bootstrap.map(|path| client::read_kubeconfig(path)).transpose()?;
-    let identity =
-        node_identity::obtain(&flags.kubeconfig, bootstrap, &identity_config(flags, settings)).await?;
+    let identity = node_identity::obtain(
+        &flags.kubeconfig,
+        bootstrap,
+        &identity_config(flags, settings),
+        crate::network::reach::client,
+    )
+    .await?;
     let client = identity.client();
     if settings.rotate_certificates {
         supervisor.spawn_infallible("client certificate", identity.run(supervisor.shutdown()));

@@ -17,6 +17,7 @@ use kube_node::adapter::logind::Logind;
 use kube_node::{Kubelet, LocalVolumes, Settings, VolumeFolders};
 use tokio_util::sync::CancellationToken;
 
+use crate::node::node_role::images;
 use crate::node::{demo, pod_validation};
 use crate::roles;
 use crate::storage::state_dir::StateDir;
@@ -24,7 +25,6 @@ use flags::KubeletFlags;
 
 pub use flags::cloud_provider_taint;
 pub(crate) use ignored::FLAGS as IGNORED;
-#[doc(hidden)]
 pub use options::KubeletOptions;
 
 /// Runs `kubelet`.
@@ -41,7 +41,7 @@ pub fn main() -> ExitCode {
     roles::server_main(log, |shutdown| async move {
         let mut settings = flags.settings(document?)?;
         settings.agent.static_pod_validator = Some(pod_validation::validate);
-        settings.agent.credential_providers = flags.images.credential_providers()?;
+        settings.agent.credential_providers = images::credential_providers(&flags.images.clone().into())?;
         for (field, reason) in settings.ignored() {
             tracing::warn!("{field} has no effect: {reason}");
         }

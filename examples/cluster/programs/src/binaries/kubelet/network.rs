@@ -12,7 +12,7 @@ use kube_node::seam::NetworkPlugin;
 
 use super::flags::KubeletFlags;
 use crate::network::client;
-use crate::node::node_role::pod_network_with;
+use crate::node::node_role::{CniOptions, cni, pod_network};
 
 /// Returns the config for routes to pods on other nodes, if this kubelet manages them.
 fn mesh_config(flags: &KubeletFlags, settings: &Settings) -> Option<MeshConfig> {
@@ -20,7 +20,7 @@ fn mesh_config(flags: &KubeletFlags, settings: &Settings) -> Option<MeshConfig> 
     let mut config = MeshConfig::new(settings.agent.node_name.clone());
     config.mode = mode;
     config.cluster_cidrs = flags.cluster_cidr.clone();
-    let has_cni = settings.runtime_endpoint.is_some() || flags.network.is_on();
+    let has_cni = settings.runtime_endpoint.is_some() || CniOptions::from(flags.network.clone()).is_on();
     config.masquerade = has_cni;
     config.probes = !has_cni;
     config.state_dir = Some(flags.root_dir.join("network"));
@@ -53,5 +53,6 @@ pub(crate) async fn pod_network_plugin(
             .collect::<Result<_, _>>()?;
     }
     let mtu = mtus.into_iter().min().unwrap_or(NetworkConfig::new(PathBuf::new()).mtu);
-    flags.network.choose(&flags.root_dir, pod_network_with(&flags.root_dir, &flags.cluster_cidr, mtu)?).await
+    let built_in = pod_network(&flags.root_dir, &flags.cluster_cidr, Some(mtu))?;
+    cni::choose(&flags.network.clone().into(), &flags.root_dir, built_in).await
 }

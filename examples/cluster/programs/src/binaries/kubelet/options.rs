@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 use super::fields::KubeletConfigOverrides;
 
 #[derive(Parser)]
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
 pub struct KubeletOptions {
     /// A KubeletConfiguration, YAML or JSON. Flags take precedence.

@@ -10,7 +10,7 @@ use kube_node::{Clock, Settings};
 
 use super::flags::KubeletFlags;
 use super::network;
-use crate::node::node_role::open_cri;
+use crate::node::node_role::{cni, images, open_cri};
 
 /// Opens the configured container runtime: fake, CRI or embedded.
 pub(crate) async fn open(
@@ -18,18 +18,25 @@ pub(crate) async fn open(
     settings: &Settings,
     supervisor: &TaskSupervisor,
 ) -> Result<Arc<dyn Runtime>, Failure> {
+    let image_options = flags.images.clone().into();
     Ok(match &settings.runtime_endpoint {
         _ if flags.fake_runtime => Arc::new(FakeRuntime::new(Clock::system(), Vec::new())),
         Some(url) => {
-            flags.network.reject_settings("are for the embedded runtime: a CRI runtime has its own")?;
+            cni::reject_settings(
+                &flags.network.clone().into(),
+                "are for the embedded runtime: a CRI runtime has its own",
+            )?;
             let socket = Path::new(url.trim_prefix("unix://"));
             let runtime = open_cri(socket, settings.cgroup_driver).await?;
-            supervisor.spawn_until_shutdown("images", flags.images.beside_cri(&flags.root_dir, &runtime)?);
+            supervisor.spawn_until_shutdown(
+                "images",
+                images::beside_cri(&image_options, &flags.root_dir, &runtime)?,
+            );
             Arc::new(runtime)
         }
         None => {
             let network = network::pod_network_plugin(flags, settings).await?;
-            let (runtime, images) = flags.images.open_embedded(&flags.root_dir, network).await?;
+            let (runtime, images) = images::open_embedded(&image_options, &flags.root_dir, network).await?;
             supervisor.spawn_until_shutdown("images", images);
             Arc::new(runtime)
         }

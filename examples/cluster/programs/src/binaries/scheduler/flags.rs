@@ -20,7 +20,6 @@ use crate::network::client;
 /// Assigns pods to nodes.
 #[derive(Parser)]
 #[command(name = "kube-scheduler", version)]
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
 pub struct SchedulerFlags {
     /// A KubeSchedulerConfiguration, YAML or JSON.

@@ -15,9 +15,7 @@ pub(super) struct SchedulerFeatureGates(BTreeMap<String, bool>);
 
 impl SchedulerFeatureGates {
     pub(super) fn parse(list: &[String]) -> Result<Self, Failure> {
-        // Unlike the other components, the scheduler has always refused a malformed list.
-        crate::flags::stock_flags::parse_gates(list)?;
-        Ok(Self(Component::Scheduler.gates(list)))
+        Ok(Self(Component::Scheduler.gates(list)?))
     }
 
     pub(super) fn nominates_waiting_pods(&self) -> bool {

@@ -1,15 +1,4 @@
-//! The `kube-scheduler` binary with the caller's plugins. A custom scheduler needs only one call.
-//!
-//! ```no_run
-//! # mod kube_cluster { pub use kube_cluster_programs as cli; }
-//! use kube_sched::framework::Registry;
-//!
-//! fn main() -> std::process::ExitCode {
-//!     let registry = Registry::default();
-//!     // Call `registry.register(…)` here for plugins that a KubeSchedulerConfiguration names.
-//!     kube_cluster::cli::scheduler::main(registry)
-//! }
-//! ```
+//! The `kube-scheduler` binary with the caller's plugins.
 
 mod flags;
 mod gates;
@@ -27,11 +16,9 @@ use tokio_util::sync::CancellationToken;
 use crate::network::health::{Check, Health, master};
 use crate::roles;
 
-#[doc(hidden)]
 pub use flags::SchedulerFlags;
 
 /// Upstream's default secure port.
-#[doc(hidden)]
 pub const PORT: u16 = 10259;
 
 /// Runs `kube-scheduler` with the given plugin registry.
@@ -40,7 +27,7 @@ pub fn main(plugins: Plugins) -> ExitCode {
         Ok(flags) => flags,
         Err(error) => return crate::flags::stock_flags::ended(&error),
     };
-    roles::main_logging(flags.log_level(), |shutdown| async move {
+    roles::stock_main(flags.log_level(), |shutdown| async move {
         let settings = flags.settings(plugins)?;
         match &flags.write_config_to {
             Some(path) => Ok(std::fs::write(path, settings.to_yaml()?)?),

@@ -42,30 +42,26 @@ impl Component {
             .map(|row| row.2)
     }
 
-    /// Parses `Name=bool` settings, and returns those that the component honors. Each of the others gets a warning,
-    /// even a malformed one, because earlier releases started with any list.
-    pub(crate) fn gates(self, list: &[String]) -> BTreeMap<String, bool> {
-        let (honored, warnings) = self.partition(list);
+    /// Parses `Name=bool` settings, and returns those that the component honors. Each of the others gets a warning.
+    /// A malformed one is an error.
+    pub(crate) fn gates(self, list: &[String]) -> Result<BTreeMap<String, bool>, Failure> {
+        let (honored, warnings) = self.partition(list)?;
         for warning in warnings {
             process_state::note(&warning);
         }
         for (gate, _) in honored.iter().filter(|(_, is_on)| !**is_on) {
             zpages::record_disabled_gate(self.name(), gate);
         }
-        honored
+        Ok(honored)
     }
 
     /// Splits the settings into the honored ones and warnings about the rest.
-    fn partition(self, list: &[String]) -> (BTreeMap<String, bool>, Vec<String>) {
-        let mut gates = BTreeMap::new();
+    fn partition(self, list: &[String]) -> Result<(BTreeMap<String, bool>, Vec<String>), Failure> {
+        // As upstream, spaces around a name or a value do not count.
+        let settings = Vec::from_iter(list.iter().map(|setting| setting.replace(' ', "")));
+        let mut gates = stock_flags::parse_gates(&settings)?;
+
         let mut warnings = Vec::new();
-        for setting in list {
-            // As upstream, spaces around a name or a value do not count.
-            match stock_flags::parse_gates(&[setting.replace(' ', "")]) {
-                Ok(gate) => gates.extend(gate),
-                Err(error) => warnings.push(format!("{} ignores a feature gate: {error}", self.name())),
-            }
-        }
         gates.retain(|gate, is_on| {
             let cause = match self.effect(gate) {
                 Some(Effect::Honored | Effect::Overrides(_)) => return true,
@@ -79,7 +75,7 @@ impl Component {
             warnings.push(format!("the feature gate {gate} has no effect on {}: {cause}", self.name()));
             false
         });
-        (gates, warnings)
+        Ok((gates, warnings))
     }
 }
 
@@ -117,7 +113,7 @@ pub(crate) fn settings_in(document: &Value) -> Vec<String> {
 
 /// Replaces the `featureGates` of a KubeletConfiguration by what they mean for its other fields.
 pub(crate) fn apply_to_kubelet(document: &mut Value) -> Result<(), Failure> {
-    let gates = Component::Kubelet.gates(&settings_in(document));
+    let gates = Component::Kubelet.gates(&settings_in(document))?;
     let Some(fields) = document.as_object_mut() else { return Ok(()) };
     fields.remove("featureGates");
     for (gate, _) in gates.iter().filter(|(_, is_on)| !**is_on) {
@@ -133,8 +129,8 @@ pub(crate) fn apply_to_kubelet(document: &mut Value) -> Result<(), Failure> {
 }
 
 /// Checks kube-proxy's gates, and returns whether they turn `externalIPs` off.
-pub(crate) fn proxy_ignores_external_ips(list: &[String]) -> bool {
-    Component::Proxy.gates(list).get("AllowServiceExternalIPs") == Some(&false)
+pub(crate) fn proxy_ignores_external_ips(list: &[String]) -> Result<bool, Failure> {
+    Ok(Component::Proxy.gates(list)?.get("AllowServiceExternalIPs") == Some(&false))
 }
 
 #[cfg(test)]
@@ -155,17 +151,25 @@ mod tests {
             ),
             (Kubelet, "RotateKubeletServerCertificate=false", "leave serverTLSBootstrap out instead"),
             (Scheduler, "StorageCapacityScoring=true", "follows the cluster's emulated version"),
-            (Proxy, "Unknown", "missing bool value for Unknown"),
+            (Proxy, "Unknown=true", "it switches nothing here"),
         ] {
             let (honored, warnings) =
-                component.partition(&[setting.to_owned(), " ComponentFlagz = false".to_owned()]);
+                component.partition(&[setting.to_owned(), " ComponentFlagz = false".to_owned()]).unwrap();
             assert_eq!(honored, [("ComponentFlagz".to_owned(), false)].into(), "{setting}");
             assert!(warnings.len() == 1 && warnings[0].ends_with(warning), "{warnings:?}");
         }
         assert_eq!(
-            ControllerManager.partition(&["PodDeletionCost=true".to_owned()]),
+            ControllerManager.partition(&["PodDeletionCost=true".to_owned()]).unwrap(),
             (BTreeMap::new(), Vec::new())
         );
+    }
+
+    #[test]
+    fn malformed_feature_gate_is_refused() {
+        for setting in ["PodDeletionCost", "PodDeletionCost=off"] {
+            let error = Component::ControllerManager.gates(&[setting.to_owned()]).unwrap_err();
+            assert!(error.to_string().contains("PodDeletionCost"), "{error}");
+        }
     }
 
     #[test]

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 /// The CRI socket's file name in the data directory.
 pub const SOCKET: &str = "cri.sock";
 
+/// Returns a CRI server for the embedded runtime in `dir`.
 pub fn server(dir: &Path, runtime: &EmbeddedRuntime) -> CriServer {
     CriServer::new(Arc::new(runtime.clone()), Clock::system()).with_image_dir(dir)
 }

@@ -7,7 +7,8 @@ use kube_cluster_compose::Failure;
 use kube_store::engine::Format;
 
 use super::listing::{Listing, generated_names, lockout_error, names};
-use super::{DataDirRecord, DirectoryRefusal, Origin, PathHistory, layout};
+use super::{DataDirRecord, Origin, PathHistory, layout};
+use crate::failure;
 use crate::failure::about;
 use crate::storage::dir_lock::StateDir;
 use crate::storage::private_dir::{is_accessible_to_others, restrict};
@@ -47,14 +48,14 @@ impl DataDir {
         }
         let path = self.path.display();
         let cause = format!("{path} is not the data directory of a cluster; nothing was changed");
-        Err(DirectoryRefusal::because(cause))
+        Err(failure::ErrorKind::Refused.because(cause))
     }
 
     /// Fails if a first start would endanger foreign files, or lock other users out of them.
     pub fn check(&self) -> Result<(), Failure> {
         let Some(listing) = &self.unclaimed else { return Ok(()) };
         if let Some(other) = listing.collision(&self.path) {
-            return Err(DirectoryRefusal::because(format!(
+            return Err(failure::ErrorKind::Refused.because(format!(
                 "{} contains an unrelated file ({other}) where the cluster keeps its own; nothing was changed: use a \
                  dedicated directory, such as a new one below it",
                 self.path.display()

@@ -124,7 +124,7 @@ pub(crate) fn check_component_dir(dir: &Path) -> Result<(), Failure> {
 }
 
 pub(super) fn lockout_error(dir: &Path, other: &str) -> Failure {
-    super::DirectoryRefusal::because(format!(
+    crate::failure::ErrorKind::Refused.because(format!(
         "{} is accessible to other users and contains an unrelated file ({other}), so making it private could lock \
          them out; nothing was changed: use a dedicated directory, such as a new one below it",
         dir.display()

@@ -20,12 +20,10 @@ mod removal;
 #[cfg(test)]
 mod tests;
 
-pub use crate::storage::refusal::DirectoryRefusal;
 pub use directory::{DataDir, is_disk_full};
 pub(crate) use listing::check_component_dir;
 pub use listing::generated_names;
 pub use path_history::{Origin, PathHistory};
-#[doc(hidden)]
 pub use prepared_ca::record_prepared_ca;
 pub use record::DataDirRecord;
 pub use removal::Removal;

@@ -16,9 +16,7 @@ pub use group::GroupMember;
 pub use initial_cluster::InitialClusterConfig;
 pub(crate) use listen::bind_unix;
 pub use listen::{BoundListener, listen};
-#[doc(hidden)]
 pub use removed::MemberRemovedError;
-#[doc(hidden)]
 pub use tls::client_tls;
 pub use tls::{identity, mutual_tls, pki_dir};
 

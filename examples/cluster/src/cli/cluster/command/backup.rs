@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::{CustomBackends, admin};
+use kube_cluster_machine::CustomBackends;
+use kube_cluster_machine::internal::{Reporter, perform};
+use kube_cluster_machine::procedure::Backup;
 use kube_cluster_programs::progress::Progress;
 
 use super::DataDirFlag;
@@ -38,13 +40,22 @@ impl BackupCommand {
         if SUBCOMMAND_LIKE_WORDS.contains(&word.as_str()) {
             return Err(format!("`cluster backup` has no subcommand {word}: see --help, or write ./{word} for a file of that name").into());
         }
+
+        let mut backup = assign!(Backup::new(self.of.data_dir); backends);
+        backup.target = self.flags.into();
         if self.list || ["list", "ls"].contains(&word.as_str()) {
-            return admin::list_backups(&self.of.data_dir, self.flags.into()).await;
+            print_paths(&backup.local_files()?);
+            print_paths(&backup.remote_files().await?);
+            return Ok(());
         }
 
-        let target = self.flags.into();
-        admin::take_and_upload(&self.of.data_dir, target, self.file, backends, &Progress::new())
-            .await
-            .map(drop)
+        backup.file = self.file;
+        perform::backup(backup, &Reporter::printing()).await
+    }
+}
+
+fn print_paths(paths: &[PathBuf]) {
+    for path in paths {
+        Progress::new().say(&path.display().to_string());
     }
 }

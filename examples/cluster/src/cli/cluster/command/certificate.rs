@@ -1,10 +1,13 @@
 //! The `cluster certificate` subcommands, which check and rotate certificates and CAs.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use jiff::Timestamp;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::{admin, procedure};
+use kube_cluster_machine::admin;
+use kube_cluster_machine::internal::{Reporter, format_table, perform};
+use kube_cluster_machine::procedure::{CaRotationPhase, CaRotationProcedure};
 use kube_cluster_programs::progress::Progress;
 
 use super::DataDirFlag;
@@ -24,11 +27,42 @@ pub(super) enum CertificateCommand {
 impl CertificateCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         match self {
-            Self::Check(dir) => admin::check_certificates(&dir.data_dir),
-            Self::Rotate(dir) => admin::rotate_certificates(&dir.data_dir),
+            Self::Check(dir) => check(&dir.data_dir),
+            Self::Rotate(dir) => rotate(&dir.data_dir),
             Self::RotateCa(step) => step.run().await,
         }
     }
+}
+
+fn check(dir: &Path) -> Result<(), Failure> {
+    let files = admin::certificates(dir)?;
+    let now = Timestamp::now();
+
+    let rows = files.iter().filter_map(|file| {
+        let certificate = file.certificate.as_ref()?;
+        let renewed_by = if file.is_renewed() { "cluster" } else { "operator" };
+        let expires = certificate.not_after.strftime("%F");
+        let days = certificate.not_after.duration_since(now).as_hours() / 24;
+        Some([
+            file.path.display().to_string(),
+            expires.to_string(),
+            days.to_string(),
+            certificate.issuer.clone(),
+            renewed_by.to_owned(),
+        ])
+    });
+    Progress::new().say(&format_table(["CERTIFICATE", "EXPIRES", "DAYS", "ISSUER", "RENEWED BY"], rows));
+
+    let warnings: Vec<String> = files.iter().filter_map(|file| file.warning(now)).collect();
+    if warnings.is_empty() { Ok(()) } else { Err(warnings.join("\n").into()) }
+}
+
+fn rotate(dir: &Path) -> Result<(), Failure> {
+    for path in admin::rotate_certificates(dir)? {
+        Progress::new().say(&format!("{} is issued again", path.display()));
+    }
+    Progress::new().say("a running cluster reloads them and updates its kubeconfigs within 10 s");
+    Ok(())
 }
 
 #[derive(Subcommand, Debug)]
@@ -88,23 +122,27 @@ pub(super) struct RotateCaOptions {
 
 impl RotateCaCommand {
     async fn run(self) -> Result<(), Failure> {
-        let procedure = |RotateCaOptions { dry_run, of: DataDirFlag { data_dir } }, force| assign!(procedure::CaRotationProcedure::default(); data_dir, force, dry_run);
-        match self {
+        let (phase, force, options) = match self {
             Self::Create { file, only_service_account_key } => {
-                match only_service_account_key {
-                    true => procedure::CaRotationProcedure::write_service_account_key(&file)?,
-                    false => procedure::CaRotationProcedure::write_keys(&file)?,
+                if only_service_account_key {
+                    CaRotationProcedure::write_service_account_key(&file)?;
+                } else {
+                    CaRotationProcedure::write_keys(&file)?;
                 }
 
                 let file = file.display();
                 Progress::new()
                     .say(&format!("{file} holds the new keys; keep it secret, and delete it after `trust`"));
-                Ok(())
+                return Ok(());
             }
-            Self::Trust { file, options } => procedure(options, false).trust(&file).await,
-            Self::Switch(RotateCaStepArgs { force, options }) => procedure(options, force).switch().await,
-            Self::Finish(RotateCaStepArgs { force, options }) => procedure(options, force).finish().await,
-            Self::Abort { force, options } => procedure(options, force).abort().await,
-        }
+            Self::Trust { file, options } => (CaRotationPhase::Trust(file), false, options),
+            Self::Switch(RotateCaStepArgs { force, options }) => (CaRotationPhase::Switch, force, options),
+            Self::Finish(RotateCaStepArgs { force, options }) => (CaRotationPhase::Finish, force, options),
+            Self::Abort { force, options } => (CaRotationPhase::Abort, force, options),
+        };
+
+        let RotateCaOptions { dry_run, of: DataDirFlag { data_dir } } = options;
+        let procedure = assign!(CaRotationProcedure::default(); data_dir, force, dry_run);
+        perform::rotate_ca(&procedure, phase, &Reporter::printing()).await
     }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::admin::{EffectiveSetting, SettingSource};
+use kube_cluster_machine::internal::{EffectiveSetting, SettingSource, effective_settings};
 use kube_cluster_machine::{CustomBackends, JoinRequest, MachineConfig, admin, has_joined};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir;
@@ -52,7 +52,7 @@ impl ConfigCommand {
             admin::validate_config(config, request.as_ref()).await?;
             terminal.say("the configuration is valid");
         } else {
-            terminal.say(&format_table(&start.rows(admin::effective_settings(config).await?)));
+            terminal.say(&format_table(&start.rows(effective_settings(config).await?)));
         }
         Ok(())
     }

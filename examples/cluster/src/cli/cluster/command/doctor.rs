@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use clap::Args;
 use ipnet::IpNet;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::{self as machine, DoctorOptions};
+use kube_cluster_machine::internal::{DoctorOptions, diagnose, write_bundle};
+use kube_cluster_machine::{Finding, MachineConfig, Severity};
+use kube_cluster_programs::progress::Progress;
 
 use crate::cli::cluster::Flags;
 
@@ -34,11 +36,47 @@ pub(super) struct DoctorCommand {
 impl DoctorCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let Self { bundle, allow_nodes, allow_control_plane, config_errors, flags } = self;
+        let config = MachineConfig::try_from(flags)?;
         let run_container = true;
-        let options = assign!(DoctorOptions::default(); bundle, allow_nodes, allow_control_plane, config_errors, run_container);
+        let options = assign!(DoctorOptions::default(); allow_nodes, allow_control_plane, run_container);
 
-        machine::doctor_with(flags.try_into()?, options).await
+        let mut findings = diagnose(&config, &options).await;
+        if !config_errors.is_empty() {
+            findings.retain(|finding| finding.subject != "config" || finding.severity.is_some());
+        }
+        Progress::new().say(&render(config_errors.iter().map(String::as_str), &findings));
+
+        if let Some(file) = bundle {
+            // The cause of an error may quote the file, so the bundle gets only its location.
+            let locations = config_errors.iter().filter_map(|error| error.split(": ").next());
+            write_bundle(config, render(locations, &findings), &file).await?;
+            Progress::new().say(&format!("wrote {}; look through it before you share it", file.display()));
+        }
+
+        let failures = findings.iter().filter(|finding| finding.severity == Some(Severity::Error));
+        match failures.count() + config_errors.len() {
+            0 => Ok(()),
+            1 => Err("1 check has failed".into()),
+            failed => Err(format!("{failed} checks have failed").into()),
+        }
     }
+}
+
+fn render<'e>(config_errors: impl Iterator<Item = &'e str>, findings: &[Finding]) -> String {
+    let errors = config_errors.map(|error| row("config", Some(Severity::Error), error, "correct the file"));
+    let rest = findings.iter().map(|it| row(it.subject, it.severity, &it.message, &it.remedy));
+    Vec::from_iter(errors.chain(rest)).join("\n")
+}
+
+fn row(subject: &str, severity: Option<Severity>, message: &str, remedy: &str) -> String {
+    let level = match severity {
+        None => "ok",
+        Some(Severity::Warning) => "warning",
+        Some(_) => "FAILED",
+    };
+
+    let remedy = if remedy.is_empty() { String::new() } else { format!("\n{:24}remedy: {remedy}", "") };
+    format!("  {level:<8} {subject:<13}{message}{remedy}")
 }
 
 fn parse_source(text: &str) -> Result<IpNet, &'static str> {

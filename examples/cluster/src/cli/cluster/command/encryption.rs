@@ -2,7 +2,9 @@
 
 use clap::Subcommand;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::admin::{self, EncryptionAction};
+use kube_cluster_machine::admin::{ClusterAdminAccess, EncryptionStatus};
+use kube_cluster_machine::internal::{EncryptionChange, change_encryption};
+use kube_cluster_programs::progress::Progress;
 
 use super::token::AdminFlags;
 
@@ -20,12 +22,31 @@ pub(super) enum EncryptionCommand {
 
 impl EncryptionCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let (action, administrator) = match self {
-            Self::Enable(flags) => (EncryptionAction::Enable, flags),
-            Self::Rotate(flags) => (EncryptionAction::Rotate, flags),
-            Self::Disable(flags) => (EncryptionAction::Disable, flags),
-            Self::Status(flags) => (EncryptionAction::Status, flags),
+        let change =
+            async |flags: AdminFlags, change| change_encryption(&flags.into(), change, Progress::new()).await;
+        let status = match self {
+            Self::Enable(flags) => change(flags, EncryptionChange::Enable).await?,
+            Self::Rotate(flags) => change(flags, EncryptionChange::Rotate).await?,
+            Self::Disable(flags) => change(flags, EncryptionChange::Disable).await?,
+            Self::Status(flags) => ClusterAdminAccess::from(flags).encryption_status().await?,
         };
-        admin::encryption(&administrator.into(), action).await
+
+        Progress::new().say(&describe(&status));
+        Ok(())
     }
+}
+
+fn describe(status: &EncryptionStatus) -> String {
+    let mut text = match &status.active_key {
+        Some(key) => format!("Secrets are encrypted with {key}"),
+        None => "Secrets are not encrypted".to_owned(),
+    };
+
+    if status.is_unfinished {
+        text += "\nthe last change is unfinished: run its command again";
+    }
+    if !status.not_loaded_by.is_empty() {
+        text += &format!("\nnot loaded yet by {}", status.not_loaded_by.join(", "));
+    }
+    text
 }

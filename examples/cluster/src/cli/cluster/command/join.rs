@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use clap::{Args, CommandFactory};
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::{
-    self as machine, CertificateKey, ControlPlaneConfig, CustomBackends, JoinRequest, MachineConfig,
-    NodeConfig, Runtime, Store,
+    self as machine, CertificateKey, ClusterSettings, ControlPlaneConfig, CustomBackends, JoinRequest,
+    MachineConfig, NodeConfig, RuntimeChoice, StoreChoice,
 };
-use kube_cluster_programs::etcd::EtcdFlags;
+use kube_cluster_programs::etcd_flags::EtcdFlags;
 use kube_cluster_programs::host;
 use kube_cluster_programs::logging::{LogFlags, LogSetup};
 use kube_cluster_programs::node_role::{CniFlags, ImageFlags};
@@ -18,17 +18,16 @@ use kube_node::adapter::cri::CgroupDriver;
 use kube_node::identity::{BootstrapToken, KeyHash};
 use tokio_util::sync::CancellationToken;
 
-use crate::cli::cluster::flags::{CLUSTER_WIDE_FLAGS, ClusterFlags, families};
+use crate::cli::cluster::flags::families::{self, PerFamily};
+use crate::cli::cluster::flags::{ClusterFlags, EMPTY_CONFIG_FLAG, Flags, MaintenanceFlags, RoleOptions};
 use crate::cli::cluster::service::merge;
-use crate::cli::cluster::{Flags, MaintenanceFlags, RoleOptions, SecondFamily, TypedRanges};
 
 /// Flags of `cluster join`. The machine persists their values, so later starts can omit them.
 #[derive(Args, Clone, Debug)]
 pub(super) struct JoinFlags {
-    /// Records which flags were set explicitly. Must be the first field, because parsing a flag removes it
-    /// from clap's matches.
-    #[command(flatten)]
-    typed: TypedRanges,
+    /// Stands for a config file without any text.
+    #[arg(id = EMPTY_CONFIG_FLAG, long = EMPTY_CONFIG_FLAG, hide = true)]
+    has_empty_config: bool,
     /// The API server, as HOST[:PORT].
     #[arg(value_name = "ADDRESS", requires_all = ["token", "ca_hash"])]
     address: Option<String>,
@@ -47,7 +46,7 @@ pub(super) struct JoinFlags {
     /// The external etcd of a control plane node, as etcd=URL[,URL...]. This and the --etcd-* flags default to the values
     /// of the node that created the token.
     #[arg(long, value_name = "STORE")]
-    store: Option<Store>,
+    store: Option<StoreChoice>,
     #[command(flatten)]
     etcd: EtcdFlags,
     /// How long to keep trying while the cluster cannot be reached or verified, or does not know the token yet.
@@ -65,12 +64,10 @@ pub(super) struct JoinFlags {
     /// This node's name [default: the host name].
     #[arg(long, value_name = "NAME")]
     node_name: Option<String>,
-    #[command(flatten)]
-    second_family: SecondFamily,
     /// The node's IP address, reachable from other machines; two addresses for dual-stack [default: the
     /// source address of the default route].
-    #[arg(long, value_parser = families::parse_primary::<IpAddr>, value_name = "IP[,IP]")]
-    node_ip: Option<IpAddr>,
+    #[arg(long, value_parser = families::parse::<IpAddr>, value_name = "IP[,IP]")]
+    node_ip: Option<PerFamily<IpAddr>>,
     /// For a worker that accepts no inbound connections, as behind NAT: carry logs, exec, metrics and volume requests over a
     /// connection that it opens to each API server. `=false` reverts this.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
@@ -81,7 +78,7 @@ pub(super) struct JoinFlags {
     options: RoleOptions,
     /// The container runtime: embedded, which needs root, cri=SOCKET, or fake (simulated containers) [default: as at the last start; at the first, embedded].
     #[arg(long, value_parser = crate::cli::cluster::flags::paths::parse_runtime, value_name = "RUNTIME")]
-    runtime: Option<Runtime>,
+    runtime: Option<RuntimeChoice>,
     /// The cgroup driver, for a CRI runtime that does not report it: cgroupfs or systemd [default: cgroupfs].
     #[arg(long, value_name = "DRIVER")]
     cgroup_driver: Option<CgroupDriver>,
@@ -111,16 +108,16 @@ impl JoinFlags {
         let (config, mut request) = self.into_config();
         let args =
             Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
-        let has_explicit_settings = CLUSTER_WIDE_FLAGS.iter().any(|flag| config.explicit.contains(*flag));
+        let has_explicit_settings = config.cluster != ClusterSettings::default();
         request.restart_arguments =
             restart_args_without_token(&args, &config.data_dir, has_explicit_settings);
-        machine::join(assign!(config; backends), request, shutdown).await
+        Ok(machine::join(assign!(config; backends), request, shutdown).await?)
     }
 
     pub(super) fn log_setup(&self) -> LogSetup<'static> {
         match self.dry_run {
             true => LogSetup::command(),
-            false => LogSetup::server(self.log.or(machine::saved_log_flags(&self.data_dir))),
+            false => LogSetup::server(self.log.or(machine::internal::saved_log_flags(&self.data_dir))),
         }
     }
 
@@ -134,20 +131,21 @@ impl JoinFlags {
     pub(crate) fn into_config(self) -> (MachineConfig, JoinRequest) {
         let Self {
             address, token, ca_hash, control_plane: _, certificate_key, store, etcd, wait, dry_run, force,
-            node_name: name, node_ip: ip, second_family, network: cni, runtime, cgroup_driver, kubelet_port, images,
-            node_tunnel: tunnel, no_firewall_rules, data_dir, options, maintenance, cluster, typed, log: _,
+            node_name: name, node_ip, network, runtime, cgroup_driver, kubelet_port, images,
+            node_tunnel: tunnel, no_firewall_rules, data_dir, options, maintenance, cluster, has_empty_config: keeps_settings, log: _,
         } = self;
-        let second_ip = second_family.node_ip;
+        let ips = node_ip.unwrap_or_default();
+        let cni = network.into();
+        let images = images.into();
         let node = assign!(NodeConfig::default();
-            name, ip, second_ip, tunnel, cni, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules);
+            name, ips, tunnel, cni, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules);
         let roles = options.into();
         let maintenance = maintenance.into();
         let cluster = cluster.into();
-        let explicit = typed.names();
-        let keeps_settings = typed.has_empty_config;
-        let store = store.unwrap_or(Store::Embedded);
+        let etcd = etcd.into();
+        let store = store.unwrap_or(StoreChoice::Embedded);
         let control_plane = assign!(ControlPlaneConfig::default(); store, etcd);
-        let config = assign!(MachineConfig::new(data_dir); node, control_plane, roles, maintenance, cluster, explicit, keeps_settings);
+        let config = assign!(MachineConfig::new(data_dir); node, control_plane, roles, maintenance, cluster, keeps_settings);
         (config, assign!(JoinRequest::default(); address, token, ca_hash, certificate_key, wait, dry_run, force))
     }
 }
@@ -165,9 +163,10 @@ fn restart_args_without_token(
         .filter(|flags| flags.iter().any(|word| word.starts_with("--token")))?;
     // A machine that has joined before saves the store's flags only once they have worked.
     let is_store_flag = |name: &str| name == "store" || name.starts_with("etcd-");
+    let cluster_wide = ClusterFlags::names();
     let is_kept = |name: &str| {
         is_store_flag(name)
-            || has_explicit_settings && (CLUSTER_WIDE_FLAGS.contains(&name) || name == "config")
+            || has_explicit_settings && (cluster_wide.iter().any(|flag| flag == name) || name == "config")
     };
     let kept =
         merge::select_flags(&Flags::command().arg(clap::Arg::new("config").long("config")), flags, is_kept);

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::admin::UserKubeconfig;
+use kube_cluster_machine::internal::UserKubeconfig;
+use kube_cluster_programs::progress::Progress;
 
 use super::token::AdminFlags;
 
@@ -44,7 +45,7 @@ impl KubeconfigCommand {
         let Self::Create(CreateFlags { user, groups, validity, namespace, server, output, administrator }) =
             self;
         let kubeconfig = assign!(UserKubeconfig::new(user); groups, validity, namespace, server, output);
-        kubeconfig.create(&administrator.into()).await
+        kubeconfig.create(&administrator.into(), &Progress::new()).await
     }
 }
 

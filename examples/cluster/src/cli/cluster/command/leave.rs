@@ -1,10 +1,12 @@
 //! The `cluster leave` subcommand, which removes this machine from the cluster.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::CustomBackends;
+use kube_cluster_machine::internal::{Reporter, perform};
 use kube_cluster_machine::procedure::LeaveProcedure;
 use kube_cluster_programs::host;
 
@@ -17,7 +19,7 @@ pub(super) struct LeaveFlags {
     #[arg(long, default_value_os_t = host::default_data_dir(), value_parser = host::absolute, value_name = "DIR")]
     data_dir: PathBuf,
     /// How long to wait for the drain, in seconds.
-    #[arg(long, default_value_t = LeaveProcedure::DRAIN_TIMEOUT_SECONDS, value_name = "SECONDS")]
+    #[arg(long, default_value_t = LeaveProcedure::default().timeout.as_secs(), value_name = "SECONDS")]
     timeout: u64,
     /// Leave even if a pod has no controller or has emptyDir data, the drain fails, or the cluster is unreachable;
     /// then remove a remaining Node with `kubectl delete node`.
@@ -32,8 +34,8 @@ impl LeaveFlags {
     pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
         let dir = self.data_dir.clone();
         let Self { data_dir, timeout, force, dry_run } = self;
-        assign!(LeaveProcedure::default(); data_dir, timeout, force, dry_run, backends)
-            .run_with(async || service::uninstall_for(&dir).await)
-            .await
+        let timeout = Duration::from_secs(timeout);
+        let procedure = assign!(LeaveProcedure::default(); data_dir, timeout, force, dry_run, backends);
+        perform::leave(procedure, async || service::uninstall_for(&dir).await, &Reporter::printing()).await
     }
 }

@@ -36,7 +36,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::{CustomBackends, MachineConfig};
+use kube_cluster_machine::internal::{Reporter, perform};
+use kube_cluster_machine::{self as machine, CustomBackends, MachineConfig};
 use kube_cluster_programs::host;
 use kube_cluster_programs::logging::{LogFlags, LogSetup};
 use tokio_util::sync::CancellationToken;
@@ -53,7 +54,7 @@ const ROLLOUT_HINT: &str = "a rollout that has begun continues; see `cluster rol
 /// process and leaves the containers running; a restart with the same --data-dir adopts them.
 #[derive(Parser, Debug)]
 #[command(name = "cluster", version, args_conflicts_with_subcommands = true, help_template = overview::help_template())]
-pub struct Command {
+pub(super) struct Command {
     #[command(subcommand)]
     subcommand: Option<ClusterSubcommand>,
     /// With --clean, also remove the pods of a --data-dir that has been deleted.
@@ -164,14 +165,6 @@ struct DataDirFlag {
 }
 
 impl Command {
-    /// Runs the parsed command.
-    ///
-    /// # Errors
-    /// Returns a human-readable error if the command fails.
-    pub async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
-        self.run_with(CustomBackends::default(), shutdown).await
-    }
-
     /// Returns the configuration of the machine that this command starts, or `None` if the command starts no
     /// machine.
     pub(super) fn into_config(self) -> Result<Option<MachineConfig>, Failure> {
@@ -213,27 +206,32 @@ impl Command {
         }
     }
 
-    pub(super) async fn run_with(
+    pub(super) async fn run(
         self,
         backends: CustomBackends,
         shutdown: CancellationToken,
     ) -> Result<(), Failure> {
-        if self.flags.clean && !self.flags.certificates_only {
-            let mut config = assign!(MachineConfig::try_from(self.flags)?; backends);
-            if let Some(seconds) = self.max_grace_period {
-                config.max_grace_period = std::time::Duration::from_secs(seconds);
-            }
-
-            if self.force {
-                return interruptible(&shutdown, RETRY_HINT, kube_cluster_machine::force_clean(config)).await;
-            }
-            return interruptible(&shutdown, RETRY_HINT, kube_cluster_machine::clean(config)).await;
+        if let Some(subcommand) = self.subcommand {
+            return subcommand.run(backends, shutdown).await;
         }
 
-        let Some(subcommand) = self.subcommand else {
-            return super::run_with(self.flags, backends, shutdown).await;
-        };
-        subcommand.run(backends, shutdown).await
+        let Flags { certificates_only, clean, .. } = self.flags;
+        let mut config = assign!(MachineConfig::try_from(self.flags)?; backends);
+        if certificates_only {
+            return Ok(machine::write_certificates(config)?);
+        }
+        if !clean {
+            return Ok(machine::run(config, shutdown).await?);
+        }
+
+        if let Some(seconds) = self.max_grace_period {
+            config.max_grace_period = std::time::Duration::from_secs(seconds);
+        }
+        let reporter = Reporter::printing();
+        if self.force {
+            return interruptible(&shutdown, RETRY_HINT, perform::force_clean(config, &reporter)).await;
+        }
+        interruptible(&shutdown, RETRY_HINT, perform::clean(config, &reporter)).await
     }
 }
 
@@ -298,7 +296,11 @@ mod tests {
         use clap::CommandFactory;
         Command::command().debug_assert();
         let command = parse_command("cluster --no-demo --secure-port 7443").unwrap();
-        assert!(command.subcommand.is_none() && command.flags.no_demo && command.flags.secure_port == 7443);
+        assert!(
+            command.subcommand.is_none()
+                && command.flags.no_demo
+                && command.flags.secure_port.given() == Some(7443)
+        );
         assert!(parse_command("cluster --no-demo token list").is_err(), "a flag of the first machine's");
     }
 

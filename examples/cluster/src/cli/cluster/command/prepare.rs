@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::admin::UnattendedInstall;
+use kube_cluster_machine::internal::UnattendedInstall;
 use kube_cluster_programs::progress::Progress;
 
 #[derive(Args, Debug)]

@@ -3,6 +3,7 @@
 use clap::Args;
 use kube_api::Level;
 use kube_cluster_compose::Failure;
+use kube_cluster_machine::internal::{Reporter, perform};
 use kube_cluster_machine::procedure::VersionUpgradeProcedure;
 use kube_cluster_programs::binaries::kube_apiserver::emulated_version;
 
@@ -26,6 +27,7 @@ pub(super) struct RaiseVersionCommand {
 impl RaiseVersionCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let Self { version, dry_run, force, of } = self;
-        assign!(VersionUpgradeProcedure::new(of.data_dir, version); dry_run, force).run().await
+        let procedure = assign!(VersionUpgradeProcedure::new(of.data_dir, version); dry_run, force);
+        perform::raise_version(procedure, &Reporter::printing()).await
     }
 }

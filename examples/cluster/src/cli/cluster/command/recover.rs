@@ -2,6 +2,7 @@
 
 use clap::Args;
 use kube_cluster_compose::Failure;
+use kube_cluster_machine::internal::{Reporter, perform};
 use kube_cluster_machine::procedure::QuorumRecoveryProcedure;
 
 use super::DataDirFlag;
@@ -22,6 +23,7 @@ pub(super) struct RecoverCommand {
 impl RecoverCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let Self { force, dry_run, of: DataDirFlag { data_dir } } = self;
-        assign!(QuorumRecoveryProcedure::default(); data_dir, force, dry_run).run().await
+        let procedure = assign!(QuorumRecoveryProcedure::default(); data_dir, force, dry_run);
+        perform::recover(procedure, &Reporter::printing()).await
     }
 }

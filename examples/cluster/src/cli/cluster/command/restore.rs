@@ -6,6 +6,7 @@ use clap::Args;
 use ipnet::IpNet;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::CustomBackends;
+use kube_cluster_machine::internal::{Reporter, perform};
 use kube_cluster_machine::procedure::Restore;
 
 use super::DataDirFlag;
@@ -53,6 +54,8 @@ impl RestoreCommand {
             flags,
         } = self;
         let target = flags.into();
-        assign!(Restore::default(); file, identity, dry_run, force, service_cidr, cluster_cidr, data_dir, target, backends).run().await
+        let procedure = assign!(Restore::default();
+            file, identity, dry_run, force, service_cidr, cluster_cidr, data_dir, target, backends);
+        perform::restore(procedure, &Reporter::printing()).await
     }
 }

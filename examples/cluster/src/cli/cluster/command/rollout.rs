@@ -2,7 +2,7 @@
 
 use clap::Args;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::procedure::{RolloutAction, RolloutProcedure};
+use kube_cluster_machine::internal::{Reporter, RolloutAction, RolloutProcedure};
 use kube_cluster_machine::{CustomBackends, MachineConfig};
 
 use super::DataDirFlag;
@@ -39,6 +39,6 @@ impl RolloutCommand {
             RolloutAction::DryRun => StartArguments::in_data_dir(self.flags, self.of.data_dir).config()?,
             _ => MachineConfig::new(self.of.data_dir),
         };
-        RolloutProcedure::new(assign!(config; backends), action).run().await
+        RolloutProcedure::new(assign!(config; backends), action).perform(&Reporter::printing()).await
     }
 }

@@ -6,7 +6,7 @@ use clap::Args;
 use ipnet::IpNet;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::DataDir;
-use kube_cluster_programs::node_role::{CniFlags, ImageFlags, cri, pod_network};
+use kube_cluster_programs::node_role::{CniFlags, ImageOptions, cni, cri, images, pod_network};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{host, systemd};
 use kube_node::seam::{Runtime, SandboxFilter};
@@ -36,12 +36,13 @@ impl RuntimeCommand {
     pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
         let dir = &self.data_dir;
         let mut progress = Progress::new();
-        kube_cluster_machine::refuse_copy_of_running(dir)?;
+        kube_cluster_machine::internal::refuse_copy_of_running(dir)?;
         let _state_dir_lock = DataDir::inspect(dir)?.open()?;
-        let mut images = ImageFlags::default();
-        images.private_registry.clone_from(&self.private_registry);
-        let network = self.network.choose(dir, pod_network(dir, &self.cluster_cidr)?).await?;
-        let (runtime, work) = images.open_without_cri(dir, network).await?;
+        let mut options = ImageOptions::default();
+        options.private_registry.clone_from(&self.private_registry);
+        let network =
+            cni::choose(&self.network.into(), dir, pod_network(dir, &self.cluster_cidr, None)?).await?;
+        let (runtime, work) = images::open_without_cri(&options, dir, network).await?;
         let mut server = cri::server(dir, &runtime);
         match self.pod_cidr.as_slice() {
             [] => server = server.with_pod_cidr_file(dir.join("pod-cidrs")),

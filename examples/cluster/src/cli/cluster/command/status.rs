@@ -2,7 +2,8 @@
 
 use clap::{Args, ValueEnum};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::admin::{self, StatusFormat};
+use kube_cluster_machine::admin::StatusReport;
+use kube_cluster_programs::progress::Progress;
 
 use super::DataDirFlag;
 use super::named::{self, ClustersDirFlag};
@@ -38,10 +39,11 @@ impl StatusCommand {
             return named::exec(&cluster, None, &["cluster", "status", "--output", format.get_name()]);
         }
 
-        let format = match self.output {
-            OutputFormat::Text => StatusFormat::Text,
-            OutputFormat::Json => StatusFormat::Json,
-        };
-        admin::status_as(&self.dir.data_dir, format).await
+        let report = StatusReport::read(&self.dir.data_dir).await?;
+        Progress::new().say(&match self.output {
+            OutputFormat::Text => report.to_string(),
+            OutputFormat::Json => serde_json::to_string_pretty(&report)?,
+        });
+        if report.healthy { Ok(()) } else { Err(report.faults().into()) }
     }
 }

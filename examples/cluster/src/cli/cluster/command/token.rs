@@ -1,11 +1,15 @@
 //! The `cluster token` subcommands, which manage bootstrap tokens.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use jiff::SignedDuration;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::admin::{self, TokenOutputFormat};
+use kube_cluster_machine::JoinRequest;
+use kube_cluster_machine::admin::{self, JoinRole, TokenInfo};
+use kube_cluster_machine::internal::format_token;
 use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
 
@@ -16,7 +20,7 @@ pub(super) enum TokenCommand {
     Create {
         /// The token's lifetime, such as 30m or 24h; 0 never expires.
         #[arg(long, default_value = "24h", value_parser = parse_ttl, value_name = "DURATION")]
-        ttl: SignedDuration,
+        ttl: Duration,
         /// A description of the token's purpose.
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
@@ -55,10 +59,11 @@ pub(super) struct AdminFlags {
     kubeconfig: Option<PathBuf>,
 }
 
-fn parse_ttl(text: &str) -> Result<SignedDuration, String> {
+fn parse_ttl(text: &str) -> Result<Duration, String> {
     kube_api_values::duration::parse_setting(text)
         .ok()
         .filter(|time| !time.is_negative())
+        .map(SignedDuration::unsigned_abs)
         .ok_or_else(|| "expected a duration such as 30m or 24h, or 0".to_owned())
 }
 
@@ -70,27 +75,59 @@ impl From<AdminFlags> for admin::ClusterAdminAccess {
 
 impl TokenCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        match self {
+        let output = match self {
             Self::Create { ttl, description, print_join_command, control_plane, of } => {
-                let output = match (control_plane, print_join_command) {
-                    (true, _) => TokenOutputFormat::ControlPlaneJoinCommand,
-                    (false, true) => TokenOutputFormat::JoinCommand,
-                    (false, false) => TokenOutputFormat::Token,
-                };
-                admin::ClusterAdminAccess::from(of).create_token(ttl, description, output).await
+                let role = if control_plane { JoinRole::ControlPlane } else { JoinRole::Worker };
+                let issued = admin::ClusterAdminAccess::from(of).issue_token(role, ttl, description).await?;
+                if print_join_command { join_command(&issued.request)? } else { format_token(&issued.token) }
             }
-            Self::List { of } => admin::ClusterAdminAccess::from(of).list_tokens().await,
-            Self::Delete { token, of } => delete(&of.into(), &token).await,
-        }
+            Self::List { of } => table(&admin::ClusterAdminAccess::from(of).tokens().await?),
+            Self::Delete { token, of } => {
+                admin::ClusterAdminAccess::from(of).revoke_token(&token).await?;
+                format!("the token {} is deleted", token.split('.').next().unwrap_or_default())
+            }
+        };
+
+        Progress::new().say(&output);
+        Ok(())
     }
 }
 
-async fn delete(access: &admin::ClusterAdminAccess, token: &str) -> Result<(), Failure> {
-    access.revoke_token(token).await?;
+/// Returns the `cluster join` command to run on a new machine.
+fn join_command(request: &JoinRequest) -> Result<String, Failure> {
+    let JoinRequest {
+        address: Some(server), token: Some(token), ca_hash: Some(hash), certificate_key, ..
+    } = request
+    else {
+        return Err("the join request is incomplete".into());
+    };
 
-    let id = token.split('.').next().unwrap_or_default();
-    Progress::new().say(&format!("the token {id} is deleted"));
-    Ok(())
+    let host = server.rsplit_once(':').map_or(server.as_str(), |(host, _)| host).trim_matches(['[', ']']);
+    if host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
+        return Err(format!(
+            "the API server is at {server}, which other machines cannot reach: start the cluster with --advertise-address"
+        )
+        .into());
+    }
+
+    let mut command = format!("cluster join {server} --token {} --ca-hash {hash}", format_token(token));
+    if let Some(key) = certificate_key {
+        command += &format!(" --control-plane --certificate-key {key}");
+    }
+    Ok(command)
+}
+
+fn table(tokens: &[TokenInfo]) -> String {
+    let row = |token: &str, expires: &str, description: &str| {
+        format!("{token:<24} {expires:<21} {description}").trim_end().to_owned()
+    };
+
+    let mut rows = vec![row("TOKEN", "EXPIRES", "DESCRIPTION")];
+    for info in tokens {
+        let expires = info.expires.map_or("never".to_owned(), |time| time.to_string());
+        rows.push(row(&format_token(&info.token), &expires, &info.description));
+    }
+    rows.join("\n")
 }
 
 #[cfg(test)]
@@ -98,11 +135,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn join_command_includes_server_token_and_ca_hash() {
+        let hash = format!("sha256:{}", "0".repeat(64));
+        let line = |server: &str| {
+            let address = Some(server.to_owned());
+            let token = "abcdef.0123456789abcdef".parse().ok();
+            let ca_hash = hash.parse().ok();
+            join_command(&assign!(JoinRequest::default(); address, token, ca_hash))
+        };
+
+        let expected =
+            format!("cluster join 192.0.2.1:6443 --token abcdef.0123456789abcdef --ca-hash {hash}");
+        assert_eq!(line("192.0.2.1:6443").unwrap(), expected);
+        for loopback in ["127.0.0.1:6443", "[::1]:6443"] {
+            assert!(line(loopback).unwrap_err().to_string().contains("--advertise-address"));
+        }
+    }
+
+    #[test]
     fn token_ttl_parses_duration_or_zero() {
-        assert_eq!(
-            (parse_ttl("0"), parse_ttl("90m")),
-            (Ok(SignedDuration::ZERO), Ok(SignedDuration::from_mins(90)))
-        );
+        assert_eq!((parse_ttl("0"), parse_ttl("90m")), (Ok(Duration::ZERO), Ok(Duration::from_mins(90))));
         for invalid in ["", "soon", "-1h", "24"] {
             assert!(parse_ttl(invalid).is_err(), "{invalid}");
         }

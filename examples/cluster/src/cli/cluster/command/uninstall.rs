@@ -4,8 +4,9 @@ use std::io::IsTerminal;
 
 use clap::Args;
 use kube_cluster_compose::Failure;
+use kube_cluster_machine::internal::{Reporter, perform};
 use kube_cluster_machine::procedure::UninstallProcedure;
-use kube_cluster_machine::{CustomBackends, Runtime};
+use kube_cluster_machine::{CustomBackends, RuntimeChoice};
 use kube_cluster_programs::progress::Progress;
 
 use super::DataDirFlag;
@@ -25,7 +26,7 @@ pub(super) struct UninstallCommand {
     dry_run: bool,
     /// The container runtime that the cluster ran with, if the data directory does not record it.
     #[arg(long, value_parser = parse_runtime, value_name = "RUNTIME")]
-    runtime: Option<Runtime>,
+    runtime: Option<RuntimeChoice>,
     #[command(flatten)]
     of: DataDirFlag,
 }
@@ -34,12 +35,13 @@ impl UninstallCommand {
     pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
         let Self { yes, force, dry_run, runtime, of: DataDirFlag { data_dir } } = self;
         let dir = data_dir.clone();
-        assign!(UninstallProcedure::default(); data_dir, runtime, force, dry_run, backends)
-            .run(
-                async |consequences: String| if yes { Ok(()) } else { confirm(&consequences).await },
-                async || service::uninstall_for(&dir).await,
-            )
-            .await
+        perform::uninstall(
+            assign!(UninstallProcedure::default(); data_dir, runtime, force, dry_run, backends),
+            async |consequences: String| if yes { Ok(()) } else { confirm(&consequences).await },
+            async || service::uninstall_for(&dir).await,
+            &Reporter::printing(),
+        )
+        .await
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use jiff::SignedDuration;
 use kube_cluster_compose::Failure;
+use kube_cluster_machine::internal::{Reporter, perform};
 use kube_cluster_machine::procedure::UpgradeProcedure;
 
 use super::DataDirFlag;
@@ -28,7 +29,8 @@ pub(super) struct UpgradeCommand {
 impl UpgradeCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let Self { dry_run, force, timeout, of } = self;
-        assign!(UpgradeProcedure::new(of.data_dir); dry_run, force, timeout).run().await
+        let procedure = assign!(UpgradeProcedure::new(of.data_dir); dry_run, force, timeout);
+        perform::upgrade(procedure, &Reporter::printing()).await
     }
 }
 

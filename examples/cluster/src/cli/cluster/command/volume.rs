@@ -2,7 +2,8 @@
 
 use clap::{Args, Subcommand};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::admin::{ClusterAdminAccess, VolumeInfo, VolumeMove, VolumeSelection};
+use kube_cluster_machine::admin::{ClusterAdminAccess, VolumeInfo};
+use kube_cluster_machine::internal::{VolumeMove, VolumeSelection};
 use kube_cluster_programs::progress::Progress;
 
 use super::token::AdminFlags;
@@ -53,7 +54,7 @@ impl MoveFlags {
         let Self { volumes, from, to, dry_run, force, of } = self;
         let volumes = from.map_or(VolumeSelection::Named(volumes), VolumeSelection::OfNode);
         let request = assign!(VolumeMove::new(volumes, to); dry_run, force);
-        let report = ClusterAdminAccess::from(of).move_volumes(&request).await?;
+        let report = request.execute(&of.into()).await?;
 
         Ok(if dry_run && !report.steps.is_empty() {
             format!("dry run: nothing was changed; the steps would be\n  {}", report.steps.join("\n  "))

@@ -3,6 +3,7 @@
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command};
 use kube_api_values::yaml;
+use kube_cluster_programs::defaulted::Defaulted;
 use kube_cluster_programs::stock_flags::cause;
 
 use super::document::{ConfigEntry, YamlValue};
@@ -77,6 +78,8 @@ fn normalize_scalar(arg: &Arg, text: &str) -> String {
     let is_integer = [
         has_value_type::<u8>,
         has_value_type::<u16>,
+        has_value_type::<Defaulted<u8>>,
+        has_value_type::<Defaulted<u16>>,
         has_value_type::<u32>,
         has_value_type::<u64>,
         has_value_type::<usize>,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
-use kube_cluster_machine::{admin, has_joined};
+use kube_cluster_machine::{has_joined, internal};
 use kube_cluster_programs::host;
 use kube_cluster_programs::stock_flags::nearest;
 
@@ -224,7 +224,7 @@ impl ConfigFile {
                 Ok(ConfigEntryOutcome::Ignored)
             };
         };
-        let earlier_name = || admin::earlier_node_name(&self.data_dir, entry.value.text()?);
+        let earlier_name = || internal::earlier_node_name(&self.data_dir, entry.value.text()?);
         Ok(match &entry.value {
             _ if invocation.is_on_command_line(arg)
                 || (scope == ConfigScope::DataDirOnly && key != DATA_DIR) =>
@@ -274,5 +274,5 @@ impl ConfigFile {
 }
 
 fn has_started(data_dir: &Path) -> bool {
-    (data_dir.join("pki/ca.key").exists() && !admin::is_only_prepared(data_dir)) || has_joined(data_dir)
+    (data_dir.join("pki/ca.key").exists() && !internal::is_only_prepared(data_dir)) || has_joined(data_dir)
 }

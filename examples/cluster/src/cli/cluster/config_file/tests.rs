@@ -122,9 +122,12 @@ fn config_file_supports_yaml_booleans_integers_null_and_merges() {
     let control_plane = machine.control_plane;
     assert_eq!(
         (control_plane.demo, control_plane.simulated_nodes, control_plane.secure_port),
-        (false, 10, 443)
+        (false, 10, Some(443))
     );
-    assert_eq!((machine.node.cni.is_on(), machine.node.ip, control_plane.kubeconfig), (true, None, None));
+    assert_eq!(
+        (machine.node.cni.is_on(), machine.node.ips.first(), control_plane.kubeconfig),
+        (true, None, None)
+    );
     let labels = machine_config("system-reserved: &a {cpu: 1, memory: 1Gi}\nnode-label: {<<: *a, cpu: 2}")
         .roles
         .node_label;

@@ -1,15 +1,19 @@
 //! Converts flags to a [`MachineConfig`]. Every struct is destructured exhaustively, so an unused flag is a
 //! compile error.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use clap::Args;
 use jiff::SignedDuration;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::{ClusterCidrs, ClusterSettings, ControlPlaneConfig, MachineConfig, NodeConfig};
+use kube_cluster_programs::defaulted::{Defaulted, DefaultedParser};
 use kube_cluster_programs::role_arguments::API_SERVER;
-use kube_node::adapter::cri::CgroupDriver;
+use kube_node::EvictionHard;
 use kube_node::network::mesh::Mode;
 
-use super::{Features, Flags, KubeletFlags, SecondFamily};
+use super::{Features, Flags, KubeletFlags};
 
 /// The flags of `cluster join` that change cluster-wide settings.
 #[derive(Args, Clone, Debug)]
@@ -18,19 +22,27 @@ pub(crate) struct ClusterFlags {
     #[command(flatten)]
     features: Features,
     /// TCP port for Ingress HTTP traffic; 0 disables it.
-    #[arg(long, default_value_t = 80, value_name = "PORT")]
-    ingress_http_port: u16,
+    #[arg(long, default_value = "80", value_parser = DefaultedParser(clap::value_parser!(u16)), value_name = "PORT")]
+    ingress_http_port: Defaulted<u16>,
     /// TCP port for Ingress HTTPS traffic; 0 disables it.
-    #[arg(long, default_value_t = 443, value_name = "PORT")]
-    ingress_https_port: u16,
+    #[arg(long, default_value = "443", value_parser = DefaultedParser(clap::value_parser!(u16)), value_name = "PORT")]
+    ingress_https_port: Defaulted<u16>,
     /// Install the Gateway API CRDs, if they are missing, and a GatewayClass named `cluster`.
     #[arg(long)]
     gateway_api: bool,
     /// How to reach pods on other nodes: auto, direct, vxlan, wireguard or none.
-    #[arg(long, default_value_t, value_name = "MODE")]
-    pod_network: Mode,
+    #[arg(long, default_value = "auto", value_parser = DefaultedParser(str::parse::<Mode>), value_name = "MODE")]
+    pod_network: Defaulted<Mode>,
     #[command(flatten)]
     kubelet: KubeletFlags,
+}
+
+impl ClusterFlags {
+    /// Returns the names of the flags.
+    pub(crate) fn names() -> Vec<String> {
+        let command = Self::augment_args(clap::Command::new("cluster"));
+        command.get_arguments().filter_map(|arg| Some(arg.get_long()?.to_owned())).collect()
+    }
 }
 
 impl From<ClusterFlags> for ClusterSettings {
@@ -53,20 +65,34 @@ impl From<ClusterFlags> for ClusterSettings {
             load_balancer_on_nodes,
             dns_pods,
         } = features;
-        let cluster_domain = cluster_domain.unwrap_or(Self::default().cluster_domain);
         let KubeletFlags { eviction_hard, image_gc_high_threshold, shutdown_grace_period, system_reserved } =
             kubelet;
-        let disable = disable.into_iter().map(Into::into).collect();
-        let eviction_hard =
-            eviction_hard.by_signal().into_iter().map(|(signal, value)| (signal.to_owned(), value)).collect();
-        let shutdown_grace_period =
-            SignedDuration::from_secs(shutdown_grace_period.as_secs().try_into().unwrap_or(i64::MAX));
-        let system_reserved = system_reserved.into_iter().collect();
-        assign!(Self::default();
-            disable, ingress_class, ingress_http_port, ingress_https_port, gateway_api, virtual_ip, load_balancer_range, pod_network,
-            ingress_trusted_proxies, cluster_domain, load_balancer_on_nodes, dns_pods,
-            eviction_hard, image_gc_high_threshold, shutdown_grace_period, system_reserved)
+
+        let mut settings = assign!(Self::default();
+            disable, ingress_class, ingress_trusted_proxies, cluster_domain, virtual_ip, load_balancer_range);
+        settings.ingress_http_port = ingress_http_port.given();
+        settings.ingress_https_port = ingress_https_port.given();
+        settings.pod_network = pod_network.given();
+        settings.gateway_api = gateway_api.then_some(true);
+        settings.load_balancer_on_nodes = load_balancer_on_nodes.then_some(true);
+        settings.dns_pods = dns_pods.then_some(true);
+
+        settings.eviction_hard = eviction_hard.given().as_ref().map(thresholds_by_signal);
+        settings.image_gc_high_threshold = image_gc_high_threshold.given();
+        settings.shutdown_grace_period = shutdown_grace_period.given().map(whole_seconds);
+        if !system_reserved.is_empty() {
+            settings.system_reserved = Some(system_reserved.into_iter().collect());
+        }
+        settings
     }
+}
+
+fn thresholds_by_signal(thresholds: &EvictionHard) -> BTreeMap<String, String> {
+    thresholds.by_signal().into_iter().map(|(signal, value)| (signal.to_owned(), value)).collect()
+}
+
+fn whole_seconds(duration: Duration) -> SignedDuration {
+    SignedDuration::from_secs(duration.as_secs().try_into().unwrap_or(i64::MAX))
 }
 
 impl TryFrom<Flags> for MachineConfig {
@@ -86,31 +112,38 @@ impl TryFrom<Flags> for MachineConfig {
 }
 
 #[rustfmt::skip]
-pub(super) fn config_without_encryption(flags: Flags) -> MachineConfig {
+fn config_without_encryption(flags: Flags) -> MachineConfig {
     let Flags {
-        data_dir, options, maintenance, typed_ranges, encryption: _, certificates_only: _, clean: _, log: _,
-        node_name: name, node_ip: ip, network: cni, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules,
-        store, etcd, secure_port, advertise_address, authorization_mode: authorization_modes, static_pods, kubeconfig,
+        data_dir, options, maintenance, has_empty_config: keeps_settings, encryption: _, certificates_only: _, clean: _, log: _,
+        node_name: name, node_ip, network, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules,
+        store, etcd, secure_port, advertise_address, authorization_mode, static_pods, kubeconfig,
         addons_dir, nodes: simulated_nodes, no_demo,
-        service_cidr: services, cluster_cidr: pods, load_balancer_cidr: load_balancers,
-        second_family: SecondFamily { service_cidr: second_services, cluster_cidr: second_pods, node_ip: second_ip },
+        service_cidr, cluster_cidr, load_balancer_cidr,
         features, ingress_http_port, ingress_https_port, gateway_api, pod_network, kubelet,
     } = flags;
-    let kubelet_port = Some(kubelet_port).filter(|port| *port != NodeConfig::KUBELET_PORT);
-    let cgroup_driver = Some(cgroup_driver).filter(|driver| *driver != CgroupDriver::Cgroupfs);
-    let no_firewall_rules = no_firewall_rules.then_some(true);
-    let demo = !no_demo;
 
-    let node = assign!(NodeConfig::default();
-        name, ip, second_ip, cni, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules);
-    let control_plane = assign!(ControlPlaneConfig::default();
-        store, etcd, secure_port, advertise_address, authorization_modes, static_pods, kubeconfig, addons_dir,
-        simulated_nodes, demo);
-    let ranges = assign!(ClusterCidrs::default(); services, pods, load_balancers, second_services, second_pods);
+    let mut node = assign!(NodeConfig::default(); name, runtime);
+    node.ips = node_ip.unwrap_or_default();
+    node.cni = network.into();
+    node.images = images.into();
+    node.kubelet_port = kubelet_port.given();
+    node.cgroup_driver = cgroup_driver.given();
+    node.no_firewall_rules = no_firewall_rules.then_some(true);
+
+    let mut control_plane = assign!(ControlPlaneConfig::default();
+        store, advertise_address, static_pods, kubeconfig, addons_dir, simulated_nodes);
+    control_plane.etcd = etcd.into();
+    control_plane.secure_port = secure_port.given();
+    control_plane.authorization_modes = authorization_mode.into_iter().filter_map(Defaulted::given).collect();
+    control_plane.demo = !no_demo;
+
+    let mut ranges = ClusterCidrs::default();
+    ranges.services = service_cidr.given().unwrap_or_default();
+    ranges.pods = cluster_cidr.given().unwrap_or_default();
+    ranges.load_balancers = load_balancer_cidr.given();
+
     let cluster = ClusterFlags { features, ingress_http_port, ingress_https_port, gateway_api, pod_network, kubelet }.into();
     let roles = options.into();
     let maintenance = maintenance.into();
-    let explicit = typed_ranges.names();
-    let keeps_settings = typed_ranges.has_empty_config;
-    assign!(MachineConfig::new(data_dir); node, control_plane, roles, ranges, cluster, explicit, keeps_settings, maintenance)
+    assign!(MachineConfig::new(data_dir); node, control_plane, roles, ranges, cluster, keeps_settings, maintenance)
 }

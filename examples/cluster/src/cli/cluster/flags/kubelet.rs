@@ -3,28 +3,28 @@
 use std::time::Duration;
 
 use clap::Args;
+use kube_cluster_programs::defaulted::{Defaulted, DefaultedParser};
 use kube_node::EvictionHard;
 
 /// Kubelet settings that apply to all nodes.
 #[derive(Args, Clone, Debug)]
-#[non_exhaustive]
-pub struct KubeletFlags {
+pub(crate) struct KubeletFlags {
     /// Hard eviction thresholds. Omitted signals have none, except `pid.available`.
     #[arg(
         long,
-        default_value = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%,pid.available<10%",
+        default_value = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%,pid.available<10%", value_parser = DefaultedParser(str::parse::<EvictionHard>),
         value_name = "THRESHOLDS"
     )]
-    pub eviction_hard: EvictionHard,
+    pub(super) eviction_hard: Defaulted<EvictionHard>,
     /// Disk usage in percent at which image garbage collection starts; 100 disables it.
-    #[arg(long, default_value_t = 85, value_parser = clap::value_parser!(u8).range(6..=100), value_name = "PERCENT")]
-    pub image_gc_high_threshold: u8,
+    #[arg(long, default_value = "85", value_parser = DefaultedParser(clap::value_parser!(u8).range(6..=100)), value_name = "PERCENT")]
+    pub(super) image_gc_high_threshold: Defaulted<u8>,
     /// Grace period for graceful node shutdown, which needs systemd; the last third is for critical pods. 0s disables it.
-    #[arg(long, default_value = "30s", value_parser = kube_api_values::duration::parse_unsigned, value_name = "DURATION")]
-    pub shutdown_grace_period: Duration,
+    #[arg(long, default_value = "30s", value_parser = DefaultedParser(kube_api_values::duration::parse_unsigned), value_name = "DURATION")]
+    pub(super) shutdown_grace_period: Defaulted<Duration>,
     /// Resources reserved for the system on each node, such as cpu=500m,memory=1Gi.
     #[arg(long, value_delimiter = ',', value_parser = parse_resource_quantity, value_name = "RESOURCES")]
-    pub system_reserved: Vec<(String, String)>,
+    pub(super) system_reserved: Vec<(String, String)>,
 }
 
 fn parse_resource_quantity(text: &str) -> Result<(String, String), String> {

@@ -6,20 +6,18 @@ use std::path::PathBuf;
 use clap::Args;
 use jiff::SignedDuration;
 use kube_cluster_backup::Recipient;
-use kube_cluster_machine::{BackupTarget, MaintenanceConfig, parse};
+use kube_cluster_machine::internal::parse;
+use kube_cluster_machine::{BackupTarget, MaintenanceConfig};
 use kube_cluster_programs::host;
-use serde::{Deserialize, Serialize};
 
 /// Flags for certificates and backups.
-#[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct MaintenanceFlags {
+#[derive(Args, Clone, Debug)]
+pub(crate) struct MaintenanceFlags {
     /// Additional DNS names and IP addresses (SANs) for the API server's certificate, such as those of a load
     /// balancer.
     #[arg(long, value_delimiter = ',', value_parser = parse::san, value_name = "NAMES")]
     tls_san: Vec<String>,
     #[command(flatten)]
-    #[serde(flatten)]
     target: BackupFlags,
     /// Interval between scheduled backups; 0s disables them [default: 12h].
     #[arg(long, value_parser = parse_interval, value_name = "DURATION")]
@@ -34,8 +32,7 @@ pub struct MaintenanceFlags {
 }
 
 /// Flags for the destination and encryption of backups.
-#[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct BackupFlags {
     /// The directory for backups [default: DATA_DIR/backups].
     #[arg(long, value_parser = host::absolute, value_name = "DIR")]

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Arg;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::Runtime;
+use kube_cluster_machine::RuntimeChoice;
 use kube_cluster_programs::home;
 
 /// The path flags for which `-` is standard input.
@@ -33,9 +33,9 @@ pub(crate) fn with_home_expansion(arg: Arg) -> Arg {
 }
 
 /// Parses a runtime, and expands `~` in the path of its socket.
-pub(crate) fn parse_runtime(text: &str) -> Result<Runtime, Failure> {
+pub(crate) fn parse_runtime(text: &str) -> Result<RuntimeChoice, Failure> {
     Ok(match text.parse()? {
-        Runtime::Cri(socket) => Runtime::Cri(home::expand(&socket)?),
+        RuntimeChoice::Cri(socket) => RuntimeChoice::Cri(home::expand(&socket)?),
         other => other,
     })
 }

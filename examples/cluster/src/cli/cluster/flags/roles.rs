@@ -3,35 +3,29 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use kube_cluster_machine::{ComponentOptions, parse};
+use kube_cluster_machine::ComponentOptions;
+use kube_cluster_machine::internal::parse;
 use kube_cluster_programs::binaries::kube_apiserver;
 use kube_cluster_programs::role_arguments::{API_SERVER, CONTROLLER_MANAGER, KUBELET, PROXY, SCHEDULER};
-use serde::{Deserialize, Serialize};
 
 /// Node labels, taints and extra arguments for each component. They apply only to this machine.
-#[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct RoleOptions {
+#[derive(Args, Clone, Debug)]
+pub(crate) struct RoleOptions {
     /// The Kubernetes version to serve: 1.35, 1.36 or 1.37. A newer version upgrades an existing cluster
     /// irreversibly [default: the cluster's, or 1.37 for a new one].
     #[arg(long, value_parser = |text: &str| kube_apiserver::emulated_version(text).map(|level| level.to_string()), value_name = "VERSION")]
-    #[serde(skip_serializing_if = "Option::is_none")]
     emulated_version: Option<String>,
     /// Maximum size of the objects in this machine's store, such as 16Gi. Use the same value on all
     /// control plane nodes [default: a tenth of the memory, at most 8Gi].
     #[arg(long, alias = "quota-backend-bytes", value_parser = parse::store_quota, value_name = "SIZE")]
-    #[serde(skip_serializing_if = "Option::is_none")]
     store_quota: Option<u64>,
     /// Directory for this node's new local volumes. Existing ones stay where they are, and keep working [default:
     /// DATA_DIR/volumes].
     #[arg(long, value_name = "DIR")]
-    #[serde(skip_serializing_if = "Option::is_none")]
     local_storage_path: Option<PathBuf>,
     /// Address for the metrics of the scheduler, controller manager, etcd, kube-proxy and DNS, such as 0.0.0.0
     /// for Prometheus. The last three have no authentication [default: loopback].
     #[arg(long, value_name = "IP")]
-    #[serde(skip_serializing_if = "Option::is_none")]
     metrics_bind_address: Option<std::net::IpAddr>,
     /// Labels of this node, set at every start.
     #[arg(long, value_delimiter = ',', value_parser = parse::label, value_name = "KEY=VALUE")]
@@ -42,7 +36,6 @@ pub struct RoleOptions {
     /// The address at which other networks reach this node, such as that of a NAT that forwards to it; two addresses for
     /// dual-stack. It becomes the Node's ExternalIP and a WireGuard endpoint.
     #[arg(long, value_delimiter = ',', value_name = "IP[,IP]")]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     node_external_ip: Vec<String>,
     /// Extra flag for kube-apiserver, such as oidc-issuer-url, audit-policy-file, feature-gates or
     /// enable-admission-plugins. Repeatable.

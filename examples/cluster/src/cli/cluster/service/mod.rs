@@ -12,7 +12,7 @@ use std::path::Path;
 
 use clap::Subcommand;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::{MachineConfig, has_joined};
+use kube_cluster_machine::{MachineConfig, has_joined, internal};
 use kube_cluster_programs::data_dir::DataDir;
 use kube_cluster_programs::kubeconfig::export_hint;
 use kube_cluster_programs::progress::Progress;
@@ -143,7 +143,7 @@ async fn install(args: Vec<String>, installed: Option<String>) -> Result<(), Fai
         let cause = last_error().await.unwrap_or_else(|| error.to_string());
         return Err(format!("{UNIT_NAME} is installed, but does not start: {cause}").into());
     }
-    if let Some(rejection) = kube_cluster_machine::rejected_settings(&config.data_dir) {
+    if let Some(rejection) = internal::rejected_settings(&config.data_dir) {
         return Err(format!("{UNIT_NAME} is running with the cluster's settings, because {rejection}").into());
     }
 
@@ -213,7 +213,7 @@ fn unit_arguments(args: Vec<String>) -> Result<(Vec<String>, MachineConfig), Fai
     let parsed =
         parsed.map_err(|error| error.to_string().trim_start_matches("error: ").trim_end().to_owned())?;
     let config = parsed.into_config()?.ok_or("--clean, --certificates-only and subcommands start nothing")?;
-    config.for_start()?;
+    internal::check_for_start(&config)?;
     Ok((arguments, config))
 }
 

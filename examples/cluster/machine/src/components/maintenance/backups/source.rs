@@ -5,6 +5,7 @@ use std::path::Path;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_compose::wrap::WrapperAdapter;
+use kube_cluster_programs::failure::Refusal;
 use kube_cluster_programs::state_dir::StateDir;
 use kube_store::{EtcdConfig, EtcdStore, Store, snapshot};
 
@@ -12,7 +13,6 @@ use super::cluster_keys::ClusterKeys;
 use crate::components::store::local_store::{self, StoreSocket};
 use crate::config::store_spec::StoreSpec;
 use crate::config::{CustomBackends, MachineConfig};
-use crate::host::refusal::Refusal;
 use crate::state::history::DataDirState;
 use crate::state::{store, store_kind};
 

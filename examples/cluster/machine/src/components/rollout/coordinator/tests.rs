@@ -41,7 +41,7 @@ impl Fixture {
     fn spec(&self, name: &str, port: u16) -> SettingsSpec {
         let mut machine = MachineConfig::new(self.dir.path().join(name));
         machine.node.name = Some(name.into());
-        machine.cluster.ingress_http_port = port;
+        machine.cluster.ingress_http_port = Some(port);
         SettingsSpec::new(&machine, &LocalNode::detect(&machine), SettingSources::new(&machine, None))
     }
 

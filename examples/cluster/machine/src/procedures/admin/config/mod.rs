@@ -9,6 +9,10 @@ use std::path::Path;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::data_dir::DataDir;
+use kube_cluster_programs::etcd::EtcdConnector;
+use kube_cluster_programs::failure::Error;
+use kube_cluster_programs::node_role::cni;
+use kube_cluster_programs::node_role::images;
 use kube_cluster_programs::role_arguments::name;
 use kube_cluster_programs::state_dir;
 
@@ -16,7 +20,7 @@ use crate::components::maintenance::s3;
 use crate::components::node::mesh;
 use crate::components::virtual_ips;
 use crate::config::store_spec::StoreSpec;
-use crate::config::{self, JoinRequest, MachineConfig, Runtime, RuntimeKind, Store};
+use crate::config::{self, JoinRequest, MachineConfig, RuntimeChoice, RuntimeKind, StoreChoice};
 use crate::host::local_node::LocalNode;
 use crate::host::pod_network::PodNetworkSpec;
 use crate::host::{neighbors, rootless};
@@ -86,12 +90,16 @@ pub(crate) async fn effective_config(machine: MachineConfig) -> Result<MachineCo
 }
 
 /// Validates the configuration and the files that it references, as startup would. `request` is set for a
-/// start through [`join`](crate::join()). Does not contact the cluster; [`doctor_with`](crate::doctor_with) checks
+/// start through [`join`](crate::join()). Does not contact the cluster; [`doctor`](crate::doctor()) checks
 /// the host.
 ///
 /// # Errors
 /// Returns the first validation error.
-pub async fn validate_config(machine: MachineConfig, request: Option<&JoinRequest>) -> Result<(), Failure> {
+pub async fn validate_config(machine: MachineConfig, request: Option<&JoinRequest>) -> Result<(), Error> {
+    Ok(check_start(machine, request).await?)
+}
+
+async fn check_start(machine: MachineConfig, request: Option<&JoinRequest>) -> Result<(), Failure> {
     let dir = machine.data_dir.clone();
     let machine = machine.for_start()?;
     DataDir::inspect(&dir)?.check()?;
@@ -105,7 +113,7 @@ pub async fn validate_config(machine: MachineConfig, request: Option<&JoinReques
     if role == NodeStartMode::Worker {
         machine.roles.check_worker()?;
     }
-    let sets_lan_addresses = machine.cluster.has_virtual_ips();
+    let sets_lan_addresses = machine.settings().has_virtual_ips();
     mesh::check(&PodNetworkSpec::detect(&machine))?;
 
     let ConfigPreview { machine, mut rejected, .. } = ConfigPreview::resolve(machine).await?;
@@ -163,31 +171,31 @@ impl NodeStartMode {
 fn cluster_exists(MachineConfig { control_plane, data_dir, .. }: &MachineConfig) -> bool {
     data_dir.join("pki").exists()
         && !super::is_only_prepared(data_dir)
-        && (control_plane.store != Store::Memory || state_dir::holder(data_dir).is_some())
+        && (control_plane.store != StoreChoice::Memory || state_dir::holder(data_dir).is_some())
 }
 
 fn check_node(machine: &MachineConfig) -> Result<(), Failure> {
     let kubelet = machine.roles.kubelet()?.document()?;
-    let applied = machine.cluster.apply_to_kubelet(&kubelet, &mut kube_node::Config::default());
+    let applied = machine.settings().apply_to_kubelet(&kubelet, &mut kube_node::Config::default());
     applied.map_err(|error| format!("the kubelet's configuration: {error}"))?;
     ProxySpec::new(machine, &LocalNode::detect(machine)).rules_config()?;
     s3::check(&machine.maintenance)?;
-    machine.node.images.credential_providers()?;
+    images::credential_providers(&machine.node.images)?;
 
-    if machine.node.runtime == Some(Runtime::Rootless) {
+    if machine.node.runtime == Some(RuntimeChoice::Rootless) {
         rootless::check_options(machine)?;
     }
     if machine.runtime_kind() == RuntimeKind::Embedded {
-        machine.node.images.check(&machine.data_dir)?;
-        machine.node.cni.check()?;
+        images::check(&machine.node.images, &machine.data_dir)?;
+        cni::check(&machine.node.cni)?;
     }
     Ok(())
 }
 
 async fn check_control_plane(machine: &MachineConfig) -> Result<(), Failure> {
     store::check(&StoreSpec::new(machine))?;
-    if let Store::Etcd(urls) = &machine.control_plane.store {
-        machine.control_plane.etcd.check(urls)?;
+    if let StoreChoice::Etcd(urls) = &machine.control_plane.store {
+        EtcdConnector::new(machine.control_plane.etcd.clone(), None).check(urls)?;
     }
 
     // The API server that is built for validation must not create the audit log, or need the encryption keys

@@ -105,8 +105,7 @@ impl ConfigPreview {
         if !cluster_exists(&machine)
             && let Ok(chosen) = ranges::choose_initial(&machine, drop)
         {
-            [machine.ranges.services, machine.ranges.pods, machine.ranges.load_balancers] = chosen;
-            self.apply_layer(machine, &SettingSource::Configuration);
+            self.apply_layer(ranges::with_primary_cidrs(&machine, chosen), &SettingSource::Configuration);
         }
         Ok(())
     }
@@ -124,9 +123,9 @@ impl ConfigPreview {
 
             let mut kept = stored.settings().values();
             kept.retain(|name, _| self.rejected.iter().any(|rejection| rejection.values.contains_key(name)));
-            MachineConfig { cluster: merged.cluster.with_values(&kept), ..merged }
+            MachineConfig { cluster: merged.settings().with_values(&kept).into(), ..merged }
         } else {
-            MachineConfig { cluster: stored.settings(), ..machine }
+            MachineConfig { cluster: stored.settings().into(), ..machine }
         };
 
         self.apply_layer(machine, &SettingSource::Cluster { owners: Vec::new() });
@@ -135,7 +134,7 @@ impl ConfigPreview {
     }
 
     fn set_owners(&mut self, stored: &PublishedSettings) {
-        let effective = json!(self.machine.cluster);
+        let effective = json!(self.machine.settings());
         let local_node = self.machine.node_name();
 
         for (key, value) in effective.as_object().into_iter().flatten() {

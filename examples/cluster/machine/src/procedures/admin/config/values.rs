@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::config::{MachineConfig, Store};
+use crate::config::{MachineConfig, StoreChoice};
 use crate::host::rootless;
 use crate::state::volume_dirs::VolumeDirs;
 
@@ -13,7 +13,7 @@ pub(super) fn flag_values(machine: &MachineConfig) -> BTreeMap<String, String> {
     let node = &machine.node;
     let maintenance = &machine.maintenance;
     let parts = [
-        json!(machine.cluster),
+        json!(machine.settings()),
         json!(machine.roles),
         json!(maintenance),
         json!(node.cni),
@@ -59,10 +59,10 @@ fn control_plane_values(machine: &MachineConfig) -> Value {
     json!({
         "service-cidr": machine.service_cidrs(),
         "cluster-cidr": machine.cluster_cidrs(),
-        "load-balancer-cidr": machine.ranges.load_balancers,
-        "secure-port": config.secure_port,
+        "load-balancer-cidr": machine.cidrs().load_balancers,
+        "secure-port": config.secure_port(),
         "advertise-address": machine.advertise_address(),
-        "authorization-mode": Vec::from_iter(config.authorization_modes.iter().map(ToString::to_string)),
+        "authorization-mode": Vec::from_iter(config.authorization_modes().iter().map(ToString::to_string)),
         "static-pods": config.static_pods,
         "kubeconfig": machine.kubeconfig().to_string_lossy(),
         "addons-dir": config.addons_dir.clone().unwrap_or_else(|| dir.join("addons")).to_string_lossy(),
@@ -71,7 +71,7 @@ fn control_plane_values(machine: &MachineConfig) -> Value {
         "backup-interval": format!("{:#}", schedule.interval).replace(' ', ""),
         "backup-retention": schedule.retention,
         "maintenance-metrics-address": machine.maintenance.metrics_address(),
-        "shutdown-grace-period": format!("{}s", machine.cluster.shutdown_grace_period.as_secs()),
+        "shutdown-grace-period": format!("{}s", machine.settings().shutdown_grace_period.as_secs()),
     })
 }
 
@@ -83,7 +83,7 @@ fn etcd_values(machine: &MachineConfig) -> Value {
         .filter(|name| !flags[name].is_null());
     let mut values = Value::from_iter(given.map(|name| (name, flags[name].clone())));
 
-    if let Store::Etcd(urls) = &machine.control_plane.store {
+    if let StoreChoice::Etcd(urls) = &machine.control_plane.store {
         values["store"] = format!("etcd={}", urls.join(",")).into();
     }
     values

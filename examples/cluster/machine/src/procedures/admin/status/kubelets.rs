@@ -26,8 +26,7 @@ const NOT_READY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The result of a request to a kubelet through the API server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum KubeletState {
+pub(crate) enum KubeletState {
     /// It has answered.
     Reachable,
     /// The request has failed.

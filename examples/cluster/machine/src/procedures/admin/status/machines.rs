@@ -33,7 +33,7 @@ pub struct MachineStatus {
     /// Whether the Node has the fake runtime, which only simulates containers.
     pub simulated: bool,
     /// Whether the API server reaches the kubelet.
-    pub kubelet: KubeletState,
+    pub(crate) kubelet: KubeletState,
     /// How far the clock is ahead of the median of all machines, if the machine has reported its time.
     pub clock_skew_seconds: Option<i64>,
     /// The version that the kubelet reports.
@@ -61,7 +61,7 @@ impl StatusReport {
 
         if observe::is_control_plane(dir) {
             let objects = observe::within(LIST_TIMEOUT, ServedObjects::read(client)).await?;
-            let faults = objects.faults(&MachineConfig::stored(dir)?.cluster, &nodes, &self.conditions);
+            let faults = objects.faults(&MachineConfig::stored(dir)?.settings(), &nodes, &self.conditions);
             self.add(&self.node.clone(), faults);
         }
         Ok(())

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use kube::Client;
 use kube_api::pki::Rotation;
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::Error;
 use kube_cluster_programs::{reach, state_dir};
 use serde::Serialize;
 
@@ -16,14 +17,14 @@ use crate::components::health::{Condition, Reason, checks, observe, socket};
 use crate::config::MachineConfig;
 use crate::host::local_node::LocalNode;
 use crate::host::severity::Severity;
-use crate::procedures::error::Error;
 use crate::procedures::rollout::RolloutStatus;
 use crate::resolve::specs::HealthSpec;
 use crate::state::history::{ClusterBinding, DataDirState};
 use crate::state::joined::JoinRecord;
 use crate::state::last_runtime::LastRuntime;
 
-/// The output of `cluster status`.
+/// The status of a machine and its cluster. It serializes as `cluster status --output json`, which also has the
+/// process, the certificates, the backups, the store and the rollout.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -36,17 +37,17 @@ pub struct StatusReport {
     /// recorded one, and for a cluster in memory.
     pub cluster: Option<String>,
     /// This machine's process.
-    pub process: ProcessStatus,
+    pub(crate) process: ProcessStatus,
     /// Whether this machine's containers are simulated.
     pub simulated: bool,
     /// This machine's certificates.
-    pub certificates: CertificateStatus,
+    pub(crate) certificates: CertificateStatus,
     /// The backups, if this machine takes any.
-    pub backup: Option<BackupStatus>,
+    pub(crate) backup: Option<BackupStatus>,
     /// The store, if this machine has one that responds.
-    pub store: Option<StoreFacts>,
+    pub(crate) store: Option<StoreFacts>,
     /// The store's files, if this machine has any.
-    pub store_files: Option<StoreFilesStatus>,
+    pub(crate) store_files: Option<StoreFilesStatus>,
     /// How many more control plane machines may fail, not counting an external store. `None` on a worker, and if
     /// this machine's store does not respond.
     pub failure_tolerance: Option<usize>,
@@ -55,26 +56,24 @@ pub struct StatusReport {
     /// All machines on a control plane node, and only this one on a worker.
     pub machines: Vec<MachineStatus>,
     /// The current or last rollout, if there has been one.
-    pub rollout: Option<RolloutStatus>,
+    pub(crate) rollout: Option<RolloutStatus>,
     /// The faults of those machines.
     pub conditions: Vec<NodeCondition>,
 }
 
 /// The status of a machine's process.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
-pub struct ProcessStatus {
+pub(crate) struct ProcessStatus {
     /// Whether it runs.
-    pub state: ProcessState,
+    pub(crate) state: ProcessState,
     /// The build that runs, or ran last.
-    pub build: String,
+    pub(crate) build: String,
 }
 
 /// The state of a machine's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum ProcessState {
+pub(crate) enum ProcessState {
     /// It has started.
     Running,
     /// It is not ready yet.
@@ -86,28 +85,26 @@ pub enum ProcessState {
 /// A summary of a machine's certificates.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct CertificateStatus {
+pub(crate) struct CertificateStatus {
     /// The number of certificates.
-    pub count: usize,
+    pub(crate) count: usize,
     /// The earliest expiry.
-    pub valid_until: Option<Timestamp>,
+    pub(crate) valid_until: Option<Timestamp>,
     /// The last completed step of a key rotation in progress.
-    pub rotation: Option<String>,
+    pub(crate) rotation: Option<String>,
 }
 
 /// A summary of a machine's backups.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
-pub struct BackupStatus {
+pub(crate) struct BackupStatus {
     /// The backup directory.
-    pub directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// The file name of the newest backup.
-    pub last: Option<String>,
+    pub(crate) last: Option<String>,
     /// When the newest backup was taken.
-    pub time: Option<Timestamp>,
+    pub(crate) time: Option<Timestamp>,
     /// The other backups there under this node's name, such as those of an earlier cluster. They never expire.
-    pub others: Vec<String>,
+    pub(crate) others: Vec<String>,
 }
 
 /// A fault, with the machine that has it.
@@ -130,7 +127,7 @@ impl StatusReport {
         Ok(Self::gather_with_store_files(dir).await?)
     }
 
-    pub(super) async fn gather_with_store_files(dir: &Path) -> Result<Self, Failure> {
+    async fn gather_with_store_files(dir: &Path) -> Result<Self, Failure> {
         let mut report = Self::gather(dir).await?;
         let files = store_files::check(dir).await;
 

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::{NodeCondition, kubelets};
 use crate::components::health::{Condition, Reason};
-use crate::config::{BuiltinComponent, ClusterSettings};
+use crate::config::{BuiltinComponent, ResolvedSettings};
 use crate::procedures::admin::volume::{HOSTNAME, VolumeInfo, pinned_host};
 
 const BUILT_IN_CLASS: &str = "cluster";
@@ -48,7 +48,7 @@ impl ServedObjects {
     /// `known` has the conditions of the machines.
     pub(super) fn faults(
         &self,
-        settings: &ClusterSettings,
+        settings: &ResolvedSettings,
         nodes: &[DynamicObject],
         known: &[NodeCondition],
     ) -> Vec<Condition> {
@@ -77,7 +77,7 @@ impl ServedObjects {
     }
 
     /// The built-in classes do not exist until a control plane node has had a listener.
-    fn is_own(&self, ingress: &DynamicObject, settings: &ClusterSettings) -> bool {
+    fn is_own(&self, ingress: &DynamicObject, settings: &ResolvedSettings) -> bool {
         let controller = Config::default().controller;
         let mut foreign = self.classes.iter().filter(|class| class.data["spec"]["controller"] != controller);
 
@@ -187,7 +187,7 @@ mod tests {
         let node = object("one", json!({"metadata": {"labels": labels}, "status": status}));
         let known = taken.map(|reason| NodeCondition { node: "one".into(), condition: reason.because("") });
 
-        let faults = objects.faults(&ClusterSettings::default(), &[node], known.as_slice());
+        let faults = objects.faults(&ResolvedSettings::default(), &[node], known.as_slice());
         faults.into_iter().map(|fault| fault.reason).collect()
     }
 

@@ -14,8 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// The result of reading a machine's store files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "state", content = "cause", rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum StoreFilesStatus {
+pub(crate) enum StoreFilesStatus {
     /// All data was read, and matches its checksums.
     Intact,
     /// The files are missing, corrupt or unreadable, with this cause.

@@ -1,5 +1,7 @@
 //! Formats a status report for people.
 
+use std::fmt;
+
 use super::clocks::MAX_SKEW_SECONDS;
 use super::{
     BackupStatus, CertificateStatus, KubeletState, MachineStatus, NodeCondition, ProcessState, ProcessStatus,
@@ -9,8 +11,21 @@ use crate::components::health::checks::format_bytes;
 use crate::components::health::facts::StoreFacts;
 use crate::host::severity::Severity;
 
-/// Returns the sections and the warnings.
-pub(super) fn render(report: &StatusReport) -> String {
+/// Shows the sections and the warnings, as `cluster status` does.
+impl fmt::Display for StatusReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&render(self))
+    }
+}
+
+impl StatusReport {
+    /// Describes the conditions that are errors, each with its remedy. The text is for people.
+    pub fn faults(&self) -> String {
+        Vec::from_iter(conditions(self, Severity::Error)).join("\n")
+    }
+}
+
+fn render(report: &StatusReport) -> String {
     let api = report.api_server_version.as_ref().map(|version| format!("{version}\n{}", machines(report)));
     let sections = [
         ("process", Some(process(&report.process))),
@@ -34,10 +49,6 @@ pub(super) fn render(report: &StatusReport) -> String {
     });
     let warnings = conditions(report, Severity::Warning).map(|text| format!("warning: {text}"));
     Vec::from_iter(sections.chain(warnings)).join("\n")
-}
-
-pub(super) fn errors(report: &StatusReport) -> String {
-    Vec::from_iter(conditions(report, Severity::Error)).join("\n")
 }
 
 fn conditions(report: &StatusReport, severity: Severity) -> impl Iterator<Item = String> {

@@ -54,11 +54,15 @@ impl UserKubeconfig {
         Self { user: user.into(), groups: Vec::new(), validity, namespace: None, server: None, output: None }
     }
 
-    /// Writes the kubeconfig with mode 0600, and prints which roles the user has. Grants nothing.
+    /// Writes the kubeconfig with mode 0600, and reports to `progress` which roles the user has. Grants nothing.
     ///
     /// # Errors
     /// Fails if a parameter is invalid, the file exists, or the cluster does not issue the certificate.
-    pub async fn create(&self, administrator: &ClusterAdminAccess) -> Result<(), Failure> {
+    pub async fn create(
+        &self,
+        administrator: &ClusterAdminAccess,
+        progress: &Progress,
+    ) -> Result<(), Failure> {
         let default = || PathBuf::from(format!("{}.kubeconfig", self.user.replace('/', "_")));
         let file = self.output.clone().unwrap_or_else(default);
         self.validate(&file)?;
@@ -83,9 +87,8 @@ impl UserKubeconfig {
 
         let file = file.display();
         let expiry = expiry.strftime("%F %R UTC");
-        Progress::new()
-            .say(&format!("{file} is for {server}, is valid until {expiry}, and cannot be revoked"));
-        Progress::new().say(&self.describe_permissions(&roles));
+        progress.say(&format!("{file} is for {server}, is valid until {expiry}, and cannot be revoked"));
+        progress.say(&self.describe_permissions(&roles));
         Ok(())
     }
 

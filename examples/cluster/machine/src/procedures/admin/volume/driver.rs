@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVo
 use kube::api::{DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::failure::Error;
 use serde_json::{Value, json};
 
 use super::info::FILE_ANNOTATION;
@@ -15,7 +16,6 @@ use super::plan::{
 };
 use super::{VolumeInfo, VolumeMove, stored};
 use crate::procedures::admin::ClusterAdminAccess;
-use crate::procedures::error::Error;
 use crate::procedures::report::{Report, Reporter};
 
 /// The label of the ConfigMaps that hold PersistentVolumes during a move.
@@ -38,28 +38,30 @@ impl ClusterAdminAccess {
         }
         Ok(volumes)
     }
+}
 
+impl VolumeMove {
     /// Moves volumes, after checking all of them. After an interruption, repeating the call completes the move.
     ///
     /// # Errors
-    /// Returns [`Error::Refused`] if a pod uses a volume or the node lacks its data, and [`Error::NeedsForce`] if the
+    /// Fails with the kind `Refused` if a pod uses a volume or the node lacks its data, and `NeedsForce` if the
     /// copy is empty or too small.
-    pub async fn move_volumes(&self, request: &VolumeMove) -> Result<Report, Error> {
-        let client = self.client().await?;
+    pub async fn execute(&self, administrator: &ClusterAdminAccess) -> Result<Report, Error> {
+        let client = administrator.client().await?;
         let cluster = with_timeout(observe_cluster(&client)).await?;
 
         let mut steps = Vec::new();
-        for name in cluster.select(request)? {
+        for name in cluster.select(self)? {
             let volume = cluster.volume(&name)?;
-            let facts = with_timeout(observe_volume(&client, name, volume, &request.to)).await?;
-            steps.extend(plan(request, &cluster, &facts)?);
+            let facts = with_timeout(observe_volume(&client, name, volume, &self.to)).await?;
+            steps.extend(plan(self, &cluster, &facts)?);
         }
         for step in &steps {
             with_timeout(check_admission(&client, step)).await?;
         }
 
         let reporter = Reporter::logged();
-        for (step, _activity) in reporter.steps(steps, request.dry_run) {
+        for (step, _activity) in reporter.steps(steps, self.dry_run) {
             let failed =
                 |error| Failure::from(format!("failed to {step}: {error}; repeat the move to complete it"));
             with_timeout(apply(&client, &step)).await.map_err(failed)?;
@@ -70,7 +72,7 @@ impl ClusterAdminAccess {
 
                 // This ends a conflict of paths. Otherwise the node notices when it mounts the volume.
                 let path = VolumeInfo::new(name, moved).location;
-                drop(with_timeout(ask_kubelet(&client, &request.to, name, &path)).await);
+                drop(with_timeout(ask_kubelet(&client, &self.to, name, &path)).await);
             }
         }
         Ok(reporter.finish())
@@ -121,7 +123,7 @@ async fn inspect_copy(client: &Client, node: &str, name: &str) -> Result<VolumeC
     let cause = match client.request_text(request).await {
         Ok(answer) => return Ok(serde_json::from_str(&answer)?),
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 405) => {
-            "it has no local volumes, or runs an earlier release".to_owned()
+            "it has no local volumes".to_owned()
         }
         Err(kube::Error::Api(status)) => status.message.trim().to_owned(),
         Err(error) => error.to_string(),
@@ -130,7 +132,7 @@ async fn inspect_copy(client: &Client, node: &str, name: &str) -> Result<VolumeC
 }
 
 /// Returns the path at which a node uses a volume whose PersistentVolume has the path `recorded`. There is none if it
-/// refuses the volume, or runs an earlier release.
+/// refuses the volume.
 pub(super) async fn ask_kubelet(
     client: &Client,
     node: &str,

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use kube_api::quantity::Quantity;
+use kube_cluster_programs::failure::Refusal;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::info::{FILE_ANNOTATION, HOSTNAME, NODE_ANNOTATION, is_built_in, is_sized, pinned_host};
 use super::{VolumeInfo, VolumeMove, VolumeSelection};
-use crate::host::refusal::Refusal;
 
 /// The cluster's objects, by name.
 #[derive(Default)]

@@ -1,4 +1,5 @@
 use kube_cluster_backup::PartialFile;
+use kube_cluster_programs::failure::Refusal;
 use kube_ctrl::localpath::{DRIVER, PROVISIONER};
 use kube_store::{MemoryStore, StoreExt, snapshot};
 use serde_json::{Value, json};
@@ -8,7 +9,7 @@ use super::plan::{
     ClusterFacts, MoveAction, MoveStep, VolumeCopy, VolumeFacts, node_and_path, plan, plan_path_update,
 };
 use super::*;
-use crate::host::refusal::Refusal;
+use crate::procedures::testing::checked_text;
 
 struct Fixture {
     request: VolumeMove,
@@ -114,7 +115,7 @@ fn volume_move_needs_unused_volume_and_its_copy() {
         let refusal = fixture.plan().unwrap_err();
 
         fixture.request.force = true;
-        let text = refusal.checked_text(fixture.plan());
+        let text = checked_text(refusal, fixture.plan());
         assert!(text.contains(cause), "{text}");
     };
 

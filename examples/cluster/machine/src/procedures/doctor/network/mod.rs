@@ -113,16 +113,16 @@ pub(super) fn ports(
     }
 
     let shares_network = !rootless::is_requested(machine);
-    let if_enabled = |component, port| if machine.cluster.has(component) { port } else { 0 };
+    let if_enabled = |component, port| if machine.settings().has(component) { port } else { 0 };
     let dns_port = if dns::has_standby() { 0 } else { if_enabled(BuiltinComponent::Dns, dns::PORT) };
-    let http_port = if_enabled(BuiltinComponent::Ingress, machine.cluster.ingress_http_port);
-    let https_port = if_enabled(BuiltinComponent::Ingress, machine.cluster.ingress_https_port);
+    let http_port = if_enabled(BuiltinComponent::Ingress, machine.settings().ingress_http_port);
+    let https_port = if_enabled(BuiltinComponent::Ingress, machine.settings().ingress_https_port);
 
     // Each entry: the port, the component that uses it, its flag, and whether startup fails without it.
     let ports = [
         (machine.kubelet_port(), "the kubelet", Some("kubelet-port"), shares_network),
         (dns_port, "cluster DNS", None, shares_network),
-        (machine.control_plane.secure_port, "the API server", Some("secure-port"), true),
+        (machine.control_plane.secure_port(), "the API server", Some("secure-port"), true),
         (http_port, "Ingresses", Some("ingress-http-port"), false),
         (https_port, "Ingresses", Some("ingress-https-port"), false),
         (2379, "etcdctl", None, false),
@@ -152,11 +152,11 @@ pub(super) fn address_ranges(
     PreflightCheckContext { machine, is_new, .. }: &PreflightCheckContext,
 ) -> Vec<PreflightCheckResult> {
     let checked = || {
-        let chosen = if *is_new { ranges::choose_initial(machine, drop)? } else { machine.ranges.primary() };
+        let chosen = if *is_new { ranges::choose_initial(machine, drop)? } else { machine.cidrs().primary() };
         let remedy = "move the machine to another network, or narrow the range with its flag";
         let conflicts = ranges::conflicts(
             chosen,
-            &addresses::host_networks(&machine.ranges, machine.cluster.pod_network)?,
+            &addresses::host_networks(&machine.cidrs(), machine.settings().pod_network)?,
         )
         .into_iter();
 

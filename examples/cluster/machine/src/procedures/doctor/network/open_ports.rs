@@ -51,7 +51,7 @@ fn internal_rules(target: &PreflightCheckContext, sources: &Sources) -> Vec<Rule
     let mut rules = Vec::new();
 
     if !target.is_worker {
-        let port = machine.control_plane.secure_port;
+        let port = machine.control_plane.secure_port();
         rules.extend(Rule::restricted("tcp", port..=port, &nodes_and_pods));
         rules.extend(Rule::restricted("tcp", CLIENT_PORT..=PEER_PORT, etcd_sources(machine, sources)));
     }
@@ -74,13 +74,13 @@ fn etcd_sources<'a>(machine: &MachineConfig, sources: &'a Sources) -> &'a [IpNet
 }
 
 fn serves_ingresses(target: &PreflightCheckContext) -> bool {
-    let cluster = &target.machine.cluster;
+    let cluster = &target.machine.settings();
     cluster.has(BuiltinComponent::Ingress)
         && (!target.is_worker || cluster.has(BuiltinComponent::IngressOnWorkers))
 }
 
 pub(super) fn serves_gateways(target: &PreflightCheckContext) -> bool {
-    serves_ingresses(target) && target.machine.cluster.gateway_api
+    serves_ingresses(target) && target.machine.settings().gateway_api
 }
 
 fn ingress_rules(target: &PreflightCheckContext, sources: &Sources) -> Vec<Rule> {
@@ -88,7 +88,7 @@ fn ingress_rules(target: &PreflightCheckContext, sources: &Sources) -> Vec<Rule>
     let mut rules = Vec::new();
 
     if serves_ingresses(target) {
-        let shared = [machine.cluster.ingress_http_port, machine.cluster.ingress_https_port];
+        let shared = [machine.settings().ingress_http_port, machine.settings().ingress_https_port];
         rules.extend(shared.map(|port| Rule::public("tcp", port..=port)));
     }
     if serves_gateways(target) {
@@ -104,7 +104,7 @@ fn ingress_rules(target: &PreflightCheckContext, sources: &Sources) -> Vec<Rule>
 ///
 /// `ufw allow` cannot match on that, and would let clients bypass `loadBalancerSourceRanges` by connecting directly.
 fn ufw_gateway_commands(target: &PreflightCheckContext) -> Vec<String> {
-    let cluster = &target.machine.cluster;
+    let cluster = &target.machine.settings();
     let has_outside_clients = cluster.load_balancer_range.is_some() || cluster.load_balancer_on_nodes;
     if !serves_gateways(target) || !has_outside_clients {
         return Vec::new();
@@ -130,7 +130,7 @@ fn nodes_and_pods(machine: &MachineConfig, sources: &Sources) -> Vec<IpNet> {
 
 /// Returns whether the pod network can use a tunnel, as it does beside firewalld.
 pub(super) fn has_tunnel(machine: &MachineConfig) -> bool {
-    !matches!(machine.cluster.pod_network, Mode::Direct | Mode::None)
+    !matches!(machine.settings().pod_network, Mode::Direct | Mode::None)
 }
 
 fn firewalld_pod_changes(machine: &MachineConfig, sources: &Sources) -> Vec<String> {

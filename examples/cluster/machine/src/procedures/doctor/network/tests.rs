@@ -41,8 +41,8 @@ impl Fixture {
 fn firewall_commands_open_only_the_ingress_to_every_source() {
     let mut fixture = Fixture::new("192.168.1.5/24");
     fixture.become_etcd_member();
-    fixture.target.machine.cluster.gateway_api = true;
-    fixture.target.machine.cluster.load_balancer_on_nodes = true;
+    fixture.target.machine.cluster.gateway_api = Some(true);
+    fixture.target.machine.cluster.load_balancer_on_nodes = Some(true);
 
     let mut public = fixture.commands("ufw", "ufw allow");
     public.retain(|command| !command.contains(" from "));
@@ -59,7 +59,7 @@ fn firewall_commands_warn_if_they_open_gateways_to_an_assumed_subnet() {
     let mut fixture = Fixture::new("192.168.1.5/24");
     assert_eq!(count(&fixture), 0);
 
-    fixture.target.machine.cluster.gateway_api = true;
+    fixture.target.machine.cluster.gateway_api = Some(true);
     assert_eq!(count(&fixture), 1);
 
     fixture.options.allow_nodes = vec!["192.168.1.6/32".parse().unwrap()];
@@ -102,8 +102,8 @@ fn firewall_commands_open_etcd_to_a_private_subnet_or_named_machines() {
 fn firewall_commands_open_only_the_ports_that_the_settings_use() {
     let check = |text: &str, change: fn(&mut PreflightCheckContext)| {
         let mut fixture = Fixture::new("192.168.1.5/24");
-        fixture.target.machine.cluster.gateway_api = true;
-        fixture.target.machine.cluster.load_balancer_on_nodes = true;
+        fixture.target.machine.cluster.gateway_api = Some(true);
+        fixture.target.machine.cluster.load_balancer_on_nodes = Some(true);
         assert!(!fixture.commands("ufw", text).is_empty(), "{text}");
 
         change(&mut fixture.target);
@@ -112,18 +112,18 @@ fn firewall_commands_open_only_the_ports_that_the_settings_use() {
 
     check("6443", |target| target.is_worker = true);
     check("10250", |target| target.machine.node.tunnel = Some(true));
-    check("8472", |target| target.machine.cluster.pod_network = Mode::Direct);
+    check("8472", |target| target.machine.cluster.pod_network = Some(Mode::Direct));
     check("80/tcp", |target| target.machine.cluster.disable.push(BuiltinComponent::Ingress));
-    check("10400", |target| target.machine.cluster.gateway_api = false);
+    check("10400", |target| target.machine.cluster.gateway_api = Some(false));
     check("udp --dport 10400:10911 -m conntrack --ctstate DNAT", |target| {
-        target.machine.cluster.load_balancer_on_nodes = false
+        target.machine.cluster.load_balancer_on_nodes = Some(false)
     });
 }
 
 #[test]
 fn firewall_commands_open_pods_only_to_named_nodes() {
     let mut fixture = Fixture::new("192.168.1.5/24");
-    fixture.target.machine.cluster.pod_network = Mode::Direct;
+    fixture.target.machine.cluster.pod_network = Some(Mode::Direct);
     assert_eq!(fixture.commands("firewalld", "address=10.244.0.0/16 destination").len(), 1);
     assert!(fixture.commands("firewalld", "address=192.168.1.0/24 destination").is_empty());
 

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::components::certificates::write_all;
 use crate::components::maintenance::{self, backups};
-use crate::config::{CustomBackends, MachineConfig, Runtime};
+use crate::config::{CustomBackends, MachineConfig, RuntimeChoice};
 use crate::procedures::report::Reporter;
 use crate::procedures::restore::plan::plan;
 use crate::procedures::restore::{PreparedRestore, Restore};
@@ -39,7 +39,7 @@ async fn create(dir: &Path, kind: MachineKind, name: &str) {
     make_private(dir).unwrap();
     let mut machine = MachineConfig::new(dir);
     machine.node.name = Some(name.into());
-    machine.node.ip = Some([192, 0, 2, 1].into());
+    machine.node.ips = vec![[192, 0, 2, 1].into()];
     if matches!(kind, MachineKind::Joined | MachineKind::Worker) {
         fs::write(dir.join("joined.json"), JOINED).unwrap();
         fs::write(dir.join("config.yaml"), "token: a.b\nnode-label: [own=file]\n").unwrap();
@@ -159,12 +159,12 @@ async fn interrupted_restore_never_starts_inconsistent_and_resumes() {
                 Some(name) if name == "one" => assert_restored(&root, &dir, kind).await,
                 name => assert_eq!((name, ca(&dir)), before, "{kind:?} after {count} steps"),
             }
-            restore(&root, &dir).run().await.unwrap();
+            restore(&root, &dir).execute().await.unwrap();
             assert_restored(&root, &dir, kind).await;
             let runtime = former_join::with_former_settings(MachineConfig::new(&dir)).unwrap().node.runtime;
             assert_eq!(
                 runtime,
-                matches!(kind, MachineKind::Joined | MachineKind::Worker).then_some(Runtime::Fake)
+                matches!(kind, MachineKind::Joined | MachineKind::Worker).then_some(RuntimeChoice::Fake)
             );
             if !is_interrupted {
                 break;
@@ -208,7 +208,7 @@ async fn restore_tolerates_corrupt_state_files() {
         let dir = root.path().join(number.to_string());
         create(&dir, MachineKind::Joined, "two").await;
         fs::write(dir.join(file), "{").unwrap();
-        restore(&root, &dir).run().await.unwrap_or_else(|error| panic!("{file}: {error}"));
+        restore(&root, &dir).execute().await.unwrap_or_else(|error| panic!("{file}: {error}"));
         assert_restored(&root, &dir, MachineKind::Joined).await;
         former_join::with_former_settings(MachineConfig::stored(&dir).unwrap()).unwrap();
     }
@@ -227,8 +227,8 @@ async fn restore_dry_run_succeeds_on_running_node_and_changes_nothing() {
     };
     let before = files();
     for force in [false, true] {
-        Restore { dry_run: true, force, ..restore(&root, &dir) }.run().await.unwrap();
+        Restore { dry_run: true, force, ..restore(&root, &dir) }.perform(&Reporter::logged()).await.unwrap();
     }
-    assert!(restore(&root, &dir).run().await.unwrap_err().to_string().contains("stop it first"));
+    assert!(restore(&root, &dir).execute().await.unwrap_err().to_string().contains("stop it first"));
     assert_eq!(files(), before);
 }

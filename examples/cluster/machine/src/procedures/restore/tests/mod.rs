@@ -10,6 +10,7 @@ use super::plan::{
 };
 use super::*;
 use crate::components::ha::peers::example;
+use crate::procedures::testing::checked_text;
 
 /// Returns the plan input for restoring node `one`'s backup on node `two`, or on an empty machine if `role`
 /// is `None`.
@@ -26,7 +27,7 @@ fn facts(role: Option<RestoreTargetKind>) -> RestorePlanInput {
 #[track_caller]
 fn check(facts: &RestorePlanInput, expected: &str) {
     let forced = plan(&RestorePlanInput { force: true, ..facts.clone() });
-    let refusal = plan(facts).err().map(|refusal| refusal.checked_text(forced)).unwrap_or_default();
+    let refusal = plan(facts).err().map(|refusal| checked_text(refusal, forced)).unwrap_or_default();
     assert!(refusal.contains(expected) && refusal.is_empty() == expected.is_empty(), "{facts:?}: {refusal}");
 }
 

@@ -2,8 +2,7 @@
 
 use clap::{Args, Subcommand};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::format_table;
-use kube_cluster_machine::named::CachedLayer;
+use kube_cluster_machine::internal::{CachedLayer, cached_layers, format_table, prune_layers};
 
 use super::ClustersDirFlag;
 use crate::cli::cluster::command::image::format_size;
@@ -32,10 +31,10 @@ impl CacheCommand {
             CacheAction::List => {
                 let row =
                     |it: CachedLayer| [it.id, format_size(it.bytes), Vec::from_iter(it.clusters).join(",")];
-                format_table(["LAYER", "SIZE", "CLUSTERS"], clusters.cached_layers()?.into_iter().map(row))
+                format_table(["LAYER", "SIZE", "CLUSTERS"], cached_layers(&clusters)?.into_iter().map(row))
             }
             CacheAction::Prune => {
-                let bytes = clusters.prune_layers()?.iter().map(|layer| layer.bytes).sum();
+                let bytes = prune_layers(&clusters)?.iter().map(|layer| layer.bytes).sum();
                 format!("freed {}", format_size(bytes))
             }
         })

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kube_cluster_compose::Failure;
+use kube_cluster_machine::internal::{KindConfig, check_context};
 use kube_cluster_machine::named::{
-    ClusterSpec, Clusters, KindConfig, Mount, NamedCluster, NodeRole, PortMapping, Protocol, check_context,
+    ClusterSpec, Clusters, Mount, NamedCluster, NodeRole, PortMapping, Protocol,
 };
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{host, kubeconfig};
@@ -172,7 +173,7 @@ impl NewCluster {
 /// Reads kind's file. `KUBE_KIND_IMAGE` replaces every other image.
 pub(super) fn read_kind_config(file: Option<&Path>, image: Option<&str>) -> Result<KindConfig, Failure> {
     let replacement = std::env::var("KUBE_KIND_IMAGE").ok().filter(|image| !image.is_empty());
-    Ok(KindConfig::read_with_image(file, replacement.as_deref().or(image))?)
+    Ok(KindConfig::read(file, replacement.as_deref().or(image))?)
 }
 
 /// A pipe can be read only once, and is taken for kind's file.

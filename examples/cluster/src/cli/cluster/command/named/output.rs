@@ -1,6 +1,6 @@
 //! Formats the state of named clusters.
 
-use kube_cluster_machine::format_table;
+use kube_cluster_machine::internal::format_table;
 use kube_cluster_machine::named::{ClusterStatus, Endpoint, NodeStatus, Protocol};
 use kube_cluster_programs::stdio;
 
