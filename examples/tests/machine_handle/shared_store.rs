@@ -43,13 +43,9 @@ async fn copy_of(store: &dyn Store) -> Arc<dyn Store> {
 }
 
 #[track_caller]
-fn assert_refused(started: Result<Machine, Error>, cause: &str) {
-    assert!(
-        started
-            .as_ref()
-            .is_err_and(|error| error.kind() == ErrorKind::Refused && error.to_string().contains(cause)),
-        "{started:?}"
-    );
+fn assert_refused(started: Result<Machine, Error>, kind: ErrorKind, cause: &str) {
+    let error = started.unwrap_err();
+    assert!(error.kind() == kind && error.to_string().contains(cause), "{error:?}");
 }
 
 /// The store's task needs another thread while this one waits for a command.
@@ -66,8 +62,12 @@ async fn control_plane_joins_only_over_same_store_and_takes_over() {
     let host = enter_second_host(&first_namespace).await;
     let second_config = |store| config_with_store(&host, "two", 11, store);
     let copy = copy_of(&*store).await;
-    assert_refused(Machine::start(second_config(&store)).await, "another API server");
-    assert_refused(Machine::join(second_config(&copy), token.request.clone()).await, "does not see");
+    assert_refused(Machine::start(second_config(&store)).await, ErrorKind::Refused, "another API server");
+    assert_refused(
+        Machine::join(second_config(&copy), token.request.clone()).await,
+        ErrorKind::WrongStore,
+        "does not see",
+    );
     assert!(!host.path("data/pki/ca.key").exists());
 
     let second = Machine::join(second_config(&store), token.request).await.unwrap();
@@ -86,5 +86,9 @@ async fn control_plane_joins_only_over_same_store_and_takes_over() {
     rotated.unwrap();
 
     let empty: Arc<dyn Store> = Arc::new(MemoryStore::new());
-    assert_refused(Machine::join(second_config(&empty), Default::default()).await, "does not hold");
+    assert_refused(
+        Machine::join(second_config(&empty), Default::default()).await,
+        ErrorKind::WrongStore,
+        "does not hold",
+    );
 }

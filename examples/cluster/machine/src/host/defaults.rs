@@ -14,7 +14,8 @@ impl MachineConfig {
     }
 
     /// Returns the runtime that is to run the containers. It is the embedded one for the default, for
-    /// [`RuntimeChoice::Auto`] and for [`RuntimeChoice::Rootless`]. A [custom runtime](crate::CustomBackends::runtime) takes its place.
+    /// [`RuntimeChoice::Auto`] and for [`RuntimeChoice::Rootless`].
+    /// A [custom runtime](crate::CustomBackends::runtime) takes its place.
     pub fn runtime(&self) -> RuntimeChoice {
         self.node.concrete_runtime().cloned().unwrap_or(RuntimeChoice::Embedded)
     }

@@ -47,7 +47,7 @@ impl Machine {
     /// Creates a cluster in the data directory, or resumes the existing one, and returns once it is ready.
     ///
     /// # Errors
-    /// `MissingHook` if containers run in the embedded or a CRI runtime,
+    /// Fails with the kind `MissingHook` if containers run in the embedded or a CRI runtime,
     /// and the program has not called [`run_helper`](crate::run_helper),
     /// or are rootless and it has not called [`enter_rootless`](Self::enter_rootless). Also fails if the
     /// configuration is invalid, or if a component fails to start. [`Error::kind`] tells the causes apart.

@@ -20,7 +20,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::CommandFactory;
-use kube_cluster_machine::{CustomBackends, internal as machine};
+use kube_cluster_machine::CustomBackends;
+use kube_cluster_machine::internal::{allow_upgrades, main_with, set_build};
 use kube_cluster_programs::stdio;
 
 use command::Command;
@@ -67,9 +68,11 @@ impl CliRunner {
 
     /// Runs the CLI like [`main`], but with this runner's backends.
     pub fn main(self) -> ExitCode {
-        self.version.into_iter().for_each(machine::set_build);
-        machine::allow_upgrades();
-        machine::main_with(|| {
+        if let Some(version) = self.version {
+            set_build(version);
+        }
+        allow_upgrades();
+        main_with(|| {
             let definition = Command::command().version(self.version.unwrap_or(env!("CARGO_PKG_VERSION")));
             let arguments = command_line();
             let is_kind = arguments.get(1).is_some_and(|word| word == KIND);

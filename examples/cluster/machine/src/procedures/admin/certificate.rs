@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
+use kube_cluster_compose::Failure;
 use kube_cluster_compose::certificates::{CertificateFile, reissue};
 use kube_cluster_programs::failure::{Error, ErrorKind};
 
@@ -28,5 +29,5 @@ pub fn rotate_certificates(dir: &Path) -> Result<Vec<PathBuf>, Error> {
             format!("{} has no CA: the kubelet of a worker rotates its own certificates", dir.display());
         return Err(Error::new(ErrorKind::Refused, cause));
     }
-    reissue(dir, Timestamp::now()).map_err(|cause| Error::new(ErrorKind::Other, cause))
+    Ok(reissue(dir, Timestamp::now()).map_err(Failure::from)?)
 }
