@@ -3,6 +3,7 @@
 mod policy;
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use ipnet::IpNet;
@@ -127,5 +128,10 @@ pub trait Dataplane: Debug + Send + Sync {
     /// The dataplane's own bound on [`Config::namespace_entries`](crate::Config::namespace_entries). Default: none.
     fn max_namespace_entries(&self) -> usize {
         usize::MAX
+    }
+
+    /// Returns `Some(self)` if this dataplane also enforces NetworkPolicies. Default: it does not.
+    fn policies(self: Arc<Self>) -> Option<Arc<dyn PolicyDataplane>> {
+        None
     }
 }

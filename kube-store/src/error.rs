@@ -70,6 +70,12 @@ pub enum Error {
         /// A human-readable description of the corruption.
         what: String,
     },
+    /// Stored data is intact, but belongs to another member or to another kind of store.
+    #[error("stored data belongs to {owner}")]
+    ForeignData {
+        /// The store that wrote the data.
+        owner: String,
+    },
 }
 
 /// Why a request is invalid.

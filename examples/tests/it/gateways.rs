@@ -56,7 +56,6 @@ impl GatewayFixture {
         let config = Config {
             gateways: true,
             classless: true,
-            network_policies: true,
             addresses: vec!["192.0.2.1".parse().unwrap()],
             ..Config::default()
         };

@@ -221,6 +221,10 @@ impl Dataplane for Nftables {
     fn max_namespace_entries(&self) -> usize {
         self.max_transaction_bytes / (2 * ELEMENT_BYTES)
     }
+
+    fn policies(self: Arc<Self>) -> Option<Arc<dyn PolicyDataplane>> {
+        Some(self)
+    }
 }
 
 #[async_trait]

@@ -92,6 +92,10 @@ impl Dataplane for FakeDataplane {
         *self.state.lock() = FakeDataplaneState::default();
         Ok(())
     }
+
+    fn policies(self: Arc<Self>) -> Option<Arc<dyn PolicyDataplane>> {
+        Some(self)
+    }
 }
 
 #[async_trait]

@@ -127,7 +127,7 @@ impl Reflector {
         let version = match event {
             Event::Applied(object) if self.listed.is_none() => object.version(),
             Event::Deleted(metadata) => metadata.resource_version.as_deref(),
-            Event::Listed(version) | Event::Passed(version) => Some(version.as_str()),
+            Event::Listed(version) | Event::Bookmark(version) => Some(version.as_str()),
             _ => None,
         };
         if let Some(version) = version.and_then(|version| version.parse::<i64>().ok()) {

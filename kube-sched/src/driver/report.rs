@@ -179,7 +179,7 @@ impl Reporter {
         event.at = Some(at);
         event.action = action.into();
         event.instance = self.instance.clone().into();
-        self.events.write_with_retries(&event, &self.shutdown).await;
+        self.events.write(&event, &self.shutdown).await;
     }
 
     /// Sets `PodScheduled` to false, unless the condition and the nominated node are already up to date.

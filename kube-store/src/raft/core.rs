@@ -468,7 +468,7 @@ fn bootstrap_or_verify(loaded: &mut PersistedRaftState, config: &RaftConfig) -> 
         None => bootstrap(loaded, &config.bootstrap),
         Some(identity) if identity == (config.cluster, config.id) => {}
         Some((cluster, id)) => {
-            return Err(Error::corrupt(format!("it belongs to member {id:x} of cluster {cluster:x}")));
+            return Err(Error::ForeignData { owner: format!("member {id:x} of cluster {cluster:x}") });
         }
     }
     Ok(())

@@ -64,7 +64,7 @@ impl RaftStore {
     /// receives from them through [`RaftStore::inbox`]. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if the disk holds corrupt data or belongs to another member.
+    /// [`Error::Corrupt`] if the disk holds corrupt data, and [`Error::ForeignData`] if it is another member's.
     pub async fn open(
         mut engine: impl Engine,
         config: RaftConfig,

@@ -41,12 +41,9 @@ impl ClusterDefaults {
         if matches!(node.policies, PolicyEnforcement::Unset) {
             let dataplane = node.proxy.as_ref().map(|(dataplane, _)| dataplane);
             if !node.is_simulated {
-                node.policies = PolicyEnforcement::of_real_node(dataplane);
-            } else if self.has_simulated_policies
-                && let Some(dataplane) = dataplane
-            {
-                node.policies =
-                    PolicyEnforcement::Enforcer(crate::NetworkPolicyEnforcer::new(dataplane.clone()));
+                node.policies = PolicyEnforcement::by(dataplane).unwrap_or(PolicyEnforcement::FailClosed);
+            } else if self.has_simulated_policies {
+                node.policies = PolicyEnforcement::by(dataplane).unwrap_or_default();
             }
         }
 

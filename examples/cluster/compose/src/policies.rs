@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 
 use futures::{FutureExt, TryFutureExt};
 use kube_netproxy::Dataplane;
-use kube_netproxy::policy::{Enforcer, EnforcerConfig, PodStartGate};
+use kube_netproxy::policy::{Enforcer, EnforcerConfig, PodStartGate, PolicyDataplane};
 use kube_node::seam::{NetworkPlugin, Runtime};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -41,14 +41,10 @@ pub(crate) enum PolicyEnforcement {
 }
 
 impl PolicyEnforcement {
-    pub(crate) fn of_real_node(dataplane: Option<&Arc<dyn Dataplane>>) -> Self {
-        match dataplane {
-            // A dataplane without this capability enforces no policies, or only a part of them.
-            Some(dataplane) if dataplane.honours_egress_to_node() => {
-                Self::Enforcer(NetworkPolicyEnforcer::new(dataplane.clone()))
-            }
-            _ => Self::FailClosed,
-        }
+    /// Returns enforcement by a node's dataplane, if that is capable of it.
+    pub(crate) fn by(dataplane: Option<&Arc<dyn Dataplane>>) -> Option<Self> {
+        let policies = dataplane?.clone().policies()?;
+        Some(Self::Enforcer(NetworkPolicyEnforcer::new(policies)))
     }
 
     pub(crate) fn needs_roles(&self) -> bool {
@@ -100,14 +96,14 @@ impl PolicyEnforcement {
 /// ```
 #[must_use]
 pub struct NetworkPolicyEnforcer {
-    dataplane: Arc<dyn Dataplane>,
+    dataplane: Arc<dyn PolicyDataplane>,
     /// The handle through which a new pod waits until its NetworkPolicies are enforced. Set when the node starts.
     gate: watch::Sender<Option<PodStartGate>>,
 }
 
 impl NetworkPolicyEnforcer {
     /// Creates an enforcer that programs `dataplane`.
-    pub fn new(dataplane: Arc<dyn Dataplane>) -> Self {
+    pub fn new(dataplane: Arc<dyn PolicyDataplane>) -> Self {
         Self { dataplane, gate: watch::Sender::default() }
     }
 
@@ -133,9 +129,8 @@ impl NetworkPolicyEnforcer {
         stop: CancellationToken,
     ) -> NetworkComponent {
         let config = EnforcerConfig { node_name: node.into(), ..EnforcerConfig::default() };
-        let knows_proxy = self.dataplane.honours_ingress_proxy();
         let mut enforcer = Enforcer::new(assembly.addon_client(rbac::POLICIES), self.dataplane, config);
-        if knows_proxy && !assembly.policies.has_writer.swap(true, Ordering::Relaxed) {
+        if !assembly.policies.has_writer.swap(true, Ordering::Relaxed) {
             enforcer = enforcer.with_shared_policies(assembly.policies.sender.clone());
         }
 

@@ -21,17 +21,11 @@ pub struct LocalFolders(pub VolumeFolders);
 
 #[async_trait]
 impl VolumeDirectories for LocalFolders {
-    async fn make(&self, volume: &str) -> Result<String, String> {
-        let path = self.0.make(volume).await.map_err(|error| error.to_string())?;
-        path.into_os_string().into_string().map_err(|path| format!("{} is no text", path.display()))
-    }
-
-    async fn remove(&self, volume: &str) -> Result<(), String> {
-        LocalVolumes::new(self.0.clone()).delete(volume).await.map_err(|error| error.to_string())
-    }
-
     async fn provision(&self, request: &ProvisionRequest) -> Result<String, String> {
-        let Some(bytes) = request.bytes else { return self.make(&request.volume).await };
+        let Some(bytes) = request.bytes else {
+            let path = self.0.make(&request.volume).await.map_err(|error| error.to_string())?;
+            return path.into_os_string().into_string().map_err(|path| format!("{} is no text", path.display()));
+        };
         let mut volume = NewVolume::new(&request.volume, bytes);
         volume.block = request.block;
         volume.fs_type = request.fs_type.clone();
@@ -40,6 +34,10 @@ impl VolumeDirectories for LocalFolders {
         local.create(&volume).await.map_err(|error| error.to_string())?;
         let path = local.locate(&volume.name).await.map_err(|error| error.to_string())?;
         Ok(path.display().to_string())
+    }
+
+    async fn remove_from(&self, _node: &str, volume: &str) -> Result<(), String> {
+        LocalVolumes::new(self.0.clone()).delete(volume).await.map_err(|error| error.to_string())
     }
 }
 

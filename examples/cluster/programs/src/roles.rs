@@ -8,7 +8,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::{Api, Client, Resource};
 use kube_cluster_compose::Failure;
 use kube_ctrl::leader;
-use kube_ctrl::leader::LeaderConfig;
+use kube_ctrl::leader::ElectionConfig;
 use kube_ctrl_informer::Clock;
 use kube_ctrl_informer::events::{EventLog, EventRecord, Severity};
 use kube_ctrl_informer::leader::LeadershipEnd;
@@ -153,7 +153,7 @@ pub async fn beside(
 /// Fails if leader election or `role` fails.
 pub async fn lead_with<F, W>(
     client: Client,
-    config: Option<LeaderConfig>,
+    config: Option<ElectionConfig>,
     shutdown: CancellationToken,
     role: F,
 ) -> Result<(), Failure>
@@ -163,14 +163,14 @@ where
 {
     let Some(config) = config else { return role(shutdown).await };
     let identity = format!("{}_{}", host::host_name(), uuid::Uuid::new_v4());
-    let config = LeaderConfig { identity, ..config };
+    let config = ElectionConfig { identity, ..config };
     let mut result = Ok(());
-    let event = record_election(client.clone(), config.clone());
+    let (event_client, event_config) = (client.clone(), config.clone());
     let lead = |token: CancellationToken| async {
-        tokio::spawn(token.clone().run_until_cancelled_owned(event));
+        tokio::spawn(record_election(event_client, event_config, token.clone()));
         result = role(token).await;
     };
-    let lost = leader::run(client, config, shutdown.clone(), lead).await?;
+    let lost = leader::run(client, config, shutdown.clone(), lead).await.map_err(kube_ctrl::Error::from)?;
 
     match result {
         Ok(()) if !shutdown.is_cancelled() => Err(match lost {
@@ -182,16 +182,17 @@ where
 }
 
 /// Records the `LeaderElection` event on the Lease. A failure is only logged.
-async fn record_election(client: Client, config: LeaderConfig) {
+async fn record_election(client: Client, config: ElectionConfig, term: CancellationToken) {
     let record = async {
         let lease = Api::<Lease>::namespaced(client.clone(), &config.namespace).get(&config.name).await?;
         let message = format!("{} became leader", config.identity);
         let event =
             EventRecord::new(config.name, lease.object_ref(&()), Severity::Normal, "LeaderElection", message);
-        EventLog::counted(client, Clock::system()).write(&event).await
+        EventLog::counted(client, Clock::system()).write(&event, &term).await;
+        Ok::<_, kube::Error>(())
     };
 
-    if let Err(error) = record.await {
+    if let Some(Err(error)) = term.run_until_cancelled(record).await {
         tracing::warn!(%error, "failed to record the LeaderElection event");
     }
 }

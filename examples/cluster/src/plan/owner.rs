@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 
-use kube_ctrl::dry_run::Workload;
+use kube_ctrl::internal::Workload;
 use kube_sched::PodInfo;
 use kube_sched::simulation::Objects;
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kube_cluster::kube_netproxy::policy::PolicyRules;
+use kube_cluster::kube_netproxy::policy::{PolicyDataplane, PolicyRules};
 use kube_cluster::kube_netproxy::{self, Dataplane, Ruleset, SyncStats};
 use kube_cluster::{ClusterDnsServer, Node, Result, TestCluster};
 use tokio::net::UdpSocket;
@@ -37,7 +37,7 @@ async fn dns_answers_only_the_cluster_unless_clients_are_set() -> Result<()> {
         }
         let (sender, snapshots) = tokio::sync::watch::channel(Vec::new());
         let dns = ClusterDnsServer::bind(([127, 0, 0, 1], 0).into(), config).await?;
-        let dns = dns.configure(|server| server.with_snapshots(sender));
+        let dns = dns.configure(|server| kube_netproxy::internal::dns::with_snapshots(server, sender));
 
         let _cluster = TestCluster::builder().with(|cluster| cluster.dns(dns)).start().await?;
         tokio::time::sleep(TIMEOUT).await;
@@ -108,38 +108,37 @@ async fn ingress_routes_host_with_default_class() -> Result<()> {
 }
 
 #[derive(Debug, Default)]
-struct PolicyDataplane {
+struct RecordingDataplane {
     has_rules: AtomicBool,
 }
 
 #[async_trait::async_trait]
-impl Dataplane for PolicyDataplane {
+impl Dataplane for RecordingDataplane {
     async fn apply(&self, _: &Ruleset) -> kube_netproxy::Result<SyncStats> {
-        Ok(SyncStats::default())
-    }
-
-    fn honours_egress_to_node(&self) -> bool {
-        true
-    }
-
-    fn honours_ingress_proxy(&self) -> bool {
-        true
-    }
-
-    async fn apply_policies(&self, rules: &PolicyRules) -> kube_netproxy::Result<SyncStats> {
-        self.has_rules.store(!rules.is_empty(), Ordering::Relaxed);
         Ok(SyncStats::default())
     }
 
     async fn cleanup(&self) -> kube_netproxy::Result<()> {
         Ok(())
     }
+
+    fn policies(self: Arc<Self>) -> Option<Arc<dyn PolicyDataplane>> {
+        Some(self)
+    }
+}
+
+#[async_trait::async_trait]
+impl PolicyDataplane for RecordingDataplane {
+    async fn apply_policies(&self, rules: &PolicyRules) -> kube_netproxy::Result<SyncStats> {
+        self.has_rules.store(!rules.is_empty(), Ordering::Relaxed);
+        Ok(SyncStats::default())
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn network_policies_reach_node_dataplane() -> Result<()> {
     let cluster = TestCluster::builder().with(kube_cluster::Builder::network_policies).start().await?;
-    let dataplane = Arc::new(PolicyDataplane::default());
+    let dataplane = Arc::new(RecordingDataplane::default());
     let runtime = kube_cluster::kube_node::runtime::fake::FakeRuntime::new(cluster.clock(), Vec::new());
     cluster
         .add_node(
@@ -166,7 +165,7 @@ async fn ingress_reports_network_policy_that_rejects_the_proxy() -> Result<()> {
     let cluster =
         TestCluster::builder().with(|cluster| cluster.network_policies().ingress(ingress)).start().await?;
     let runtime = kube_cluster::kube_node::runtime::fake::FakeRuntime::new(cluster.clock(), Vec::new());
-    let dataplane = Arc::new(PolicyDataplane::default());
+    let dataplane = Arc::new(RecordingDataplane::default());
     cluster
         .add_node(Node::simulated("enforcing", Arc::new(runtime)).dataplane(dataplane, Default::default()))
         .await?;

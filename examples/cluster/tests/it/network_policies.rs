@@ -7,7 +7,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Pod;
 use kube_cluster::wrap::{RuntimeWrapper, WrapperAdapter};
 use kube_cluster::{NetworkPolicyEnforcer, Node, Result, TestCluster, async_trait};
-use kube_netproxy::policy::PolicyRules;
+use kube_netproxy::policy::{PolicyDataplane, PolicyRules};
 use kube_netproxy::{Dataplane, Ruleset, SyncStats};
 use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::{ContainerState, Runtime};
@@ -30,19 +30,22 @@ impl Dataplane for BrokenDataplane {
         Ok(SyncStats::default())
     }
 
-    fn honours_egress_to_node(&self) -> bool {
-        true
+    async fn cleanup(&self) -> kube_netproxy::Result<()> {
+        Ok(())
     }
 
+    fn policies(self: Arc<Self>) -> Option<Arc<dyn PolicyDataplane>> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl PolicyDataplane for BrokenDataplane {
     async fn apply_policies(&self, rules: &PolicyRules) -> kube_netproxy::Result<SyncStats> {
         if rules.is_empty() || self.is_repaired.load(Ordering::Relaxed) {
             return Ok(SyncStats::default());
         }
         Err(kube_netproxy::Error::Unready { what: "the test's dataplane" })
-    }
-
-    async fn cleanup(&self) -> kube_netproxy::Result<()> {
-        Ok(())
     }
 }
 

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use kube_netproxy::Protocol;
-use kube_netproxy::policy::{Decision, Flow, Policies};
+use kube_netproxy::policy::{PolicyDecision, Flow, Policies};
 use serde_json::{Value, json};
 
 use super::kind::{NAMESPACE, NETWORK_POLICY, NODE, POD};
@@ -77,7 +77,7 @@ pub(super) fn denied_egress<'a>(
     model.load_pod(backend.pod);
 
     let flow = flow(*pod_ips(client).first()?, *pod_ips(backend.pod).first()?, backend);
-    let Decision::Denied { policies } = model.policies.decide(&flow).egress else { return None };
+    let PolicyDecision::Denied { policies } = model.policies.decide(&flow).egress else { return None };
     Some(Denial { rules: rules_of(all, &policies, "egress"), policies })
 }
 
@@ -120,7 +120,6 @@ struct PolicyModel<'a> {
 impl<'a> PolicyModel<'a> {
     fn new(observed: &'a Observed) -> Self {
         let mut policies = Policies::default();
-        policies.restrict_egress_to_node();
         Self { policies, observed, knows_labels: true }
     }
 
@@ -152,7 +151,7 @@ impl<'a> PolicyModel<'a> {
 
     fn for_built_in_proxy(&self, backend: &Backend<'_>) -> Finding {
         let protocol = Protocol::parse(Some(backend.protocol)).unwrap_or(Protocol::Tcp);
-        let denial_at = |ip| self.policies.ingress_proxy_denial((ip, backend.port).into(), protocol);
+        let denial_at = |ip| kube_netproxy::internal::ingress_proxy_denial(&self.policies, (ip, backend.port).into(), protocol);
         let Some(denial) = pod_ips(backend.pod).into_iter().find_map(denial_at) else {
             return Finding::ok(format!(
                 "NetworkPolicies allow the ingress proxy to reach port {}",
@@ -199,8 +198,8 @@ impl<'a> PolicyModel<'a> {
         let verdict = self.policies.decide(&flow);
         let target = backend.describe();
         let (direction, policies) = match (&verdict.egress, &verdict.ingress) {
-            (Decision::Denied { policies }, _) => ("egress", policies),
-            (_, Decision::Denied { policies }) => ("ingress", policies),
+            (PolicyDecision::Denied { policies }, _) => ("egress", policies),
+            (_, PolicyDecision::Denied { policies }) => ("ingress", policies),
             _ => {
                 return Finding::ok(format!("NetworkPolicies allow {client} to reach port {}", backend.port));
             }
@@ -225,7 +224,7 @@ impl<'a> PolicyModel<'a> {
         let Some(&to) = pod_ips(backend.pod).first() else { return open };
         let anywhere: IpAddr =
             if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        let Decision::Denied { policies } = self.policies.decide(&flow(anywhere, to, backend)).ingress else {
+        let PolicyDecision::Denied { policies } = self.policies.decide(&flow(anywhere, to, backend)).ingress else {
             return open;
         };
         if matches!(client, Source::Proxy(addresses) if addresses.len() == 1 && *node == addresses[0]) {

@@ -27,23 +27,24 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// Creates a verifier that trusts only these certificates.
-    ///
-    /// # Errors
-    /// Fails if a certificate cannot be parsed.
-    pub fn new(trusted: impl IntoIterator<Item = CertificateDer<'static>>) -> Result<Self, Error> {
-        let trusted = Vec::from_iter(trusted);
+    /// Creates a verifier that trusts only these certificates. Certificates that cannot be parsed are skipped,
+    /// as Kubernetes does in a CA bundle.
+    pub fn new(trusted: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {
+        Self { trust_store: Some(Arc::new(TrustStore::new(trusted))) }
+    }
+
+    /// Like [`Verifier::new`], but fails if a certificate cannot be parsed, as etcd does.
+    pub fn try_new(trusted: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
         for certificate in &trusted {
             LeafCertificate::parse(certificate)?;
         }
-        Ok(Self { trust_store: Some(Arc::new(TrustStore::new(trusted))) })
+        Ok(Self::new(trusted))
     }
 
-    /// Creates a verifier that trusts the system's root certificates and `extra`, skipping those that cannot be parsed.
-    /// Blocks while loading the system's roots.
+    /// Creates a verifier that trusts the system's root certificates and `extra`. Blocks while loading the
+    /// system's roots.
     pub fn with_system_roots(extra: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {
-        let trusted = rustls_native_certs::load_native_certs().certs.into_iter().chain(extra);
-        Self { trust_store: Some(Arc::new(TrustStore::new(trusted))) }
+        Self::new(rustls_native_certs::load_native_certs().certs.into_iter().chain(extra))
     }
 
     /// Accepts any certificate whose private key the server holds, like `InsecureSkipVerify`.

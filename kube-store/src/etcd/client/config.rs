@@ -50,7 +50,7 @@ impl EtcdConfig {
         }
         let verifier = match &self.ca_pem {
             None => Verifier::with_system_roots([]),
-            Some(pem) => Verifier::new(parse_certificates(pem)?).map_err(tls_config_error)?,
+            Some(pem) => Verifier::try_new(parse_certificates(pem)?).map_err(tls_config_error)?,
         };
         let builder = verifier.client_config().map_err(tls_config_error)?;
         let mut config = match &self.identity_pem {

@@ -238,7 +238,7 @@ pub(super) fn status(error: Error) -> Status {
         Error::Unavailable { reason } => Status::unavailable(format!("etcdserver: {reason}")),
         Error::WatcherTooSlow => Status::unavailable("etcdserver: watcher is too slow"),
         Error::Storage(_) => Status::unavailable("etcdserver: server stopped"),
-        Error::Corrupt { .. } => Status::data_loss("etcdserver: corrupt cluster"),
+        Error::Corrupt { .. } | Error::ForeignData { .. } => Status::data_loss("etcdserver: corrupt cluster"),
     }
 }
 

@@ -4,7 +4,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::core::GroupVersionKind;
 use kube::{Api, Client, ResourceExt};
-use kube_netproxy_ingress::{Config, GATEWAY_CRD_REVISION_ANNOTATION, gateway_class, gateway_definitions};
+use kube_netproxy_ingress::internal::GATEWAY_CRD_REVISION_ANNOTATION;
+use kube_netproxy_ingress::{Config, gateway_class, gateway_definitions};
 use serde_json::{Value, json};
 
 use super::classes::CLASS_NAME;

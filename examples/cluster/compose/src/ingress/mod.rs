@@ -22,7 +22,8 @@ use crate::{ComponentAssembler, Error, Result};
 use peers::{Confirmations, IngressNodeTracker, publish_node};
 use policy_check::EnforcedPolicies;
 
-pub use kube_netproxy_ingress::{Config, ForwardedPort, Identity, IngressProxy};
+pub use kube_netproxy_ingress::internal::{ForwardedPort, with_forwarded_ports};
+pub use kube_netproxy_ingress::{Config, Identity, IngressProxy};
 pub use {classes::remove_classes, peers::label_node};
 
 /// An ingress controller with the default IngressClass `cluster`. Pass it to
@@ -86,7 +87,6 @@ impl IngressController {
             classless: true,
             gateways: true,
             announce: true,
-            network_policies: true,
             ..Config::default()
         };
         let classes = Vec::new();
@@ -194,7 +194,7 @@ impl ComponentAssembler {
             .spawn_until_shutdown("ingress", publish_node(self.admin(), node.to_owned(), true, confirmed));
         if !is_worker {
             ingress.install(self).await;
-            proxy = proxy.with_policy_check(Arc::new(EnforcedPolicies(self.policies.sender.subscribe())));
+            proxy = kube_netproxy_ingress::internal::with_policy_check(proxy, Arc::new(EnforcedPolicies(self.policies.sender.subscribe())));
         }
         let proxy = ingress.track_peers(self, proxy, node, addresses);
         let IngressController { http, https, threads, customizers: changes, .. } = ingress;

@@ -100,7 +100,7 @@ impl Node {
                 node_ips: self.config.node_ips.clone(),
                 ..config
             };
-            let proxy = Proxy::new(assembly.component("kube-proxy"), dataplane, config).with_node();
+            let proxy = Proxy::new(assembly.component("kube-proxy"), dataplane, config);
             let proxy = self.hooks.get_mut().proxy.drain(..).fold(proxy, |proxy, change| change(proxy));
             components.push(proxy_component(proxy, stop.clone()));
         }

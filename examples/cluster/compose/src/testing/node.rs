@@ -60,7 +60,7 @@ impl TestNode {
     }
 
     /// Simulates a power failure: heartbeats stop and the node's containers disappear. As in a real cluster,
-    /// the Node becomes NotReady after 40 seconds, and its pods are evicted five minutes later.
+    /// the Node becomes NotReady after 50 seconds, and its pods are evicted five minutes later.
     pub fn kill(&self) {
         let mut boot = self.boot.lock();
         boot.link.close();

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use kube_cluster_compose::TaskSupervisor;
 use kube_cluster_compose::ingress::ForwardedPort;
-use kube_netproxy::{Change, Changes, Destination, FrontendKey, Protocol, Ruleset};
+use kube_netproxy::{Destination, FrontendKey, Protocol, Ruleset};
 use tokio::sync::watch;
 
 use crate::resolve::specs::LoadBalancerSpec;
@@ -28,12 +28,9 @@ impl GatewayForwarding {
         let mut version = None;
 
         move |ruleset| {
-            let keys: Vec<_> = match ruleset.changes_since(version.replace(ruleset.version())) {
-                Changes::These(changes) => changes.into_iter().filter_map(changed_frontend).collect(),
-                Changes::All => {
-                    rules.borrow().keys().copied().chain(ruleset.frontends().map(|(key, _)| *key)).collect()
-                }
-            };
+            let keys = ruleset.changed_frontends(version.replace(ruleset.version())).unwrap_or_else(|| {
+                rules.borrow().keys().copied().chain(ruleset.frontends().map(|(key, _)| *key)).collect()
+            });
 
             for key in keys {
                 rules.send_if_modified(|rules| match forwarded_port(ruleset, &key) {
@@ -70,13 +67,6 @@ impl GatewayForwarding {
             }
         });
         receiver
-    }
-}
-
-fn changed_frontend(change: Change) -> Option<FrontendKey> {
-    match change {
-        Change::Frontend(key) => Some(key),
-        Change::LocalEndpoint(_) => None,
     }
 }
 

@@ -15,6 +15,7 @@ use kube_cluster_compose::volumes::{self, LocalFolders};
 use kube_cluster_compose::{Failure, objects, rbac};
 use kube_cluster_programs::progress::Progress;
 use kube_ctrl::ControllerManager;
+use kube_ctrl::internal::with_built_in;
 use kube_ctrl::localpath::{
     DRIVER, LocalPathProvisioner, MemoryFolders, PROVISIONER, ProvisionRequest, VolumeDirectories,
 };
@@ -80,18 +81,17 @@ pub(super) fn with_local_provisioners(spec: &StorageSpec, manager: ControllerMan
     let node_name = spec.node.name.clone();
     let simulated_nodes: Vec<String> = (0..spec.simulated_nodes).map(|n| format!("fake-{n}")).collect();
 
-    manager
-        .with_built_in(rbac::PROVISIONER, move |informers| {
+    let manager = with_built_in(manager, rbac::PROVISIONER, move |informers| {
             LocalPathProvisioner::new(informers, [node_name], dirs)
-        })
-        .with_built_in(rbac::PROVISIONER, move |informers| {
+        });
+        with_built_in(manager, rbac::PROVISIONER, move |informers| {
             LocalPathProvisioner::new(informers, simulated_nodes, simulated)
         })
 }
 
 /// Adds the provisioner for all worker nodes.
 pub(super) fn with_worker_provisioner(manager: ControllerManager) -> ControllerManager {
-    manager.with_built_in(rbac::PROVISIONER, |informers| {
+    with_built_in(manager, rbac::PROVISIONER, |informers| {
         LocalPathProvisioner::new(informers, [], Arc::new(KubeletVolumeClient(informers.client())))
             .with_labelled_nodes(volumes::WORKER)
     })
@@ -123,14 +123,6 @@ impl KubeletVolumeClient {
 
 #[async_trait]
 impl VolumeDirectories for KubeletVolumeClient {
-    async fn make(&self, volume: &str) -> Result<String, String> {
-        Err(format!("volume {volume} names no node"))
-    }
-
-    async fn remove(&self, volume: &str) -> Result<(), String> {
-        self.make(volume).await.map(drop)
-    }
-
     async fn provision(&self, request: &ProvisionRequest) -> Result<String, String> {
         let ProvisionRequest { volume, node, bytes, block, fs_type, .. } = request;
         let query = format!("bytes={}&block={block}&fsType={fs_type}", bytes.unwrap_or(0));

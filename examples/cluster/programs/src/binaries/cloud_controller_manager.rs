@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use clap::{Parser, ValueEnum};
 use ipnet::IpNet;
-use kube_ctrl::cloud::{LocalBalancers, ServiceController};
-use kube_ctrl::leader::LeaderConfig;
+use kube_ctrl::cloud::{CloudConfig, LocalBalancers, ServiceController};
+use kube_ctrl::leader::ElectionConfig;
 use kube_ctrl::{Config, ControllerManager};
 
 use crate::flags::stock_defaults::StockDefaults;
@@ -59,11 +59,11 @@ pub fn main() -> ExitCode {
         let manager = match flags.cloud_provider {
             CloudProviderKind::Local => manager.with_account("service-controller", move |informers| {
                 let balancers = LocalBalancers::new(informers.get(), flags.load_balancer_cidr);
-                ServiceController::new(informers, Arc::new(balancers))
+                ServiceController::new(informers, Arc::new(balancers), &CloudConfig::default())
             }),
         };
 
-        let lease = LeaderConfig { name: "cloud-controller-manager".into(), ..LeaderConfig::default() };
+        let lease = ElectionConfig::new("cloud-controller-manager", "");
         roles::lead_with(client, flags.leader_elect.then_some(lease), shutdown, |token| async {
             Ok(manager.run(token).await?)
         })

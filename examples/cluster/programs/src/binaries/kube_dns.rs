@@ -6,7 +6,8 @@ use std::process::ExitCode;
 use clap::Parser;
 use http::StatusCode;
 use kube_cluster_compose::{Failure, configure_dns};
-use kube_netproxy::dns::{Config, Dns, Upstreams};
+use kube_netproxy::dns::{Config, Dns};
+use kube_netproxy::internal::dns::{Upstreams, with_upstreams};
 use tokio::net::UdpSocket;
 use tokio_util::sync::CancellationToken;
 
@@ -39,10 +40,12 @@ pub(super) fn main() -> ExitCode {
 }
 
 async fn serve(flags: KubeDnsFlags, shutdown: CancellationToken) -> Result<(), Failure> {
-    let config = Config { cluster_domain: flags.cluster_domain, ..Config::default() };
+    // Only the pod network reaches a pod, and its role cannot list the Nodes to learn their ranges.
+    let clients = vec!["0.0.0.0/0".parse()?, "::/0".parse()?];
+    let config = Config { cluster_domain: flags.cluster_domain, clients, ..Config::default() };
     let upstreams = tokio::sync::watch::channel(host_upstreams(flags.service_ip)).1;
-    let server = Dns::new(client::connect(None, None).await?, config)?.with_upstreams(upstreams);
-    let server = configure_dns(server, &flags.node);
+    let server = Dns::new(client::connect(None, None).await?, config)?;
+    let server = configure_dns(with_upstreams(server, upstreams), &flags.node);
 
     let ready = server.ready();
     let probes = plain::serve(wildcard_address(READY_PORT), move |_| {

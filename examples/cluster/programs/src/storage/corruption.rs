@@ -25,8 +25,8 @@ pub fn explain(error: impl Into<Failure>, dir: &Path, remedy: &str) -> Failure {
     };
     let io_error = match error.downcast_ref::<kube_store::Error>() {
         // Intact data of another member, or of another kind of store, has its remedy in the message.
-        Some(kube_store::Error::Corrupt { what }) if what.starts_with("it belongs") => {
-            return ErrorKind::WrongStore.because(format!("{shown}: {what}"));
+        Some(kube_store::Error::ForeignData { owner }) => {
+            return ErrorKind::WrongStore.because(format!("{shown}: it belongs to {owner}"));
         }
         Some(kube_store::Error::Corrupt { what }) => return corrupt(what.clone()),
         Some(kube_store::Error::Storage(source)) => Some(&**source),

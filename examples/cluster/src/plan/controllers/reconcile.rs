@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use kube_ctrl::dry_run::{Deletion, Member, MemberState, Step, Workload};
+use kube_ctrl::internal::{Deletion, Member, MemberState, Step, Workload};
 use kube_sched::simulation::Changes;
 use kube_sched::{Phase, PodInfo, Simulation};
 

@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use kube_netproxy::{Compiler, Config};
+use kube_netproxy::Config;
+use kube_netproxy::internal::Compiler;
 use serde_json::json;
 
 use crate::Failure;

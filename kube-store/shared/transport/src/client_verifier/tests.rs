@@ -20,7 +20,7 @@ fn params(name: &str, serial: u64) -> CertificateParams {
 }
 
 fn trusting(ca: &Identity) -> ClientVerifier {
-    ClientVerifier::new(Verifier::new(vec![ca.der().clone()]).unwrap())
+    ClientVerifier::new(Verifier::try_new(vec![ca.der().clone()]).unwrap())
 }
 
 fn verify(verifier: &ClientVerifier, chain: &[&Identity]) -> Result<(), Error> {
@@ -83,14 +83,12 @@ fn trusted_certificate_with_unknown_critical_extension_is_rejected() {
     params.custom_extensions.push(unknown);
 
     let root = Identity::self_signed(params, key()).unwrap();
-    let verifier = ClientVerifier::new(Verifier::new([root.der().clone()]).unwrap());
+    let verifier = ClientVerifier::new(Verifier::new([root.der().clone()]));
     assert!(verify(&verifier, &[&root]).is_err());
 }
 
 #[test]
 fn malformed_ca_or_revocation_list_is_an_error() {
-    assert!(Verifier::new(vec![vec![1].into()]).is_err());
-    assert!(
-        ClientVerifier::new(Verifier::new([]).unwrap()).with_revocation_lists(&[vec![1].into()]).is_err()
-    );
+    assert!(Verifier::try_new(vec![vec![1].into()]).is_err());
+    assert!(ClientVerifier::new(Verifier::new([])).with_revocation_lists(&[vec![1].into()]).is_err());
 }

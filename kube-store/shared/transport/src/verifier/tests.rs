@@ -69,7 +69,7 @@ async fn trusted_self_signed_cert_is_checked_for_name_validity_and_usage() {
             "InvalidPurpose",
         ),
     ] {
-        let found = handshake(|| Verifier::new([certificate.clone()]).unwrap(), &certificate, &key).await;
+        let found = handshake(|| Verifier::new([certificate.clone()]), &certificate, &key).await;
         assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{expected}: {found}");
     }
 }
@@ -78,7 +78,7 @@ async fn trusted_self_signed_cert_is_checked_for_name_validity_and_usage() {
 async fn verifier_rejects_copied_or_lookalike_certificate() {
     let trusted = self_signed(&key(), |_| {});
     let attacker_key = key();
-    let verifier = || Verifier::new([trusted.clone()]).unwrap();
+    let verifier = || Verifier::new([trusted.clone()]);
     assert!(handshake(verifier, &trusted, &attacker_key).await.contains("BadSignature"));
     let lookalike = self_signed(&attacker_key, |_| {});
     assert!(handshake(verifier, &lookalike, &attacker_key).await.contains("BadSignature"));
@@ -93,11 +93,9 @@ async fn verifier_accepts_leaf_signed_by_trusted_ca() {
     let mut leaf = CertificateParams::new(["reg.test".to_owned()]).unwrap();
     leaf.distinguished_name.push(rcgen::DnType::CommonName, "leaf");
     let leaf = leaf.signed_by(&key, &Issuer::new(ca_params(), &ca_key)).unwrap().der().clone();
-    assert_eq!(handshake(|| Verifier::new([self_signed(&ca_key, |_| {})]).unwrap(), &leaf, &key).await, "");
+    assert_eq!(handshake(|| Verifier::new([self_signed(&ca_key, |_| {})]), &leaf, &key).await, "");
     assert!(
-        handshake(|| Verifier::new([self_signed(&key, |_| {})]).unwrap(), &leaf, &key)
-            .await
-            .contains("BadSignature")
+        handshake(|| Verifier::new([self_signed(&key, |_| {})]), &leaf, &key).await.contains("BadSignature")
     );
 }
 
@@ -117,7 +115,7 @@ fn verify_client_after(
     let issued_at = x509_parser::parse_x509_certificate(&openssl!("ca-256")).unwrap().1.validity().not_before;
     let now = Duration::from_secs((issued_at.timestamp() + days * 86_400).try_into().unwrap());
     let intermediates: Vec<_> = presented[1..].iter().map(|der| (*der).clone()).collect();
-    let result = Verifier::new([trusted.clone()]).unwrap().verify_client(
+    let result = Verifier::new([trusted.clone()]).verify_client(
         presented[0],
         &intermediates,
         UnixTime::since_unix_epoch(now),

@@ -66,11 +66,10 @@ impl InProcessControllers {
         }
 
         let signer = pki::signer(&pki)?;
-        let rates = settings.rates();
         let metrics = self.controller_metrics.clone();
         Ok(builder.controller_config(|controllers| *controllers = config).controller_manager(
             move |manager| {
-                signer.into_iter().fold(manager.counting(metrics).evicting(rates), ControllerManager::signing)
+                signer.into_iter().fold(manager.counting(metrics), ControllerManager::signing)
             },
         ))
     }

@@ -21,7 +21,8 @@ use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::node_role::{bind, wildcard_address};
 use kube_cluster_programs::progress::Progress;
 use kube_ctrl::ControllerManager;
-use kube_ctrl::cloud::{LocalBalancers, ServiceController};
+use kube_ctrl::internal::with_built_in;
+use kube_ctrl::cloud::{CloudConfig, LocalBalancers, ServiceController};
 use rustix::process::{getpriority_process, setpriority_process};
 
 use super::store::{OpenedStore, quota, server};
@@ -205,22 +206,22 @@ pub(crate) fn with_cluster_controllers(
 ) -> ControllerManager {
     let range = spec.load_balancers.cidr;
     let explicit_range = spec.load_balancers.range;
-    let on_nodes = spec.load_balancers.on_nodes;
+    let mut cloud = CloudConfig::default();
+    cloud.load_balancers_on_nodes = spec.load_balancers.on_nodes;
 
     if spec.load_balancers.is_enabled {
-        manager = manager.with_built_in("service-controller", move |informers| {
+        manager = with_built_in(manager, "service-controller", move |informers| {
             let balancers = match explicit_range {
                 Some((first, last)) => LocalBalancers::between(informers.get(), first, last),
                 None => LocalBalancers::new(informers.get(), range),
             };
-            let controller = ServiceController::new(informers, Arc::new(balancers)).yielding(informers);
-            if on_nodes { controller.on_nodes(informers) } else { controller }
+            ServiceController::new(informers, Arc::new(balancers), &cloud)
         });
     }
 
-    let manager = manager
-        .with_built_in("", MissingIngressClassController::new)
-        .with_built_in(bootstrap::rbac::APPROVER, api_server_names::approver(spec.reserved_names.clone()));
+    let approver = api_server_names::approver(spec.reserved_names.clone());
+    manager = with_built_in(manager, "", MissingIngressClassController::new);
+    manager = with_built_in(manager, bootstrap::rbac::APPROVER, approver);
     if spec.storage.is_enabled { storage::with_worker_provisioner(manager) } else { manager }
 }
 

@@ -16,6 +16,7 @@ use kube_cluster_programs::health::plain;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{host, reach};
 use kube_netproxy::dns::{Config, Metrics};
+use kube_netproxy::internal::dns::{with_deferred_start, with_snapshots, with_upstreams};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
@@ -77,7 +78,7 @@ pub(crate) async fn add(
     let upstreams = host::follow(move || Some(host_upstreams(service_ip)));
     Ok(node.dns(
         dns.service_ip(service_ip)
-            .configure(|server| server.with_clients(other_nodes).with_upstreams(upstreams)),
+            .configure(|server| with_upstreams(server.with_clients(other_nodes), upstreams)),
     ))
 }
 
@@ -114,7 +115,7 @@ async fn bind(spec: &DnsSpec, config: Config) -> Result<ClusterDnsServer, Failur
     let has_predecessor = handover.predecessor.is_some();
     tokio::spawn(handover.run(snapshots, spec.node.data_dir.clone()));
     Ok(ClusterDnsServer::from_sockets(udp, tcp, config)?.configure(move |server| {
-        let server = server.with_snapshots(sender);
-        if has_predecessor { server.with_deferred_start() } else { server }
+        let server = with_snapshots(server, sender);
+        if has_predecessor { with_deferred_start(server) } else { server }
     }))
 }

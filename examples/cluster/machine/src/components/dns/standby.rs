@@ -91,7 +91,7 @@ async fn serve(
     };
 
     let (message, connection) = tokio::select! {
-        () = kube_netproxy::dns::serve_snapshot(snapshot, udp, tcp)? => return Ok(None),
+        () = kube_netproxy::internal::dns::serve_snapshot(snapshot, udp, tcp)? => return Ok(None),
         () = abandoned => return Ok(None),
         dismissed = hand_over(sockets) => dismissed?,
     };

@@ -1,7 +1,6 @@
 //! Starts the machine's node. Control plane nodes and workers share this code, and differ only in their
 //! [`ControlPlaneHosting`].
 
-mod bridge_check;
 mod external_ip;
 pub(crate) mod mesh;
 pub(crate) mod pod_network;

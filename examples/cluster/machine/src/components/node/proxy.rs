@@ -9,7 +9,7 @@ use futures::FutureExt;
 use kube_cluster_compose::{ComponentAssembler, Failure, Node};
 use kube_cluster_programs::binaries::kube_proxy::HealthAndMetricsServers;
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
-use kube_netproxy::{Config, Dataplane, HealthPorts, Nftables, Proxy, Settings, Userspace, UserspaceConfig};
+use kube_netproxy::{Config, Dataplane, Nftables, Proxy, Settings, Userspace, UserspaceConfig};
 use prometheus_client::registry::Registry;
 use serde_json::json;
 
@@ -37,7 +37,7 @@ pub(crate) fn add(
     let (config, settings) = proxy_config(spec).with_kind(ErrorKind::InvalidConfig)?;
     let dataplane = dataplane(&spec.node, &config)?;
 
-    let ports = HealthPorts::new(spec.node.ips(), settings.sync_period * 2);
+    let health_addresses = spec.node.ips();
     let spared = host_setup::watch_overlapping_networks(&spec.node.ranges);
     let host_ports = spec.serves_load_balancers.then(|| host_ports::watch(spec, assembly)).transpose()?;
     let sync_handler = forwarding.sync_handler();
@@ -51,7 +51,7 @@ pub(crate) fn add(
         supervisor.spawn_until_shutdown("kube-proxy", serving.run(supervisor.shutdown()).map(drop));
 
         let proxy = host_ports.into_iter().fold(proxy, Proxy::with_node_load_balancers);
-        proxy.with_excluded_networks(spared).with_health_checks(ports).on_sync(sync_handler)
+        proxy.with_excluded_networks(spared).with_health_checks(health_addresses, settings.sync_period * 2).on_sync(sync_handler)
     }))
 }
 

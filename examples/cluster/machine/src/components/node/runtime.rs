@@ -13,7 +13,6 @@ use kube_node::Clock;
 use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::{Runtime, SandboxFilter};
 
-use super::bridge_check::BridgeCheck;
 use super::pod_network;
 use crate::config::backends::OpenedRuntime;
 use crate::config::{RuntimeChoice, RuntimeKind};
@@ -41,7 +40,7 @@ pub(crate) async fn open_runtime(
         None => spec.wrappers.apply(open_built_in(spec, policies.as_ref(), supervisor, progress).await?),
     };
     if is_enforced && !spec.network.is_built_in() {
-        runtime = Arc::new(WrapperAdapter(BridgeCheck(runtime)));
+        runtime = Arc::new(WrapperAdapter(kube_cluster_compose::BridgeCheck(runtime)));
     }
     Ok(NodeRuntime { runtime, policies })
 }

@@ -91,7 +91,7 @@ pub(crate) async fn has_quorum(dir: &Path) -> bool {
 pub(crate) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
     if let Some(socket) = StoreSocket::open_if_served(dir).await {
         if let Some(engine) = read_member_without_quorum(dir).await {
-            return Ok(snapshot::save_without_history(engine, file).await.map(drop)?);
+            return Ok(snapshot::save(engine, file, snapshot::History::Omitted).await.map(drop)?);
         }
         let server = EtcdConfig::new([socket.url()]);
         let saved = snapshot::download_without_history(&server, file, SNAPSHOT_TIMEOUT).await;
@@ -110,11 +110,11 @@ pub(crate) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
             let explain = |error: Failure| corruption::explain(error, &path, corruption::RESTORE);
             let engine =
                 kube_store::engine::RocksDbEngine::open(&path).map_err(|error| explain(error.into()))?;
-            snapshot::save_without_history(engine, file).await.map_err(|error| explain(error.into()))?
+            snapshot::save(engine, file, snapshot::History::Omitted).await.map_err(|error| explain(error.into()))?
         }
         #[cfg(not(feature = "rocksdb"))]
         true => return Err("the store is damaged, or of RocksDB, which this build lacks".into()),
-        false => snapshot::save_without_history(open(dir).await?, file).await?,
+        false => snapshot::save(open(dir).await?, file, snapshot::History::Omitted).await?,
     };
     Ok(())
 }

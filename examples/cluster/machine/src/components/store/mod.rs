@@ -48,7 +48,7 @@ pub(crate) async fn open(spec: &StoreSpec, progress: &mut Progress) -> Result<Op
 async fn open_built_in(spec: &StoreSpec) -> Result<(Arc<dyn Store>, String), Failure> {
     check(spec)?;
     let limits = kube_cluster_compose::store::config(spec.quota);
-    let config = Config { max_request_bytes: MAX_REQUEST_BYTES, pack: true, ..limits };
+    let config = Config { max_request_bytes: MAX_REQUEST_BYTES, ..limits };
 
     Ok(match &spec.kind {
         StoreChoice::Memory => (Arc::new(MemoryStore::with_config(config)?), "in memory".into()),

@@ -94,7 +94,7 @@ pub(crate) fn start(
     let settled = forwarding.settled_virtual_ips.clone();
     supervisor.spawn(
         "virtual IPs",
-        kube_netproxy::announce::run_with_status(following, settled, supervisor.shutdown()),
+        kube_netproxy::internal::announce::run(following, settled, supervisor.shutdown()),
     );
 
     supervisor.spawn_until_shutdown("virtual IPs", async move {

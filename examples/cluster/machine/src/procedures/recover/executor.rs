@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use jiff::Timestamp;
 use kube_cluster_backup::{BackupReason, revision_bump};
 use kube_cluster_compose::Failure;
-use kube_store::raft::force_new_cluster_and_bump_revision;
+use kube_store::raft::force_new_cluster;
 
 use super::plan::RecoverStep;
 use crate::components::bootstrap::epochs;
@@ -94,7 +94,7 @@ impl RecoverExecutor {
 
         let mut engine = retry(|| store::open(dir)).await?;
         let increment = |current| revision_bump(current, Timestamp::now());
-        let removed = force_new_cluster_and_bump_revision(&mut engine, increment)?;
+        let removed = force_new_cluster(&mut engine, Some(&increment))?;
 
         membership.sponsor = None;
         membership.write(dir)?;

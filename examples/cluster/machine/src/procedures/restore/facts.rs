@@ -99,7 +99,8 @@ pub(super) async fn inspect_custom_store(custom: &dyn Store) -> Result<CustomSto
     } else {
         StoreContents::Keys
     };
-    Ok(CustomStoreFacts { contents, can_raise_revision: custom.raise_revision(0).await? })
+    let can_raise_revision = custom.maintenance().is_some_and(|it| it.can_raise_revision());
+    Ok(CustomStoreFacts { contents, can_raise_revision })
 }
 
 fn store_kind(dir: &Path) -> StoreKind {

@@ -53,7 +53,7 @@ pub struct Restore {
     /// Validates the file and reports the steps. The cluster may be running.
     pub dry_run: bool,
     /// Restores even if this machine is a worker, other control plane nodes are running or unreachable, a
-    /// CIDR overlaps a host network, or a custom store lacks [`Store::raise_revision`].
+    /// CIDR overlaps a host network, or a custom store lacks [`kube_store::Maintenance::raise_revision`].
     pub force: bool,
     /// The Service CIDR, for a snapshot that does not record one.
     pub service_cidr: Option<IpNet>,

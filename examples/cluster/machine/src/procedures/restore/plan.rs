@@ -198,7 +198,7 @@ fn check(facts: &RestorePlanInput) -> Result<(), Refusal> {
             "{conflict}; nothing was changed: restore on another network, or use --force"
         ))),
         (None, None) if facts.may_repeat_revisions() => Err(Refusal::NeedsForce(format!(
-            "{REVISION_RISK}; nothing was changed: implement Store::raise_revision, or use --force"
+            "{REVISION_RISK}; nothing was changed: implement Maintenance::raise_revision, or use --force"
         ))),
         (None, None) => Ok(()),
     }

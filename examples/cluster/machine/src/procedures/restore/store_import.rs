@@ -44,7 +44,9 @@ impl StoreImport {
     pub(super) async fn copy_from(&mut self, source: &dyn Store) -> Result<(), Failure> {
         self.clear().await?;
         let revision = source.revision().await?;
-        self.store.raise_revision(revision).await?;
+        if let Some(maintenance) = self.store.maintenance() && maintenance.can_raise_revision() {
+ maintenance.raise_revision(revision).await?;
+}
 
         let mut after = None;
         loop {

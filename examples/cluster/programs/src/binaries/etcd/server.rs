@@ -89,7 +89,7 @@ async fn serve_on<E: Engine>(
     MemberRemovedError::check(&settings.data_dir())?;
     let is_member = RaftStore::identity(&engine).map_err(|error| explain(error.into()))?.is_some();
     if is_member && settings.force_new_cluster {
-        let removed = force_new_cluster(&mut engine)?.len();
+        let removed = force_new_cluster(&mut engine, None)?.len();
         tracing::warn!(
             removed,
             "forced a new cluster; start without --force-new-cluster before adding members"
@@ -114,7 +114,7 @@ const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 pub(crate) fn config(settings: &EtcdSettings) -> Result<Config, Failure> {
     let mut auto_compaction = settings.auto_compaction()?;
     // As in etcd, the size of the history is no reason to compact it, unless the cluster asks for that.
-    let mut defaults = Config { max_history_bytes: u64::MAX, ..Config::default() };
+    let mut defaults = Config { max_history_bytes: u64::MAX, pack: false, ..Config::default() };
     if settings.has_cluster_limits() {
         defaults = kube_cluster_compose::store::config(Some(settings.quota()).filter(|quota| *quota > 0));
         if auto_compaction == AutoCompaction::Off {

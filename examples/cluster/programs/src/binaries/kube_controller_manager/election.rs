@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::ArgAction;
 use kube_api_values::duration;
-use kube_ctrl::leader::LeaderConfig;
+use kube_ctrl::leader::ElectionConfig;
 
 #[derive(clap::Args)]
 pub(crate) struct LeaderElectionFlags {
@@ -29,14 +29,14 @@ pub(crate) struct LeaderElectionFlags {
 }
 
 impl LeaderElectionFlags {
-    pub(crate) fn lease(&self) -> Option<LeaderConfig> {
-        self.leader_elect.then(|| LeaderConfig {
+    pub(crate) fn lease(&self) -> Option<ElectionConfig> {
+        self.leader_elect.then(|| ElectionConfig {
             name: self.leader_elect_resource_name.clone(),
             namespace: self.leader_elect_resource_namespace.clone(),
             lease_duration: self.leader_elect_lease_duration,
             renew_deadline: self.leader_elect_renew_deadline,
             retry_period: self.leader_elect_retry_period,
-            ..LeaderConfig::default()
+            ..ElectionConfig::new("kube-controller-manager", "")
         })
     }
 }

@@ -79,7 +79,7 @@ impl ControllerManagerFlags {
         let _runtime_guard = runtime.enter();
         let client = multiplex::client(cluster.clone())?;
         let config = self.config(cluster)?;
-        let mut manager = ControllerManager::new(client.clone(), config).evicting(self.settings.rates());
+        let mut manager = ControllerManager::new(client.clone(), config);
         if self.use_service_account_credentials {
             let mut anonymous = cluster.clone();
             anonymous.auth_info = AuthInfo::default();

@@ -6,8 +6,8 @@ use clap::ArgAction;
 use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 use kube_ctrl::Config;
-use kube_ctrl::horizontalpodautoscaler::AutoscalingConfig;
-use kube_ctrl::nodelifecycle::EvictionRates;
+use kube_ctrl::AutoscalingConfig;
+use kube_ctrl::EvictionRates;
 
 use super::volumes::VolumeFlags;
 use crate::flags::component_gates::Component;
@@ -46,7 +46,7 @@ pub struct ControllerTuningFlags {
     #[arg(long, default_value_t = Config::default().terminated_pod_threshold, value_name = "N")]
     terminated_pod_gc_threshold: usize,
     /// How long a node may go without a heartbeat before it is marked unhealthy.
-    #[arg(long, default_value = "40s", value_parser = duration::parse_unsigned, value_name = "DURATION")]
+    #[arg(long, default_value = "50s", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     node_monitor_grace_period: Duration,
     /// The grace period of a node that has never reported its status.
     #[arg(long, default_value = "1m", value_parser = duration::parse_unsigned, value_name = "DURATION")]
@@ -55,16 +55,16 @@ pub struct ControllerTuningFlags {
     #[arg(long, default_value = "5s", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     node_monitor_period: Duration,
     /// The number of unhealthy nodes per second, in each zone, whose pods are evicted.
-    #[arg(long, default_value_t = EvictionRates::default().usual, value_name = "NODES")]
+    #[arg(long, default_value_t = EvictionRates::default().node_eviction_rate, value_name = "NODES")]
     node_eviction_rate: f64,
     /// The node eviction rate in a large unhealthy zone.
-    #[arg(long, default_value_t = EvictionRates::default().reduced, value_name = "NODES")]
+    #[arg(long, default_value_t = EvictionRates::default().secondary_node_eviction_rate, value_name = "NODES")]
     secondary_node_eviction_rate: f64,
     /// The fraction of unhealthy nodes at which a zone counts as unhealthy.
-    #[arg(long, default_value_t = EvictionRates::default().unhealthy, value_name = "SHARE")]
+    #[arg(long, default_value_t = EvictionRates::default().unhealthy_zone_threshold, value_name = "SHARE")]
     unhealthy_zone_threshold: f64,
     /// Zones of at most this many nodes evict no pods while they are unhealthy.
-    #[arg(long, default_value_t = EvictionRates::default().small, value_name = "NODES")]
+    #[arg(long, default_value_t = EvictionRates::default().large_cluster_size_threshold, value_name = "NODES")]
     large_cluster_size_threshold: usize,
     /// Enable the garbage collector, which deletes objects whose owners are gone.
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
@@ -134,20 +134,17 @@ impl ControllerTuningFlags {
             terminated_pod_threshold: self.terminated_pod_gc_threshold,
             node_monitor_grace: self.node_monitor_grace_period,
             node_monitor_period: self.node_monitor_period,
+            eviction_rates: EvictionRates {
+                node_eviction_rate: self.node_eviction_rate,
+                secondary_node_eviction_rate: self.secondary_node_eviction_rate,
+                unhealthy_zone_threshold: self.unhealthy_zone_threshold,
+                large_cluster_size_threshold: self.large_cluster_size_threshold,
+            },
             autoscaling: self.autoscaling.config(),
             max_mirrored_endpoints: self.mirroring_max_endpoints_per_subset,
             node_startup_grace: self.node_startup_grace_period,
             legacy_token_period: self.legacy_service_account_token_clean_up_period,
             ..self.volumes.config()?
         })
-    }
-
-    pub fn rates(&self) -> EvictionRates {
-        let mut rates = EvictionRates::default();
-        rates.usual = self.node_eviction_rate;
-        rates.reduced = self.secondary_node_eviction_rate;
-        rates.unhealthy = self.unhealthy_zone_threshold;
-        rates.small = self.large_cluster_size_threshold;
-        rates
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
-use kube_netproxy::ConntrackSettings;
+use kube_netproxy::Settings;
 use serde_json::{Value, json};
 
 /// The conntrack settings. A flag that is unset or zero leaves the host's setting unchanged.
@@ -43,9 +43,9 @@ impl ConntrackFlags {
 
 /// Writes the conntrack sysctls under `dir`. Failures are only logged, because some sysctls are read-only in
 /// a container and Services work without them.
-pub(crate) fn set_sysctls(tracking: &ConntrackSettings, dir: &Path) {
+pub(crate) fn set_sysctls(settings: &Settings, dir: &Path) {
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
-    for (name, value) in tracking.parameters(cores) {
+    for (name, value) in settings.conntrack_sysctls(cores) {
         if let Err(error) = std::fs::write(dir.join(name), value.to_string()) {
             tracing::warn!(name, value, %error, "failed to set a conntrack limit");
         }

@@ -202,9 +202,9 @@ mod tests {
         std::fs::write(&file, text).unwrap();
 
         let settings = settings(&format!("--stock-defaults --config {}", file.path().display())).unwrap();
-        assert_eq!(settings.tracking.parameters(8), [("nf_conntrack_tcp_timeout_established", 86_400)]);
+        assert_eq!(settings.conntrack_sysctls(8), [("nf_conntrack_tcp_timeout_established", 86_400)]);
         assert_eq!(settings.proxy.min_sync_period.as_secs(), 1);
-        assert_eq!(settings.node_ports, kube_netproxy::NodePorts::Primary);
+        assert!(settings.needs_node());
     }
 
     #[test]
@@ -225,11 +225,11 @@ mod tests {
 
     #[test]
     fn conntrack_sysctls_are_set_only_when_configured() {
-        let tracking = |args| settings(args).expect("settings").tracking;
-        assert_eq!(tracking("").parameters(8), []);
-        assert_eq!(tracking("--conntrack-max-per-core 0 --conntrack-udp-timeout 0").parameters(8), []);
+        let tracking = |args| settings(args).expect("settings");
+        assert_eq!(tracking("").conntrack_sysctls(8), []);
+        assert_eq!(tracking("--conntrack-max-per-core 0 --conntrack-udp-timeout 0").conntrack_sysctls(8), []);
         let limits = tracking("--conntrack-max-per-core 100 --conntrack-min 300");
-        assert_eq!([2, 8, 20_000].map(|cores| limits.parameters(cores)[0].1), [300, 800, 1 << 20]);
+        assert_eq!([2, 8, 20_000].map(|cores| limits.conntrack_sysctls(cores)[0].1), [300, 800, 1 << 20]);
         let dir = tempfile::tempdir().expect("a folder");
         crate::binaries::kube_proxy::conntrack::set_sysctls(
             &tracking("--conntrack-udp-timeout 1h0m5s"),

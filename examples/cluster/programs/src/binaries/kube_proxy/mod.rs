@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use kube_cluster_compose::Failure;
 use kube_netproxy::{
-    Config, Dataplane, HealthPorts, Mode, Nftables, Proxy, Settings, Userspace, UserspaceConfig,
+    Config, Dataplane, Nftables, Proxy, Settings, Userspace, UserspaceConfig,
 };
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
@@ -35,43 +35,40 @@ pub fn main() -> ExitCode {
             return Ok(std::fs::write(path, settings.to_yaml()?)?);
         }
         if flags.cleanup {
-            return Ok(dataplane(settings.mode, &settings.proxy)?.cleanup().await?);
+            return Ok(dataplane(&settings, &settings.proxy)?.cleanup().await?);
         }
         // `--init-only` has nothing to do, because startup needs no extra privileges.
         if flags.init_only { Ok(()) } else { run(&flags, settings, shutdown).await }
     })
 }
 
-fn dataplane(mode: Mode, config: &Config) -> Result<Arc<dyn Dataplane>, Failure> {
-    Ok(match mode {
-        Mode::Userspace => Arc::new(Userspace::new(UserspaceConfig::default())),
-        _ => Arc::new(Nftables::new(config.clone())?),
-    })
+fn dataplane(settings: &Settings, config: &Config) -> Result<Arc<dyn Dataplane>, Failure> {
+    if settings.is_userspace() {
+        return Ok(Arc::new(Userspace::new(UserspaceConfig::default())));
+    }
+    Ok(Arc::new(Nftables::new(config.clone())?))
 }
 
 async fn run(flags: &KubeProxyFlags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
     let client = client::connect(settings.kubeconfig.as_deref(), flags.master.as_deref()).await?;
     let config = node::complete_config(&settings, &client, &shutdown).await?;
-    let dataplane = dataplane(settings.mode, &config)?;
+    let dataplane = dataplane(&settings, &config)?;
     let health_addresses = node::health_addresses(&config);
     let health_timeout = settings.sync_period * 2;
     let proxy = Proxy::new(client, dataplane, config)
-        .with_node()
-        .with_service_cidrs()
         .with_excluded_networks(crate::system::host::networks_within(vec![
             "0.0.0.0/0".parse()?,
             "::/0".parse()?,
         ]))
-        .with_health_checks(HealthPorts::new(health_addresses, health_timeout));
+        .with_health_checks(health_addresses, health_timeout);
     let mut metrics = Registry::default();
     proxy.metrics().register(&mut metrics);
     let serving = HealthAndMetricsServers::new(&settings, proxy.status(), metrics);
     let mut status = proxy.status();
-    let limits = settings.tracking.clone();
     tokio::spawn(async move {
         // The conntrack sysctls may not exist until the first rules are installed.
         if status.wait_for(|status| status.ready).await.is_ok() {
-            conntrack::set_sysctls(&limits, "/proc/sys/net/netfilter".as_ref());
+            conntrack::set_sysctls(&settings, "/proc/sys/net/netfilter".as_ref());
         }
     });
     let work = proxy.run(shutdown.clone());

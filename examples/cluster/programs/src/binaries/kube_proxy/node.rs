@@ -3,11 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
-use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Node;
 use kube::{Api, Client};
 use kube_cluster_compose::Failure;
-use kube_netproxy::{Config, LocalTraffic, NodePorts, Settings};
+use kube_netproxy::{Config, Settings};
 use tokio_util::sync::CancellationToken;
 
 use crate::system::host;
@@ -19,14 +18,12 @@ pub(crate) async fn complete_config(
     client: &Client,
     shutdown: &CancellationToken,
 ) -> Result<Config, Failure> {
-    let mut config = settings.proxy.clone();
-    config.node_name = settings.hostname_override.clone().unwrap_or_else(host::host_name);
-    let needs_node =
-        settings.node_ports == NodePorts::Primary || settings.local_traffic == LocalTraffic::NodeCidr;
+    let node_name = settings.hostname_override.clone().unwrap_or_else(host::host_name);
+    let needs_node = settings.needs_node();
     let nodes = Api::<Node>::all(client.clone());
     let mut outage = kube_shared_base::Outage::default();
     let node = loop {
-        match nodes.get_opt(&config.node_name).await {
+        match nodes.get_opt(&node_name).await {
             Ok(node) if node.is_some() || !needs_node => break node,
             Err(error) if !needs_node => {
                 tracing::warn!(%error, "failed to get the Node");
@@ -40,33 +37,7 @@ pub(crate) async fn complete_config(
             () = tokio::time::sleep(Duration::from_secs(1)) => {}
         }
     };
-    let node = node.unwrap_or_default();
-    config.node_ips = internal_ips(&node);
-    if let Some(ip) = settings.node_ip {
-        config.node_ips.retain(|other| other.is_ipv4() != ip.is_ipv4());
-        config.node_ips.push(ip);
-    }
-    if settings.node_ports == NodePorts::Primary {
-        config.node_port_addresses = config.node_ips.iter().copied().map(IpNet::from).collect();
-    }
-    if settings.local_traffic == LocalTraffic::NodeCidr {
-        let ranges = node.spec.into_iter().flat_map(|spec| spec.pod_cidrs.unwrap_or_default());
-        config.cluster_cidrs = ranges.filter_map(|range| range.parse().ok()).collect();
-    }
-    Ok(config)
-}
-
-/// Returns the Node's first `InternalIP` of each IP family.
-fn internal_ips(node: &Node) -> Vec<IpAddr> {
-    let listed = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
-    let internal = listed.filter(|address| address.type_ == "InternalIP");
-    let mut addresses: Vec<IpAddr> = Vec::new();
-    for address in internal.filter_map(|address| address.address.parse::<IpAddr>().ok()) {
-        if addresses.iter().all(|known| known.is_ipv4() != address.is_ipv4()) {
-            addresses.push(address);
-        }
-    }
-    addresses
+    Ok(Config { node_name, ..settings.config_for(&node.unwrap_or_default()) })
 }
 
 /// Returns the known node addresses that serve NodePorts, for binding health check ports.

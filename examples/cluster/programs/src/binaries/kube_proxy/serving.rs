@@ -10,7 +10,7 @@ use http::{Request, Response, StatusCode};
 use http_body_util::Full;
 use jiff::Timestamp;
 use kube_cluster_compose::Failure;
-use kube_netproxy::{Mode, ProxySyncStatus, Settings};
+use kube_netproxy::{ProxySyncStatus, Settings};
 use kube_shared_telemetry::zpages::ZPages;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -63,7 +63,7 @@ impl HealthAndMetricsServers {
         let state = HealthHandlerState {
             status,
             health_timeout: settings.sync_period * 2,
-            mode: if settings.mode == Mode::Userspace { "userspace" } else { "nftables" },
+            mode: if settings.is_userspace() { "userspace" } else { "nftables" },
             config: settings.to_configz(),
             registry,
             healthz,

@@ -6,7 +6,7 @@ use clap::{Args, Parser};
 use jiff::SignedDuration;
 use kube_api_values::duration;
 use kube_cluster_compose::Failure;
-use kube_ctrl::leader::LeaderConfig;
+use kube_ctrl::leader::ElectionConfig;
 use kube_sched::framework::Registry;
 use kube_sched::plugins::DynamicResources;
 use kube_sched::{LeaderElection, Settings};
@@ -180,14 +180,14 @@ impl LeaderElectionFlags {
 }
 
 /// Returns the leader election config, or `None` if leader election is disabled.
-pub(super) fn lease(settings: &LeaderElection) -> Option<LeaderConfig> {
-    settings.leader_elect.then(|| LeaderConfig {
+pub(super) fn lease(settings: &LeaderElection) -> Option<ElectionConfig> {
+    settings.leader_elect.then(|| ElectionConfig {
         namespace: settings.resource_namespace.clone(),
         name: settings.resource_name.clone(),
         lease_duration: settings.lease_duration,
         renew_deadline: settings.renew_deadline,
         retry_period: settings.retry_period,
-        ..LeaderConfig::default()
+        ..ElectionConfig::new("kube-scheduler", "")
     })
 }
 

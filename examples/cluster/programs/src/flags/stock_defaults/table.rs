@@ -59,7 +59,6 @@ const CONTROLLER_MANAGER: &[Row] = &[
     DELEGATED_AUTHORIZATION,
     ("bind-address", Flag("0.0.0.0")),
     ("controllers", Computed("*, which leaves out bootstrapsigner and tokencleaner")),
-    ("node-monitor-grace-period", Flag("50s")),
     ("root-ca-file", Computed("the kubeconfig's CA")),
     ("secure-port", Flag("10257")),
     ("use-service-account-credentials", Flag("false")),

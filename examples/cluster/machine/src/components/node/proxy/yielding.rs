@@ -32,28 +32,20 @@ impl YieldingDataplane {
 
 #[async_trait]
 impl Dataplane for YieldingDataplane {
-    async fn prepare(&self) -> Result<()> {
-        self.current().prepare().await
-    }
-
-    async fn guard(&self, ranges: &[IpNet]) -> Result<()> {
-        self.current().guard(ranges).await
+    async fn prepare(&self, service_cidrs: &[IpNet]) -> Result<()> {
+        self.current().prepare(service_cidrs).await
     }
 
     async fn apply(&self, ruleset: &Ruleset) -> Result<SyncStats> {
         self.current().apply(ruleset).await
     }
 
-    fn honours_sources(&self) -> bool {
-        self.current().honours_sources()
-    }
-
     fn max_namespace_entries(&self) -> usize {
         self.current().max_namespace_entries()
     }
 
-    async fn disturbed(&self) {
-        self.current().disturbed().await;
+    async fn modified(&self) {
+        self.current().modified().await;
 
         if let Some(other) = Neighbors::find(&self.data_dir).real_cluster() {
             tracing::info!("{} runs real containers, so it gets the host's nftables rules", other.display());

@@ -8,7 +8,7 @@ use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::ingress::Config;
 use kube_cluster_compose::{Failure, objects};
-use kube_ctrl::cloud::foreign_address_manager;
+use kube_ctrl::internal::foreign_address_manager;
 use serde_json::json;
 
 use super::{NodeCondition, kubelets};
