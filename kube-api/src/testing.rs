@@ -33,7 +33,7 @@ use kube_shared_base::contract::suite;
 use serde_json::Value;
 
 use crate::admission::Lookup;
-use crate::auth::{AuthorizationRequest, Authorizer, Decision, TokenAuthenticator};
+use crate::auth::{Authorizer, Request, TokenAuthenticator};
 use crate::{Result, User};
 
 /// An in-memory [`Lookup`] over a fixed set of objects.
@@ -74,29 +74,27 @@ impl Lookup for MemoryLookup {
 
 /// Returns the conformance suite for an [`Authorizer`].
 pub fn authorizer_checks() -> Suite<dyn Authorizer> {
-    suite![judge_agrees_with_authorize, anonymous_cannot_read_secrets]
+    suite![same_request_gets_same_decision, anonymous_cannot_read_secrets]
 }
 
-async fn judge_agrees_with_authorize(authorizer: &dyn Authorizer) {
+async fn same_request_gets_same_decision(authorizer: &dyn Authorizer) {
     for user in [User::admin(), User::anonymous(), User::new("conformance", ["system:authenticated"])] {
-        let pods = AuthorizationRequest::of_resource(&user, "create", ["", "pods", ""], "default", "");
-        for request in [pods, AuthorizationRequest::of_path(&user, "get", "/healthz")] {
-            let is_allowed = authorizer.authorize(&request.attributes).await == Decision::Allow;
-            assert_eq!(authorizer.judge(&request).await.is_allowed(), is_allowed, "{request:?}");
+        let pods = Request::of_resource(&user, "create", ["", "pods", ""], "default", "");
+        for request in [pods, Request::of_path(&user, "get", "/healthz")] {
+            let first = authorizer.authorize(&request).await.is_allowed();
+            let second = authorizer.authorize(&request).await.is_allowed();
+            assert_eq!(
+                first, second,
+                "a request must get the same decision when it is repeated: {request:?}"
+            );
         }
     }
 }
 
 async fn anonymous_cannot_read_secrets(authorizer: &dyn Authorizer) {
     for verb in ["get", "list", "watch"] {
-        let request = AuthorizationRequest::of_resource(
-            &User::anonymous(),
-            verb,
-            ["", "secrets", ""],
-            "kube-system",
-            "",
-        );
-        assert!(!authorizer.judge(&request).await.is_allowed(), "{request:?}");
+        let request = Request::of_resource(&User::anonymous(), verb, ["", "secrets", ""], "kube-system", "");
+        assert!(!authorizer.authorize(&request).await.is_allowed(), "{request:?}");
     }
 }
 

@@ -13,13 +13,15 @@ pub enum Failure {
     /// A runtime error, with CEL's message.
     #[error("{0}")]
     Error(String),
+    /// An operator or function was applied to values of types that it does not take.
+    #[error("no such overload")]
+    NoSuchOverload,
     /// The cost limit was exceeded.
-    #[doc(alias = "CostLimitExceeded")]
     #[error("operation cancelled: actual cost limit exceeded")]
-    TooDear,
+    CostLimitExceeded,
     /// The expression needs an authorization decision that is not known yet: evaluate again with the decision.
     #[error("an authorization check has no decision yet")]
-    Unanswered(Box<AuthorizerCheck>),
+    NeedsAuthorization(Box<AuthorizerCheck>),
 }
 
 impl From<String> for Failure {

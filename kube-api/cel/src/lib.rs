@@ -1,4 +1,4 @@
-//! The Common Expression Language (CEL) as used by Kubernetes v1.35.
+//! Public crate: the Common Expression Language (CEL) as used by Kubernetes v1.35.
 //!
 //! An [`Environment`] declares variables and compiles expressions; a [`Scope`] binds the variables and
 //! evaluates the expressions. The crate borrows [`serde_json::Value`]s without copying, does no I/O and uses
@@ -22,7 +22,7 @@
 //! - [`CompileError`] and [`Failure`] are the errors of those two steps.
 //!
 //! # Supported features
-//! The crate supports the core language, `cel.bind`, optional types, one- and two-variable comprehensions,
+//! The crate supports the core language, [`cel.bind`](Environment::with_bindings), optional types, one- and two-variable comprehensions,
 //! and the libraries of a v1.35 API server: strings, lists, sets, regex, quantity, semver, IP and CIDR, URL,
 //! format, JSON Patch and authorizer. Struct literals (`Object{…}`, `JSONPatch{…}`) are available if the
 //! environment [enables them](Environment::with_patches).
@@ -30,12 +30,12 @@
 //! - [`Environment::compile`] type-checks: it reports unknown fields and type errors with their position, where the
 //!   variables' types are known, and estimates the cost. [`Environment::parse`] only parses, so adding a string to a
 //!   number then fails at evaluation.
-//! - By default the checker accepts more than upstream, as is right for stored expressions.
-//!   [`Environment::with_strict_checks`] gives upstream's verdict on a new one.
+//! - The checker gives upstream's verdict on a new expression. [`Environment::lenient`] accepts more, as is right for a
+//!   stored one.
 //! - Runtime cost follows the work that this implementation does: one unit for evaluating four AST nodes, for
 //!   reading 100 bytes, or for allocating ten bytes or one element. This is meant to stay below upstream's
 //!   cost, so that data that upstream accepts is within the limits here.
-//! - An expression that calls the authorizer stops with [`Failure::Unanswered`]; the caller obtains the decision and
+//! - An expression that calls the authorizer stops with [`Failure::NeedsAuthorization`]; the caller obtains the decision and
 //!   evaluates again. Authorization checks therefore never block a thread.
 //! - The estimated cost is upstream's.
 //! - An expression has at most 100,000 characters, and builds values that nest at most 200 levels deeper than its input.

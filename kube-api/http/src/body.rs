@@ -13,7 +13,6 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 /// Bodies of at least this many bytes are decoded off the async worker threads.
-#[doc(hidden)]
 pub const LARGE_BODY_BYTES: usize = 128 * 1024;
 /// Larger chunks are split into frames of this size, so that a client that stops reading is noticed.
 const MAX_FRAME_BYTES: usize = 256 * 1024;
@@ -23,7 +22,6 @@ const PREFETCH_BYTES: usize = 128 * 1024;
 
 type BodyChunkStream = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
 /// Lazily generated, non-empty chunks of a body.
-#[doc(hidden)]
 pub type BodyChunkIter = Box<dyn Iterator<Item = Bytes> + Send>;
 
 /// An HTTP response body: buffered chunks, chunks that are generated lazily as the client reads, or an
@@ -40,7 +38,6 @@ pub struct Body {
 }
 
 /// Observes the chunks of a response body, for metrics.
-#[doc(hidden)]
 pub trait BodyObserver: Send + Sync {
     /// Called for each chunk that is sent. In a watch, each chunk is one event.
     fn on_chunk(&self, size: usize);
@@ -66,14 +63,12 @@ impl Body {
     }
 
     /// Creates a body from a sequence of buffered chunks.
-    #[doc(hidden)]
     pub fn chunks(chunks: impl IntoIterator<Item = Bytes>) -> Self {
         BodySource::Buffered(chunks.into_iter().filter(|c| !c.is_empty()).collect()).into()
     }
 
     /// Creates a body whose chunks are generated as the client reads, so that a stalled client holds only the
     /// next chunk. `size` is the total length, if known.
-    #[doc(hidden)]
     pub fn lazy(mut pieces: impl Iterator<Item = Bytes> + Send + 'static, size: Option<u64>) -> Self {
         if size.is_some() {
             return BodySource::Lazy(Box::new(pieces), size).into();
@@ -100,7 +95,6 @@ impl Body {
     }
 
     /// Holds a guard until the body has been read or dropped.
-    #[doc(hidden)]
     pub fn with_guard(mut self, guard: Option<impl Send + Sync + 'static>) -> Self {
         self.guards.extend(guard.map(|guard| Box::new(guard) as _));
         self
@@ -113,7 +107,6 @@ impl Body {
     }
 
     /// Ends a streaming body when `stop` is cancelled. Other bodies are returned unchanged.
-    #[doc(hidden)]
     pub fn until_cancelled(self, stop: CancellationToken) -> Self {
         let inner = match self.inner {
             BodySource::Stream(stream) => {

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use ipnet::{IpNet, Ipv4Net};
 use kube_api_kinds::lookup::InProcessWebhook;
-use kube_api_schema::error::{Error, Result};
+use kube_api_schema::Level;
 use kube_api_schema::gates::FeatureGates;
 use kube_shared_base::Clock;
 use kube_shared_base::memory_limit;
+
+use crate::{BuildError, EndpointReconciler};
 
 /// In-process webhooks, by host name.
 #[derive(Debug, Clone, Default)]
@@ -79,14 +81,14 @@ pub struct Config {
     /// Whether the watch cache compresses objects that have not changed recently. An object that resembles
     /// others shrinks to a third or less, and takes about a microsecond longer to read. An in-process store
     /// shares its bytes with the cache, so there this saves memory only together with
-    /// [`kube_store::Config::pack`]. Default: false.
+    /// [`kube_store::Config::pack`]. Default: true.
     pub pack_objects: bool,
     /// The maximum number of changes queued for one watcher before it is terminated. Default: 8192.
     pub watch_queue: usize,
     /// The maximum number of bytes queued for one watcher before it is terminated. Default: 64 MiB.
     pub watch_queue_bytes: usize,
     /// Maximum number of read-only requests in flight; 0 for no limit. Watches, logs and streaming sessions do not
-    /// count, and neither in-process callers nor the group `system:masters` are ever rejected. Default: 400.
+    /// count, and neither `ApiServer::as_component` nor the group `system:masters` are ever rejected. Default: 400.
     pub max_requests_inflight: usize,
     /// Maximum number of mutating requests in flight, with the same exemptions as for read-only requests; 0 for no
     /// limit. Default: 200.
@@ -110,9 +112,30 @@ pub struct Config {
     /// Whether requests and responses may use CBOR, an alpha feature upstream (`CBORServingAndStorage`).
     /// Default: false.
     pub cbor: bool,
-    /// Whether the items in lists of built-in kinds omit `kind` and `apiVersion`, as upstream's do. Custom
-    /// resources, single objects and watch events always have both. Default: false.
-    pub omit_list_item_kinds: bool,
+    /// Whether API Priority and Fairness decides which requests are served under overload, by `FlowSchema`s and
+    /// `PriorityLevelConfiguration`s. The sum of the two limits on requests in flight is then the number of seats to
+    /// share. Without it each is a limit of its own, and requests beyond it are rejected. Default: true.
+    pub priority_and_fairness: bool,
+    /// How often the store's history is compacted. At least one interval of it stays readable, and at most three.
+    /// Servers that share a store, or `RootedStore`s of one, leave the work to one of them; they share its history too,
+    /// so give them the same interval. Zero leaves compaction to the store. Default: 5 min.
+    pub compaction_interval: Duration,
+    /// The Kubernetes version that an empty store is served at, unless `Builder::level` sets one. An existing cluster
+    /// keeps its own. Default: the newest.
+    pub initial_level: Level,
+    /// Whether startup fails if the encryption key of any stored object is missing. Otherwise reads of that resource
+    /// fail. Default: true.
+    pub require_decryptable: bool,
+    /// The `--etcd-prefix` of an existing upstream cluster in the store; startup fails if there is none. Its data keeps
+    /// upstream's keys and encodings, so a kube-apiserver can run alongside this server or replace it later. Default:
+    /// none, and such a cluster is detected under `/registry`.
+    pub stock_prefix: Option<String>,
+    /// How the servers of one store maintain the endpoints of the `kubernetes` Service. Default:
+    /// [`EndpointReconciler::Lease`].
+    pub endpoint_reconciler: EndpointReconciler,
+    /// Whether pods are admitted before their namespace's `default` ServiceAccount exists, even though there is a
+    /// `service_account_key`. Default: false.
+    pub optional_default_service_account: bool,
     /// The feature gates, which decide which alpha and beta fields are kept. Default: mostly as upstream; see
     /// [`FeatureGates`].
     pub feature_gates: FeatureGates,
@@ -139,7 +162,7 @@ impl Default for Config {
             request_timeout: Duration::from_secs(60),
             min_watch_timeout: Duration::from_secs(1800),
             watch_ring_bytes: 8 * 1024 * 1024,
-            pack_objects: false,
+            pack_objects: true,
             watch_queue: 8192,
             watch_queue_bytes: 64 * 1024 * 1024,
             max_requests_inflight: 400,
@@ -151,7 +174,13 @@ impl Default for Config {
             dial_endpoints: false,
             webhooks: Webhooks::default(),
             cbor: false,
-            omit_list_item_kinds: false,
+            priority_and_fairness: true,
+            compaction_interval: Duration::from_secs(300),
+            initial_level: Level::LATEST,
+            require_decryptable: true,
+            stock_prefix: None,
+            endpoint_reconciler: EndpointReconciler::default(),
+            optional_default_service_account: false,
             feature_gates: FeatureGates::default(),
             clock: Clock::system(),
             seed: None,
@@ -163,8 +192,8 @@ impl Config {
     /// Checks that the settings are valid and consistent.
     ///
     /// # Errors
-    /// Returns [`Error::BadRequest`] with the name of the invalid setting.
-    pub fn validate(&self) -> Result<()> {
+    /// Returns [`BuildError::InvalidConfig`] with the name of the invalid setting.
+    pub fn validate(&self) -> Result<(), BuildError> {
         let checks = [
             (self.max_body_bytes > 0, "max_body_bytes must not be 0"),
             (self.memory_bytes > 0, "memory_bytes must not be 0"),
@@ -186,6 +215,6 @@ impl Config {
             ),
         ];
         let failed = checks.iter().find(|(holds, _)| !holds);
-        failed.map_or(Ok(()), |(_, text)| Err(Error::bad_request(text)))
+        failed.map_or(Ok(()), |(_, text)| Err(BuildError::InvalidConfig((*text).to_owned())))
     }
 }

@@ -1,4 +1,5 @@
 //! The response formats, and the encoding of a single document in each.
+#![expect(missing_docs, reason = "internal")]
 
 use bytes::Bytes;
 use kube_api_schema::json_writer::{self, FieldOrder};

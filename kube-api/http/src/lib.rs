@@ -1,7 +1,6 @@
-//! Internal crate: use `kube-api` instead.
-//! The types that all layers of an API server share: its settings, parsed requests, users and response bodies.
+//! Internal crate, without a stable API: the settings, parsed requests, users and response bodies of an API server.
 //!
-//! A layer of `kube-api`, which re-exports it. It opens no socket and touches no store.
+//! A layer of `kube-api`. It opens no socket and touches no store.
 //!
 //! # Start here
 //! | module | purpose |
@@ -14,14 +13,12 @@
 //! Below these, `format` has the response formats and encodes a single document in each.
 
 pub mod body;
+mod build_error;
 pub mod config;
+mod endpoint_reconciler;
+pub mod format;
 pub mod request;
 pub mod user;
 
-// For the layers of `kube-api` above this one, which are released together with it. Not a public API.
-#[doc(hidden)]
-pub mod format;
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;
+pub use build_error::BuildError;
+pub use endpoint_reconciler::EndpointReconciler;

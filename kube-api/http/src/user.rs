@@ -15,7 +15,7 @@ pub struct User {
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
-#[doc(hidden)]
+/// The group of every authenticated user.
 pub const AUTHENTICATED: &str = "system:authenticated";
 
 impl User {
@@ -34,7 +34,6 @@ impl User {
     }
 
     /// Returns `system:apiserver`, the API server's own loopback user.
-    #[doc(hidden)]
     pub fn server() -> Self {
         Self::new("system:apiserver", ["system:masters"])
     }
@@ -57,5 +56,4 @@ impl User {
 /// A user asserted by an in-process caller. It is carried in the request's extensions, which a network client
 /// cannot set.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct InProcessUser(pub User);

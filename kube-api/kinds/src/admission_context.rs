@@ -2,6 +2,7 @@
 //!
 //! The state is task-local, so admission plugins and handlers need not pass it around. Outside a request
 //! (such as for the server's own writes at startup), anything recorded is discarded.
+#![expect(missing_docs, reason = "internal")]
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -104,12 +105,10 @@ pub fn annotate(key: String, value: String) {
 }
 
 /// The prefix of the audit annotations that hold the patches of mutating webhooks.
-#[doc(hidden)]
 pub const PATCH_ANNOTATION_PREFIX: &str = "patch.webhook.admission.k8s.io/";
 
 /// Adds the audit annotation for the patch of the webhook at `index`. Patches have their own byte limit, so that a
 /// large one does not displace warnings and other annotations.
-#[doc(hidden)]
 pub fn annotate_patch(index: usize, value: String) {
     let round = with_reinvocation(|round| u8::from(round.is_reinvocation));
     with_context(|context| {
@@ -122,7 +121,6 @@ pub fn annotate_patch(index: usize, value: String) {
 }
 
 /// Adds an item to an audit annotation that holds a JSON array, unless the array has it already.
-#[doc(hidden)]
 pub fn annotate_item(key: &str, item: Value) {
     with_context(|context| {
         let earlier = context.annotations.0.get(key).and_then(|text| serde_json::from_str(text).ok());

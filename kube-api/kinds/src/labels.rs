@@ -2,14 +2,13 @@
 
 use kube_api_schema::budget::errors::is_exhausted;
 use kube_api_schema::field::FieldError;
-use kube_api_schema::names;
+use kube_api_values::names;
 use serde_json::{Map, Value};
 
 /// The maximum total size of an object's annotations, in bytes.
 const MAX_ANNOTATIONS_BYTES: usize = 256 * 1024;
 
 /// Validates a map of labels at the field path `path`.
-#[doc(hidden)]
 pub fn validate_labels(map: Option<&Value>, path: &(impl ToString + ?Sized)) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (key, value) in entries(map).take_while(|_| !is_exhausted()) {
@@ -22,7 +21,6 @@ pub fn validate_labels(map: Option<&Value>, path: &(impl ToString + ?Sized)) -> 
 }
 
 /// Validates a map of annotations at the field path `path`.
-#[doc(hidden)]
 pub fn validate_annotations(map: Option<&Value>, path: &(impl ToString + ?Sized)) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut size = 0;

@@ -1,12 +1,11 @@
-//! The kinds of a Kubernetes API, each with its defaults, validation and printer columns.
+//! Internal crate, without a stable API: defaults, validation and printer columns of Kubernetes kinds and CRDs.
 //!
-//! This crate is a layer of `kube-api`, which re-exports it. It has no storage or HTTP server, so a linter or
-//! an admission webhook can use it on its own.
+//! This crate is a layer of `kube-api`. It has no storage or HTTP server.
 //!
 //! # Start here
 //! - [`Kinds`](kinds::Kinds) is the table of kinds, and a [`Kind`](kinds::Kind) defaults and validates objects.
 //! - [`Kind::from_crd`](kinds::Kind::from_crd) builds the kinds of a custom resource.
-//! - [`Strategy`](kinds::Strategy) adds a kind's own rules, and [`Converter`](convert::Converter) converts its versions.
+//! - [`Strategy`](kinds::Strategy) adds a caller's rules, and [`Converter`](convert::Converter) converts its versions.
 //! - [`table()`](table::table) prints objects as `kubectl get` does.
 //!
 //! # Map
@@ -27,27 +26,16 @@
 //! The exception is that `kinds`, `convert` and `lookup` refer to each other: a kind names its converter, which may
 //! look up other kinds.
 
+pub mod admission_context;
+pub mod apply;
 mod columns;
 pub mod convert;
+pub mod crd;
+pub mod custom_resource;
 mod json_path;
 pub mod kinds;
-pub mod lookup;
-pub mod table;
-
-// Not a public API: only for the higher `kube-api` crates, which are released together with this one.
-#[doc(hidden)]
-pub mod admission_context;
-#[doc(hidden)]
-pub mod apply;
-#[doc(hidden)]
-pub mod crd;
-#[doc(hidden)]
-pub mod custom_resource;
 mod labels;
+pub mod lookup;
 mod rules;
-#[doc(hidden)]
 pub mod shared_map;
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct ReadmeDoctests;
+pub mod table;

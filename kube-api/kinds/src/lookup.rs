@@ -49,7 +49,6 @@ pub trait Lookup: Send + Sync {
     -> Result<Option<Arc<Value>>>;
 
     /// Like [`Lookup::get`], for an object that is rarely read twice. Its `managedFields` may be missing.
-    #[doc(hidden)]
     async fn get_once(
         &self,
         group: &str,

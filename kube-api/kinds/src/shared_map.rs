@@ -1,4 +1,5 @@
 //! A hash map that is cheap to clone and then change.
+#![expect(missing_docs, reason = "internal")]
 
 use std::borrow::Borrow;
 use std::hash::{BuildHasher, Hash, RandomState};

@@ -1,7 +1,6 @@
-//! Internal crate: use `kube-api` instead.
-//! A cluster's CA, certificates and kubeconfigs ([`pki`]), and its service account tokens ([`token`]).
+//! Internal crate, without a stable API: a cluster's CA, certificates, kubeconfigs and service account tokens.
 //!
-//! This crate is a layer of `kube-api`, which re-exports it. It does no networking and no authorization.
+//! This crate is a layer of `kube-api`. It does no networking and no authorization.
 //!
 //! # Start here
 //! - [`pki`] issues certificates, writes kubeconfigs and rotates the CA. Begin with [`Pki`](pki::Pki).
@@ -9,7 +8,3 @@
 
 pub mod pki;
 pub mod token;
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct ReadmeDoctests;

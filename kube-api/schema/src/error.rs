@@ -224,15 +224,6 @@ impl Error {
         Self::BadRequest(message.to_string())
     }
 
-    /// Converts a decode error into a request error, with `prefix` before the decoder's message.
-    #[doc(hidden)]
-    pub fn from_decode_error(prefix: &str, error: &DecodeError) -> Self {
-        match error {
-            DecodeError::TooLarge => Self::TooComplex,
-            error => Self::BadRequest(format!("{prefix}{error}")),
-        }
-    }
-
     /// Creates a 500 error.
     pub fn internal(message: impl fmt::Display) -> Self {
         Self::Internal(message.to_string())
@@ -249,11 +240,21 @@ impl Error {
         Self::Forbidden { target, detail: detail.to_string(), terminating: None }
     }
 
-    #[doc(hidden)]
+    /// Creates the 409 error for a write that is based on an old `resourceVersion`.
     pub fn modified(target: Target) -> Self {
         let detail =
             "the object has been modified; please apply your changes to the latest version and try again";
         Self::Conflict { target, detail: detail.to_owned() }
+    }
+}
+
+impl DecodeError {
+    /// Converts this into a request error, with `prefix` before the decoder's message.
+    pub fn to_request_error(&self, prefix: &str) -> Error {
+        match self {
+            Self::TooLarge => Error::TooComplex,
+            error => Error::BadRequest(format!("{prefix}{error}")),
+        }
     }
 }
 
@@ -289,7 +290,7 @@ impl From<kube_store::Error> for Error {
 }
 
 impl Error {
-    #[doc(hidden)]
+    /// Creates the 504 error for a `resourceVersion` that the store has not reached.
     pub fn too_large_version(requested: i64, current: i64) -> Self {
         let message = format!("Timeout: Too large resource version: {requested}, current: {current}");
         Self::Timeout { message, retry_after: 1, too_large_version: true }

@@ -101,27 +101,6 @@ impl FieldError {
         Self::new(FieldErrorKind::Invalid, path, Some(value.into()), detail.into())
     }
 
-    /// Like [`FieldError::invalid`], for a struct value that is shown with Go's field names.
-    #[doc(hidden)]
-    pub fn invalid_struct(path: impl Into<String>, fields: &[&str], value: &Value, detail: &str) -> Self {
-        let detail = format!("{}: {detail}", format_go_struct(fields, value));
-        Self::new(FieldErrorKind::Invalid, path, None, detail)
-    }
-
-    /// Like [`FieldError::not_supported`], for a struct value that is shown with Go's field names.
-    #[doc(hidden)]
-    pub fn not_supported_struct(
-        path: impl Into<String>,
-        fields: &[&str],
-        value: &Value,
-        supported: &[&str],
-    ) -> Self {
-        let mut error = Self::not_supported(path, Value::Null, supported);
-        error.detail = format!("{}: {}", format_go_struct(fields, value), error.detail);
-        error.value = None;
-        error
-    }
-
     /// Creates an error for a value that is not in `supported`. The message lists the supported values in the
     /// given order.
     pub fn not_supported<S: fmt::Debug>(
@@ -202,6 +181,25 @@ fn format_go_struct(fields: &[&str], value: &Value) -> String {
     format!("{{{}}}", shown.collect::<Vec<_>>().join(","))
 }
 
+/// Like [`FieldError::invalid`], for a struct value that is shown with Go's field names.
+pub fn invalid_struct(path: impl Into<String>, fields: &[&str], value: &Value, detail: &str) -> FieldError {
+    let detail = format!("{}: {detail}", format_go_struct(fields, value));
+    FieldError::new(FieldErrorKind::Invalid, path, None, detail)
+}
+
+/// Like [`FieldError::not_supported`], for a struct value that is shown with Go's field names.
+pub fn not_supported_struct(
+    path: impl Into<String>,
+    fields: &[&str],
+    value: &Value,
+    supported: &[&str],
+) -> FieldError {
+    let mut error = FieldError::not_supported(path, Value::Null, supported);
+    error.detail = format!("{}: {}", format_go_struct(fields, value), error.detail);
+    error.value = None;
+    error
+}
+
 impl fmt::Display for FieldError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.path, self.body())
@@ -212,7 +210,6 @@ impl std::error::Error for FieldError {}
 
 /// Runs a validation under the memory budget for validation errors. Exceeding the budget always fails the
 /// validation, even if no errors remain, because some may have been missed.
-#[doc(hidden)]
 pub fn with_error_budget(step: impl FnOnce() -> Vec<FieldError>) -> Vec<FieldError> {
     let (mut errors, within_budget) = budget::errors::run_limited(step);
     if !within_budget {
@@ -239,7 +236,6 @@ pub fn with_error_budget(step: impl FnOnce() -> Vec<FieldError>) -> Vec<FieldErr
 
 /// Charges a validation error to the memory budget and returns the error, or an empty placeholder once the
 /// budget is exhausted.
-#[doc(hidden)]
 pub fn charge_error(error: FieldError) -> FieldError {
     if budget::errors::spend(|| cost(&error)) {
         return error;
@@ -248,7 +244,6 @@ pub fn charge_error(error: FieldError) -> FieldError {
 }
 
 /// Returns the estimated memory usage of an error, in bytes.
-#[doc(hidden)]
 pub fn error_size(error: &FieldError) -> usize {
     cost(error).memory
 }
@@ -282,7 +277,7 @@ mod tests {
             ),
             (FieldError::duplicate("spec.x[1]", "a"), r#"spec.x[1]: Duplicate value: "a""#),
             (
-                FieldError::invalid_struct("spec", &["minAvailable", "x"], &json!({"minAvailable": 1}), "no"),
+                invalid_struct("spec", &["minAvailable", "x"], &json!({"minAvailable": 1}), "no"),
                 r#"spec: Invalid value: {"MinAvailable":1,"X":null}: no"#,
             ),
         ];

@@ -16,7 +16,6 @@ use crate::budget::{self, MemoryCost};
 const MAX_DUPLICATES: usize = 100;
 
 /// Decodes JSON that is embedded in a request body, under the caller's memory budget.
-#[doc(hidden)]
 pub fn decode_embedded_json(json: &[u8]) -> serde_json::Result<Value> {
     JsonDecodeState::default().read_document(serde_json::Deserializer::from_slice(json))
 }

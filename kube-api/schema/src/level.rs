@@ -7,23 +7,25 @@ use std::str::FromStr;
 use crate::error::Error;
 
 /// A minor version of Kubernetes whose API is served: its kinds, fields, feature gates, validation and default roles.
+/// The default is the newest.
 ///
 /// ```
-/// use kube_api_schema::Level;
+/// # use kube_api_schema as kube_api;
+/// use kube_api::Level;
 /// assert_eq!("1.36".parse::<Level>()?, Level::V1_36);
-/// assert_eq!(Level::default().version(), "v1.35.0");
+/// assert_eq!(Level::default(), Level::LATEST);
 /// # Ok::<(), kube_api_schema::error::Error>(())
 /// ```
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[doc(alias = "emulated_version")]
 #[non_exhaustive]
 pub enum Level {
-    /// Kubernetes 1.35, the default when neither the configuration nor the store specifies a version.
-    #[default]
+    /// Kubernetes 1.35, which a store that has objects and records no version is at.
     V1_35,
     /// Kubernetes 1.36.
     V1_36,
     /// Kubernetes 1.37.
+    #[default]
     V1_37,
 }
 
@@ -75,22 +77,20 @@ impl Level {
         self.tables().version
     }
 
-    /// Returns the field defaulting rules of this Kubernetes version, as paragraphs of `defaults.txt`.
-    #[doc(hidden)]
-    pub fn defaults(self) -> impl Iterator<Item = &'static str> {
-        TABLES[..=self as usize].iter().flat_map(|tables| tables.defaults.split("\n\n"))
-    }
-
-    /// Returns the default RBAC roles of this Kubernetes version, as lines of `roles.txt`.
-    #[doc(hidden)]
-    pub fn roles(self) -> impl Iterator<Item = &'static str> {
-        let lines = TABLES[..=self as usize].iter().flat_map(|tables| tables.roles.lines());
-        lines.filter(|line| !line.starts_with('#'))
-    }
-
     pub(crate) const fn tables(self) -> &'static EmbeddedSchemaFiles {
         &TABLES[self as usize]
     }
+}
+
+/// Returns the field defaulting rules of a Kubernetes version, as paragraphs of `defaults.txt`.
+pub fn defaulting_rules(level: Level) -> impl Iterator<Item = &'static str> {
+    TABLES[..=level as usize].iter().flat_map(|tables| tables.defaults.split("\n\n"))
+}
+
+/// Returns the default RBAC roles of a Kubernetes version, as lines of `roles.txt`.
+pub fn default_roles(level: Level) -> impl Iterator<Item = &'static str> {
+    let lines = TABLES[..=level as usize].iter().flat_map(|tables| tables.roles.lines());
+    lines.filter(|line| !line.starts_with('#'))
 }
 
 impl fmt::Display for Level {

@@ -1,15 +1,12 @@
-//! Internal crate: use `kube-api` instead.
-//! Schemas and encodings of Kubernetes objects: JSON, YAML, CBOR and protobuf, plus patches, selectors and
-//! field errors.
+//! Internal crate, without a stable API: schemas, encodings, patches and field errors of Kubernetes objects.
 //!
-//! This crate is the lowest layer of `kube-api`, which re-exports it. It consists of functions on
+//! This crate is the lowest layer of `kube-api`. It consists of functions on
 //! [`serde_json::Value`]s, with no I/O, no per-kind logic and no server.
 //!
 //! # Start here
 //! - [`decode()`](decode::decode) decodes a request body, and [`patch`] applies JSON, merge and strategic merge patches.
 //! - [`schema`] has the types, defaults and merge keys of the built-in kinds at a [`Level`], a Kubernetes minor version.
 //! - [`FieldError`](field::FieldError) is a validation error, and [`Error`](error::Error) the error of a request.
-//! - [`selector`] parses and matches label and field selectors; [`names`] validates DNS labels and the like.
 //!
 //! # Map
 //! The layers, lowest first. Each uses only earlier ones.
@@ -25,43 +22,26 @@
 //! | [`decode`], [`patch`] | request bodies and patches |
 //! | `versioned_object`, `object` | the stored form of an object |
 
+pub mod budget;
+pub mod chunked;
 pub mod decode;
 mod decode_error;
 pub mod error;
 pub mod field;
 pub mod gates;
 mod json_reader;
+pub mod json_writer;
 mod level;
 mod list_item;
 mod managed_fields;
-pub mod patch;
-pub mod schema;
-
-pub use kube_api_values::{names, selector};
-pub use level::Level;
-
-// Not a public API: only for the higher `kube-api` crates, which are released together with this one.
-#[doc(hidden)]
-pub mod budget;
-#[doc(hidden)]
-pub mod chunked;
-#[doc(hidden)]
-pub mod json_writer;
-#[doc(hidden)]
 pub mod nesting;
-#[doc(hidden)]
 pub mod object;
-#[doc(hidden)]
+pub mod patch;
 pub mod pointer;
-#[doc(hidden)]
 pub mod protobuf;
-#[doc(hidden)]
 pub mod scanner;
-#[doc(hidden)]
+pub mod schema;
 pub mod status;
-#[doc(hidden)]
 pub mod versioned_object;
 
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct ReadmeDoctests;
+pub use level::{Level, default_roles, defaulting_rules};

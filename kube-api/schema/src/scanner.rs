@@ -1,4 +1,5 @@
 //! A validating scanner for JSON without whitespace.
+#![expect(missing_docs, reason = "internal")]
 
 mod skip;
 

@@ -1,4 +1,5 @@
 //! A stored object together with its resourceVersion.
+#![expect(missing_docs, reason = "internal")]
 
 use std::fmt::NumBuffer;
 

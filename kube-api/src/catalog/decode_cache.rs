@@ -46,7 +46,7 @@ impl DecodeCache {
         let value = Arc::new(value);
         // Do not cache objects decoded with a CRD schema: the result changes with the schema, even at the
         // same revision.
-        if size <= MAX_OBJECT_BYTES && kind.strategy.reading() == 0 {
+        if size <= MAX_OBJECT_BYTES && kind.rules.reading() == 0 {
             let mut cached = self.0.lock();
             if cached.len() >= MAX_OBJECTS {
                 cached.clear();
@@ -85,11 +85,11 @@ mod tests {
         );
     }
 
-    /// A strategy whose decoding depends on a schema, as for custom resources.
+    /// Rules whose decoding depends on a schema, as for custom resources.
     #[derive(Debug)]
-    struct SchemaDependentStrategy;
+    struct SchemaDependentRules;
 
-    impl kube_api_kinds::kinds::Strategy for SchemaDependentStrategy {
+    impl kube_api_kinds::kinds::KindRules for SchemaDependentRules {
         fn reading(&self) -> u64 {
             1
         }
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn decode_cache_skips_schema_dependent_objects() {
         let builtin = Arc::clone(Kinds::builtin().find("", "v1", "configmaps").unwrap());
-        let kind = Kind { strategy: Arc::new(SchemaDependentStrategy), ..Kind::clone(&builtin) };
+        let kind = Kind { rules: Arc::new(SchemaDependentRules), ..Kind::clone(&builtin) };
         let cache = DecodeCache::default();
         let value = || read(&cache, &kind, 1, 1, 1);
         assert!(!Arc::ptr_eq(&value(), &value()));

@@ -27,8 +27,7 @@ impl DiscoveryCache {
         let [groups, core_group] = &self.0;
         let slots = if core { core_group } else { groups };
         let at = ResponseFormat::ALL.iter().position(|candidate| *candidate == format).unwrap_or_default();
-        slots[at]
-            .get_or_init(|| Document::encode(&discovery::aggregated_with_apis(kinds, apis, core), format))
+        slots[at].get_or_init(|| Document::encode(&discovery::aggregated(kinds, apis, core), format))
     }
 }
 

@@ -23,8 +23,8 @@ use super::ApiStateReader;
 impl ApiStateReader {
     /// Returns the watch cache of a kind, if its objects are byte-identical to those in the store.
     pub(crate) fn verbatim_cache(&self, kind: &Kind) -> Option<WatchCache> {
-        let is_verbatim = !kind.converts() && kind.strategy.converter().is_none();
-        self.catalog().cache(kind).filter(|_| is_verbatim && !kind.strategy.lifecycle().expires).cloned()
+        let is_verbatim = !kind.converts() && kind.converter().is_none();
+        self.catalog().cache(kind).filter(|_| is_verbatim && !kind.rules.lifecycle().expires).cloned()
     }
 
     /// Returns a decoded object from the watch cache, or from the store on a cache miss.
@@ -59,7 +59,7 @@ impl ApiStateReader {
 
     /// Converts an object read from the store to the version of `kind`.
     pub(crate) async fn convert_stored(&self, kind: &Kind, stored: StoredObject) -> Result<StoredObject> {
-        let Some(converter) = kind.strategy.converter() else { return Ok(stored) };
+        let Some(converter) = kind.converter() else { return Ok(stored) };
         let LiveObject { object, managed_fields: owners, .. } =
             LiveObject::read(&stored.bytes, stored.revision)?;
         let object = convert::convert_one(&*converter, object, &kind.api_version(), self).await?;
@@ -98,7 +98,7 @@ impl ApiStateReader {
     }
 
     async fn decode_stored(&self, kind: &Kind, kv: KeyValue) -> Result<Arc<Value>> {
-        if kind.strategy.converter().is_none() {
+        if kind.converter().is_none() {
             return Ok(self.decode_cache.get_or_decode(kind, kv.key.clone(), kv.mod_revision, || kv.into()));
         }
         self.convert_stored(kind, kv.into()).await?.value(kind).map(Arc::new)

@@ -8,10 +8,10 @@ pub(crate) mod aggregated;
 mod background_tasks;
 mod converted;
 mod decode_cache;
-pub mod discovery;
+pub(crate) mod discovery;
 mod discovery_cache;
 mod lookup;
-pub mod openapi;
+pub(crate) mod openapi;
 mod reader;
 mod resource;
 mod shared;
@@ -54,7 +54,7 @@ impl ServedApiCatalog {
     /// Fails if the kind is virtual or is no longer served.
     pub(crate) fn versioned_cache(&self, kind: &Kind) -> Result<WatchCache> {
         let resource = self.resources.get(&storage_resource_key(kind)).ok_or(Error::MethodNotAllowed)?;
-        match kind.strategy.converter() {
+        match kind.converter() {
             Some(converter) => resource.converted.cache(&resource.cache, kind, converter),
             None => Ok(resource.cache.clone()),
         }

@@ -71,7 +71,7 @@ impl ApiStateReader {
             }
         }
         if !name.is_empty() {
-            let name = kube_api_schema::selector::FieldRequirement {
+            let name = kube_api_values::selector::FieldRequirement {
                 field: "metadata.name".to_owned(),
                 equal: true,
                 value: name.to_owned(),
@@ -127,7 +127,7 @@ impl ApiStateReader {
 
 /// Rejects field selectors on fields that the kind does not support.
 pub(crate) fn validate_field_selector(kind: &Kind, options: &ListOptions) -> Result<()> {
-    let has_default_fields = kind.fields.is_empty() && kind.strategy.open_api().is_none();
+    let has_default_fields = kind.fields.is_empty() && kind.open_api.as_deref().is_none();
     let is_default = |name: &str| has_default_fields && name == "metadata.namespace";
     let unknown = |name: &&str| kind.field_pointer(name).is_none() && !is_default(name);
 

@@ -36,7 +36,7 @@ impl StoredResource {
     /// watch cache does.
     pub(super) fn decodes_like(&self, reader: &Kind) -> bool {
         let kind = self.cache.kind();
-        kind.strategy.reading() == reader.strategy.reading()
+        kind.rules.reading() == reader.rules.reading()
             && kind.storage == reader.storage
             && kind.version == reader.version
             && kind.fields == reader.fields
@@ -47,7 +47,7 @@ impl StoredResource {
     pub(super) fn has_same_schemas(&self, versions: &[Arc<Kind>]) -> bool {
         versions.iter().all(|kind| {
             let before = self.versions.iter().find(|existing| existing.api_version() == kind.api_version());
-            before.is_none_or(|before| before.strategy.open_api() == kind.strategy.open_api())
+            before.is_none_or(|before| before.open_api.as_deref() == kind.open_api.as_deref())
         })
     }
 }

@@ -27,8 +27,8 @@ pub(crate) struct ApplyConfiguration {
 impl ApplyConfiguration {
     /// Decodes the body of an apply request and checks that it has the expected kind.
     pub(crate) fn decode(form: &ExpectedBodyKind<'_>, body: &[u8], options: &WriteOptions) -> Result<Self> {
-        let Decoded { value, duplicates } = decode::yaml_or_json(body)
-            .map_err(|error| Error::from_decode_error("error decoding YAML: ", &error))?;
+        let Decoded { value, duplicates } =
+            decode::yaml_or_json(body).map_err(|error| error.to_request_error("error decoding YAML: "))?;
         let text = |key: &str| value.get(key).and_then(Value::as_str).unwrap_or_default();
         let version = text("apiVersion");
         let kind = text("kind");

@@ -2,7 +2,7 @@
 
 use kube_api_http::request::WriteOptions;
 use kube_api_kinds::admission_context;
-use kube_api_kinds::kinds::{Kind, Strategy, Subresource};
+use kube_api_kinds::kinds::{Kind, KindRules, Subresource, schema_of_subresource};
 use kube_api_schema::budget;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
@@ -18,27 +18,28 @@ pub(crate) struct ExpectedBodyKind<'k> {
     pub(crate) version: &'k str,
     pub(crate) kind: &'k str,
     pub(crate) schema: SchemaRef,
-    /// The kind's strategy, which prunes fields that the schema does not describe.
-    strategy: Option<&'k dyn Strategy>,
+    /// The kind's rules, which prune fields that the schema does not describe.
+    rules: Option<&'k dyn KindRules>,
 }
 
 impl<'k> ExpectedBodyKind<'k> {
     pub(crate) fn for_kind(kind: &'k Kind) -> Self {
         let schema = kind.schema.clone();
-        let strategy = Some(kind.strategy.as_ref());
-        Self { group: &kind.group, version: &kind.version, kind: &kind.kind, schema, strategy }
+        let rules = Some(kind.rules.as_ref());
+        Self { group: &kind.group, version: &kind.version, kind: &kind.kind, schema, rules }
     }
 
     pub(crate) fn for_subresource(subresource: &'k Subresource) -> Result<Self> {
         // Use the 1.35 schema: later Kubernetes versions only add `attestations` to `TokenRequest`, which is
         // not implemented and so stays an unknown field.
-        let schema = subresource.schema(kube_api_schema::Level::V1_35).ok_or(Error::MethodNotAllowed)?;
+        let schema = schema_of_subresource(subresource, kube_api_schema::Level::V1_35)
+            .ok_or(Error::MethodNotAllowed)?;
         Ok(Self {
             group: &subresource.group,
             version: &subresource.version,
             kind: &subresource.kind,
             schema,
-            strategy: None,
+            rules: None,
         })
     }
 
@@ -87,7 +88,7 @@ impl<'k> ExpectedBodyKind<'k> {
         Ok((object, warnings))
     }
 
-    /// Checks and prunes an object, first by the schema and then by the kind's strategy.
+    /// Checks and prunes an object, first by the schema and then by the kind's rules.
     pub(super) fn check(
         &self,
         object: &mut Value,
@@ -96,7 +97,7 @@ impl<'k> ExpectedBodyKind<'k> {
     ) -> Result<Vec<String>, CheckError> {
         let check = || {
             let mut warnings = self.schema.check(object, duplicates, FieldValidation::Warn)?;
-            let unknown = self.strategy.into_iter().flat_map(|strategy| strategy.prune(object));
+            let unknown = self.rules.into_iter().flat_map(|rules| rules.prune(object));
             warnings.extend(unknown.map(|path| format!("unknown field \"{path}\"")));
             Ok(warnings)
         };

@@ -95,7 +95,7 @@ impl Registry {
     /// pending writes would thrash the CPU caches.
     pub(super) fn retain_if_needed<T: Default>(&self, subject: &ResourceRequestContext, values: T) -> T {
         let is_needed =
-            subject.kind.strategy.lifecycle().allocates_ips_and_ports || self.may_have_quotas(subject);
+            subject.kind.rules.lifecycle().allocates_ips_and_ports || self.may_have_quotas(subject);
         if is_needed { values } else { T::default() }
     }
 
@@ -143,7 +143,7 @@ impl Registry {
     ) -> Result<Option<(Bytes, Revision)>> {
         let (expected, lease) = match stored {
             Some(stored) => (stored.revision, stored.lease),
-            None if subject.kind.strategy.lifecycle().expires => (0, self.event_lease().await?),
+            None if subject.kind.rules.lifecycle().expires => (0, self.event_lease().await?),
             None => (0, 0),
         };
 

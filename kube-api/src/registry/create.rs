@@ -126,7 +126,7 @@ impl Registry {
 
     fn init_new_object(&self, subject: &ResourceRequestContext, object: &mut Value) -> Result<()> {
         let kind = &subject.kind;
-        if kind.strategy.lifecycle().is_ending {
+        if kind.rules.lifecycle().is_ending {
             let detail = "create not allowed while custom resource definition is terminating";
             return Err(Error::forbidden(subject.target(), detail));
         }
@@ -177,7 +177,7 @@ impl Registry {
             }
             clear_meta(&mut object, "resourceVersion");
 
-            warnings.extend(kind.warnings(&object));
+            warnings.extend(kind.warnings(&object, None));
             warnings.extend(self.admission.warnings(&*self.reader, &review, &object, None).await?);
 
             let admitted = AdmittedWrite {

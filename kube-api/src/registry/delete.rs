@@ -101,7 +101,7 @@ impl Registry {
         (last, managed_fields): (Value, &str),
         dry_run: bool,
     ) -> Result<Option<WriteResult>> {
-        let is_returned = subject.kind.strategy.lifecycle().returns_deleted;
+        let is_returned = subject.kind.rules.lifecycle().returns_deleted;
         let response = match is_returned {
             true if subject.kind.is_storage_version() => stored.bytes.clone(),
             true => object::encode_with_managed_fields(&last, managed_fields)?,

@@ -25,7 +25,7 @@ pub(super) fn deletion_outcome(
     clock: &Clock,
 ) -> DeletionOutcome {
     let grace = grace_seconds(kind, current, options);
-    let Lifecycle { spec_finalizers, cleanup, .. } = kind.strategy.lifecycle();
+    let Lifecycle { spec_finalizers, cleanup, .. } = kind.rules.lifecycle();
     let orphaning = DeleteOptions { orphan: Some(true), ..DeleteOptions::default() };
     let options = if orphans_by_default(kind, current, options) { &orphaning } else { options };
     let has_finalizers = |object: &Value| {
@@ -61,7 +61,7 @@ pub(super) fn deletion_outcome(
 
 /// Whether dependents are orphaned by the kind's default, because the request sets no propagation policy.
 fn orphans_by_default(kind: &Kind, object: &Value, options: &DeleteOptions) -> bool {
-    kind.strategy.lifecycle().orphans_by_default
+    kind.rules.lifecycle().orphans_by_default
         && (options.propagation.is_none() && options.orphan.is_none())
         && !(is_deleting(object) || meta_list(object, "finalizers").contains(&"foregroundDeletion"))
 }
@@ -72,7 +72,7 @@ pub(super) fn is_ready_for_removal(kind: &Kind, object: &Value) -> bool {
     is_deleting(object)
         && grace.unwrap_or(0) == 0
         && meta_list(object, "finalizers").is_empty()
-        && (!kind.strategy.lifecycle().spec_finalizers || spec_finalizers_empty(object))
+        && (!kind.rules.lifecycle().spec_finalizers || spec_finalizers_empty(object))
 }
 
 fn spec_finalizers_empty(object: &Value) -> bool {
@@ -98,7 +98,7 @@ fn set_deletion_timestamp(object: &mut Value, grace: i64, clock: &Clock) {
 
 /// Returns the effective grace period in seconds, or 0 if the kind has no graceful deletion.
 fn grace_seconds(kind: &Kind, object: &Value, options: &DeleteOptions) -> i64 {
-    let Some(configured) = kind.strategy.grace(object) else { return 0 };
+    let Some(configured) = kind.rules.grace(object) else { return 0 };
     let pending = object.at("/metadata/deletionGracePeriodSeconds").and_then(Value::as_i64);
     let requested = match options.grace {
         Some(seconds) if seconds < 0 => 1,

@@ -21,7 +21,7 @@ pub(super) fn inherit_metadata(
         return Err(Error::Conflict { target: subject.target(), detail });
     }
     if resource_version_precondition(object).is_none() {
-        if !subject.kind.strategy.lifecycle().unconditional_update {
+        if !subject.kind.rules.lifecycle().unconditional_update {
             let Target { group, resource, name } = subject.target();
             let errors =
                 vec![FieldError::invalid("metadata.resourceVersion", 0, "must be specified for an update")];

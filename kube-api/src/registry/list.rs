@@ -78,7 +78,7 @@ impl Registry {
             let page = self.list_at(&filter, token.revision, Some(token.after), options.limit).await?;
             return Ok(page.into_served_version(&subject.kind));
         }
-        let may_bypass = subject.kind.strategy.converter().is_some() && !subject.namespace.is_empty();
+        let may_bypass = subject.kind.converter().is_some() && !subject.namespace.is_empty();
         if may_bypass && let Some(revision) = Box::pin(self.converted_cache_bypass(subject, options)).await? {
             return self.list_at(&filter, revision, None, options.limit).await;
         }
@@ -158,7 +158,7 @@ impl Registry {
         let (objects, bytes) = self.cache(&filter.kind).map(|cache| cache.size()).unwrap_or_default();
         let mut batch_size = (SCAN_BATCH_BYTES / (bytes / objects.max(1)).max(1)).clamp(1, SCAN_BATCH_SIZE);
         // Avoid converting more objects than the limit requires.
-        if filter.kind.strategy.converter().is_some() {
+        if filter.kind.converter().is_some() {
             batch_size = batch_size.min(max_items);
         }
         let may_match = filter.prefilter();

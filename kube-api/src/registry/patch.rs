@@ -82,8 +82,8 @@ pub(crate) fn apply(
             .map_err(|e| patch_error(body_type, name, &e))?;
         return Ok(SubmittedObject { patch: Some(patch.clone()), ..object.into() });
     }
-    let mut body = decode::decode(patch, MediaType::Json)
-        .map_err(|e| Error::from_decode_error("error decoding patch: ", &e))?;
+    let mut body =
+        decode::decode(patch, MediaType::Json).map_err(|e| e.to_request_error("error decoding patch: "))?;
     if !body.value.is_object() {
         return Err(Error::bad_request(
             "error decoding patch: json: cannot unmarshal into Go value of type map[string]interface {}",

@@ -46,7 +46,6 @@ pub(crate) struct ResponseRenderer {
     beta: bool,
     clock: Clock,
     include: IncludeObject,
-    omit_list_item_kinds: bool,
     /// Whether this watch has already sent the Table's column definitions.
     has_sent_columns: bool,
     /// Created for the first event that a protobuf watch encodes itself.
@@ -61,7 +60,6 @@ impl ResponseRenderer {
             beta: accept.beta,
             clock: config.clock,
             include,
-            omit_list_item_kinds: config.omit_list_item_kinds,
             has_sent_columns: false,
             protobuf: None,
         }
@@ -109,7 +107,7 @@ impl ResponseRenderer {
                 let name = format!("{}List", kind.kind);
                 let version = kind.api_version();
                 let items = Value::from_iter(
-                    objects.iter().map(|object| self.item_type_meta(kind).apply(object.clone())),
+                    objects.iter().map(|object| Self::item_type_meta(kind).apply(object.clone())),
                 );
                 json!({"kind": name, "apiVersion": version, "metadata": metadata, "items": items})
             }
@@ -121,7 +119,7 @@ impl ResponseRenderer {
 
     /// Renders a list page, encoding it while the client reads it.
     pub(crate) async fn render_page(&mut self, kind: &Arc<Kind>, page: &ListPage) -> Body {
-        let type_meta = self.item_type_meta(kind);
+        let type_meta = Self::item_type_meta(kind);
         if self.is_plain() && self.format == ResponseFormat::Json {
             return page.body(kind, type_meta);
         }
@@ -149,12 +147,8 @@ impl ResponseRenderer {
     }
 
     /// Upstream lists built-in kinds from Go types, whose items have an empty `TypeMeta`. Custom resources keep theirs.
-    fn item_type_meta(&self, kind: &Kind) -> ItemTypeMeta {
-        if self.omit_list_item_kinds && kind.schema.is_builtin() {
-            ItemTypeMeta::Omitted
-        } else {
-            ItemTypeMeta::Included
-        }
+    fn item_type_meta(kind: &Kind) -> ItemTypeMeta {
+        if kind.schema.is_builtin() { ItemTypeMeta::Omitted } else { ItemTypeMeta::Included }
     }
 
     fn list_header(&mut self, kind: &Kind, page: &ListPage) -> ListEnvelope {

@@ -35,7 +35,7 @@ impl Registry {
         subject: &ResourceRequestContext,
     ) -> Result<Option<VersionedObject>> {
         let kind = &subject.kind;
-        if !kind.is_storage_version() || kind.strategy.converter().is_some() {
+        if !kind.is_storage_version() || kind.converter().is_some() {
             return Ok(None);
         }
         let key = keys::key(kind, &subject.namespace, &subject.name);

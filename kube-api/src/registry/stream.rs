@@ -31,7 +31,7 @@ struct WatchSession {
     send_initial_events_end: bool,
     /// A copy of `Kind::is_cached`, which is too slow to call for every event of every watcher.
     is_cached: bool,
-    /// `None` for an in-process caller.
+    /// `None` for an in-process component.
     memory: Option<TenantMemory>,
     /// The memory of the initial events while they last, and then of the live event that is being sent.
     reservation: Option<Reservation>,

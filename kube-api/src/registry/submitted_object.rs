@@ -84,7 +84,7 @@ impl SubmittedObject {
         };
         if let Some(given) = self.client_managed_fields.take().filter(|given| !is_unchanged(given.get())) {
             let given = decode(given.get().as_bytes(), MediaType::Json)
-                .map_err(|error| Error::from_decode_error("", &error))?;
+                .map_err(|error| error.to_request_error(""))?;
             self.duplicates
                 .extend(given.duplicates.iter().map(|path| format!("metadata.managedFields{path}")));
             set_meta(&mut self.object, "managedFields", given.value);

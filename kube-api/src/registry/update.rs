@@ -169,7 +169,7 @@ impl Registry {
                 .await?;
             warnings.extend(self.admission.warnings(reader, &review, &object, old).await?);
             if part == ResourceOrSubresource::MainResource {
-                warnings.extend(kind.strategy.warnings_on_update(&object, &current));
+                warnings.extend(kind.warnings(&object, Some(&current)));
             }
             let stored = Some(stored);
             let old = Some(current);
@@ -184,7 +184,7 @@ impl Registry {
 
 fn apply_defaults(subject: &ResourceRequestContext, object: &mut Value) -> Result<()> {
     // Scaling must not add the defaults of the request's version to a custom resource.
-    if subject.subresource != "scale" || subject.kind.strategy.crd_versions().is_none() {
+    if subject.subresource != "scale" || subject.kind.rules.crd_versions().is_none() {
         budget::with_default_budget(|| subject.kind.default(object))?;
     }
     Ok(())

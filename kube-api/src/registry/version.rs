@@ -26,13 +26,13 @@ impl Registry {
         object: &Value,
         managed_fields: &str,
     ) -> Result<Bytes> {
-        let Some(converter) = kind.strategy.converter().filter(|_| !kind.is_storage_version()) else {
+        let Some(converter) = kind.converter().filter(|_| !kind.is_storage_version()) else {
             return stored_bytes(kind, object, managed_fields);
         };
         let mut stored =
             converter.convert_verbatim(object.clone(), &kind.storage_api_version(), &*self.reader).await?;
-        if kind.strategy.crd_versions().is_some() {
-            kind.strategy.write_stored(&mut stored);
+        if kind.rules.crd_versions().is_some() {
+            kind.rules.write_stored(&mut stored);
         }
         object::encode_with_managed_fields(&stored, managed_fields)
     }
@@ -40,11 +40,11 @@ impl Registry {
     /// Returns a written object as a later read would, if that can be determined. The storage version may add
     /// defaults or drop fields.
     pub(super) async fn as_read_back(&self, kind: &Kind, value: Bytes, revision: Revision) -> Option<Bytes> {
-        if kind.strategy.reading() == 0 {
+        if kind.rules.reading() == 0 {
             return kind.is_storage_version().then_some(value);
         }
         let stored = StoredObject::from(KeyValue { value, mod_revision: revision, ..KeyValue::default() });
-        if kind.strategy.converter().is_some() {
+        if kind.converter().is_some() {
             return Box::pin(self.convert_stored(kind, stored)).await.ok()?.converted;
         }
         let LiveObject { object: mut read, managed_fields, .. } = stored.live(kind).ok()?;
@@ -86,7 +86,7 @@ impl Registry {
         kind: &Kind,
         mut kvs: Vec<KeyValue>,
     ) -> Result<Vec<Option<Arc<CacheEntry>>>> {
-        if kind.strategy.converter().is_some() {
+        if kind.converter().is_some() {
             let objects = kvs.iter().map(|kv| object::decode(&kv.value, kv.mod_revision));
             let objects =
                 convert::convert_stored(kind, objects.collect::<Result<_>>()?, &*self.reader).await?;

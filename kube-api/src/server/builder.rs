@@ -1,5 +1,6 @@
 //! The API server builder.
 
+mod ext;
 mod start;
 
 use std::convert::Infallible;
@@ -7,26 +8,26 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use http::{Request, Response};
+use kube_api_http::BuildError;
 use kube_api_http::body::Body;
 use kube_api_http::config::Config;
 use kube_api_kinds::kinds::Kinds;
 use kube_api_pki::pki::Identity;
 use kube_api_schema::Level;
-use kube_api_schema::error::Result;
 use kube_api_storage::encrypt::Encryption;
 use kube_api_storage::reload::WatchedConfigFile;
 use kube_shared_telemetry::trace::TracingConfig;
 use kube_shared_telemetry::zpages::Flags;
 use kube_store::Store;
-use tokio::sync::watch;
 use tower::Service;
 use tower::util::BoxCloneSyncService;
+
+pub use ext::BuilderExt;
 
 use super::ApiServer;
 use super::components::InProcessComponentChecks;
 use super::identity::IdentitySettings;
 use super::level::EmulatedVersionSettings;
-use crate::bootstrap::advertise::EndpointReconciler;
 use crate::catalog::aggregated::InProcessService;
 use crate::extension::aggregate::ClusterAuthenticationInfo;
 use crate::extension::peer::PeerProxyConfig;
@@ -50,13 +51,13 @@ use crate::policy::auth::{
 ///
 /// let server = ApiServer::builder(Arc::new(kube_store::MemoryStore::new()))
 ///     .config(Config { service_cidr: "10.43.0.0/16".parse()?, ..Config::default() })
-///     .level(Level::V1_37)
+///     .level(Level::V1_36)
 ///     .authorization([AuthorizationMode::Node, AuthorizationMode::Rbac])
 ///     .build()
 ///     .await?;
 ///
 /// let admin = kube::Client::new(server.as_user(User::admin()), "default");
-/// assert_eq!(admin.apiserver_version().await?.minor, "37");
+/// assert_eq!(admin.apiserver_version().await?.minor, "36");
 ///
 /// let ann = kube::Client::new(server.as_user(User::new("ann", ["developers"])), "default");
 /// let denied = kube::Api::<Service>::default_namespaced(ann).get("kubernetes").await;
@@ -81,11 +82,7 @@ pub struct Builder {
     trust: ClusterAuthenticationInfo,
     audit: Option<(Policy, Arc<dyn AuditSink>)>,
     encryption: Option<Encryption>,
-    requires_keys: bool,
-    stock_prefix: Option<String>,
-    apf_enabled: bool,
     local_components: InProcessComponentChecks,
-    endpoints: EndpointReconciler,
     peer_proxy: Option<PeerProxyConfig>,
     flags: Flags,
     identity: IdentitySettings,
@@ -109,11 +106,7 @@ impl Builder {
             trust: ClusterAuthenticationInfo::default(),
             audit: None,
             encryption: None,
-            requires_keys: false,
-            stock_prefix: None,
-            apf_enabled: false,
             local_components: InProcessComponentChecks::default(),
-            endpoints: EndpointReconciler::default(),
             peer_proxy: None,
             flags: Flags::default(),
             identity: IdentitySettings::default(),
@@ -127,7 +120,7 @@ impl Builder {
     pub fn component(
         mut self,
         name: impl Into<String>,
-        check: impl Fn() -> std::result::Result<(), String> + Send + Sync + 'static,
+        check: impl Fn() -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
         self.local_components.add(name.into(), check);
         self
@@ -140,24 +133,9 @@ impl Builder {
         self
     }
 
-    /// Returns the configuration that has been set so far.
-    #[doc(hidden)]
-    pub fn config_mut(&mut self) -> &mut Config {
-        &mut self.config
-    }
-
-    /// Admits pods before their namespace's `default` ServiceAccount exists, as a server without a service
-    /// account key does.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn optional_default_service_account(mut self) -> Self {
-        self.admission.is_default_account_optional = true;
-        self
-    }
-
     /// Sets the Kubernetes minor version to serve. It is recorded in the store and permanently upgrades an
     /// existing cluster to that version. A server configured below its cluster's version logs a warning and
-    /// serves the cluster's version. Default: the cluster's version, or [`Builder::initial_level`] for an
+    /// serves the cluster's version. Default: the cluster's version, or [`Config::initial_level`] for an
     /// empty store.
     #[doc(alias = "emulated_version")]
     #[must_use]
@@ -166,35 +144,13 @@ impl Builder {
         self
     }
 
-    /// Sets the Kubernetes minor version that a new cluster serves. An existing cluster keeps its own.
-    /// Default: 1.35.
-    #[must_use]
-    pub fn initial_level(mut self, level: Level) -> Self {
-        self.level_settings.initial = level;
-        self
-    }
-
-    /// Sets the kinds served at startup; [`ApiServer::add_kinds`] adds more later. Built-in kinds must match
-    /// the served Kubernetes minor version. Default: [`Kinds::at`] that version. Behavior that depends on an
+    /// Sets the kinds served at startup; [`ApiServer::add_kinds`] adds more later. Built-in kinds are served as
+    /// the cluster's Kubernetes version has them. Default: all of that version. Behavior that depends on an
     /// omitted kind is disabled: without Namespaces, for example, objects can be created in any namespace.
     #[must_use]
-    pub fn kinds(self, kinds: Arc<Kinds>) -> Self {
+    pub fn kinds(self, kinds: impl Into<Arc<Kinds>>) -> Self {
+        let kinds = kinds.into();
         self.kinds_at(move |_| Ok(Arc::clone(&kinds)))
-    }
-
-    /// Like [`Builder::kinds`], but chooses the kinds by the Kubernetes minor version recorded in the store.
-    #[must_use]
-    pub fn kinds_at(mut self, kinds: impl Fn(Level) -> Result<Arc<Kinds>> + Send + Sync + 'static) -> Self {
-        self.level_settings.kinds = Box::new(kinds);
-        self
-    }
-
-    /// Tells `observer` the Kubernetes version before the first request is served.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn on_level(mut self, observer: impl Fn(Level) + Send + Sync + 'static) -> Self {
-        self.level_settings.observer = Box::new(observer);
-        self
     }
 
     /// Configures authentication. Default: [`Authentication::default`].
@@ -213,7 +169,7 @@ impl Builder {
 
     /// Enables upstream's authorization modes, tried in order until one allows the request; an authorizer set with
     /// [`Builder::authorizer`] runs before them. With [`AuthorizationMode::Rbac`] the server creates the default roles
-    /// and bindings. Default: none.
+    /// and bindings, so it must serve their kinds. Default: none.
     #[doc(alias = "authorization_mode")]
     #[must_use]
     pub fn authorization(self, modes: impl IntoIterator<Item = AuthorizationMode>) -> Self {
@@ -284,29 +240,12 @@ impl Builder {
         self
     }
 
-    /// Like [`Builder::proxy_client`], with certificate files that may be rotated while the server runs.
-    #[must_use]
-    pub fn proxy_client_files(mut self, files: Arc<crate::serve::IdentityFiles>) -> Self {
-        self.proxy_client = (None, Some(files));
-        self
-    }
-
     /// The client CA, as PEM. It is published to aggregated API servers in the ConfigMap
     /// `kube-system/extension-apiserver-authentication`, so that they authenticate the same clients. Default: none.
     #[doc(alias = "client_ca")]
     #[must_use]
     pub fn client_authority(mut self, ca_pem: impl Into<String>) -> Self {
         self.trust.client_ca = ca_pem.into();
-        self
-    }
-
-    /// Sets a client CA that may change at runtime:
-    /// [`ServeConfig::client_ca`](crate::net::serve::ServeConfig::client_ca) is the one that new connections are
-    /// verified against.
-    #[doc(alias = "client_ca")]
-    #[must_use]
-    pub fn client_authorities(mut self, authorities: watch::Receiver<Arc<str>>) -> Self {
-        self.trust.dynamic_client_ca = Some(authorities);
         self
     }
 
@@ -353,41 +292,11 @@ impl Builder {
         self
     }
 
-    /// Makes startup fail if the encryption key of any stored object is missing. By default the server
-    /// starts, and reads of that resource fail.
-    #[must_use]
-    pub fn require_decryptable(mut self) -> Self {
-        self.requires_keys = true;
-        self
-    }
-
-    /// Serves an existing upstream Kubernetes cluster whose data is in the store under this `--etcd-prefix`,
-    /// and fails to start if there is none. A cluster under `/registry` is detected without this option.
-    ///
-    /// An upstream cluster's data keeps upstream's keys and encodings, so a kube-apiserver can run alongside
-    /// this server or replace it later. A store that mixes both layouts is rejected.
-    #[must_use]
-    pub fn stock_prefix(mut self, prefix: impl Into<String>) -> Self {
-        self.stock_prefix = Some(prefix.into());
-        self
-    }
-
-    /// Enables API Priority and Fairness: `FlowSchema`s and `PriorityLevelConfiguration`s decide which requests are
-    /// served under overload, and the default ones are created. The sum of [`Config::max_requests_inflight`] and
-    /// [`Config::max_mutating_requests_inflight`] is then the number of seats to share. Default: each of the two is a
-    /// limit, and requests beyond it are rejected.
+    /// Sets [`Config::priority_and_fairness`], which is on by default.
     #[doc(alias = "APF")]
     #[must_use]
     pub fn priority_and_fairness(mut self) -> Self {
-        self.apf_enabled = true;
-        self
-    }
-
-    /// Sets how the endpoints of the `kubernetes` Service are reconciled when several servers share one
-    /// store. Default: [`EndpointReconciler::Lease`].
-    #[must_use]
-    pub fn endpoint_reconciler(mut self, endpoints: EndpointReconciler) -> Self {
-        self.endpoints = endpoints;
+        self.config.priority_and_fairness = true;
         self
     }
 
@@ -403,8 +312,9 @@ impl Builder {
         self
     }
 
-    /// Keeps a Lease in `kube-system` whose name is derived from `hostname`, renews it every 10 s, and deletes those of
-    /// other API servers an hour or two after their last renewal. Default: no Lease.
+    /// Names the server's identity Lease in `kube-system` after `hostname`. The server renews it every 10 s, and deletes
+    /// those of other API servers an hour or two after their last renewal. The feature gate `APIServerIdentity` turns
+    /// the Lease off. Default: it is named after [`Config::advertise_address`].
     #[doc(alias = "APIServerIdentity")]
     #[must_use]
     pub fn identity_lease(mut self, hostname: impl Into<String>) -> Self {
@@ -421,21 +331,13 @@ impl Builder {
         self
     }
 
-    /// Sets the command line that `/flagz` shows.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn flags(mut self, flags: Flags) -> Self {
-        self.flags = flags;
-        self
-    }
-
     /// Starts the watch caches and creates the bootstrap objects: the system namespaces, the system
     /// PriorityClasses and the `kubernetes` Service. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// Fails if the settings are invalid or the store is unreachable. Fails before any write if the store
-    /// holds another server's data.
-    pub fn build(self) -> BoxFuture<'static, Result<ApiServer>> {
+    /// Fails if the settings are invalid or the store is unreachable, and before any write if the store holds data that
+    /// this server cannot serve.
+    pub fn build(self) -> BoxFuture<'static, Result<ApiServer, BuildError>> {
         // An async function is compiled in the crate that polls it. Boxing the future here compiles it once,
         // in this crate.
         Box::pin(self.start())

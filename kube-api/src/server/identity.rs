@@ -24,11 +24,9 @@ pub(super) struct IdentitySettings {
 impl IdentitySettings {
     pub(super) fn start_lease(&self, registry: &Arc<Registry>) -> Option<Arc<IdentityLease>> {
         let advertised = SocketAddr::new(registry.config.advertise_address, registry.config.advertise_port);
-        IdentityLease::start(
-            registry,
-            self.hostname.as_ref()?,
-            &self.peer_address.unwrap_or(advertised).to_string(),
-        )
+        // The address tells servers apart as the machine's name would, and keeps a seeded run the same on any machine.
+        let hostname = self.hostname.clone().unwrap_or_else(|| advertised.ip().to_string());
+        IdentityLease::start(registry, &hostname, &self.peer_address.unwrap_or(advertised).to_string())
     }
 
     pub(super) fn tracer(&self, registry: &Registry) -> Result<Tracer> {

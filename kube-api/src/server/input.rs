@@ -18,7 +18,7 @@ use crate::registry::{PatchType, SubmittedObject};
 /// Returns the request's patch type, or an error if the kind does not support it.
 pub(super) fn patch_type(call: &ApiRequest, kind: &Kind) -> Result<PatchType> {
     let patch = PatchType::from_content_type(call.content_type());
-    if matches!(patch, Ok(PatchType::Strategic) | Err(_)) && !kind.strategy.lifecycle().strategic_merge {
+    if matches!(patch, Ok(PatchType::Strategic) | Err(_)) && !kind.rules.lifecycle().strategic_merge {
         return Err(Error::UnsupportedMediaType(
             "the body of the request was in an unknown format - accepted media types include: application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml".to_owned(),
         ));
@@ -135,14 +135,14 @@ fn decode_delete_options(call: &ApiRequest, body: &Bytes) -> Result<serde_json::
     const DEFINITION: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions";
     let offer = SupportedEncodings { protobuf: true, ..call.offer };
     let Decoded { mut value, duplicates } = decode::decode(body, body_media_type(call, offer)?)
-        .map_err(|error| Error::from_decode_error(decode_error_prefix(&error), &error))?;
+        .map_err(|error| error.to_request_error(decode_error_prefix(&error)))?;
     if value.is_null() {
         value = serde_json::json!({});
     }
     if value.get("kind").is_some_and(|kind| kind != "" && kind != "DeleteOptions") {
         return Err(Error::bad_request("decoded object cannot be converted to DeleteOptions"));
     }
-    if let Some(definition) = schema::builtin(DEFINITION) {
+    if let Some(definition) = schema::builtin(kube_api_schema::Level::V1_35, DEFINITION) {
         definition.check(&mut value, &duplicates, FieldValidation::Ignore).map_err(Error::bad_request)?;
     }
     Ok(value)

@@ -22,7 +22,7 @@ use kube_shared_telemetry::prometheus::MetricsPage;
 use prometheus_client::registry::Registry;
 
 use crate::net::outbound;
-use crate::net::serve::write_process_metrics;
+use crate::net::serve::process_metrics::write_process_metrics;
 use requests::RequestMetrics;
 
 pub(crate) use requests::{RequestOutcome, ResponseMetricsRecorder};
@@ -80,7 +80,7 @@ impl RequestLabels {
 
         // A list of built-in objects stays one if it selects a name.
         let is_collection =
-            matches!(info.verb, Verb::List | Verb::Watch) && kind.strategy.crd_versions().is_none();
+            matches!(info.verb, Verb::List | Verb::Watch) && kind.rules.crd_versions().is_none();
         let scope = match (info.name.is_empty() || is_collection, info.namespace.is_empty()) {
             _ if info.verb == Verb::Create => "resource",
             (false, _) => "resource",
@@ -257,7 +257,7 @@ mod tests {
     }
 
     fn scrape(metrics: &ApiServerMetrics) -> String {
-        crate::net::serve::metrics_text(&metrics.registry)
+        kube_shared_telemetry::prometheus::TextEncoder::render(|text| text.registry(&metrics.registry))
     }
 
     #[test]

@@ -3,6 +3,7 @@
 mod aggregated;
 mod builder;
 mod call;
+mod compaction;
 mod components;
 mod connect;
 mod egress;
@@ -45,7 +46,7 @@ use kube_shared_telemetry::trace::Tracer;
 use kube_shared_telemetry::zpages::ZPages;
 use tower::Service;
 
-pub use builder::Builder;
+pub use builder::{Builder, BuilderExt};
 
 use crate::bootstrap::advertise::EndpointAdvertiser;
 use crate::bootstrap::identity::IdentityLease;
@@ -64,7 +65,32 @@ use crate::server::metrics::ApiServerMetrics;
 /// Requests are authenticated by a [`crate::net::serve::ClientCertificate`] in their extensions or by a
 /// bearer token. In-process callers use [`ApiServer::as_user`].
 ///
+/// # Inside your own HTTP server
+/// The service takes any request body of `Bytes` and never fails, so a handler of axum or hyper can return its response. For each
+/// request, authenticate the caller and use [`ApiServer::as_user`], which is cheap. Strip the path that you mount the
+/// server under. A server over a [`RootedStore`](kube_store::RootedStore) for each tenant keeps tenants apart:
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::sync::Arc;
+/// use kube_api::kube_store::{MemoryStore, RootedStore};
+/// use kube_api::tower::ServiceExt;
+/// use kube_api::{ApiServer, User, http};
+///
+/// let store = Arc::new(MemoryStore::new());
+/// // The root ends with a slash, so that no tenant's is the beginning of another's.
+/// let server = ApiServer::builder(Arc::new(RootedStore::new(store, "/tenants/acme/"))).build().await?;
+///
+/// let request = http::Request::get("/apis").body(String::new())?;
+/// let Ok(response) = server.as_user(User::new("ann", ["developers"])).oneshot(request).await;
+/// assert_eq!(response.status(), 200);
+/// # Ok(())
+/// # }
+/// ```
+///
 /// # Lists and watches
+/// The items of a built-in kind's list have no `kind` or `apiVersion`, as upstream's.
+///
 /// A list response is assembled as it is read, so a client that does not read costs little.
 ///
 /// A watch can start from a recent revision: see [`Config::watch_ring_bytes`](crate::Config::watch_ring_bytes). Watches
@@ -113,7 +139,7 @@ impl AsRef<Registry> for ApiServerState {
 }
 
 /// The future that resolves to the server's response.
-pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
 impl ApiServer {
     /// Starts building a server over a store.
@@ -121,10 +147,20 @@ impl ApiServer {
         Builder::new(store)
     }
 
-    /// Returns a service for in-process callers that acts as `user`. Exec, attach and port-forward work
-    /// through it as they do over a socket.
+    /// Returns a service that handles requests as those of `user`, whom the caller has authenticated. They are
+    /// authorized, audited and limited like those from the network. Exec, attach and port-forward work through it as
+    /// they do over a socket.
+    ///
+    /// The groups are trusted too: `system:masters` may do everything, so do not let users choose theirs.
     pub fn as_user(&self, user: User) -> AsUser {
-        AsUser { server: self.clone(), user }
+        AsUser { server: self.clone(), user, is_component: false }
+    }
+
+    /// Like [`ApiServer::as_user`], for the cluster's own scheduler, controllers and kubelets in this process. Their
+    /// requests are authorized, but bypass priority and fairness, the limits on requests in flight and those on a
+    /// client's uploads and streams, so that they keep working under overload. Never pass your users' requests to it.
+    pub fn as_component(&self, user: User) -> AsUser {
+        AsUser { server: self.clone(), user, is_component: true }
     }
 
     /// Resolves if a background task that the server needs has panicked. The server then works from stale state and
@@ -157,7 +193,12 @@ where
 pub struct AsUser {
     server: ApiServer,
     user: User,
+    is_component: bool,
 }
+
+/// The request extension that marks a request of [`ApiServer::as_component`].
+#[derive(Debug, Clone, Copy)]
+struct InProcessComponent;
 
 impl<B> Service<Request<B>> for AsUser
 where
@@ -185,6 +226,12 @@ where
 impl AsUser {
     fn handle_request(&self, mut request: Request<call::RequestBody>) -> ResponseFuture {
         request.extensions_mut().insert(InProcessUser(self.user.clone()));
+        if self.is_component {
+            request.extensions_mut().insert(InProcessComponent);
+        } else {
+            // An aggregated API may pass a component's request on as another user's.
+            request.extensions_mut().remove::<InProcessComponent>();
+        }
         Arc::clone(&self.server.0).handle_request(request)
     }
 }

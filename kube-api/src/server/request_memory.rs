@@ -12,6 +12,7 @@ use kube_api_http::request::Verb;
 use kube_api_http::user::{AUTHENTICATED, InProcessUser};
 use kube_api_schema::error::Result;
 
+use super::InProcessComponent;
 use super::call::ApiRequest;
 use super::inflight::is_long_running;
 use crate::net::tenant_memory::{MemoryPool, Reservation, TenantMemory};
@@ -64,7 +65,7 @@ impl RequestMemory {
     }
 
     pub(super) fn reserve_upload(&self, call: &ApiRequest, bytes: usize) -> Result<Option<Reservation>> {
-        if is_in_process(call) {
+        if is_in_process_component(call) {
             return Ok(None);
         }
         self.uploads.for_tenant(writer(call)).try_reserve(bytes).map(Some)
@@ -76,9 +77,9 @@ impl RequestMemory {
         memory.reserve(object_bytes * WRITE_MEMORY_PER_BYTE).await
     }
 
-    /// Returns the memory for a response, or `None` for an in-process caller, which needs no buffers.
+    /// Returns the memory for a response, or `None` for an in-process component, which needs no buffers.
     pub(super) fn for_reads(&self, call: &ApiRequest) -> Option<TenantMemory> {
-        if is_in_process(call) {
+        if is_in_process_component(call) {
             return None;
         }
         Some(self.processing.for_tenant(tenant(call)).releasing(call.seats.clone()))
@@ -98,25 +99,34 @@ pub(super) fn pass_on(mut response: Response<Body>, reservation: Option<Reservat
     response
 }
 
-fn is_in_process(call: &ApiRequest) -> bool {
-    call.parts.extensions.get::<InProcessUser>().is_some()
+fn is_in_process_component(call: &ApiRequest) -> bool {
+    call.parts.extensions.get::<InProcessComponent>().is_some()
+}
+
+/// Whether the request comes from a user of the embedding program, whose name and groups make it no component.
+fn is_embedded_user(call: &ApiRequest) -> bool {
+    call.parts.extensions.get::<InProcessUser>().is_some() && !is_in_process_component(call)
 }
 
 /// Whether a request's streams are unlimited: those of administrators, and a component's own, which grow with the
 /// cluster. A kubelet watches objects in every namespace of its pods, and limits these watches itself.
 fn has_unlimited_streams(call: &ApiRequest) -> bool {
     let is_for_cluster = matches!(call.info.namespace.as_str(), "" | SYSTEM_NAMESPACE);
-    is_in_process(call)
+    is_in_process_component(call)
         || call.user.is_in("system:masters")
-        || call.user.is_in("system:nodes")
+        || (call.user.is_in("system:nodes") && !is_embedded_user(call))
         || (is_for_cluster && is_component(call))
 }
 
 fn is_component(call: &ApiRequest) -> bool {
+    if is_embedded_user(call) {
+        return false;
+    }
     match service_account_namespace(call) {
         Some(namespace) => namespace == SYSTEM_NAMESPACE,
         None => {
-            is_in_process(call) || (call.user.name.starts_with("system:") && call.user.is_in(AUTHENTICATED))
+            is_in_process_component(call)
+                || (call.user.name.starts_with("system:") && call.user.is_in(AUTHENTICATED))
         }
     }
 }

@@ -37,9 +37,7 @@ fn check_path_and_verb(info: &RequestInfo, kind: &Kind) -> Result<()> {
 }
 
 fn warn_of_orphans(kind: &Kind, options: &DeleteOptions) {
-    if kind.strategy.lifecycle().orphans_by_default
-        && options.propagation.is_none()
-        && options.orphan.is_none()
+    if kind.rules.lifecycle().orphans_by_default && options.propagation.is_none() && options.orphan.is_none()
     {
         let plural = &kind.plural;
         admission_context::warn(format!(
@@ -60,7 +58,7 @@ impl ApiServerState {
             ResourceRequestContext::new(kind, info.object_namespace(), &info.name, call.user.clone());
         subject.subresource.clone_from(&info.subresource);
 
-        if let Some(warning) = kind.strategy.deprecation() {
+        if let Some(warning) = kind.deprecation.as_deref() {
             admission_context::warn(warning.to_owned());
         }
 

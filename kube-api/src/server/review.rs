@@ -14,14 +14,14 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_schema::selector::{FieldRequirement, FieldSelector};
+use kube_api_values::selector::{FieldRequirement, FieldSelector};
 use serde_json::{Map, Value, json};
 
 use super::call::ApiRequest;
 use super::input::parse;
 use super::write::write_options;
 use super::{ApiServerState, respond};
-use crate::policy::auth::{AuthorizationRequest, AuthorizationResult};
+use crate::policy::auth::{Decision, Request};
 use crate::registry::ExpectedBodyKind;
 
 impl ApiServerState {
@@ -75,14 +75,14 @@ impl ApiServerState {
         })
     }
 
-    async fn access_review_status(&self, request: &AuthorizationRequest) -> Value {
-        let verdict = self.authorizer.judge(request).await;
-        let mut status = json!({"allowed": verdict.is_allowed()});
-        if matches!(verdict, AuthorizationResult::Deny(_)) {
+    async fn access_review_status(&self, request: &Request) -> Value {
+        let decision = self.authorizer.authorize(request).await;
+        let mut status = json!({"allowed": decision.is_allowed()});
+        if matches!(decision, Decision::Deny(_)) {
             status["denied"] = true.into();
         }
-        if !verdict.reason().is_empty() {
-            status["reason"] = verdict.reason().into();
+        if !decision.reason().is_empty() {
+            status["reason"] = decision.reason().into();
         }
         status
     }
@@ -114,24 +114,24 @@ struct AccessReview<'r> {
 
 impl AccessReview<'_> {
     /// Validates the review and builds its authorization request. A SelfSubjectAccessReview is about the caller.
-    fn to_authorization_request(&self, caller: &User) -> Result<AuthorizationRequest> {
+    fn to_authorization_request(&self, caller: &User) -> Result<Request> {
         let is_self_review = self.kind.kind == "SelfSubjectAccessReview";
         ExpectedBodyKind::for_kind(self.kind).fail_if_invalid("", self.validate(is_self_review))?;
         let user = if is_self_review { caller.clone() } else { self.reviewed_user() };
         let attribute = |field: &str| text(self.object, &format!("/spec/resourceAttributes/{field}"));
         if self.spec_attributes("resourceAttributes").is_none() {
             let attribute = |field: &str| text(self.object, &format!("/spec/nonResourceAttributes/{field}"));
-            return Ok(AuthorizationRequest::of_path(&user, attribute("verb"), attribute("path")));
+            return Ok(Request::of_path(&user, attribute("verb"), attribute("path")));
         }
         let resource = ["group", "resource", "subresource"].map(attribute);
-        let mut request = AuthorizationRequest::of_resource(
+        let mut request = Request::of_resource(
             &user,
             attribute("verb"),
             resource,
             attribute("namespace"),
             attribute("name"),
         );
-        attribute("version").clone_into(&mut request.attributes.info.version);
+        attribute("version").clone_into(&mut request.info.version);
         request.fields = parse_field_selector(self.object.at("/spec/resourceAttributes/fieldSelector"));
         Ok(request)
     }

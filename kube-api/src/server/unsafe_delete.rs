@@ -9,7 +9,7 @@ use kube_api_schema::gates::BehaviorGate;
 
 use super::ApiServerState;
 use super::call::ApiRequest;
-use crate::policy::auth::{Attributes, AuthorizationRequest};
+use crate::policy::auth::Request;
 use crate::registry::{ResourceRequestContext, WriteResult};
 
 /// The verb that the user needs in addition to `delete`.
@@ -37,7 +37,7 @@ impl ApiServerState {
         );
         let mut info = call.info.clone();
         info.verb = Verb::Http(VERB.to_owned());
-        self.authorize(&AuthorizationRequest::new(Attributes { user: call.user.clone(), info })).await?;
+        self.authorize(&Request::new(call.user.clone(), info)).await?;
         self.registry.delete_unreadable(subject, options.dry_run).await
     }
 }

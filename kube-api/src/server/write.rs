@@ -15,7 +15,7 @@ use kube_api_schema::schema::FieldValidation;
 use super::ApiServerState;
 use super::call::ApiRequest;
 use super::input::{parse, parse_update, patch_type};
-use crate::policy::auth::{Attributes, AuthorizationRequest};
+use crate::policy::auth::Request;
 use crate::registry::{PatchType, ResourceRequestContext, WriteResult};
 
 /// The maximum number of attempts when the object is created or deleted concurrently.
@@ -173,7 +173,7 @@ impl ApiServerState {
     ) -> Result<WriteResult> {
         let options = write_options(call)?;
         let proposal = parse_update(call, &subject.kind.kind, body)?;
-        let creates = subject.kind.strategy.lifecycle().create_on_update;
+        let creates = subject.kind.rules.lifecycle().create_on_update;
         if !creates
             || part != ResourceOrSubresource::MainResource
             || resource_version_precondition(&proposal.object).is_some()
@@ -214,7 +214,7 @@ impl ApiServerState {
             }
             let mut info = call.info.clone();
             info.verb = Verb::Create;
-            self.authorize(&AuthorizationRequest::new(Attributes { user: call.user.clone(), info })).await?;
+            self.authorize(&Request::new(call.user.clone(), info)).await?;
             result = match edit {
                 UpsertBody::Apply(body) => registry.apply_new(subject, body, options).await,
                 UpsertBody::Replace(body) => registry.create(subject, body.clone(), options).await,

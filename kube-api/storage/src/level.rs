@@ -3,14 +3,19 @@
 //! A cluster whose store records no version is at Kubernetes 1.35, which predates this record, so nothing is
 //! written for that version.
 
+use kube_api_http::BuildError;
 use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::Level;
-use kube_api_schema::error::{Error, Result};
+use kube_api_schema::error::Error;
 use kube_store::{PutRequest, RangeRequest, Revision, Store, StoreExt, Swap};
 
 use crate::keys;
 
 const KEY: &str = "/registry/level/version";
+/// The version of a cluster that records none.
+const UNRECORDED: Level = Level::V1_35;
+/// The key that kine writes into every store.
+const HEALTH_KEY: &str = "/registry/health";
 
 /// The Kubernetes version that is recorded in a store.
 #[derive(Debug)]
@@ -23,16 +28,16 @@ pub struct ClusterVersionRecord {
 impl ClusterVersionRecord {
     /// # Errors
     /// Fails if the Kubernetes version recorded in the store is newer than this release supports.
-    pub async fn read(store: &dyn Store) -> Result<Self> {
-        // Check for namespaces before reading the version: another server that bootstraps a cluster records
-        // the version before it creates any namespace.
-        let has_cluster = has_keys_with_prefix(store, "/registry/core/namespaces/".into()).await?;
+    pub async fn read(store: &dyn Store) -> Result<Self, BuildError> {
+        // Check for objects before reading the version: another server that bootstraps a cluster records
+        // the version before it creates any.
+        let has_cluster = has_objects(store).await?;
         let Some(found) = store.get(KEY).await? else {
-            return Ok(Self { level: has_cluster.then(Level::default), revision: 0 });
+            return Ok(Self { level: has_cluster.then_some(UNRECORDED), revision: 0 });
         };
         let text = String::from_utf8_lossy(&found.value);
         let newer = |_| {
-            Error::Unavailable(format!(
+            BuildError::IncompatibleData(format!(
                 "the cluster is at {text}, and this release serves up to {}; nothing was written. Run a newer release",
                 Level::LATEST
             ))
@@ -64,7 +69,7 @@ impl ClusterVersionRecord {
     ///
     /// # Errors
     /// Fails if the new Kubernetes version would no longer serve some of the stored objects.
-    pub async fn check_raise(&self, store: &dyn Store, level: Level) -> Result<()> {
+    pub async fn check_raise(&self, store: &dyn Store, level: Level) -> Result<(), BuildError> {
         match self.level {
             Some(before) if before < level => ensure_no_removed_kinds_in_use(store, before, level).await,
             _ => Ok(()),
@@ -76,8 +81,8 @@ impl ClusterVersionRecord {
     /// # Errors
     /// Fails if stored objects would no longer be served, or if another server has concurrently recorded a
     /// different version.
-    pub async fn raise(&self, store: &dyn Store, level: Level) -> Result<()> {
-        let before = self.level.unwrap_or_default();
+    pub async fn raise(&self, store: &dyn Store, level: Level) -> Result<(), BuildError> {
+        let before = self.level.unwrap_or(UNRECORDED);
         if level <= before {
             return Ok(());
         }
@@ -86,18 +91,21 @@ impl ClusterVersionRecord {
         if matches!(put, Swap::Done(_)) || Self::read(store).await?.level == Some(level) {
             return Ok(());
         }
-        Err(Error::Unavailable(
-            "another server has just changed the level of the cluster: start again".into(),
-        ))
+        let changed = "another server has just changed the level of the cluster: start again";
+        Err(BuildError::Startup(Error::Unavailable(changed.into())))
     }
 }
 
-async fn ensure_no_removed_kinds_in_use(store: &dyn Store, before: Level, level: Level) -> Result<()> {
+async fn ensure_no_removed_kinds_in_use(
+    store: &dyn Store,
+    before: Level,
+    level: Level,
+) -> Result<(), BuildError> {
     for kind in Kinds::at(before).iter() {
         if Kinds::at(level).find_any_version(&kind.group, &kind.plural).is_none()
             && has_keys_with_prefix(store, keys::prefix(kind, "")).await?
         {
-            return Err(Error::Unavailable(format!(
+            return Err(BuildError::IncompatibleData(format!(
                 "{level} has no {} {}, and the cluster has some; it stays at {before}. Start it at that level and delete them first",
                 kind.api_version(),
                 kind.plural
@@ -107,6 +115,12 @@ async fn ensure_no_removed_kinds_in_use(store: &dyn Store, before: Level, level:
     Ok(())
 }
 
-async fn has_keys_with_prefix(store: &dyn Store, prefix: bytes::Bytes) -> Result<bool> {
+/// Whether the store holds any object. A server with only its own kinds has no Namespaces to look for.
+async fn has_objects(store: &dyn Store) -> kube_store::Result<bool> {
+    let found = store.range(RangeRequest::prefix("/registry/").with_limit(2).keys_only()).await?;
+    Ok(found.kvs.iter().any(|kv| kv.key != HEALTH_KEY))
+}
+
+async fn has_keys_with_prefix(store: &dyn Store, prefix: bytes::Bytes) -> kube_store::Result<bool> {
     Ok(!store.range(RangeRequest::prefix(prefix).with_limit(1).keys_only()).await?.kvs.is_empty())
 }

@@ -1,11 +1,13 @@
 //! Looks up built-in objects, such as a conversion webhook's Service, for API version conversions that run in
 //! the background.
+#![expect(missing_docs, reason = "internal")]
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_kinds::lookup::{InProcessWebhook, Lookup};
+use kube_api_schema::Level;
 use kube_api_schema::error::Result;
 use kube_store::{KeyValue, Store, StoreExt};
 use serde_json::Value;
@@ -28,7 +30,7 @@ impl StoreLookup {
 }
 
 fn builtin_kind(group: &str, plural: &str) -> Option<&'static Arc<Kind>> {
-    Kinds::builtin().iter().find(|kind| kind.group == group && kind.plural == plural)
+    Kinds::at(Level::V1_35).iter().find(|kind| kind.group == group && kind.plural == plural)
 }
 
 fn decode_object(kind: &Kind, found: KeyValue) -> Result<Arc<Value>> {

@@ -1,4 +1,5 @@
 //! An object as it was read from the store or the watch cache.
+#![expect(missing_docs, reason = "internal")]
 
 use bytes::Bytes;
 use kube_api_kinds::apply::LiveObject;

@@ -10,7 +10,7 @@ use http::{Method, Request};
 use http_body_util::Full;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, Patch, PatchParams};
-use kube_api::auth::{Attributes, Authorizer, Decision};
+use kube_api::auth::{self, Authorizer, Decision};
 use kube_api::request::Verb;
 use kube_api::{ApiServer, User};
 use kube_store::MemoryStore;
@@ -244,10 +244,10 @@ struct DenyCreateAuthorizer;
 
 #[async_trait::async_trait]
 impl Authorizer for DenyCreateAuthorizer {
-    async fn authorize(&self, attributes: &Attributes) -> Decision {
-        match attributes.info.verb {
-            Verb::Create => Decision::NoOpinion(String::new()),
-            _ => Decision::Allow,
+    async fn authorize(&self, request: &auth::Request) -> Decision {
+        match request.info.verb {
+            Verb::Create => Decision::NoOpinion(Arc::default()),
+            _ => Decision::Allow(Arc::default()),
         }
     }
 }

@@ -75,7 +75,7 @@ async fn decode_memory_limit_rejects_million_containers_in_every_format() {
     ] {
         assert_eq!(admin.call(method, target, media, body).await.code, 413, "{media}");
     }
-    use kube_api::decode::{DecodeError, MediaType, decode};
+    use kube_api_schema::decode::{DecodeError, MediaType, decode};
     assert_eq!(decode(&cbor, MediaType::Cbor), Err(DecodeError::TooLarge));
     let aliases = format!("a: &a {}\nb: {}", "x".repeat(1 << 20), repeated_array("*a", 50));
     let error = decode(aliases.as_bytes(), MediaType::Yaml).unwrap_err().to_string();
@@ -120,5 +120,7 @@ async fn decode_memory_limit_accepts_objects_with_many_small_values() {
     let apply = format!("{THINGS}/t?fieldManager=m");
     assert_eq!(admin.call(Method::PATCH, &apply, "application/apply-patch+yaml", body).await.code, 201);
     let full = repeated_array(r#"{"name":"v12345"}"#, (3 << 20) / 18);
-    assert!(kube_api::decode::decode(full.as_bytes(), kube_api::decode::MediaType::Json).is_ok());
+    assert!(
+        kube_api_schema::decode::decode(full.as_bytes(), kube_api_schema::decode::MediaType::Json).is_ok()
+    );
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kube_api::auth::Authentication;
 use kube_api::encrypt::Encryption;
-use kube_api::{ApiServer, User};
+use kube_api::{ApiServer, Config, User};
 use kube_store::{MemoryStore, StoreExt};
 use serde_json::json;
 
@@ -25,6 +25,7 @@ async fn server_with_keys(store: &Arc<MemoryStore>, keys: &str) -> AdminFixture 
     // Bootstrap token authentication reads Secrets, but the server must start even if it cannot decrypt them.
     let mut authentication = Authentication::default();
     authentication.bootstrap_tokens = true;
+    let server = server.config(Config { require_decryptable: false, ..Config::default() });
     let server = server.encryption(encryption).authentication(authentication).build().await.unwrap();
     AdminFixture { service: server.as_user(User::admin()), server }
 }

@@ -11,7 +11,8 @@ use crate::raw::AdminFixture;
 
 async fn start(store: &Arc<MemoryStore>, last: u8, endpoints: EndpointReconciler) -> AdminFixture {
     let config = Config { advertise_address: [192, 0, 2, last].into(), ..Config::default() };
-    let builder = ApiServer::builder(Arc::clone(store) as _).config(config).endpoint_reconciler(endpoints);
+    let builder = ApiServer::builder(Arc::clone(store) as _)
+        .config(Config { endpoint_reconciler: endpoints, ..config });
     let server = builder.build().await.unwrap();
     AdminFixture { service: server.as_user(User::admin()), server }
 }

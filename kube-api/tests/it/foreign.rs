@@ -13,9 +13,9 @@ const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const KEY: &str = "YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXoxMjM0NTY=";
 const OTHER_KEY: &str = "QUJDREVGR0hJSktMTU5PUFFSU1RVVldYWVoxMjM0NTY=";
 
-/// Returns an API server builder that, like the binaries, requires decryptable data, with these encryption providers for Secrets.
+/// Returns an API server builder with these encryption providers for Secrets.
 async fn builder(store: &Arc<MemoryStore>, providers: &str) -> Builder {
-    let builder = ApiServer::builder(Arc::clone(store) as Arc<dyn kube_store::Store>).require_decryptable();
+    let builder = ApiServer::builder(Arc::clone(store) as Arc<dyn kube_store::Store>);
     if providers.is_empty() {
         return builder;
     }

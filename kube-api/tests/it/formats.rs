@@ -6,7 +6,7 @@ use futures::StreamExt;
 use http::{Method, Request};
 use http_body_util::{BodyExt, BodyStream, Full};
 use kube_api::Config;
-use kube_api::decode::{MediaType, decode};
+use kube_api_schema::decode::{MediaType, decode};
 use serde_json::{Value, json};
 
 use crate::custom::{CRDS, WIDGETS, definition, server_with_widget_crd, widget};
@@ -100,8 +100,8 @@ async fn get_and_list_are_identical_in_every_format() {
 }
 
 #[tokio::test]
-async fn list_items_of_builtin_kinds_omit_their_kind_if_configured() {
-    let config = Config { omit_list_item_kinds: true, cbor: true, ..Config::default() };
+async fn list_items_of_builtin_kinds_omit_their_kind() {
+    let config = Config { cbor: true, ..Config::default() };
     let admin = AdminFixture::with_config(config).await;
     create_config_maps(&admin, 3).await;
     let large = json!({"metadata": {"name": "map-3"}, "data": {"text": "x".repeat(20_000)}});

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use http::Request;
 use http_body_util::Full;
-use kube_api::{ApiServer, Config, Level, User};
+use kube_api::{ApiServer, BuildError, Config, Level, User};
 use kube_store::MemoryStore;
 use serde_json::json;
 
 use crate::raw::{AdminFixture, collect};
 
-async fn start(level: Level, gates: &[(&str, bool)]) -> kube_api::Result<AdminFixture> {
+async fn start(level: Level, gates: &[(&str, bool)]) -> Result<AdminFixture, BuildError> {
     let mut config = Config::default();
     gates.iter().try_for_each(|(name, is_on)| config.feature_gates.set(name, *is_on))?;
     let server = ApiServer::builder(Arc::new(MemoryStore::new())).config(config).level(level).build().await?;
@@ -35,8 +35,9 @@ async fn strict_ip_validation_follows_its_feature_gate() {
 }
 
 #[tokio::test]
-async fn locked_behavior_gate_does_not_fail_the_start() {
-    assert!(start(Level::V1_37, &[("RelaxedServiceNameValidation", false)]).await.is_ok());
+async fn disabling_a_locked_gate_fails_the_start() {
+    let started = start(Level::V1_37, &[("RelaxedServiceNameValidation", false)]).await;
+    assert!(matches!(started, Err(BuildError::InvalidConfig(_))));
 }
 
 #[tokio::test(start_paused = true)]

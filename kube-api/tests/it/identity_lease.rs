@@ -8,7 +8,7 @@ use kube_store::MemoryStore;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::raw::{AdminFixture, admin};
+use crate::raw::AdminFixture;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 /// The name that upstream derives from the host name `one`.
@@ -94,10 +94,9 @@ async fn only_expired_identity_leases_are_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn identity_lease_needs_the_option_and_the_gate() {
+async fn identity_lease_needs_the_gate() {
     let mut config = Config::default();
     config.feature_gates.set("APIServerIdentity", false).unwrap();
-    for admin in [admin().await, start(&Arc::new(MemoryStore::new()), config).await] {
-        assert_eq!(leases(&admin).await.len(), 0);
-    }
+    let admin = start(&Arc::new(MemoryStore::new()), config).await;
+    assert_eq!(leases(&admin).await.len(), 0);
 }

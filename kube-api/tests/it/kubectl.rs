@@ -113,7 +113,7 @@ spec: {selector: {app: web}, ports: [{port: 80}]}
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_common_commands_work_end_to_end() {
     let Some(kubectl) = KubectlFixture::try_start().await else { return };
-    assert!(kubectl.ok("version").await.contains("Server Version: v1.35"));
+    assert!(kubectl.ok("version").await.contains("Server Version: v1.37"));
     assert!(kubectl.ok("api-resources").await.contains("deployments"));
     assert!(kubectl.ok("get --raw /readyz?verbose").await.contains("[+]etcd ok"));
     assert!(kubectl.ok("explain deployment.spec.strategy").await.contains("RollingUpdate"));

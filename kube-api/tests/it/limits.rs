@@ -1,14 +1,17 @@
 //! Impersonation, in-flight limits, and isolation of slow requests.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt, Full, StreamBody};
+use kube_api::auth::AuthorizationMode;
 use kube_api::serve::ClientCertificate;
-use kube_api::{Body, Config};
+use kube_api::{ApiServer, Body, Config, User};
+use kube_store::MemoryStore;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
@@ -47,7 +50,10 @@ async fn external_list(admin: &AdminFixture) -> Response<Body> {
 
 #[tokio::test]
 async fn max_in_flight_counts_request_until_response_is_read() {
-    let admin = AdminFixture::with_config(Config { max_requests_inflight: 2, ..Config::default() }).await;
+    let config = Config { max_requests_inflight: 2, priority_and_fairness: false, ..Config::default() };
+    let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(config);
+    let server = builder.authorization([AuthorizationMode::Rbac]).build().await.unwrap();
+    let admin = AdminFixture { service: server.as_user(User::admin()), server };
     let first = external_list(&admin).await;
     let second = external_list(&admin).await;
     assert_eq!((first.status(), second.status()), (http::StatusCode::OK, http::StatusCode::OK));

@@ -16,7 +16,7 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const HOOKS: &str = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
 const POLICY_PLUGIN: &str = "ValidatingAdmissionPolicy";
 
-async fn start(level: Level, plugin: &str, directory: &Path) -> kube_api::Result<AdminFixture> {
+async fn start(level: Level, plugin: &str, directory: &Path) -> Result<AdminFixture, kube_api::BuildError> {
     let mut config = AdmissionConfig::default();
     config.static_manifests.insert(plugin.to_owned(), directory.to_owned());
     let server = ApiServer::builder(Arc::new(MemoryStore::new()))

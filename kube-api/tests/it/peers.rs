@@ -34,7 +34,7 @@ async fn start(
     let proxies = FrontProxies::new(front.ca_pem(), pki.ca_pem()).unwrap();
     let builder = ApiServer::builder(Arc::clone(store) as Arc<dyn kube_store::Store>)
         .level(Level::V1_36)
-        .kinds(Arc::new(Kinds::configured_at(Level::V1_36, [runtime_config]).unwrap()))
+        .kinds(Arc::new(Kinds::configured(Level::V1_36, [runtime_config]).unwrap()))
         .authorization([Rbac])
         .front_proxies(&proxies, RequestHeaders::default())
         .proxy_client(front.client("proxy", &Subject::new("proxy")).unwrap());

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kube_api::admission::{Admission, AdmissionConfig, AuditAnnotations, Lookup, Operation, Review};
-use kube_api::{ApiServer, Builder, Result, User};
+use kube_api::admission::{Admission, AdmissionConfig, Lookup, Operation, Review};
+use kube_api::{ApiServer, BuildError, Builder, Result, User};
+use kube_api_kinds::admission_context::AuditAnnotations;
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
 
@@ -15,7 +16,7 @@ use crate::webhooks::register_webhooks;
 const NAMESPACE: &str = "/api/v1/namespaces/default";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-async fn build_server(with: impl FnOnce(Builder) -> Builder) -> Result<AdminFixture> {
+async fn build_server(with: impl FnOnce(Builder) -> Builder) -> Result<AdminFixture, BuildError> {
     let server = with(ApiServer::builder(Arc::new(MemoryStore::new()))).build().await?;
     Ok(AdminFixture { service: server.as_user(User::admin()), server })
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt, Full, StreamBody};
+use kube_api::auth::AuthorizationMode;
 use kube_api::serve::ClientCertificate;
 use kube_api::{ApiServer, Body, Config, User};
 use kube_store::MemoryStore;
@@ -23,9 +24,9 @@ const SERVICES: &str = "/api/v1/services";
 async fn server(store: &Arc<MemoryStore>, seats: usize) -> AdminFixture {
     let config =
         Config { max_requests_inflight: seats, max_mutating_requests_inflight: 0, ..Config::default() };
-    let builder = ApiServer::builder(store.clone()).config(config).priority_and_fairness();
-    let server = builder.build().await.unwrap();
-    AdminFixture { service: server.as_user(User::admin()), server }
+    let builder = ApiServer::builder(store.clone()).config(config);
+    let server = builder.authorization([AuthorizationMode::Rbac]).build().await.unwrap();
+    AdminFixture { service: server.as_component(User::admin()), server }
 }
 
 /// Sends a GET as an external client with the kube-proxy certificate.

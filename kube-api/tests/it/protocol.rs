@@ -84,7 +84,7 @@ async fn watch_events_are_batched_for_many_watchers() {
     let admin = server_with_config_map().await;
     let request = || http::Request::get(format!("{MAPS}?watch=1")).body("".into()).unwrap();
     let watches = join_all((0..500).map(|_| admin.send(request()))).await;
-    let read = watches.into_iter().map(async |mut watch| {
+    let read = watches.into_iter().map(|mut watch| async move {
         let mut times = std::collections::BTreeSet::new();
         for n in 1..=30 {
             let event = watch.frame().await.unwrap().unwrap().into_data().unwrap();

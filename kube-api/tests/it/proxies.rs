@@ -1,7 +1,6 @@
 //! Requests that the server proxies to pods. The connector returns in-memory pipes, so no sockets are opened.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
@@ -11,7 +10,7 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use kube_api::node::{Connection, NodeAddress, NodeConnector};
+use kube_api::node::{Connection, NodeConnector, Target};
 use kube_api::{ApiServer, AsUser, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
@@ -66,11 +65,8 @@ async fn fake_pod(mut request: Request<Incoming>) -> Result<Response<Full<Bytes>
 
 #[async_trait]
 impl NodeConnector for FakePodConnector {
-    async fn connect(&self, _: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
-        Ok(Box::new(serve_in_memory(fake_pod)))
-    }
-
-    async fn dial(&self, address: SocketAddr, tls: bool) -> std::io::Result<Box<dyn Connection>> {
+    async fn connect(&self, target: Target) -> std::io::Result<Box<dyn Connection>> {
+        let Target::Address { address, tls } = target else { return Ok(Box::new(serve_in_memory(fake_pod))) };
         self.0.lock().unwrap().push((address.to_string(), tls));
         if address.port() == 1 {
             return Err(std::io::Error::other("connection refused"));

@@ -53,7 +53,9 @@ impl AdminFixture {
     }
 
     /// Starts a server on an existing store.
-    pub(crate) async fn with_store(store: Arc<MemoryStore>, config: Config) -> Self {
+    pub(crate) async fn with_store(store: Arc<MemoryStore>, mut config: Config) -> Self {
+        // A renewal of the Lease would move the store's revision at any time.
+        config.feature_gates.set("APIServerIdentity", false).unwrap();
         let server = ApiServer::builder(store).config(config).build().await.unwrap();
         Self { service: server.as_user(User::admin()), server }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use http::Request;
 use http_body_util::Full;
 use kube_api::auth::{AuthorizationFile, RequestHeaders};
+use kube_api::internal::BuilderExt;
 use kube_api::pki::Pki;
 use kube_api::serve::{ServeConfig, TlsFiles};
 use kube_api::{ApiServer, Clock, User};

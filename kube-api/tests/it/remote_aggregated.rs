@@ -2,7 +2,6 @@
 //! so no sockets are opened.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,7 +15,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use kube_api::node::{Connection, NodeAddress, NodeConnector};
+use kube_api::node::{Connection, NodeConnector, Target};
 use kube_api::pki::{Pki, Subject};
 use kube_api::serve::{ClientCertificate, tls_config};
 use kube_api::{ApiServer, Body, Clock, User};
@@ -41,11 +40,8 @@ struct FakeAggregatedServer {
 
 #[async_trait]
 impl NodeConnector for FakeAggregatedServer {
-    async fn connect(&self, _: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
-        Err(std::io::Error::other("there is no agent"))
-    }
-
-    async fn dial(&self, _: SocketAddr, _: bool) -> std::io::Result<Box<dyn Connection>> {
+    async fn connect(&self, target: Target) -> std::io::Result<Box<dyn Connection>> {
+        let Target::Address { .. } = target else { return Err(target.unsupported()) };
         let (client_io, server_io) = duplex(64 * 1024);
         let tls = tokio_rustls::TlsAcceptor::from(Arc::clone(&self.tls));
         let requested_paths = Arc::clone(&self.requested_paths);

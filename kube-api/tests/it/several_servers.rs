@@ -109,7 +109,7 @@ async fn restart_lists_rbac_resources_once_and_writes_none() {
     let store = Arc::new(MemoryStore::new());
     let start = async || {
         let builder = ApiServer::builder(Arc::clone(&store) as _).authorization([AuthorizationMode::Rbac]);
-        let server = builder.priority_and_fairness().build().await.unwrap();
+        let server = builder.build().await.unwrap();
         AdminFixture { service: server.as_user(User::admin()), server }
     };
     drop(start().await);

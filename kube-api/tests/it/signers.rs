@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::Request;
 use http_body_util::Full;
-use kube_api::auth::{Attributes, Authorizer, Decision};
+use kube_api::auth::{self, Authorizer, Decision};
 use kube_api::{ApiServer, User};
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
@@ -23,12 +23,12 @@ struct CsrApprovalAuthorizer;
 
 #[async_trait]
 impl Authorizer for CsrApprovalAuthorizer {
-    async fn authorize(&self, attributes: &Attributes) -> Decision {
-        let info = &attributes.info;
-        if info.resource != "signers" || (attributes.user.name == "alice" && info.name == "a.b/*") {
-            return Decision::Allow;
+    async fn authorize(&self, request: &auth::Request) -> Decision {
+        let info = &request.info;
+        if info.resource != "signers" || (request.user.name == "alice" && info.name == "a.b/*") {
+            return Decision::Allow(Arc::default());
         }
-        Decision::NoOpinion(String::new())
+        Decision::NoOpinion(Arc::default())
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kube_api::auth::AuthorizationMode::Rbac;
+use kube_api::internal::BuilderExt;
 use kube_api::{ApiServer, Level};
 use kube_store::MemoryStore;
 

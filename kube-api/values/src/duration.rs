@@ -41,21 +41,21 @@ pub fn parse(text: &str) -> Result<SignedDuration, DurationError> {
     nanos.map(SignedDuration::from_nanos).ok_or(DurationError::Invalid)
 }
 
-/// Parses the value of a flag or of a configuration field. Besides Go's syntax it accepts `PT5M` and
-/// `5 minutes`, as released versions do.
+/// Parses a duration in a stored record, or in a file that a cluster stores. Besides Go's syntax it accepts `PT5M` and
+/// `5 minutes`, which these may hold. Flags use [`parse`].
 ///
 /// # Errors
 /// Returns [`DurationError::Invalid`] for any other text.
-pub fn parse_setting(text: &str) -> Result<SignedDuration, DurationError> {
+pub fn parse_stored(text: &str) -> Result<SignedDuration, DurationError> {
     parse(text).or_else(|error| text.parse().map_err(|_| error))
 }
 
-/// Parses a setting that must not be negative.
+/// Parses a duration that must not be negative.
 ///
 /// # Errors
-/// Fails like [`parse_setting`], or with [`DurationError::Negative`].
+/// Fails like [`parse`], or with [`DurationError::Negative`].
 pub fn parse_unsigned(text: &str) -> Result<Duration, DurationError> {
-    parse_setting(text)?.try_into().map_err(|_| DurationError::Negative)
+    parse(text)?.try_into().map_err(|_| DurationError::Negative)
 }
 
 /// Formats a duration as `time.Duration.String` does: `1h0m0s`, `1m30s`, `500ms` or `0s`.
@@ -75,13 +75,13 @@ pub fn format(duration: SignedDuration) -> String {
     }
 }
 
-/// Deserializes a configuration field with [`parse_setting`], for `#[serde(with = "duration")]`.
+/// Deserializes a stored field with [`parse_stored`], for `#[serde(with = "duration")]`.
 ///
 /// # Errors
 /// Fails if the value is not a string, or not a duration.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SignedDuration, D::Error> {
     let text = String::deserialize(deserializer)?;
-    parse_setting(&text)
+    parse_stored(&text)
         .map_err(|error| serde::de::Error::custom(format!("invalid duration {text:?}: {error}")))
 }
 
@@ -169,10 +169,13 @@ mod tests {
     }
 
     #[test]
-    fn duration_settings_accept_zero_and_released_spellings() {
-        for (text, seconds) in [("0", 0), (".5m", 30), ("PT5M", 300), ("5 minutes", 300)] {
-            assert_eq!(parse_unsigned(text), Ok(Duration::from_secs(seconds)), "{text}");
+    fn only_stored_durations_accept_other_syntax_than_go() {
+        for text in ["PT5M", "5 minutes"] {
+            assert_eq!(parse_stored(text), Ok(SignedDuration::from_mins(5)), "{text}");
+            assert_eq!(parse_unsigned(text), Err(DurationError::Invalid), "{text}");
         }
+        assert_eq!(parse_unsigned("0"), Ok(Duration::ZERO));
+        assert_eq!(parse_unsigned(".5m"), Ok(Duration::from_secs(30)));
         assert_eq!(parse_unsigned("-1s"), Err(DurationError::Negative));
         assert_eq!(parse_unsigned("5"), Err(DurationError::Invalid));
     }

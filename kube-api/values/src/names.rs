@@ -40,7 +40,6 @@ impl NameRule {
 }
 
 /// The maximum length of a name in a URL. Upstream has none; this one lets a fully escaped name fit into a URL.
-#[doc(hidden)]
 pub const MAX_PATH_SEGMENT_BYTES: usize = 4096;
 
 /// Adds errors for names that upstream accepts but this server's URLs cannot address. Such an object could

@@ -45,13 +45,11 @@ pub enum QuantityError {
 
 impl Quantity {
     /// Creates a quantity from milli-units, in decimal format.
-    #[doc(hidden)]
     pub fn from_millis(millis: i64) -> Self {
         Self { nanos: i128::from(millis) * (NANO / 1000), format: QuantityFormat::Decimal }
     }
 
     /// Returns the same value, serialized with binary suffixes such as `Mi`.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_binary_format(self) -> Self {
         Self { format: QuantityFormat::Binary, ..self }
@@ -149,7 +147,6 @@ impl FromStr for Quantity {
 
 /// Parses a quantity into units of 10⁻⁹. Saturates at `±i128::MAX`, whereas [`Quantity`] is capped at
 /// `i64::MAX` whole units.
-#[doc(hidden)]
 pub fn parse_nanos(text: &str) -> Option<i128> {
     parse(text).ok().map(|(nanos, _)| nanos)
 }

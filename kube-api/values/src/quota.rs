@@ -10,7 +10,6 @@ use serde_json::Value;
 use crate::quantity::Quantity;
 use crate::totals::{Amounts, held};
 
-#[doc(hidden)]
 pub use extended::{ExtendedResourceClasses, may_be_extended_resource, pod_of_extended_claim};
 pub use scope::is_about;
 

@@ -15,10 +15,10 @@ use crate::values::value::Value;
 
 pub(crate) type EvalResult<'d> = Result<Value<'d>, Failure>;
 /// The value of a key, if it is present, or the reason why it cannot be read.
-type Lookup<'d> = Result<Option<Value<'d>>, String>;
+type Lookup<'d> = Result<Option<Value<'d>>, Failure>;
 
 pub(crate) fn no_overload() -> Failure {
-    Failure::Error("no such overload".to_owned())
+    Failure::NoSuchOverload
 }
 
 impl<'d> Scope<'d> {
@@ -39,7 +39,7 @@ impl<'d> Scope<'d> {
 
 /// Evaluates an expression without variables.
 pub(crate) fn evaluate_constant(expr: &Expr) -> EvalResult<'static> {
-    static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(Environment::new);
+    static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| Environment::new().lenient());
     let mut budget = MAX_COST;
     Evaluator::new(&mut Scope::new(&ENVIRONMENT, Vec::new()), &mut budget).eval(expr)
 }
@@ -84,7 +84,7 @@ impl<'d> Evaluator<'d, '_> {
             }
             None => {
                 *self.budget = 0;
-                Err(Failure::TooDear)
+                Err(Failure::CostLimitExceeded)
             }
         }
     }
@@ -164,8 +164,8 @@ impl<'d> Evaluator<'d, '_> {
                 Err(Failure::Error(format!("composited variable {name:?} fails to compile: {error}")))
             }
             Ok(program) => match self.eval_program(program) {
-                Err(Failure::Error(text)) => {
-                    Err(Failure::Error(format!("composited variable {name:?} fails to evaluate: {text}")))
+                Err(failure @ (Failure::Error(_) | Failure::NoSuchOverload)) => {
+                    Err(Failure::Error(format!("composited variable {name:?} fails to evaluate: {failure}")))
                 }
                 Err(failure) => return Err(failure),
                 Ok(value) => Ok(value),
@@ -180,7 +180,7 @@ impl<'d> Evaluator<'d, '_> {
     fn eval_program(&mut self, program: &Program) -> EvalResult<'d> {
         // Evaluate a long chain of dependencies iteratively, to avoid deep recursion.
         for needed in program.dependencies.iter().filter(|_| program.depth > MAX_DEPTH) {
-            if let Err(failure @ (Failure::TooDear | Failure::Unanswered(_))) =
+            if let Err(failure @ (Failure::CostLimitExceeded | Failure::NeedsAuthorization(_))) =
                 self.eval_composited_variable(*needed)
             {
                 return Err(failure);
@@ -276,7 +276,9 @@ impl<'d> Evaluator<'d, '_> {
                 Ok(Value::Bool(value)) if value == decisive => return Ok(Value::Bool(decisive)),
                 Ok(Value::Bool(_)) => {}
                 Ok(_) => _ = first_error.get_or_insert_with(no_overload),
-                Err(failure @ (Failure::TooDear | Failure::Unanswered(_))) => return Err(failure),
+                Err(failure @ (Failure::CostLimitExceeded | Failure::NeedsAuthorization(_))) => {
+                    return Err(failure);
+                }
                 Err(error) => _ = first_error.get_or_insert(error),
             }
         }

@@ -28,8 +28,8 @@ impl<'d> Scope<'d> {
 
     /// Provides the decisions for the expressions' authorizer checks.
     #[must_use]
-    pub fn with_rulings(self, rulings: &'d AuthorizerDecisions) -> Self {
-        Self { decisions: Some(rulings), ..self }
+    pub fn with_decisions(self, decisions: &'d AuthorizerDecisions) -> Self {
+        Self { decisions: Some(decisions), ..self }
     }
 
     pub(crate) fn authorization_decision(

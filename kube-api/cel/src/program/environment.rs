@@ -33,9 +33,9 @@ pub struct Environment {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Strictness {
     /// Accepts more than upstream. A type that is not known at once stays `dyn`.
-    #[default]
     Lenient,
     /// Gives upstream's verdict on a new expression.
+    #[default]
     Strict,
 }
 
@@ -66,7 +66,9 @@ pub struct Program {
 }
 
 impl Environment {
-    /// Creates an environment without variables.
+    /// Creates an environment without variables. It refuses what an API server refuses in a new expression: lists and
+    /// maps of mixed types, format strings that do not fit their arguments, constants that fail to convert, and
+    /// overloads and macros that the server lacks there.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -85,29 +87,29 @@ impl Environment {
         Self { patches_enabled: true, ..self }
     }
 
-    /// Refuses what an API server refuses in a new expression: lists and maps of mixed types, format strings that do
-    /// not fit their arguments, constants that fail to convert, and overloads and macros that it lacks there.
+    /// Accepts more than an API server accepts in a new expression. Use it for stored expressions, which have to keep
+    /// working under rules that came after them.
     ///
     /// ```
     /// use kube_api_cel::Environment;
     ///
     /// let expression = "'%d'.format(['one']) != ''";
-    /// assert!(Environment::new().compile(expression).is_ok());
-    /// assert!(Environment::new().with_strict_checks().compile(expression).is_err());
+    /// assert!(Environment::new().compile(expression).is_err());
+    /// assert!(Environment::new().lenient().compile(expression).is_ok());
     /// ```
     #[must_use]
-    pub fn with_strict_checks(self) -> Self {
-        Self { strictness: Strictness::Strict, ..self }
+    pub fn lenient(self) -> Self {
+        Self { strictness: Strictness::Lenient, ..self }
     }
 
-    /// Keeps `cel.bind` available under [strict checks](Self::with_strict_checks).
+    /// Makes `cel.bind` available in an environment that is not [lenient](Self::lenient).
     #[must_use]
     pub fn with_bindings(self) -> Self {
         Self { bindings_enabled: true, ..self }
     }
 
-    /// Takes over another environment's composited variables, for type checking only.
-    #[doc(hidden)]
+    /// Takes over another environment's composited variables, to type-check expressions that use them. Do not evaluate
+    /// in the result, since their programs refer to the other environment's variables.
     #[must_use]
     pub fn with_definitions_of(self, other: &Self) -> Self {
         Self { definitions: other.definitions.clone(), ..self }

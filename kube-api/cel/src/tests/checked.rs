@@ -8,6 +8,10 @@ use crate::program::environment::Strictness;
 use crate::{Environment, Scope, Type, Value};
 
 fn environment() -> Environment {
+    strict_environment().lenient()
+}
+
+fn strict_environment() -> Environment {
     let schema = json!({"type": "object", "properties": {
         "n": {"type": "integer"},
         "s": {"type": "string", "maxLength": 10},
@@ -94,7 +98,7 @@ fn every_function_has_type_signatures() {
 
 #[test]
 fn checker_widens_to_most_general_type() {
-    for environment in [environment(), environment().with_strict_checks()] {
+    for environment in [environment(), strict_environment()] {
         for (expression, expected) in [
             ("true ? null : any.x", "dyn"),
             ("true ? 1 : any", "dyn"),
@@ -135,13 +139,13 @@ fn strict_checks_refuse_what_lenient_ones_accept() {
         ("jsonpatch.escapeKey('a')", "undeclared reference to 'jsonpatch' (in container '')"),
     ] {
         assert!(environment().compile(expression).is_ok(), "{expression}");
-        assert_eq!(environment().with_strict_checks().compile(expression).unwrap_err().message(), expected);
+        assert_eq!(strict_environment().compile(expression).unwrap_err().message(), expected);
     }
 }
 
 #[test]
 fn composited_variables_are_an_object() {
-    let mut environment = Environment::new().with_strict_checks();
+    let mut environment = Environment::new();
     environment.define("one", "1").unwrap();
     environment.define("fails", "1 / 0").unwrap();
     let evaluate = |expression| {
@@ -158,7 +162,7 @@ fn composited_variables_are_an_object() {
 
 #[test]
 fn sum_of_empty_list_has_type_of_its_elements() {
-    let environment = Environment::new();
+    let environment = Environment::new().lenient();
     let program = environment.compile("[1.5].filter(x, false).sum() + 1.0 == 1.0").unwrap();
     assert!(matches!(
         Scope::new(&environment, Vec::new()).evaluate(&program, &mut 100),
@@ -201,7 +205,7 @@ fn reserved_word_field_resolves_with_or_without_escaping() {
         json!({"type": "object", "properties": {"namespace": {"type": "string"}, "if": {"type": "string"}}});
     let of = Type::of_schema(&schema, false).unwrap();
     let data = json!({"namespace": "n"});
-    let environment = Environment::new().with("self", of.clone());
+    let environment = Environment::new().lenient().with("self", of.clone());
     let program =
         environment.compile("self.namespace == self.__namespace__ && has(self.namespace) && !has(self.if)");
     let mut scope = Scope::new(&environment, vec![Value::typed(&data, &of)]);
@@ -223,7 +227,7 @@ fn runtime_cost_limit_accepts_data_near_upstream_limit() {
     let name = |at| format!("some-name-{at}.example.com");
     let objects = |count| (0..count).map(|at| json!({"name": name(at), "port": at})).collect();
     let names = |count| (0..count).map(name).collect();
-    let environment = Environment::new().with("self", Type::dynamic());
+    let environment = Environment::new().lenient().with("self", Type::dynamic());
     for (expression, data) in [
         ("self.all(a, self.exists_one(b, a.name == b.name))", objects(375)),
         ("self.all(a, self.filter(b, a.port == b.port).size() == 1)", objects(437)),

@@ -16,7 +16,8 @@ fn object() -> Json {
 
 #[test]
 fn expressions_read_schemaless_json_objects() {
-    let environment = Environment::new().with("object", Type::dynamic()).with("oldObject", Type::dynamic());
+    let environment =
+        Environment::new().lenient().with("object", Type::dynamic()).with("oldObject", Type::dynamic());
     let object = object();
     for (expression, expected) in [
         ("object.metadata.name == 'web' && object.metadata.labels['a/b'] == 'c'", "true"),
@@ -72,7 +73,7 @@ fn schema_determines_cel_types_of_json_values() {
         "a-b.c": 7, "port": "80%", "tags": ["b", "a"], "rows": [{"k": "x", "v": 1}, {"k": "y", "v": 2}], "any": {"x": 1},
     });
     let ty = Type::of_schema(&schema, true).unwrap();
-    let environment = Environment::new().with("self", ty.clone());
+    let environment = Environment::new().lenient().with("self", ty.clone());
     for expression in [
         "self.when == timestamp('2026-01-01T00:00:00Z') && self.when == self.day && self.span == duration('1h30m')",
         "self.raw == b'hi' && self.ratio == 2.0 && self.__namespace__ == 'n' && self.a__dash__b__dot__c == 7",
@@ -90,7 +91,7 @@ fn schema_determines_cel_types_of_json_values() {
 
 #[test]
 fn composited_variables_are_evaluated_lazily_and_once() {
-    let mut environment = Environment::new().with("object", Type::dynamic());
+    let mut environment = Environment::new().lenient().with("object", Type::dynamic());
     environment.define("n", "object.spec.replicas").unwrap();
     environment.define("odd", "variables.n % 2 == 1").unwrap();
     environment.define("broken", "object.nothing.there").unwrap();
@@ -129,6 +130,7 @@ fn composited_variables_are_evaluated_lazily_and_once() {
 #[test]
 fn authorizer_checks_suspend_evaluation_and_are_limited_to_two() {
     let environment = Environment::new()
+        .lenient()
         .with("authorizer", Type::authorizer())
         .with("authorizer.requestResource", Type::resource_check());
     let resource =
@@ -143,8 +145,8 @@ fn authorizer_checks_suspend_evaluation_and_are_limited_to_two() {
     let mut checks = Vec::new();
     let outcome = loop {
         let mut budget = 10 * MAX_COST;
-        match Scope::new(&environment, values()).with_rulings(&decisions).evaluate(&program, &mut budget) {
-            Err(Failure::Unanswered(check)) => {
+        match Scope::new(&environment, values()).with_decisions(&decisions).evaluate(&program, &mut budget) {
+            Err(Failure::NeedsAuthorization(check)) => {
                 let allowed = check.subresource.is_empty();
                 decisions.insert((*check).clone(), AuthorizerDecision::new(allowed, "why not").into());
                 checks.push(check);
@@ -152,14 +154,18 @@ fn authorizer_checks_suspend_evaluation_and_are_limited_to_two() {
             outcome => break outcome,
         }
     };
-    assert_eq!(outcome.unwrap_err(), Failure::TooDear, "two questions are what an expression may ask");
+    assert_eq!(
+        outcome.unwrap_err(),
+        Failure::CostLimitExceeded,
+        "two questions are what an expression may ask"
+    );
     assert_eq!((checks[0].group.as_str(), checks[0].verb.as_str()), ("apps", "create"));
     assert_eq!((checks[1].resource.as_str(), checks[1].subresource.as_str()), ("pods", "exec"));
 }
 
 #[test]
 fn struct_literals_convert_to_json() {
-    let environment = Environment::new().with("object", Type::dynamic()).with_patches();
+    let environment = Environment::new().lenient().with("object", Type::dynamic()).with_patches();
     let object = object();
     let make = |expression: &str| {
         let program = environment.compile(expression).unwrap_or_else(|error| panic!("{error}"));
@@ -177,7 +183,7 @@ fn struct_literals_convert_to_json() {
 
 #[test]
 fn json_patch_with_mistyped_field_fails_when_built() {
-    let environment = Environment::new().with_patches();
+    let environment = Environment::new().lenient().with_patches();
     let evaluate = |expression: &str| {
         let program = environment.compile(expression).unwrap();
         Scope::new(&environment, Vec::new()).evaluate(&program, &mut MAX_COST.clone()).map(drop)

@@ -8,7 +8,7 @@ use super::*;
 
 /// Evaluates an expression and returns `true`, `false`, the type name of any other result, or the error message.
 fn eval_to_string(expression: &str) -> String {
-    let environment = Environment::new().with("data", Type::dynamic());
+    let environment = Environment::new().lenient().with("data", Type::dynamic());
     let program = match environment.parse(expression) {
         Ok(program) => program,
         Err(error) => return format!("compilation failed: {}", error.message()),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use kube_api_values::regexp::Regex;
 
+use crate::error::Failure;
 use crate::scalars::authorizer::{AuthorizerBuilderStage, AuthorizerCheck, AuthorizerDecision};
 use crate::scalars::named_format::NamedFormat;
 use crate::scalars::semver::SemanticVersion;
@@ -226,10 +227,10 @@ impl<'d> Value<'d> {
     }
 
     /// Looks up a map key, struct field or list index; `None` if it is absent.
-    pub(crate) fn lookup(&self, key: &Self) -> Result<Option<Self>, String> {
+    pub(crate) fn lookup(&self, key: &Self) -> Result<Option<Self>, Failure> {
         match (self, key) {
             (Self::Fields(fields), Self::Text(key)) => Ok(fields.get(key)),
-            (Self::Foreign(object, place), Self::Text(key)) => object.get(place, key),
+            (Self::Foreign(object, place), Self::Text(key)) => object.get(place, key).map_err(Failure::Error),
             (Self::Fields(_) | Self::Foreign(..), _) => Ok(None),
             (Self::Map(entries), key) => {
                 Ok(entries.iter().find(|(other, _)| other.equals(key)).map(|(_, value)| value.clone()))
@@ -239,7 +240,7 @@ impl<'d> Value<'d> {
             (Self::Struct(object), Self::Text(key)) => {
                 Ok(object.fields.iter().find(|(name, _)| **name == **key).map(|(_, value)| value.clone()))
             }
-            _ => Err("no such overload".to_owned()),
+            _ => Err(Failure::NoSuchOverload),
         }
     }
 
@@ -262,7 +263,8 @@ impl<'d> Value<'d> {
                 let Some(keys) = self.elements() else { return Ok(None) };
                 let mut pairs = Vec::with_capacity(keys.len());
                 for key in keys {
-                    let value = self.lookup(&key)?.unwrap_or(Self::Null);
+                    let value =
+                        self.lookup(&key).map_err(|failure| failure.to_string())?.unwrap_or(Self::Null);
                     pairs.push((key, value));
                 }
                 pairs

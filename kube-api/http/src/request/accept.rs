@@ -1,4 +1,5 @@
 //! Content negotiation with the `Accept` and `Accept-Encoding` headers.
+#![expect(missing_docs, reason = "internal")]
 
 use http::header::{ACCEPT, ACCEPT_ENCODING, USER_AGENT};
 use http::request::Parts;
@@ -10,7 +11,6 @@ use crate::format::ResponseFormat;
 
 /// The representation of objects in a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-#[doc(hidden)]
 pub enum ObjectRepresentation {
     /// The full object.
     #[default]
@@ -23,39 +23,28 @@ pub enum ObjectRepresentation {
 
 /// The negotiated representation, format and compression of a response.
 #[derive(Debug, Clone, Copy, Default)]
-#[doc(hidden)]
 pub struct NegotiatedEncoding {
-    #[doc(hidden)]
     pub form: ObjectRepresentation,
-    #[doc(hidden)]
     pub format: ResponseFormat,
-    #[doc(hidden)]
     pub gzip: bool,
     /// Whether the client requested a Table or metadata as `meta.k8s.io/v1beta1`.
-    #[doc(hidden)]
     pub beta: bool,
     /// Whether JSON is indented. The caller sets this from [`wants_pretty`].
-    #[doc(hidden)]
     pub pretty: bool,
 }
 
 /// The formats and representations that an endpoint supports besides JSON and YAML.
 #[derive(Debug, Clone, Copy, Default)]
-#[doc(hidden)]
 pub struct SupportedEncodings {
     /// Whether full objects are available as protobuf, which is true only for built-in kinds.
-    #[doc(hidden)]
     pub protobuf: bool,
-    #[doc(hidden)]
     pub cbor: bool,
     /// Whether the Table and `PartialObjectMetadata` representations are available.
-    #[doc(hidden)]
     pub table_and_metadata: bool,
 }
 
 impl SupportedEncodings {
     /// Returns the supported formats for documents that are not resource objects, such as discovery and errors.
-    #[doc(hidden)]
     pub fn for_documents(cbor: bool) -> Self {
         Self { protobuf: true, cbor, table_and_metadata: false }
     }
@@ -73,7 +62,6 @@ impl SupportedEncodings {
     }
 
     /// Returns the supported media types, as listed in error messages.
-    #[doc(hidden)]
     pub fn media_types(self) -> String {
         let offered = |format: &ResponseFormat| match format {
             ResponseFormat::Json | ResponseFormat::Yaml => true,
@@ -88,7 +76,6 @@ impl SupportedEncodings {
 
 impl NegotiatedEncoding {
     /// Selects the supported media type that the client prefers most, by quality value.
-    #[doc(hidden)]
     pub fn parse(headers: &HeaderMap, supported: SupportedEncodings) -> Result<Self> {
         let gzip = accepts_gzip(headers);
         let ranges = sort_by_preference(values(headers, ACCEPT));
@@ -105,7 +92,6 @@ impl NegotiatedEncoding {
 }
 
 /// Returns the format of an error response for this `Accept` header. Returns `None` if no format is acceptable.
-#[doc(hidden)]
 pub fn error_format(accept: Option<&HeaderValue>, cbor: bool) -> Option<ResponseFormat> {
     let lines = accept.and_then(|line| line.to_str().ok()).into_iter();
     let ranges = sort_by_preference(lines.flat_map(items));
@@ -114,7 +100,6 @@ pub fn error_format(accept: Option<&HeaderValue>, cbor: bool) -> Option<Response
 }
 
 /// Returns whether JSON is indented for this request: on demand, and by default for curl, Wget and browsers.
-#[doc(hidden)]
 pub fn wants_pretty(request: &Parts) -> bool {
     let header = |name| request.headers.get(name).map_or(&[][..], HeaderValue::as_bytes);
     if header(ACCEPT).ends_with(b"pretty=1") {
@@ -140,13 +125,11 @@ fn sort_by_preference<'h>(values: impl Iterator<Item = &'h str>) -> Vec<&'h str>
 }
 
 /// Returns whether the client accepts a gzip-compressed response.
-#[doc(hidden)]
 pub fn accepts_gzip(headers: &HeaderMap) -> bool {
     values(headers, ACCEPT_ENCODING).any(|e| e.trim().split(';').next() == Some("gzip"))
 }
 
 /// Returns the index of the media type that the client prefers, or `None` if it accepts none of them.
-#[doc(hidden)]
 pub fn preferred_media_type(headers: &HeaderMap, types: &[&str]) -> Option<usize> {
     let ranges = sort_by_preference(values(headers, ACCEPT));
     if ranges.is_empty() {

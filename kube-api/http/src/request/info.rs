@@ -2,7 +2,7 @@
 
 use http::Method;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::names::MAX_PATH_SEGMENT_BYTES;
+use kube_api_values::names::MAX_PATH_SEGMENT_BYTES;
 use kube_api_values::url;
 
 use super::query::QueryParams;
@@ -151,7 +151,6 @@ impl RequestInfo {
     }
 
     /// Returns the namespace of the requested objects. Empty for a Namespace object, which is cluster-scoped.
-    #[doc(hidden)]
     pub fn object_namespace(&self) -> &str {
         if self.group.is_empty() && self.resource == "namespaces" { "" } else { &self.namespace }
     }

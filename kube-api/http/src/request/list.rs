@@ -1,10 +1,11 @@
 //! Parses the options of list, watch and deletecollection requests.
+#![expect(missing_docs, reason = "internal")]
 
 use std::time::Duration;
 
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
-use kube_api_schema::selector::{FieldSelector, LabelSelector};
+use kube_api_values::selector::{FieldSelector, LabelSelector};
 use kube_store::Revision;
 
 use super::query::{QueryParams, ensure_valid_options};
@@ -13,7 +14,6 @@ const VERSION_MATCH_PARAM: &str = "resourceVersionMatch";
 
 /// The consistency that a list requires, from `resourceVersion` and `resourceVersionMatch`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum ResourceVersionMatch {
     /// The most recent revision (a consistent read).
     Latest,
@@ -27,28 +27,18 @@ pub enum ResourceVersionMatch {
 
 /// The query parameters of a list, watch or deletecollection request.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct ListOptions {
-    #[doc(hidden)]
     pub labels: LabelSelector,
-    #[doc(hidden)]
     pub fields: FieldSelector,
-    #[doc(hidden)]
     pub version: ResourceVersionMatch,
-    #[doc(hidden)]
     pub limit: usize,
-    #[doc(hidden)]
     pub continue_token: String,
-    #[doc(hidden)]
     pub timeout: Option<Duration>,
-    #[doc(hidden)]
     pub bookmarks: bool,
-    #[doc(hidden)]
     pub send_initial: Option<bool>,
 }
 
 impl ListOptions {
-    #[doc(hidden)]
     pub fn parse(query: &QueryParams<'_>, watch: bool) -> Result<Self> {
         ensure_valid_options("ListOptions", validate_list_options(query, watch))?;
         let limit = usize::try_from(query.number("limit")?.unwrap_or(0)).unwrap_or(0);

@@ -11,14 +11,10 @@ mod tests;
 
 pub use info::{RequestInfo, Verb};
 
-#[doc(hidden)]
 pub use accept::{
     NegotiatedEncoding, ObjectRepresentation, SupportedEncodings, accepts_gzip, error_format,
     preferred_media_type, wants_pretty,
 };
-#[doc(hidden)]
 pub use list::{ListOptions, ResourceVersionMatch};
-#[doc(hidden)]
 pub use query::QueryParams;
-#[doc(hidden)]
 pub use write::{DeleteOptions, WriteOptions};

@@ -1,4 +1,5 @@
 //! Parses URL query parameters.
+#![expect(missing_docs, reason = "internal")]
 
 use std::borrow::Cow;
 use std::num::{IntErrorKind, ParseIntError};
@@ -11,11 +12,9 @@ use kube_store::Revision;
 
 /// The percent-decoded query parameters of a URL.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct QueryParams<'q>(Vec<(Cow<'q, str>, String)>);
 
 impl<'q> QueryParams<'q> {
-    #[doc(hidden)]
     pub fn parse(query: &'q str) -> Self {
         let pair = |part: &'q str| {
             let (key, value) = part.split_once('=').unwrap_or((part, ""));
@@ -24,29 +23,24 @@ impl<'q> QueryParams<'q> {
         Self(query.split('&').filter(|p| !p.is_empty()).filter_map(pair).collect())
     }
 
-    #[doc(hidden)]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
-    #[doc(hidden)]
     pub fn all<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s str> {
         self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
-    #[doc(hidden)]
     pub fn text(&self, name: &str) -> &str {
         self.get(name).unwrap_or_default()
     }
 
     /// Reads a boolean parameter as upstream does: true if present, unless it is `false` or `0`.
-    #[doc(hidden)]
     pub fn flag(&self, name: &str) -> bool {
         self.get(name).is_some_and(|v| !matches!(v.to_ascii_lowercase().as_str(), "false" | "0"))
     }
 
     /// Parses the `timeout` parameter, if the client set one.
-    #[doc(hidden)]
     pub fn timeout(&self) -> Result<Option<Duration>> {
         let Some(text) = self.get("timeout").filter(|text| !matches!(*text, "" | "0")) else {
             return Ok(None);
@@ -56,12 +50,11 @@ impl<'q> QueryParams<'q> {
                 "invalid timeout specified in the request URL - time: invalid duration {text:?}"
             ))
         };
-        let timeout = kube_api_values::duration::parse_setting(text).map_err(to_error)?;
+        let timeout = kube_api_values::duration::parse(text).map_err(to_error)?;
         Ok(timeout.is_positive().then(|| timeout.unsigned_abs()))
     }
 
     /// Parses the `resourceVersion` parameter, if the client set one.
-    #[doc(hidden)]
     pub fn revision(&self) -> Result<Option<Revision>> {
         let Some(text) = self.get("resourceVersion").filter(|text| !text.is_empty()) else { return Ok(None) };
         let number: u64 = text.parse().map_err(|_| Error::bad_request(format!(
@@ -70,7 +63,6 @@ impl<'q> QueryParams<'q> {
         number.try_into().map(Some).map_err(|_| Error::too_large_version(Revision::MAX, 0))
     }
 
-    #[doc(hidden)]
     pub fn number(&self, name: &str) -> Result<Option<i64>> {
         let Some(text) = self.get(name).filter(|t| !t.is_empty()) else { return Ok(None) };
         text.parse().map(Some).map_err(|error: ParseIntError| {

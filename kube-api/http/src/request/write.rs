@@ -1,4 +1,5 @@
 //! Parses the options of create, update, patch and delete requests.
+#![expect(missing_docs, reason = "internal")]
 
 use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
@@ -9,29 +10,22 @@ use super::query::{QueryParams, ensure_valid_options};
 
 /// The query parameters of a create, update or patch request.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct WriteOptions {
-    #[doc(hidden)]
     pub dry_run: bool,
-    #[doc(hidden)]
     pub validation: FieldValidation,
     /// The `fieldManager` parameter, or an empty string if it is unset.
-    #[doc(hidden)]
     pub manager: String,
     /// Whether a server-side apply takes over conflicting fields from other managers.
-    #[doc(hidden)]
     pub force: bool,
 }
 
 impl WriteOptions {
-    #[doc(hidden)]
     pub fn parse(query: &QueryParams<'_>) -> Result<Self> {
         Self::parse_as("CreateOptions", query, Vec::new())
     }
 
     /// Parses the options as the given kind, such as `PatchOptions`. `errors` are validation errors that the
     /// caller has already found.
-    #[doc(hidden)]
     pub fn parse_as(kind: &str, query: &QueryParams<'_>, mut errors: Vec<FieldError>) -> Result<Self> {
         let dry_run = parse_dry_run(query.all("dryRun"), &mut errors);
         let text = query.text("fieldValidation");
@@ -60,35 +54,24 @@ fn parse_dry_run<'a>(values: impl Iterator<Item = &'a str>, errors: &mut Vec<Fie
 
 /// The options of a delete request, from its body or its query parameters.
 #[derive(Debug, Clone, Default)]
-#[doc(hidden)]
 pub struct DeleteOptions {
-    #[doc(hidden)]
     pub grace: Option<i64>,
-    #[doc(hidden)]
     pub propagation: Option<String>,
-    #[doc(hidden)]
     pub orphan: Option<bool>,
-    #[doc(hidden)]
     pub uid: Option<String>,
-    #[doc(hidden)]
     pub version: Option<String>,
-    #[doc(hidden)]
     pub dry_run: bool,
     /// Whether admission is skipped, because the server itself deletes an object that must not remain.
     /// Clients cannot set this.
-    #[doc(hidden)]
     pub skip_admission: bool,
     /// Whether `ignoreStoreReadErrorWithClusterBreakingPotential` is set.
-    #[doc(hidden)]
     pub ignores_read_errors: bool,
 }
 
 impl DeleteOptions {
     /// The name of the option that deletes an unreadable object.
-    #[doc(hidden)]
     pub const IGNORE_READ_ERRORS: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
 
-    #[doc(hidden)]
     pub fn parse(query: &QueryParams<'_>, body: Option<&Value>) -> Result<Self> {
         let text =
             |pointer: &str| body.and_then(|b| b.pointer(pointer)).and_then(Value::as_str).map(str::to_owned);

@@ -3,6 +3,7 @@
 //! Field ownership is computed synchronously, but a converter is asynchronous. So a computation that needs
 //! one proceeds with the unconverted object and records the missing conversion; the caller then performs it
 //! and repeats the computation.
+#![expect(missing_docs, reason = "internal")]
 
 use kube_api_schema::error::Result;
 use kube_api_schema::object::{map_mut, text};
@@ -28,7 +29,7 @@ pub struct ApiVersions<'v> {
 impl ApiVersions<'_> {
     /// Returns the tracked fields in an API version; `None` if that version no longer exists.
     pub(super) fn scope_in(&self, version: &str) -> Option<ManagedFieldsScope> {
-        match self.kind.strategy.crd_versions() {
+        match self.kind.rules.crd_versions() {
             // As upstream, the fields that the write resets are exempt only in the request's version.
             Some(crd) => Some(ManagedFieldsScope::unrestricted(crd.get(version)?.apply_schema.clone())),
             None => Some(self.scope.for_version(self.served_kind(version)?)),
@@ -37,9 +38,9 @@ impl ApiVersions<'_> {
 
     /// Returns the JSON pointer to the desired replica count in an API version that can be scaled.
     pub(super) fn replicas_in(&self, version: &str) -> Option<CowStr> {
-        match self.kind.strategy.crd_versions() {
+        match self.kind.rules.crd_versions() {
             Some(crd) => crd.get(version)?.replicas.clone(),
-            None => Some(self.served_kind(version).unwrap_or(self.kind).strategy.scale().spec),
+            None => Some(self.served_kind(version).unwrap_or(self.kind).scale.spec.clone()),
         }
     }
 
@@ -65,11 +66,11 @@ impl ApiVersions<'_> {
         if source == version {
             return object;
         }
-        if self.kind.strategy.converter().is_some() {
+        if self.kind.converter().is_some() {
             return self.conversions.get_or_request(object, version);
         }
 
-        if self.kind.strategy.crd_versions().is_some() {
+        if self.kind.rules.crd_versions().is_some() {
             map_mut(&mut object).insert("apiVersion".to_owned(), version.into());
         } else if let (Some(source), Some(target)) = (self.served_kind(source), self.served_kind(version)) {
             source.to_storage(&mut object);
@@ -103,7 +104,7 @@ impl Conversions {
     /// recompute its result.
     pub async fn resolve(&self, kind: &Kind, lookup: &dyn Lookup) -> Result<bool> {
         let Some(request) = self.missing.lock().take() else { return Ok(false) };
-        let Some(converter) = kind.strategy.converter() else { return Ok(false) };
+        let Some(converter) = kind.converter() else { return Ok(false) };
 
         let converted = converter.convert_verbatim(request.object.clone(), &request.version, lookup).await?;
         self.done.lock().push((request, converted));

@@ -1,4 +1,5 @@
 //! Separates stored objects from their `managedFields`.
+#![expect(missing_docs, reason = "internal")]
 
 use bytes::Bytes;
 use kube_api_schema::error::Result;

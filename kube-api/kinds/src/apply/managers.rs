@@ -1,4 +1,5 @@
 //! `managedFields`: which field manager owns which fields of an object.
+#![expect(missing_docs, reason = "internal")]
 
 use std::borrow::Cow;
 
@@ -241,7 +242,7 @@ impl FieldManagers {
     /// Makes the managers of a part of a value own all of it, if its CRD has since made it atomic.
     pub(super) fn follow_schema_changes(&mut self, versions: &ApiVersions<'_>) {
         // Earlier releases also tracked the parts of a ResourceClaim's `status.devices[].data`.
-        if versions.kind.strategy.crd_versions().is_none() && versions.kind.kind != "ResourceClaim" {
+        if versions.kind.rules.crd_versions().is_none() && versions.kind.kind != "ResourceClaim" {
             return;
         }
 

@@ -66,7 +66,9 @@ mod tests {
 
     #[test]
     fn apply_configuration_overlay_merges_granular_and_rejects_atomic_fields() {
-        let schema = kube_api_schema::schema::builtin("io.k8s.api.core.v1.Container").unwrap();
+        let schema =
+            kube_api_schema::schema::builtin(kube_api_schema::Level::V1_35, "io.k8s.api.core.v1.Container")
+                .unwrap();
         let [tcp, udp] = ["TCP", "UDP"].map(|protocol| json!({"containerPort": 53, "protocol": protocol}));
         let apply = |config| super::overlay(&json!({"ports": [tcp], "args": ["a"]}), &config, &schema);
         assert_eq!(apply(json!({"ports": [udp]})).unwrap()["ports"], json!([tcp, udp]));
@@ -77,7 +79,9 @@ mod tests {
 
     #[test]
     fn apply_configuration_overlay_rejects_unknown_fields_and_null() {
-        let schema = kube_api_schema::schema::builtin("io.k8s.api.core.v1.Container").unwrap();
+        let schema =
+            kube_api_schema::schema::builtin(kube_api_schema::Level::V1_35, "io.k8s.api.core.v1.Container")
+                .unwrap();
         for (config, expected) in [
             (json!({"imag": "a"}), ".imag: field not declared in schema"),
             (json!({"resources": {"limits": null}}), ".resources.limits: expected a value, got null"),

@@ -57,7 +57,7 @@ pub(super) fn prune(
     }
 
     let mut pruned = without(&whole, &removed, shape);
-    if versions.kind.strategy.crd_versions().is_some() {
+    if versions.kind.rules.crd_versions().is_some() {
         keep_emptied(&mut pruned, &removed, shape);
     }
     versions.convert(pruned, version)

@@ -42,7 +42,7 @@ pub fn managed_fields_after_scale(parent: &str, scale: &str, versions: &ApiVersi
     });
 
     for mut owner in owners {
-        let mut fields = FieldSet::from_pointer(&versions.kind.strategy.scale().spec);
+        let mut fields = FieldSet::from_pointer(&versions.kind.scale.spec);
         let replaced = managers.0.extract_if(.., |entry| entry.identity() == owner.identity());
         for entry in replaced.filter(|entry| entry.api_version == owner.api_version) {
             fields.union_with(entry.fields());

@@ -1,4 +1,5 @@
 //! Determines which fields of a kind are tracked in `managedFields`.
+#![expect(missing_docs, reason = "internal")]
 
 use kube_api_schema::Level;
 use kube_api_schema::schema::{Definition, SchemaRef};
@@ -134,7 +135,7 @@ impl ManagedFieldsScope {
 }
 
 fn apply_schema(kind: &Kind) -> SchemaRef {
-    kind.strategy.merged_as().unwrap_or_else(|| kind.schema.clone())
+    kind.rules.merged_as().unwrap_or_else(|| kind.schema.clone())
 }
 
 fn tracks_metadata(name: &str) -> bool {
@@ -166,9 +167,7 @@ fn status_reset_fields(kind: &Kind) -> &'static [&'static str] {
         )
         | ("networking.k8s.io", "ServiceCIDR")
         | ("storage.k8s.io", "VolumeAttachment") => &["spec", "metadata"],
-        _ if kind.strategy.crd_versions().is_some_and(|crd| crd.level >= Level::V1_36) => {
-            &["spec", "metadata"]
-        }
+        _ if kind.rules.crd_versions().is_some_and(|crd| crd.level >= Level::V1_36) => &["spec", "metadata"],
         _ => &["spec"],
     }
 }

@@ -58,7 +58,7 @@ pub fn managed_fields_after_update(
     }
 
     let changes = versions.scope.changes(old, new);
-    if changes.is_empty() && versions.kind.strategy.crd_versions().is_none() {
+    if changes.is_empty() && versions.kind.rules.crd_versions().is_none() {
         return managers.to_owned();
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_schema::selector::LabelSelector;
+use kube_api_values::selector::LabelSelector;
 use serde_json::{Map, Value};
 
 use super::{human_duration, since};

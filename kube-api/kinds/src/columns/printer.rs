@@ -126,7 +126,6 @@ impl Printer {
     }
 
     /// Builds the printer for a CRD: the name column, followed by its `additionalPrinterColumns`.
-    #[doc(hidden)]
     pub fn from_crd_columns(columns: impl IntoIterator<Item = (Column, JsonPath)>) -> Self {
         let mut printer = Self::from_specs(&[NAME]);
         for (column, path) in columns {

@@ -1,7 +1,7 @@
 //! Conversion between versions of a kind that needs an external converter, such as a conversion webhook.
 //!
-//! Most kinds are converted by their [`Strategy`](crate::kinds::Strategy) whenever an object is read or
-//! written. A kind whose strategy names a [`Converter`] is not: objects stay in the version they were written
+//! Most kinds are converted by their [rules](crate::kinds::KindRules) whenever an object is read or
+//! written. A kind that has a [`Converter`] is not: objects stay in the version they were written
 //! in and are converted on demand. So a converter may be slow, and may fail. Only requests that need its
 //! output wait for it; the watch cache of stored objects keeps running, and every other version has its own
 //! watch cache, which starts with the first list or watch.
@@ -19,14 +19,12 @@ use crate::kinds::Kind;
 use crate::lookup::Lookup;
 
 pub(crate) use crd_versions::CrdVersion;
-#[doc(hidden)]
 pub use crd_versions::CrdVersions;
 
 /// Converts objects of one kind between API versions.
 ///
 /// - The input objects are stored or about to be stored, and each has its own `apiVersion`. Some may already
-///   be in the target version; those are decoded as that version decodes stored objects, including
-///   defaulting.
+///   be in the target version. The server prunes and defaults them by the CRD's schemas.
 /// - The output has the same objects in the same order. Of an object's metadata, only labels and annotations
 ///   may change.
 /// - The server calls the converter concurrently, and never while holding a lock. It may cancel a call, which
@@ -86,7 +84,6 @@ pub trait Converter: Send + Sync + Debug + 'static {
     async fn convert(&self, objects: Vec<Value>, version: &str, lookup: &dyn Lookup) -> Result<Vec<Value>>;
 
     /// Converts an object of a request in progress, which must be neither defaulted nor pruned.
-    #[doc(hidden)]
     async fn convert_verbatim(&self, object: Value, version: &str, lookup: &dyn Lookup) -> Result<Value> {
         let mut converted = self.convert(vec![object], version, lookup).await?;
         converted.pop().ok_or_else(|| Error::internal("a converted object is missing"))
@@ -94,7 +91,6 @@ pub trait Converter: Send + Sync + Debug + 'static {
 }
 
 /// Converts objects with `converter`, and checks that it returned as many as it was given.
-#[doc(hidden)]
 pub async fn convert_all(
     converter: &dyn Converter,
     objects: Vec<Value>,
@@ -111,7 +107,6 @@ pub async fn convert_all(
 }
 
 /// Converts a single object.
-#[doc(hidden)]
 pub async fn convert_one(
     converter: &dyn Converter,
     object: Value,
@@ -123,9 +118,8 @@ pub async fn convert_one(
 }
 
 /// Converts stored objects to the version of `kind`.
-#[doc(hidden)]
 pub async fn convert_stored(kind: &Kind, mut objects: Vec<Value>, lookup: &dyn Lookup) -> Result<Vec<Value>> {
-    if let Some(converter) = kind.strategy.converter() {
+    if let Some(converter) = kind.converter() {
         return convert_all(&*converter, objects, &kind.api_version(), lookup).await;
     }
     objects.iter_mut().for_each(|object| kind.from_storage(object));
@@ -133,17 +127,16 @@ pub async fn convert_stored(kind: &Kind, mut objects: Vec<Value>, lookup: &dyn L
 }
 
 /// Converts an object from one version of a kind to another.
-#[doc(hidden)]
 pub async fn convert_between(
     from: &Kind,
     to: &Kind,
     mut object: Value,
     lookup: &dyn Lookup,
 ) -> Result<Value> {
-    if let Some(converter) = to.strategy.converter() {
+    if let Some(converter) = to.converter() {
         return converter.convert_verbatim(object, &to.api_version(), lookup).await;
     }
-    if to.strategy.crd_versions().is_some() {
+    if to.rules.crd_versions().is_some() {
         map_mut(&mut object).insert("apiVersion".to_owned(), to.api_version().into());
         return Ok(object);
     }

@@ -1,4 +1,5 @@
 //! Accessors for the fields of a CRD in JSON.
+#![expect(missing_docs, reason = "internal")]
 
 use std::cmp::Reverse;
 

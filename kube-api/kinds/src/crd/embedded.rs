@@ -59,8 +59,7 @@ pub(super) fn has_embedded_descendant(schema: &StructuralSchema) -> bool {
 /// Coerces the metadata of embedded resources to `ObjectMeta`, dropping malformed and unknown fields. Returns
 /// the paths of the unknown fields.
 pub(super) fn coerce_metadata(schema: &StructuralSchema, object: &mut Value) -> Vec<String> {
-    let definition =
-        schema.has_embedded.then(|| schema::builtin("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));
+    let definition = schema.has_embedded.then(schema::object_meta);
     let Some(definition) = definition.flatten() else { return Vec::new() };
     let mut unknown = Vec::new();
     for_each_embedded(schema, object, "", &mut |embedded, path| {

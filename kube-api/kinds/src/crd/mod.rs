@@ -16,6 +16,7 @@
 //!
 //! The response to a CRD write is sent once the CRD is served or its names are rejected, so clients need not
 //! wait for a condition.
+#![expect(missing_docs, reason = "internal")]
 
 pub mod check;
 pub(crate) mod columns;

@@ -1,10 +1,11 @@
 //! Detects CRD naming conflicts: within an API group, each name belongs to one CRD.
+#![expect(missing_docs, reason = "internal")]
 
 use std::collections::HashSet;
 
-use kube_api_schema::names;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_values::names;
 use serde_json::{Map, Value};
 
 use super::definition::items;

@@ -1,4 +1,5 @@
 //! The parsed form of a CRD's structural schema.
+#![expect(missing_docs, reason = "internal")]
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

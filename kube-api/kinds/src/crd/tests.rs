@@ -36,12 +36,12 @@ fn crd_yields_one_kind_per_served_version() {
     );
     assert_eq!(stored.schema.name, "com.example.v1.Widget");
     assert_eq!(stored.fields[0].pointer, "/spec/color");
-    assert_eq!(stored.strategy.scale().spec, "/spec/size");
+    assert_eq!(stored.scale.spec, "/spec/size");
     assert_eq!(
-        other.strategy.deprecation(),
+        other.deprecation.as_deref(),
         Some("example.com/v1beta1 Widget is deprecated; use example.com/v1 Widget")
     );
-    assert_eq!(stored.strategy.deprecation(), None);
+    assert_eq!(stored.deprecation.as_deref(), None);
 }
 
 fn read(kind: &Kind, stored: Value) -> Value {
@@ -85,7 +85,7 @@ fn custom_resource_validation_errors_are_capped() {
     let tags: Vec<usize> = (0..10_000).map(|number| number / 2).collect();
     let object = json!({"spec": {"tags": tags}});
     assert_eq!(
-        build_kinds(Default::default(), &definition, |_, _| None).served[0].strategy.validate(&object).len(),
+        build_kinds(Default::default(), &definition, |_, _| None).served[0].rules.validate(&object).len(),
         1000
     );
 }

@@ -1,4 +1,5 @@
 //! Builds the [`Kind`] for each version of a CRD.
+#![expect(missing_docs, reason = "internal")]
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::schema;
 use kube_api_schema::schema::{Definition, Property, Schema, SchemaRef, Type};
+use kube_api_values::names::NameRule;
 use serde_json::{Value, json};
 
 use super::none_converter;
@@ -19,7 +21,7 @@ use crate::crd::definition::{
 use crate::crd::structural_schema::{StructuralSchema, VersionSchemas};
 use crate::crd::{columns, ranges, rules};
 use crate::json_path::JsonPath;
-use crate::kinds::{CowStr, Kind, NameRule, ScalePaths, Scope, SelectableField, StorageKey, Subresource};
+use crate::kinds::{CowStr, Kind, NoHooks, ScalePaths, Scope, SelectableField, StorageKey, Subresource};
 
 /// A function that creates the converter for a CRD with a conversion webhook.
 pub type ConverterFactory = fn(&Value, &VersionSchemas) -> Option<Arc<dyn Converter>>;
@@ -62,7 +64,7 @@ struct StoredCustomResourceDecoder {
     schema: Arc<StructuralSchema>,
     id: u64,
     /// The schemas of all versions.
-    schemas: VersionSchemas,
+    schemas: Arc<VersionSchemas>,
     versions: Arc<CrdVersions>,
     converter: Option<Arc<dyn Converter>>,
 }
@@ -93,7 +95,7 @@ impl StoredCustomResourceDecoder {
             } else {
                 hasher.finish().max(CONVERTER_DECODER_ID + 1)
             },
-            schemas,
+            schemas: Arc::new(schemas),
             versions: Arc::new(crd_versions(level, crd)),
             converter,
         }
@@ -158,7 +160,13 @@ fn build_kind(crd: &Value, version: &Value, stored: &str, decoder: &StoredCustom
         generation: true,
         name_rule: NameRule::Dns1123Subdomain,
         printer: columns::printer(version),
-        strategy: Arc::new(build_strategy(crd, version, decoder)),
+        list_kind: Some(owned_text(crd, "/status/acceptedNames/listKind")),
+        deprecation: deprecation_warning(crd, version).map(CowStr::Owned),
+        scale: scale_paths(version),
+        open_api: Some(schema_json(version).into()),
+        strategy: Arc::new(NoHooks),
+        rules: Arc::new(build_strategy(crd, version, decoder)),
+        validations: Vec::new(),
         group,
         version: name,
         kind,
@@ -180,10 +188,8 @@ fn build_strategy(
         schema,
         storage_schema: Arc::clone(&decoder.schema),
         reading: decoder.id,
-        open_api_json: schema_json(version).into(),
+        schemas: Arc::clone(&decoder.schemas),
         scale: scale_paths(version),
-        list_kind: text(crd, "/status/acceptedNames/listKind").to_owned(),
-        deprecation: deprecation_warning(crd, version),
         is_terminating: is_condition_true(crd, "Terminating")
             || crd.at("/metadata/deletionTimestamp").is_some_and(|time| !time.is_null()),
         rules,
@@ -258,7 +264,7 @@ fn envelope_schema(group: &str, version: &str, kind: &str) -> SchemaRef {
     let domain: Vec<&str> = group.split('.').rev().collect();
     let property =
         |name: &str, ty: Type| Property { name: name.to_owned(), required: false, schema: Schema::of(ty) };
-    let metadata = schema::builtin("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta");
+    let metadata = schema::object_meta();
     SchemaRef::new(Definition {
         name: format!("{}.{version}.{kind}", domain.join(".")),
         kinds: vec![[group.to_owned(), version.to_owned(), kind.to_owned()]],
@@ -273,7 +279,7 @@ fn envelope_schema(group: &str, version: &str, kind: &str) -> SchemaRef {
         unions: Vec::new(),
         preserve_unknown: true,
         line: None,
-        level: Level::default(),
+        level: Level::V1_35,
     })
 }
 

@@ -7,11 +7,12 @@ use kube_api_schema::object::{meta_list, meta_mut, resource_version_precondition
 use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
+use super::custom_converter::CustomConverter;
 use crate::convert::{Converter, CrdVersions};
 use crate::crd::rules::CelValidator;
-use crate::crd::structural_schema::StructuralSchema;
+use crate::crd::structural_schema::{StructuralSchema, VersionSchemas};
 use crate::crd::{embedded, lists, pruning, values};
-use crate::kinds::{Lifecycle, ScalePaths, Strategy};
+use crate::kinds::{KindRules, Lifecycle, ScalePaths};
 
 /// The maximum number of validation errors reported for an object.
 const MAX_ERRORS: usize = 1000;
@@ -24,13 +25,11 @@ pub(super) struct CustomResourceStrategy {
     pub(super) storage_schema: Arc<StructuralSchema>,
     /// An ID that changes when the decoding of stored objects does, such as a hash of the storage schema.
     pub(super) reading: u64,
-    /// The `openAPIV3Schema` as JSON.
-    pub(super) open_api_json: Arc<str>,
+    /// The schemas of all versions.
+    pub(super) schemas: Arc<VersionSchemas>,
     pub(super) api_version: String,
     pub(super) versions: Arc<CrdVersions>,
     pub(super) scale: ScalePaths,
-    pub(super) list_kind: String,
-    pub(super) deprecation: Option<String>,
     /// Whether the CRD is being deleted.
     pub(super) is_terminating: bool,
     pub(super) rules: Option<Arc<dyn CelValidator>>,
@@ -38,7 +37,7 @@ pub(super) struct CustomResourceStrategy {
     pub(super) converter: Option<Arc<dyn Converter>>,
 }
 
-impl Strategy for CustomResourceStrategy {
+impl KindRules for CustomResourceStrategy {
     fn merged_as(&self) -> Option<SchemaRef> {
         Some(self.versions.get(&self.api_version)?.apply_schema.clone())
     }
@@ -140,24 +139,11 @@ impl Strategy for CustomResourceStrategy {
         self.reading
     }
 
-    fn converter(&self) -> Option<Arc<dyn Converter>> {
-        self.converter.clone()
-    }
-
-    fn open_api(&self) -> Option<&str> {
-        Some(&self.open_api_json)
-    }
-
-    fn scale(&self) -> ScalePaths {
-        self.scale.clone()
-    }
-
-    fn list_kind(&self) -> Option<&str> {
-        Some(&self.list_kind)
-    }
-
-    fn deprecation(&self) -> Option<&str> {
-        self.deprecation.as_deref()
+    fn converter(&self, custom: Option<Arc<dyn Converter>>) -> Option<Arc<dyn Converter>> {
+        match custom {
+            Some(inner) => Some(Arc::new(CustomConverter { inner, schemas: Arc::clone(&self.schemas) })),
+            None => self.converter.clone(),
+        }
     }
 }
 

@@ -1,14 +1,15 @@
 //! The table of Kubernetes' built-in kinds.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use kube_api_schema::Level::{self, V1_36, V1_37};
-use kube_api_schema::names::NameRule;
 use kube_api_schema::schema;
 use kube_api_schema::schema::SchemaRef;
+use kube_api_values::names::NameRule;
 
 use super::kind::CowStr;
-use super::{Kind, Scope, SelectableField, StorageKey, Subresource, rules};
+use super::{Kind, NoHooks, ScalePaths, Scope, SelectableField, StorageKey, Subresource, rules};
 use crate::columns::Printer;
 
 /// A kind's properties, one letter each: `C` cluster-scoped, `G` tracks `metadata.generation`, `V` virtual
@@ -183,7 +184,12 @@ pub(super) fn builtin_schema(level: Level, group: &str, version: &str, kind: &st
         "apiextensions" => "io.k8s.apiextensions-apiserver.pkg.apis",
         _ => "io.k8s.api",
     };
-    schema::builtin_at(level, &format!("{root}.{package}.{version}.{kind}"))
+    schema::builtin(level, &format!("{root}.{package}.{version}.{kind}"))
+}
+
+/// Returns the schema of a subresource's request objects.
+pub fn schema_of_subresource(subresource: &Subresource, level: Level) -> Option<SchemaRef> {
+    builtin_schema(level, &subresource.group, &subresource.version, &subresource.kind)
 }
 
 fn build_kind(level: Level, row: &BuiltinKindDef) -> Option<Kind> {
@@ -218,7 +224,13 @@ fn build_kind(level: Level, row: &BuiltinKindDef) -> Option<Kind> {
         generation: has('G'),
         name_rule: name_rule(flags),
         printer: Printer::at(level, group, kind),
-        strategy: rules::strategy(level.into(), group, kind),
+        list_kind: None,
+        deprecation: rules::deprecation(group, kind).map(Cow::Borrowed),
+        scale: ScalePaths::default(),
+        open_api: None,
+        strategy: Arc::new(NoHooks),
+        rules: rules::strategy(level.into(), group, kind),
+        validations: Vec::new(),
     })
 }
 

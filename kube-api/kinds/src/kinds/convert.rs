@@ -43,7 +43,7 @@ pub(super) fn builtin_conversion(group: &str, kind: &str) -> Option<VersionConve
 
 /// Converts an object from `kind`'s version to the storage version.
 pub(super) fn to_storage(kind: &Kind, object: &mut Value) {
-    kind.strategy.write_stored(object);
+    kind.rules.write_stored(object);
     let stored = &kind.storage;
     set_version(object, kind.storage_api_version());
     // A field's zero value may be omitted in one API version but always serialized in another.
@@ -56,7 +56,7 @@ pub(super) fn to_storage(kind: &Kind, object: &mut Value) {
 
 /// Converts a stored object to `kind`'s version.
 pub(super) fn from_storage(kind: &Kind, object: &mut Value) {
-    kind.strategy.read_stored(object);
+    kind.rules.read_stored(object);
     set_version(object, kind.api_version());
     kind.schema.coerce(object);
 }

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
-use kube_api_schema::names::NameRule;
 use kube_api_schema::schema::SchemaRef;
+use kube_api_values::names::NameRule;
 use serde_json::{Map, Value};
 
-use super::strategy::Strategy;
-use super::{builtin_kinds, convert, metadata, semantic};
+use super::validate::ratchet::subtract_existing_errors;
+use super::{KindRules, ScalePaths, Strategy, convert, metadata, semantic};
 use crate::columns::Printer;
+use crate::convert::Converter;
 
 /// A string in a [`Kind`]: static for built-in kinds, owned for custom resources.
-#[doc(hidden)]
 pub type CowStr = Cow<'static, str>;
 
 /// Whether a kind is cluster-scoped or namespaced.
@@ -41,14 +41,6 @@ pub struct Subresource {
     pub kind: CowStr,
 }
 
-impl Subresource {
-    /// Returns the schema of the subresource's request objects.
-    #[doc(hidden)]
-    pub fn schema(&self, level: Level) -> Option<SchemaRef> {
-        builtin_kinds::builtin_schema(level, &self.group, &self.version, &self.kind)
-    }
-}
-
 /// A field that field selectors can use in list and watch requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SelectableField {
@@ -63,7 +55,6 @@ pub struct SelectableField {
 
 impl SelectableField {
     /// Returns the JSON pointer of the field that is used when this field is absent.
-    #[doc(hidden)]
     pub fn fallback_pointer(&self) -> Option<&str> {
         Some(&*self.absent).filter(|absent| absent.starts_with('/'))
     }
@@ -104,6 +95,7 @@ pub struct Kind {
     /// The subresources, such as `status` and `scale`.
     pub subresources: Vec<Subresource>,
     /// The schema of the kind's objects.
+    #[doc(hidden)]
     pub schema: SchemaRef,
     /// The selectable fields, besides `metadata.name` and `metadata.namespace`, which every kind has.
     pub fields: Vec<SelectableField>,
@@ -116,9 +108,24 @@ pub struct Kind {
     /// The validation rule for `metadata.name`.
     pub name_rule: NameRule,
     /// The printer that converts objects to a `Table`.
+    #[doc(hidden)]
     pub printer: Printer,
-    /// The kind's own defaulting, validation and lifecycle.
+    /// The `kind` of lists; `None` means the kind's name followed by `List`.
+    pub list_kind: Option<CowStr>,
+    /// The warning sent with every response, if this API version is deprecated.
+    pub deprecation: Option<CowStr>,
+    /// The fields that the `scale` subresource exposes.
+    pub scale: ScalePaths,
+    /// The OpenAPI v3 schema that is published for a custom resource, as JSON.
+    pub open_api: Option<Arc<str>>,
+    /// Your hooks, which add to the kind's own defaulting and validation. Default: none.
     pub strategy: Arc<dyn Strategy>,
+    /// The kind's own defaulting, validation and lifecycle.
+    #[doc(hidden)]
+    pub rules: Arc<dyn KindRules>,
+    /// The typed validations. They are apart from `strategy`, so that setting that keeps them.
+    #[doc(hidden)]
+    pub validations: Vec<Arc<dyn Strategy>>,
 }
 
 impl Kind {
@@ -141,7 +148,6 @@ impl Kind {
     }
 
     /// Returns the Kubernetes version whose schema a built-in kind uses.
-    #[doc(hidden)]
     pub fn level(&self) -> Level {
         self.schema.level
     }
@@ -176,13 +182,14 @@ impl Kind {
         map.insert("apiVersion".to_owned(), self.api_version().into());
         map.insert("kind".to_owned(), self.kind.as_ref().into());
         map.entry("metadata").or_insert_with(|| Value::Object(Map::new()));
+        self.rules.default(object);
         self.strategy.default(object);
     }
 
     /// Prepares an object for creation: resets its status to the initial value and sets `metadata.generation` to 1.
     pub fn prepare_create(&self, object: &mut Value) {
         if let (Value::Object(map), Some(_), false) =
-            (&mut *object, self.subresource("status"), self.strategy.lifecycle().keeps_status)
+            (&mut *object, self.subresource("status"), self.rules.lifecycle().keeps_status)
         {
             match self.schema.value_when_unset("status") {
                 Some(status) => map.insert("status".to_owned(), status),
@@ -190,6 +197,7 @@ impl Kind {
             };
         }
         metadata::set_generation(object, self.generation.then_some(1));
+        self.rules.prepare_create(object);
         self.strategy.prepare_create(object);
     }
 
@@ -204,6 +212,7 @@ impl Kind {
                 new.insert("status".to_owned(), status);
             }
         }
+        self.rules.prepare_update(new, old);
         self.strategy.prepare_update(new, old);
         self.update_generation(new, old);
     }
@@ -216,12 +225,12 @@ impl Kind {
         };
         let differs = |key| entries(new, key) != entries(old, key);
         // A custom resource is already defaulted, except by the request's version, whose defaults are a change.
-        let has_same_spec = || match self.strategy.crd_versions() {
+        let has_same_spec = || match self.rules.crd_versions() {
             Some(_) => same_specification(self.subresource("status").is_some(), new, old),
             None => self.has_same_spec(new, old),
         };
         let bump = self.generation
-            && (self.strategy.lifecycle().generation_metadata_field.is_some_and(differs) || !has_same_spec());
+            && (self.rules.lifecycle().generation_metadata_field.is_some_and(differs) || !has_same_spec());
         metadata::set_generation(new, if bump { Some(before.unwrap_or(0) + 1) } else { before });
     }
 
@@ -246,41 +255,79 @@ impl Kind {
             old.keys().filter(|key| !is_updatable(key)).for_each(|key| restore(new, old, key));
         }
         metadata::restore_for_status_update(self, new, old);
+        self.rules.prepare_status_update(new, old);
         self.strategy.prepare_status_update(new, old);
     }
 
     /// Validates a new object.
     pub fn validate(&self, object: &Value) -> Vec<FieldError> {
         let mut errors = metadata::validate(self, object);
-        errors.extend(self.strategy.validate(object));
-        errors
+        errors.extend(self.rules.validate(object));
+        self.or_hook_errors(errors, object, None)
     }
 
     /// Validates an update from `old` to `new`.
     pub fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = metadata::validate_update(self, new, old);
         errors.extend(self.validate_with_ratcheting(new, old));
-        let compare = |new: &Value, old: &Value| self.strategy.validate_update(new, old);
+        let compare = |new: &Value, old: &Value| self.rules.validate_update(new, old);
         errors.extend(semantic::semantic_errors(self, new, old, compare));
-        errors
+        self.or_hook_errors(errors, new, Some(old))
     }
 
     /// Validates a status update from `old` to `new`.
     pub fn validate_status_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = metadata::validate_update(self, new, old);
-        let compare = |new: &Value, old: &Value| self.strategy.validate_status_update(new, old);
+        let compare = |new: &Value, old: &Value| self.rules.validate_status_update(new, old);
         errors.extend(semantic::semantic_errors(self, new, old, compare));
+        self.or_hook_errors(errors, new, Some(old))
+    }
+
+    /// Returns `errors`, or if there are none, those of the caller's hooks, which expect an otherwise valid object.
+    pub(super) fn or_hook_errors(
+        &self,
+        errors: Vec<FieldError>,
+        new: &Value,
+        old: Option<&Value>,
+    ) -> Vec<FieldError> {
+        if !errors.is_empty() {
+            return errors;
+        }
+        let errors = self.hook_errors(new, old);
+        match old {
+            // The old object is validated as a new one, so that a rule about updates is never taken for an old error.
+            Some(old) if !errors.is_empty() && self.has_same_spec(new, old) => {
+                subtract_existing_errors((new, errors), (old, self.hook_errors(old, None)))
+            }
+            _ => errors,
+        }
+    }
+
+    fn hook_errors(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+        let hooks = self.validations.iter().chain([&self.strategy]);
+        let mut errors: Vec<_> = hooks.flat_map(|hook| hook.validate(new, old)).collect();
+        // Each typed validation reports an object that it cannot decode.
+        errors.dedup();
         errors
     }
 
-    /// Returns the warnings to send to the client for an object.
-    pub fn warnings(&self, object: &Value) -> Vec<String> {
-        self.strategy.warnings(object)
+    /// Returns the warnings for the client that creates an object, or updates it from `old`.
+    pub fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
+        let mut warnings = match old {
+            Some(old) => self.rules.warnings_on_update(new, old),
+            None => self.rules.warnings(new),
+        };
+        warnings.extend(self.strategy.warnings(new, old));
+        warnings
+    }
+
+    /// Returns the converter between the kind's versions, if it needs one.
+    pub fn converter(&self) -> Option<Arc<dyn Converter>> {
+        self.rules.converter(self.strategy.converter())
     }
 
     /// Returns the `apiVersion` and `kind` of the responses of a subresource, or of the main resource if
     /// `subresource` is empty; `None` if there is no such subresource.
-    #[doc(hidden)]
     pub fn response_type(&self, subresource: &str) -> Option<(String, &str)> {
         if subresource.is_empty() {
             return Some((self.api_version(), &self.kind));
@@ -294,31 +341,27 @@ impl Kind {
     }
 
     /// Returns the `kind` of this resource's lists, such as `PodList`.
-    #[doc(hidden)]
     pub fn list_kind(&self) -> String {
-        self.strategy.list_kind().map_or_else(|| format!("{}List", self.kind), str::to_owned)
+        self.list_kind.as_deref().map_or_else(|| format!("{}List", self.kind), str::to_owned)
     }
 
     /// Whether stored objects must be converted before this version serves them, so that their bytes cannot
     /// be passed through.
     pub fn converts(&self) -> bool {
-        !self.is_storage_version() || self.strategy.reading() != 0
+        !self.is_storage_version() || self.rules.reading() != 0
     }
 
     /// Whether this is the storage version.
-    #[doc(hidden)]
     pub fn is_storage_version(&self) -> bool {
         self.storage.group == self.group && self.storage.version == self.version
     }
 
     /// Whether the watch cache holds objects in this API version, so that they are served without conversion.
-    #[doc(hidden)]
     pub fn is_cached(&self) -> bool {
-        self.is_storage_version() || self.strategy.converter().is_some()
+        self.is_storage_version() || self.converter().is_some()
     }
 
     /// Returns the `apiVersion` of the storage version, such as `apps/v1`.
-    #[doc(hidden)]
     pub fn storage_api_version(&self) -> String {
         let StorageKey { group, version, .. } = &self.storage;
         if group.is_empty() { version.to_string() } else { format!("{group}/{version}") }

@@ -2,8 +2,8 @@
 
 use super::kind::CowStr;
 
-/// Options for how a kind's objects are created, updated and deleted, in addition to the hooks of its
-/// [`super::Strategy`]. Start from [`Lifecycle::default`], which suits most kinds.
+/// Options for how a kind's objects are created, updated and deleted, as part of its
+/// [`super::KindRules`]. Start from [`Lifecycle::default`], which suits most kinds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Lifecycle {
@@ -28,16 +28,12 @@ pub struct Lifecycle {
     /// A finalizer that is added when an object is first deleted, for the controller that cleans up after it.
     pub cleanup: Option<&'static str>,
     /// Whether deletion orphans the object's pods by default, when the request has no propagation policy.
-    #[doc(hidden)]
     pub orphans_by_default: bool,
     /// Whether objects are allocated cluster IPs and node ports, as Services are.
-    #[doc(hidden)]
     pub allocates_ips_and_ports: bool,
     /// Whether the proxy, DNS and the ingress cache and expand every object, as they do a Service.
-    #[doc(hidden)]
     pub is_cached_by_proxies: bool,
     /// The metadata map, such as `annotations`, whose changes also increment the generation, if any.
-    #[doc(hidden)]
     pub generation_metadata_field: Option<&'static str>,
 }
 

@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use kube_api_schema::budget::errors::is_exhausted;
 use kube_api_schema::field::FieldError;
-use kube_api_schema::names;
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_values::names;
 use serde_json::Value;
 
 use super::Kind;
-#[doc(hidden)]
 pub use crate::labels::{validate_annotations, validate_labels};
 
 pub(super) fn generation(object: &Value) -> Option<i64> {

@@ -23,7 +23,7 @@ fn field_names() -> Vec<String> {
         "ObjectMeta",
         "Probe",
     ];
-    let mut names: Vec<String> = builtin_definitions()
+    let mut names: Vec<String> = builtin_definitions(kube_api_schema::Level::V1_35)
         .filter(|d| d.name.starts_with("io.k8s.") && type_names.contains(&d.short_name()))
         .flat_map(of)
         .collect();
@@ -60,7 +60,7 @@ proptest! {
     #[test]
     fn arbitrary_objects_never_panic_any_kind(object in arbitrary_value(), other in arbitrary_value()) {
         let now = jiff::Timestamp::UNIX_EPOCH;
-        for kind in Kinds::builtin().iter().chain(Kinds::at(kube_api_schema::Level::LATEST).iter()) {
+        for kind in Kinds::at(kube_api_schema::Level::V1_35).iter().chain(Kinds::at(kube_api_schema::Level::LATEST).iter()) {
             let (mut new, mut created) = (object.clone(), object.clone());
             let _ = kind.schema.check(&mut new.clone(), &[], FieldValidation::Strict);
             kind.default(&mut new);
@@ -81,7 +81,7 @@ proptest! {
 
     #[test]
     fn defaulting_is_idempotent(object in arbitrary_value()) {
-        for kind in Kinds::builtin().iter().chain(Kinds::at(kube_api_schema::Level::LATEST).iter()) {
+        for kind in Kinds::at(kube_api_schema::Level::V1_35).iter().chain(Kinds::at(kube_api_schema::Level::LATEST).iter()) {
             let mut once = object.clone();
             kind.default(&mut once);
             let mut twice = once.clone();

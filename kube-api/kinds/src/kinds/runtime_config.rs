@@ -8,31 +8,26 @@ use kube_api_schema::error::{Error, Result};
 use super::{Kind, Kinds, builtin_kinds};
 
 impl Kinds {
-    /// Returns the built-in kinds with some enabled or disabled. A setting is `NAME`, `NAME=true` or
+    /// Returns the built-in kinds of a version with some enabled or disabled. A setting is `NAME`, `NAME=true` or
     /// `NAME=false`, where a name is `api/all`, `api/ga`, `api/beta`, `api/alpha`, `GROUP/VERSION` or
     /// `GROUP/VERSION/RESOURCE`. The most specific setting wins.
     ///
     /// ```
+    /// # mod kube_api { pub use {kube_api_kinds::kinds, kube_api_schema::Level}; }
+    /// use kube_api::{Level, kinds::Kinds};
+    ///
     /// let settings = ["batch/v1=false", "batch/v1/jobs", "storagemigration.k8s.io/v1beta1=true"];
-    /// let kinds = kube_api_kinds::kinds::Kinds::configured(settings)?;
+    /// let kinds = Kinds::configured(Level::V1_35, settings)?;
     /// assert!(kinds.find("batch", "v1", "jobs").is_some() && kinds.find("batch", "v1", "cronjobs").is_none());
     /// assert!(kinds.by_kind("storagemigration.k8s.io", "v1beta1", "StorageVersionMigration").is_some());
-    /// assert!(kube_api_kinds::kinds::Kinds::configured(["batch/v9"]).is_err());
+    /// assert!(Kinds::configured(Level::V1_35, ["batch/v9"]).is_err());
     /// # Ok::<(), kube_api_schema::error::Error>(())
     /// ```
     ///
     /// # Errors
     /// Returns [`Error::BadRequest`] if a value is not `true` or `false`, or a setting enables an API that
     /// this server does not have.
-    pub fn configured<'s>(settings: impl IntoIterator<Item = &'s str>) -> Result<Self> {
-        Self::configured_at(Level::default(), settings)
-    }
-
-    /// Like [`Kinds::configured`], for the kinds of the given Kubernetes version.
-    ///
-    /// # Errors
-    /// Fails in the same cases as [`Kinds::configured`].
-    pub fn configured_at<'s>(level: Level, settings: impl IntoIterator<Item = &'s str>) -> Result<Self> {
+    pub fn configured<'s>(level: Level, settings: impl IntoIterator<Item = &'s str>) -> Result<Self> {
         let settings = settings.into_iter().map(str::trim).filter(|text| !text.is_empty());
         let settings: Vec<_> = settings.map(parse_setting).collect::<Result<_>>()?;
         let by_default = Self::at(level).iter().map(|kind| (Arc::clone(kind), true));

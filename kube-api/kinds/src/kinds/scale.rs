@@ -9,11 +9,10 @@ use super::Kind;
 use super::metadata::{validate_annotations, validate_labels};
 
 /// Validates the labels and annotations of a `Scale`. As upstream, that of a custom resource is exempt.
-#[doc(hidden)]
 pub fn validate_scale_metadata(kind: &Kind, scale: &Value) -> Result<()> {
     let mut errors = validate_labels(scale.at("/metadata/labels"), "metadata.labels");
     errors.extend(validate_annotations(scale.at("/metadata/annotations"), "metadata.annotations"));
-    if errors.is_empty() || kind.strategy.crd_versions().is_some() {
+    if errors.is_empty() || kind.rules.crd_versions().is_some() {
         return Ok(());
     }
 
@@ -22,19 +21,13 @@ pub fn validate_scale_metadata(kind: &Kind, scale: &Value) -> Result<()> {
 }
 
 /// Returns the object with the desired replica count of a `Scale`, without validating it.
-#[doc(hidden)]
 pub fn with_scale(kind: &Kind, current: &Value, desired_scale: &Value) -> Value {
     let mut object = current.clone();
-    set_replicas(
-        &mut object,
-        &kind.strategy.scale().spec,
-        desired_scale["spec"]["replicas"].as_i64().unwrap_or(0),
-    );
+    set_replicas(&mut object, &kind.scale.spec, desired_scale["spec"]["replicas"].as_i64().unwrap_or(0));
     object
 }
 
 /// Sets the number at a JSON pointer, creating missing parent objects.
-#[doc(hidden)]
 pub fn set_replicas(object: &mut Value, pointer: &str, count: i64) {
     let names = pointer.split('/').skip(1).map(|name| name.replace("~1", "/").replace("~0", "~"));
     let target = names.fold(object, |at, name| map_mut(at).entry(name).or_insert(Value::Null));
@@ -42,9 +35,8 @@ pub fn set_replicas(object: &mut Value, pointer: &str, count: i64) {
 }
 
 /// Builds the `Scale` of an object.
-#[doc(hidden)]
 pub fn to_scale(kind: &Kind, object: &Value) -> Value {
-    let paths = kind.strategy.scale();
+    let paths = &kind.scale;
     let keep = ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"];
     let metadata: Map<String, Value> = keep
         .iter()
@@ -67,7 +59,7 @@ fn selector_string(object: &Value) -> String {
     let Some(selector) = object.at("/spec/selector") else { return String::new() };
     let labels = selector.get("matchLabels").filter(|l| l.is_object());
     let formatted = if labels.is_some() || selector.get("matchExpressions").is_some() {
-        kube_api_schema::selector::LabelSelector::from_object(selector).ok().map(|s| s.to_string())
+        kube_api_values::selector::LabelSelector::from_object(selector).ok().map(|s| s.to_string())
     } else {
         let plain = selector.as_object().into_iter().flatten();
         Some(

@@ -31,7 +31,7 @@ pub(super) fn semantic_errors(
 pub(super) fn normalize(kind: &Kind, object: &Value) -> Value {
     let mut object = object.clone();
     kind.schema.normalize_for_comparison(&mut object);
-    kind.strategy.default(&mut object);
+    kind.rules.default(&mut object);
     object
 }
 

@@ -7,7 +7,6 @@ fn text<'v>(spec: &'v Value, key: &str) -> &'v str {
 }
 
 /// Whether the Service needs `clusterIPs`, which may be `None`. True for all types but `ExternalName`.
-#[doc(hidden)]
 pub fn needs_cluster_ip(spec: &Value) -> bool {
     text(spec, "type") != "ExternalName"
 }
@@ -18,13 +17,11 @@ pub(crate) fn is_load_balancer(spec: &Value) -> bool {
 }
 
 /// Whether the Service can have node ports, specified or allocated.
-#[doc(hidden)]
 pub fn needs_node_ports(spec: &Value) -> bool {
     text(spec, "type") == "NodePort" || is_load_balancer(spec)
 }
 
 /// Whether the Service is allocated node ports automatically.
-#[doc(hidden)]
 pub fn allocates_node_ports(spec: &Value) -> bool {
     needs_node_ports(spec)
         && !(is_load_balancer(spec) && spec.get("allocateLoadBalancerNodePorts") == Some(&Value::Bool(false)))
@@ -39,7 +36,6 @@ pub(crate) fn needs_external_traffic_policy(spec: &Value) -> bool {
 
 /// Whether the Service needs a `healthCheckNodePort`, through which a load balancer finds the nodes with
 /// local endpoints.
-#[doc(hidden)]
 pub fn needs_health_check_node_port(spec: &Value) -> bool {
     is_load_balancer(spec) && text(spec, "externalTrafficPolicy") == "Local"
 }

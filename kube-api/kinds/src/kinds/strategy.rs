@@ -1,21 +1,21 @@
-//! [`Strategy`]: the defaulting, validation and lifecycle hooks of one kind.
+//! [`Strategy`]: a caller's defaulting and validation hooks for one kind.
 
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use kube_api_schema::field::FieldError;
-use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
-use super::{Lifecycle, ScalePaths};
-use crate::convert::{Converter, CrdVersions};
+use crate::convert::Converter;
 
-/// A kind's own hooks into the generic request path, like upstream's REST strategies. Every method defaults
-/// to doing nothing. Objects have already been checked against the schema, and [`super::Kind`] handles their
-/// metadata.
+/// Your hooks into the writes of one kind. Every method does nothing by default.
 ///
-/// Set a strategy on a [`Kind`](super::Kind), and serve that with `ApiServer::add_kinds`. It replaces the kind's
-/// previous one, which for a kind from a CRD is what prunes, defaults and validates by the CRD's schema.
+/// Hooks add to what the kind does already: each runs after the CRD's schema, or the rules of a built-in kind, has had
+/// its turn. They run while a request waits, and may run more than once for it, so they must be quick and have no side
+/// effects. To validate a Rust type instead of JSON, use [`Kind::with_validation`](super::Kind::with_validation).
+///
+/// Set a strategy on a [`Kind`](super::Kind), and serve that with `ApiServer::add_kinds`. Each served version of a CRD
+/// is a kind of its own, so set it on all of them.
 /// ```
 /// # mod kube_api { pub use {kube_api_kinds::kinds, kube_api_schema::field}; }
 /// # use std::sync::Arc;
@@ -27,8 +27,8 @@ use crate::convert::{Converter, CrdVersions};
 /// struct Quorum;
 ///
 /// impl Strategy for Quorum {
-///     fn validate(&self, object: &Value) -> Vec<FieldError> {
-///         let members = &object["spec"]["members"];
+///     fn validate(&self, new: &Value, _old: Option<&Value>) -> Vec<FieldError> {
+///         let members = &new["spec"]["members"];
 ///         match members.as_u64() {
 ///             Some(count) if count % 2 == 1 => Vec::new(),
 ///             _ => vec![FieldError::invalid("spec.members", members.clone(), "must be odd")],
@@ -49,127 +49,41 @@ use crate::convert::{Converter, CrdVersions};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub trait Strategy: Send + Sync + Debug {
-    /// Sets the defaults of omitted fields.
+    /// Sets the defaults of omitted fields, on creation and on every update.
     fn default(&self, _object: &mut Value) {}
 
     /// Prepares an object for creation. The status has already been reset.
     fn prepare_create(&self, _object: &mut Value) {}
 
-    /// Restores the fields that an update may not change. [`super::Kind`] handles the status and the generation.
+    /// Restores the fields that an update may not change. The status has already been restored.
     fn prepare_update(&self, _new: &mut Value, _old: &Value) {}
 
     /// Restores the fields that a status update may not change. The spec has already been restored.
     fn prepare_status_update(&self, _new: &mut Value, _old: &Value) {}
 
-    /// Validates an object, apart from its metadata.
-    fn validate(&self, _object: &Value) -> Vec<FieldError> {
-        Vec::new()
-    }
-
-    /// Validates an update from `old` to `new`; called in addition to [`Strategy::validate`].
+    /// Validates an object that has passed the schema; any error refuses the write with 422. `old` is the stored
+    /// object in an update, including one of `status` or `scale`, and `None` on creation.
     ///
-    /// An implementation may compare fields literally. If it returns errors, it is called again with both
-    /// objects normalized (no empty lists or `null`, canonical quantities), and only the errors that recur
-    /// are reported.
-    fn validate_update(&self, _new: &Value, _old: &Value) -> Vec<FieldError> {
+    /// An object that was stored before a rule existed can still be finalized: an update that leaves the spec as it is
+    /// may keep the errors that `validate(old, None)` returns.
+    fn validate(&self, _new: &Value, _old: Option<&Value>) -> Vec<FieldError> {
         Vec::new()
     }
 
-    /// Like [`Strategy::validate`] for an update, but with validation ratcheting: unchanged values may stay
-    /// invalid. `None` selects the default, which ignores the errors that `old` has too.
-    #[doc(hidden)]
-    fn validate_ratcheting(&self, _new: &Value, _old: &Value) -> Option<Vec<FieldError>> {
-        None
-    }
-
-    /// Validates a status update.
-    fn validate_status_update(&self, _new: &Value, _old: &Value) -> Vec<FieldError> {
+    /// Returns the warnings for the client that creates an object, or updates it other than by a subresource.
+    fn warnings(&self, _new: &Value, _old: Option<&Value>) -> Vec<String> {
         Vec::new()
     }
 
-    /// Returns the schema for server-side apply, if the kind's own schema is incomplete; custom resources get
-    /// it from [`kube_api_schema::schema::structural`]. Called on every write, so it must be cheap.
-    fn merged_as(&self) -> Option<SchemaRef> {
-        None
-    }
-
-    /// Returns all versions of the kind's CRD, if it has one.
-    #[doc(hidden)]
-    fn crd_versions(&self) -> Option<&CrdVersions> {
-        None
-    }
-
-    /// Returns the warnings to send to the client for an object.
-    fn warnings(&self, _object: &Value) -> Vec<String> {
-        Vec::new()
-    }
-
-    /// Returns the warnings for an update of the main resource. By default, these are the new object's.
-    fn warnings_on_update(&self, new: &Value, _old: &Value) -> Vec<String> {
-        self.warnings(new)
-    }
-
-    /// Removes unknown fields that [`super::Kind::schema`] does not cover, and returns their paths. Called on
-    /// request bodies, before defaulting.
-    fn prune(&self, _object: &mut Value) -> Vec<String> {
-        Vec::new()
-    }
-
-    /// Returns the options for creating, updating and deleting objects.
-    fn lifecycle(&self) -> Lifecycle {
-        Lifecycle::default()
-    }
-
-    /// Returns an object's default deletion grace period in seconds. `None` deletes it immediately, even if
-    /// the request asks for a grace period.
-    fn grace(&self, _object: &Value) -> Option<i64> {
-        None
-    }
-
-    /// Converts an object from this version to the storage version; the caller sets `apiVersion`. Called only
-    /// if this is not the storage version.
-    fn write_stored(&self, _object: &mut Value) {}
-
-    /// Converts a stored object to this version; the caller sets `apiVersion`.
-    fn read_stored(&self, _object: &mut Value) {}
-
-    /// Returns an ID for how stored objects are decoded; 0 if they are served as stored. With any other ID,
-    /// [`Strategy::read_stored`] is called for the storage version too, and all objects are decoded again
-    /// when the ID changes.
-    fn reading(&self) -> u64 {
-        0
-    }
-
-    /// Returns the external converter between the kind's versions, such as a conversion webhook. If there is
-    /// one, [`Strategy::write_stored`] and [`Strategy::read_stored`] are not called, and
-    /// [`Strategy::reading`] must not be 0. All versions of a kind must return the same converter.
+    /// Returns the converter between the versions of a kind from a CRD. All versions must return the same one. Without
+    /// one, versions differ only in their `apiVersion`.
     fn converter(&self) -> Option<Arc<dyn Converter>> {
-        None
-    }
-
-    /// Returns the kind's OpenAPI v3 schema as JSON, if [`super::Kind::schema`] is incomplete.
-    fn open_api(&self) -> Option<&str> {
-        None
-    }
-
-    /// Returns the paths of the fields that the `scale` subresource exposes.
-    fn scale(&self) -> ScalePaths {
-        ScalePaths::default()
-    }
-
-    /// Returns the `kind` of lists; `None` means the kind's name followed by `List`.
-    fn list_kind(&self) -> Option<&str> {
-        None
-    }
-
-    /// Returns the warning sent with every response if this API version is deprecated.
-    fn deprecation(&self) -> Option<&str> {
         None
     }
 }
 
-/// A strategy with no kind-specific behaviour.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct DefaultStrategy;
+/// The strategy of a kind until the caller sets one.
+#[derive(Debug)]
+pub(crate) struct NoHooks;
 
-impl Strategy for DefaultStrategy {}
+impl Strategy for NoHooks {}

@@ -57,10 +57,10 @@ fn position_of(rows: &[Arc<Kind>], row: &Arc<Kind>) -> Option<usize> {
 impl Kinds {
     /// Creates a table from kinds in discovery order. A later kind replaces an earlier one with the same
     /// group, version and resource name.
-    pub fn new(rows: impl IntoIterator<Item = Arc<Kind>>) -> Self {
+    pub fn new(rows: impl IntoIterator<Item = impl Into<Arc<Kind>>>) -> Self {
         let mut kinds = Self::default();
         for row in rows {
-            kinds.insert(row);
+            kinds.insert(row.into());
         }
         kinds
     }
@@ -93,7 +93,6 @@ impl Kinds {
     }
 
     /// Removes this very kind, if the table has it.
-    #[doc(hidden)]
     pub fn remove(&mut self, row: &Arc<Kind>) {
         let Some(at) = position_of(&self.kinds, row) else { return };
         self.kinds.remove(at);
@@ -101,7 +100,8 @@ impl Kinds {
         self.by_kind.replace(&row.kind, Some(row), None);
     }
 
-    /// Returns the built-in kinds of the default Kubernetes version (the default [`Level`]).
+    /// Returns the built-in kinds of the newest Kubernetes version. A server at an older one serves them as they
+    /// were then.
     pub fn builtin() -> &'static Arc<Self> {
         Self::at(Level::default())
     }
@@ -114,7 +114,6 @@ impl Kinds {
     }
 
     /// Returns the Kubernetes version of the built-in kinds in this table, if it has any.
-    #[doc(hidden)]
     pub fn level(&self) -> Option<Level> {
         self.kinds.iter().find(|kind| kind.schema.line.is_some()).map(|kind| kind.level())
     }
@@ -125,7 +124,6 @@ impl Kinds {
     }
 
     /// Looks up a kind by group and resource name, in the first version that the table has.
-    #[doc(hidden)]
     pub fn find_any_version(&self, group: &str, plural: &str) -> Option<&Arc<Kind>> {
         self.by_plural.all(plural).iter().find(|row| is_same_group(&row.group, group))
     }
@@ -152,6 +150,7 @@ impl Kinds {
     }
 
     /// Returns all API groups except the core group, in discovery order.
+    #[doc(hidden)]
     pub fn groups(&self) -> Vec<GroupVersion> {
         let mut groups = Vec::new();
         let mut positions = HashMap::new();

@@ -1,3 +1,5 @@
+use kube_api_schema::Level::V1_35;
+use kube_api_values::names::NameRule;
 use serde_json::json;
 
 use super::*;
@@ -8,7 +10,7 @@ fn messages(errors: &[kube_api_schema::field::FieldError]) -> Vec<String> {
 
 #[test]
 fn builtin_kinds_have_schemas_and_subresources() {
-    let kinds = Kinds::builtin();
+    let kinds = Kinds::at(V1_35);
     assert_eq!(kinds.iter().count(), 69);
     let pods = kinds.find("", "v1", "pods").unwrap();
     assert_eq!(pods.schema.name, "io.k8s.api.core.v1.Pod");
@@ -22,7 +24,7 @@ fn builtin_kinds_have_schemas_and_subresources() {
 
 #[test]
 fn create_overwrites_client_supplied_status() {
-    let kinds = Kinds::builtin();
+    let kinds = Kinds::at(V1_35);
     let cases = [
         ("persistentvolumes", json!({"phase": "Pending"})),
         ("persistentvolumeclaims", json!({"phase": "Pending"})),
@@ -38,7 +40,7 @@ fn create_overwrites_client_supplied_status() {
 
 #[test]
 fn resource_claim_requests_default_allocation_mode_and_count() {
-    let kinds = Kinds::builtin();
+    let kinds = Kinds::at(V1_35);
     let subrequests = json!([{"name": "a"}, {"name": "b", "count": 2}]);
     let one = json!({"name": "one", "exactly": {"deviceClassName": "gpu", "tolerations": [{"key": "k"}]}});
     let all = json!({"name": "all", "exactly": {"allocationMode": "All"}});
@@ -49,7 +51,7 @@ fn resource_claim_requests_default_allocation_mode_and_count() {
     {
         let kind = kinds.find("resource.k8s.io", "v1", plural).unwrap();
         let mut object = json!({"metadata": {"name": "c", "namespace": "ns"}, "spec": spec});
-        kind.strategy.default(&mut object);
+        kind.rules.default(&mut object);
         let spec = if plural == "resourceclaims" { &object["spec"] } else { &object["spec"]["spec"] };
         let requests = &spec["devices"]["requests"];
         let exact = json!({"deviceClassName": "gpu", "allocationMode": "ExactCount", "count": 1, "tolerations": [{"key": "k", "operator": "Equal"}]});
@@ -62,7 +64,7 @@ fn resource_claim_requests_default_allocation_mode_and_count() {
 
 #[test]
 fn metadata_validation_errors_match_upstream() {
-    let kind = Kinds::builtin().find("", "v1", "configmaps").unwrap();
+    let kind = Kinds::at(V1_35).find("", "v1", "configmaps").unwrap();
     let object = json!({"metadata": {"name": "Bad_Name", "labels": {"a b": "c d"}, "generateName": ""}});
     assert_eq!(
         messages(&kind.validate(&object)),
@@ -83,7 +85,7 @@ fn metadata_validation_errors_match_upstream() {
 
 #[test]
 fn update_keeps_status_and_increments_generation() {
-    let kind = Kinds::builtin().find("apps", "v1", "replicasets").unwrap();
+    let kind = Kinds::at(V1_35).find("apps", "v1", "replicasets").unwrap();
     let old = json!({"metadata": {"generation": 3}, "spec": {"replicas": 1}, "status": {"replicas": 1}});
     let mut new = json!({"metadata": {}, "spec": {"replicas": 2}, "status": {"replicas": 9}});
     kind.prepare_update(&mut new, &old);
@@ -101,7 +103,7 @@ fn update_keeps_status_and_increments_generation() {
 
 #[test]
 fn update_rejects_immutable_metadata_changes() {
-    let kind = Kinds::builtin().find("", "v1", "configmaps").unwrap();
+    let kind = Kinds::at(V1_35).find("", "v1", "configmaps").unwrap();
     let old = json!({"metadata": {"name": "a", "uid": "1", "resourceVersion": "1"}});
     let new = json!({"metadata": {"name": "a", "uid": "2"}});
     assert_eq!(
@@ -115,7 +117,7 @@ fn update_rejects_immutable_metadata_changes() {
 
 #[test]
 fn events_convert_between_core_and_events_api() {
-    let kind = Kinds::builtin().find("events.k8s.io", "v1", "events").unwrap();
+    let kind = Kinds::at(V1_35).find("events.k8s.io", "v1", "events").unwrap();
     let mut object = json!({"apiVersion": "events.k8s.io/v1", "note": "n", "regarding": {"kind": "Pod"}});
     kind.schema.check(&mut object, &[], kube_api_schema::schema::FieldValidation::Strict).unwrap();
     let before = object.clone();
@@ -135,7 +137,7 @@ fn events_convert_between_core_and_events_api() {
 
 #[test]
 fn hpa_round_trips_between_v1_and_v2() {
-    let kind = Kinds::builtin().find("autoscaling", "v1", "horizontalpodautoscalers").unwrap();
+    let kind = Kinds::at(V1_35).find("autoscaling", "v1", "horizontalpodautoscalers").unwrap();
     let mut object = json!({
         "spec": {"maxReplicas": 3, "targetCPUUtilizationPercentage": 50},
         "status": {"currentReplicas": 2, "desiredReplicas": 2, "currentCPUUtilizationPercentage": 70},
@@ -173,7 +175,7 @@ fn object_name_rules_accept_valid_and_reject_invalid_names() {
 }
 
 fn defaulted(group: &str, plural: &str, mut object: serde_json::Value) -> serde_json::Value {
-    Kinds::builtin().find(group, "v1", plural).unwrap().default(&mut object);
+    Kinds::at(V1_35).find(group, "v1", plural).unwrap().default(&mut object);
     object
 }
 
@@ -235,7 +237,7 @@ fn deployments_services_and_secrets_are_defaulted() {
     assert_eq!(recreate["spec"]["strategy"], json!({"type": "Recreate"}));
     assert_eq!(recreate["spec"]["replicas"], 0);
     let mut service = defaulted("", "services", json!({"spec": {"ports": [{"port": 80}]}}));
-    Kinds::builtin().find("", "v1", "services").unwrap().prepare_create(&mut service);
+    Kinds::at(V1_35).find("", "v1", "services").unwrap().prepare_create(&mut service);
     assert_eq!(
         service["spec"],
         json!({
@@ -250,7 +252,7 @@ fn deployments_services_and_secrets_are_defaulted() {
 #[test]
 fn create_sets_initial_status_generation_and_finalizers() {
     let create = |plural: &str, mut object: serde_json::Value| {
-        Kinds::builtin().find("", "v1", plural).unwrap().prepare_create(&mut object);
+        Kinds::at(V1_35).find("", "v1", plural).unwrap().prepare_create(&mut object);
         object
     };
     let pod =
@@ -283,7 +285,7 @@ fn conditional_defaults_depend_on_other_fields() {
 
 #[test]
 fn new_defaults_do_not_change_stored_pod_template() {
-    let kind = Kinds::builtin().find("apps", "v1", "deployments").unwrap();
+    let kind = Kinds::at(V1_35).find("apps", "v1", "deployments").unwrap();
     // An object stored before `divisor` was defaulted.
     let source = json!({"resourceFieldRef": {"resource": "limits.cpu"}});
     let container = json!({"name": "a", "image": "x:1", "env": [{"name": "A", "valueFrom": source}]});
@@ -303,7 +305,7 @@ fn new_defaults_do_not_change_stored_pod_template() {
 
 #[test]
 fn daemon_set_template_generation_counts_template_changes() {
-    let kind = Kinds::builtin().find("apps", "v1", "daemonsets").unwrap();
+    let kind = Kinds::at(V1_35).find("apps", "v1", "daemonsets").unwrap();
     let mut old = json!({"metadata": {}, "spec": {"template": {"spec": {"containers": []}}}});
     kind.prepare_create(&mut old);
     let generation = |object: &serde_json::Value| {
@@ -322,7 +324,7 @@ fn daemon_set_template_generation_counts_template_changes() {
 
 #[test]
 fn daemon_set_create_keeps_positive_template_generation() {
-    let kind = Kinds::builtin().find("apps", "v1", "daemonsets").unwrap();
+    let kind = Kinds::at(V1_35).find("apps", "v1", "daemonsets").unwrap();
     let name = "deprecated.daemonset.template.generation";
 
     for (sent, stored) in [("2", "2"), ("0", "1")] {

@@ -2,16 +2,15 @@
 //! fields, and otherwise takes the same path as any other update.
 
 use kube_api_schema::field::FieldError;
-use kube_api_schema::names;
 use kube_api_schema::object::{is_deleting, meta_mut};
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_values::names;
 use serde_json::Value;
 
 use super::{Kind, approval, metadata, resize, semantic, validate};
 
 /// The main resource or subresource that an update writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum ResourceOrSubresource {
     /// The main resource: everything except the status.
     MainResource,
@@ -30,7 +29,6 @@ pub enum ResourceOrSubresource {
 impl ResourceOrSubresource {
     /// Returns the target for a subresource name; `None` if the subresource takes objects of another kind, as
     /// `scale` does.
-    #[doc(hidden)]
     pub fn from_subresource(subresource: &str) -> Option<Self> {
         Some(match subresource {
             "" => Self::MainResource,
@@ -44,7 +42,6 @@ impl ResourceOrSubresource {
     }
 
     /// Restores every field that an update of this target may not change.
-    #[doc(hidden)]
     pub fn prepare(self, kind: &Kind, new: &mut Value, old: &Value) {
         match self {
             Self::MainResource => kind.prepare_update(new, old),
@@ -60,10 +57,10 @@ impl ResourceOrSubresource {
     }
 
     /// Validates an update of this target, after `prepare`.
-    #[doc(hidden)]
     pub fn validate(self, kind: &Kind, new: &Value, old: &Value) -> Vec<FieldError> {
         let object_errors =
             || [metadata::validate_update(kind, new, old), kind.validate_with_ratcheting(new, old)].concat();
+        let with_hooks = |errors| kind.or_hook_errors(errors, new, Some(old));
         match self {
             // Do not revalidate the unchanged spec of an object that is being deleted, so that its finalizers
             // can still be removed.
@@ -72,20 +69,18 @@ impl ResourceOrSubresource {
             }
             Self::MainResource => kind.validate_update(new, old),
             Self::Status => kind.validate_status_update(new, old),
-            Self::EphemeralContainers => [
-                object_errors(),
-                semantic::semantic_errors(kind, new, old, validate_ephemeral_containers_update),
-            ]
-            .concat(),
-            Self::Resize => resize::validate(kind, new, old, object_errors()),
-            Self::Finalize => {
-                [metadata::validate_update(kind, new, old), validate_spec_finalizers(new)].concat()
+            Self::EphemeralContainers => {
+                let changes = semantic::semantic_errors(kind, new, old, validate_ephemeral_containers_update);
+                with_hooks([object_errors(), changes].concat())
             }
-            Self::Approval => [
-                metadata::validate_update(kind, new, old),
-                validate::certificate::validate_approval_update(new, old),
-            ]
-            .concat(),
+            Self::Resize => with_hooks(resize::validate(kind, new, old, object_errors())),
+            Self::Finalize => with_hooks(
+                [metadata::validate_update(kind, new, old), validate_spec_finalizers(new)].concat(),
+            ),
+            Self::Approval => {
+                let approval = validate::certificate::validate_approval_update(new, old);
+                with_hooks([metadata::validate_update(kind, new, old), approval].concat())
+            }
         }
     }
 }

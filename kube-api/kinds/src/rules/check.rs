@@ -120,7 +120,7 @@ impl CelRuleEvaluator {
                         self.errors.push(violation);
                     }
                 }
-                Err(Failure::TooDear) => {
+                Err(Failure::CostLimitExceeded) => {
                     self.errors.push(failed(cost_exceeded_message(rule, self.budget)));
                     return Err(EvaluationLimitReached);
                 }
@@ -154,18 +154,17 @@ fn cost_exceeded_message(rule: &CelValidationRule, left: u64) -> String {
     }
     format!(
         "'{}': no further validation rules will be run due to call cost exceeds limit for rule: {}",
-        Failure::TooDear,
+        Failure::CostLimitExceeded,
         rule.name()
     )
 }
 
 fn evaluation_error_message(rule: &CelValidationRule, failure: &Failure) -> String {
-    let text = failure.to_string();
-    if text.starts_with("no such overload") {
+    if *failure == Failure::NoSuchOverload {
         let why = "call arguments did not match a supported operator, function or macro signature for rule";
-        return format!("'{text}': {why}: {}", rule.name());
+        return format!("'{failure}': {why}: {}", rule.name());
     }
-    format!("{text} evaluating rule: {}", rule.name())
+    format!("{failure} evaluating rule: {}", rule.name())
 }
 
 fn rule_violation(

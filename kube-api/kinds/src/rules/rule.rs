@@ -1,7 +1,7 @@
 //! Compiles a single CEL validation rule.
 
 use kube_api_cel::{Environment, Program, Type};
-use kube_api_schema::field::FieldError;
+use kube_api_schema::field::{FieldError, invalid_struct};
 use kube_api_schema::object::text;
 use serde_json::Value;
 
@@ -31,7 +31,7 @@ const REASONS: [&str; 4] =
 impl CelRuleEnvironments {
     pub(super) fn new(of: Type, origin: RuleOrigin) -> Self {
         let plain = Environment::new().with("self", of.clone());
-        let plain = if origin == RuleOrigin::New { plain.with_strict_checks() } else { plain };
+        let plain = if origin == RuleOrigin::New { plain } else { plain.lenient() };
         let optional = plain.clone().with("oldSelf", Type::optional(of.clone()));
         Self { plain: plain.with("oldSelf", of.clone()), optional, self_type: of, origin }
     }
@@ -54,7 +54,7 @@ impl CelValidationRule {
             return Err(errors);
         }
         let invalid = |field: &str, detail: String| {
-            vec![FieldError::invalid_struct(format!("{at}.{field}"), &FIELDS, rule, &detail)]
+            vec![invalid_struct(format!("{at}.{field}"), &FIELDS, rule, &detail)]
         };
         let optional = rule.get("optionalOldSelf").is_some_and(|optional| *optional == true);
         let environment = variables.environment(optional);

@@ -10,7 +10,6 @@ use crate::kinds::Kind;
 
 /// The name of the class that new claims get: the newest default, and of equally new ones the first by name.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct EffectiveDefaultClass(String);
 
 impl EffectiveDefaultClass {

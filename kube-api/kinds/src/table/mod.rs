@@ -10,5 +10,4 @@ mod tests;
 pub use crate::columns::{Column, Printer, human_duration, since};
 pub use output::{IncludeObject, partial_list, partial_object, table};
 
-#[doc(hidden)]
 pub use {default_class::EffectiveDefaultClass, output::row};

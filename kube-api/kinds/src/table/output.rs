@@ -62,7 +62,6 @@ fn columns(kind: &Kind) -> Value {
 }
 
 /// Builds the table row of one object.
-#[doc(hidden)]
 pub fn row(kind: &Kind, object: &Value, include: IncludeObject, now: Timestamp) -> Value {
     let mut row = Map::new();
     let mut stored =
@@ -93,7 +92,6 @@ pub fn partial_list<'v>(objects: impl IntoIterator<Item = &'v Value>, metadata: 
 
 impl Printer {
     /// Returns the printer for the `scale` subresource of a kind.
-    #[doc(hidden)]
     pub fn for_scale(kind: &Kind) -> Self {
         Self::for_scale_of(&kind.schema)
     }

@@ -41,7 +41,6 @@ pub use authority::{Identity, Subject};
 pub use certificate::{Certificate, is_signed_by};
 pub use kubeconfig::kubeconfig;
 pub use merge::{KubeconfigError, merge_kubeconfig, renew_kubeconfig};
-#[doc(hidden)]
 pub use merge::{context::KubeconfigContext, kubeconfig_yaml};
 pub use rotation::{Rotation, RotationStep};
 

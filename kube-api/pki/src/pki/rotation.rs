@@ -79,7 +79,6 @@ impl Rotation {
     }
 
     /// Leaves out the CA in the subdirectory `subdir`, for a machine that does not have it.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_ca(mut self, subdir: &str) -> Self {
         self.files.retain(|file, _| !Path::new(file).starts_with(subdir));

@@ -1,4 +1,5 @@
 //! Public keys for verifying JWT signatures.
+#![expect(missing_docs, reason = "internal")]
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -10,7 +11,6 @@ use super::TokenError;
 
 /// A public key and its key ID (`kid`).
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct PublicKey {
     id: String,
     material: VerifyingKey,
@@ -18,7 +18,6 @@ pub struct PublicKey {
 
 impl PublicKey {
     /// Parses a DER `SubjectPublicKeyInfo`. The key ID is its SHA-256 hash, as upstream.
-    #[doc(hidden)]
     pub fn from_der(der: &[u8]) -> Result<Self, TokenError> {
         // Kubernetes does not support Ed25519 keys for tokens.
         let material =
@@ -27,7 +26,6 @@ impl PublicKey {
     }
 
     /// Replaces the key ID with the one that the key's owner has chosen.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_id(self, id: String) -> Self {
         Self { id, ..self }
@@ -38,14 +36,12 @@ impl PublicKey {
     }
 
     /// Parses a JSON Web Key. Returns `None` unless it is a signature key of a supported type.
-    #[doc(hidden)]
     pub fn from_jwk(jwk: &Value) -> Option<Self> {
         let id = jwk.get("kid").and_then(Value::as_str).unwrap_or_default().to_owned();
         Some(Self { id, material: VerifyingKey::from_jwk(jwk)? })
     }
 
     /// Returns the key as a JSON Web Key.
-    #[doc(hidden)]
     pub fn jwk(&self) -> Value {
         let mut jwk = json!({"use": "sig", "alg": self.algorithm(), "kid": self.id});
         for (name, value) in self.material.jwk_parameters() {
@@ -61,13 +57,11 @@ impl PublicKey {
             || matches!(&self.material, VerifyingKey::Ec(_, point) if URL_SAFE_NO_PAD.encode(Sha256::digest(point)) == id)
     }
 
-    #[doc(hidden)]
     pub fn id(&self) -> &str {
         &self.id
     }
 
     /// Returns the JWT `alg` that is used for signing with this key.
-    #[doc(hidden)]
     pub fn algorithm(&self) -> &'static str {
         self.material.default_algorithm()
     }

@@ -4,6 +4,7 @@
 //! still exists. Supported keys are RSA (`RS256`), P-256 (`ES256`) and P-384 (`ES384`), plus P-521 (`ES512`)
 //! for verification only. A token is rejected unless its header names a trusted key and an algorithm that
 //! fits that key.
+#![expect(missing_docs, reason = "internal")]
 
 mod claims;
 mod key;
@@ -19,9 +20,7 @@ use serde::Serialize;
 use serde_json::json;
 
 pub use claims::{Audiences, BoundObjectRef, Claims, KubernetesClaim};
-#[doc(hidden)]
 pub use key::PublicKey;
-#[doc(hidden)]
 pub use signed::UnverifiedToken;
 
 /// An error from verifying or signing a token.
@@ -97,7 +96,6 @@ impl Signer {
         &self.issuer
     }
 
-    #[doc(hidden)]
     pub fn public(&self) -> &PublicKey {
         &self.public
     }

@@ -9,7 +9,6 @@ use super::{PublicKey, TokenError};
 
 impl PublicKey {
     /// Parses all public keys in a PEM string, including those derived from private keys and certificates.
-    #[doc(hidden)]
     pub fn all_from_pem(pem: &str) -> Result<Vec<Self>, TokenError> {
         let sections = <(SectionKind, Vec<u8>)>::pem_slice_iter(pem.as_bytes());
         let keys = sections.map(|section| {

@@ -1,4 +1,5 @@
 //! Parses JSON Web Tokens in compact serialization.
+#![expect(missing_docs, reason = "internal")]
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -11,7 +12,6 @@ use super::{PublicKey, TokenError};
 pub(super) const MAX_TOKEN_BYTES: usize = 64 << 10;
 
 /// A parsed JSON Web Token. Its contents are untrusted until [`UnverifiedToken::is_signed_by`] returns true.
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "not a public API")]
 pub struct UnverifiedToken<'t> {
     header: JwtHeader,
@@ -35,7 +35,6 @@ fn decode(part: &str) -> Result<Vec<u8>, TokenError> {
 }
 
 impl<'t> UnverifiedToken<'t> {
-    #[doc(hidden)]
     pub fn parse(token: &'t str) -> Result<Self, TokenError> {
         if token.len() > MAX_TOKEN_BYTES {
             return Err(TokenError::Malformed);
@@ -50,19 +49,16 @@ impl<'t> UnverifiedToken<'t> {
         Ok(Self { header, signing_input: message, claims: decode(claims)?, signature: decode(signature)? })
     }
 
-    #[doc(hidden)]
     pub fn algorithm(&self) -> &str {
         &self.header.alg
     }
 
     /// Returns the `kid` header, which may be empty.
-    #[doc(hidden)]
     pub fn key_id(&self) -> &str {
         &self.header.kid
     }
 
     /// Returns the unverified `iss` claim, or an empty string if there is none.
-    #[doc(hidden)]
     pub fn issuer(&self) -> String {
         #[derive(Deserialize)]
         struct IssuerClaim {
@@ -72,13 +68,11 @@ impl<'t> UnverifiedToken<'t> {
         self.claims::<IssuerClaim>().map(|issued| issued.iss).unwrap_or_default()
     }
 
-    #[doc(hidden)]
     pub fn claims<T: DeserializeOwned>(&self) -> Result<T, TokenError> {
         serde_json::from_slice(&self.claims).map_err(|_| TokenError::Malformed)
     }
 
     /// Verifies the token's signature with `key`. The `alg` header must be an algorithm that fits the key type.
-    #[doc(hidden)]
     pub fn is_signed_by(&self, key: &PublicKey) -> bool {
         let key_id_matches = self.header.kid.is_empty() || key.has_key_id(&self.header.kid);
         key_id_matches

@@ -13,7 +13,6 @@ pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
 
 /// Decodes an object, returning its `managedFields` separately as raw JSON. They make up half of a typical
 /// object, and most clients send them back unchanged.
-#[doc(hidden)]
 pub fn decode_splitting_managed_fields(body: &[u8]) -> Result<(Decoded, Option<Box<RawValue>>), DecodeError> {
     let state = JsonDecodeState::splitting_managed_fields();
     Ok((decode_with_budget(body, || read(body, &state))?, state.managed_fields.and_then(Cell::into_inner)))

@@ -19,12 +19,9 @@ use serde_json::value::RawValue;
 use crate::budget;
 
 pub use crate::decode_error::DecodeError;
-#[doc(hidden)]
 pub use crate::json_reader::decode_embedded_json;
-#[doc(hidden)]
 pub use json::decode_splitting_managed_fields;
 pub use media::MediaType;
-#[doc(hidden)]
 pub use unicode::replace_invalid_unicode;
 
 /// A decoded request body.
@@ -74,7 +71,6 @@ fn decode_strictly(body: &[u8], media: MediaType, received: usize) -> Result<Dec
 
 /// Decodes an object in protobuf, returning its `managedFields` separately as raw JSON. Returns `None` if the
 /// body has none, or needs [`decode`] for another reason.
-#[doc(hidden)]
 pub fn decode_protobuf_splitting_managed_fields(body: &[u8]) -> Option<(Decoded, Option<Box<RawValue>>)> {
     let decode = || crate::protobuf::decode_splitting_managed_fields(body);
     let (value, managed_fields) = budget::with_decode_budget(body.len(), decode).ok()??;
@@ -83,7 +79,6 @@ pub fn decode_protobuf_splitting_managed_fields(body: &[u8]) -> Option<(Decoded,
 
 /// Decodes a YAML body that is often JSON, such as that of a server-side apply. The JSON parser needs a
 /// fraction of the time and memory.
-#[doc(hidden)]
 pub fn yaml_or_json(body: &[u8]) -> Result<Decoded, DecodeError> {
     /// YAML bodies below this size always use the YAML parser, since the JSON parser treats duplicate keys
     /// and numbers differently.

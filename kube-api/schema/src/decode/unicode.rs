@@ -10,7 +10,6 @@ const LOW_SURROGATES: RangeInclusive<u16> = 0xdc00..=0xdfff;
 const ESCAPE_LEN: usize = 6;
 
 /// Replaces invalid UTF-8 and escapes of unpaired surrogates. Returns `None` if there are none.
-#[doc(hidden)]
 pub fn replace_invalid_unicode(json: &[u8]) -> Option<Vec<u8>> {
     let mut text = match String::from_utf8_lossy(json) {
         Cow::Borrowed(_) => Cow::Borrowed(json),

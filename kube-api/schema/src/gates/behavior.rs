@@ -1,4 +1,5 @@
 //! The feature gates that change the API server's behavior and guard no field.
+#![expect(missing_docs, reason = "internal")]
 
 use super::FeatureGateState::{self, Absent, Ga, Off, On};
 use super::{FeatureGateSpec, FeatureGates};
@@ -9,7 +10,6 @@ macro_rules! behavior_gates {
     ($($name:ident: $states:expr,)*) => {
         /// A feature gate that guards no field, under upstream's name.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        #[doc(hidden)]
         pub enum BehaviorGate {
             $($name,)*
         }
@@ -42,7 +42,6 @@ behavior_gates! {
 
 /// A Kubernetes version with the state of every [`BehaviorGate`]. Converting a [`Level`] gives its defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct BehaviorGates {
     pub level: Level,
     enabled: [bool; TABLE.len()],
@@ -68,7 +67,6 @@ impl Default for BehaviorGates {
 
 impl FeatureGates {
     /// Returns whether a gate is enabled. Unlike [`FeatureGates::is_on`], this is cheap enough for every request.
-    #[doc(hidden)]
     pub fn is_enabled(&self, gate: BehaviorGate) -> bool {
         self.is_gate_enabled(&spec(self.level, gate as usize))
     }
@@ -78,10 +76,6 @@ impl FeatureGates {
         let enabled = std::array::from_fn(|index| self.is_gate_enabled(&spec(self.level, index)));
         BehaviorGates { level: self.level, enabled }
     }
-}
-
-pub(super) fn contains(name: &str) -> bool {
-    TABLE.iter().any(|(gate, _)| *gate == name)
 }
 
 pub(super) fn specs(level: Level) -> impl Iterator<Item = FeatureGateSpec> {

@@ -1,4 +1,5 @@
 //! Drops the fields of disabled feature gates from objects.
+#![expect(missing_docs, reason = "internal")]
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -13,7 +14,6 @@ use crate::schema::{self, Definition, Type};
 
 /// The disabled feature gates, and the paths of their fields in each built-in kind.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct DisabledFieldDropper {
     disabled_gates: Vec<FeatureGateSpec>,
     /// A cache of feature-gated field paths by schema definition name. Filled on the first write of a kind,
@@ -42,7 +42,6 @@ struct GatedFieldPath {
 }
 
 impl DisabledFieldDropper {
-    #[doc(hidden)]
     pub fn new(gates: &FeatureGates) -> Self {
         let is_off =
             |gate: &FeatureGateSpec| gate.state != FeatureGateState::Absent && !gates.is_gate_enabled(gate);
@@ -54,7 +53,6 @@ impl DisabledFieldDropper {
 
     /// Drops from `new` the fields of each disabled gate that `old` does not use. Returns warnings for
     /// features that are not implemented.
-    #[doc(hidden)]
     pub fn apply(&self, root: &Definition, new: &mut Value, old: Option<&Value>) -> Vec<String> {
         let mut warnings = Vec::new();
         let gated = self.gated_fields(root).filter(|gated| gated.all.matches(new));
@@ -75,7 +73,7 @@ impl DisabledFieldDropper {
         if let Some(cached) = self.gated_fields.read().get(&root.name) {
             return Some(Arc::clone(cached));
         }
-        let root = schema::builtin_at(root.level, &root.name)?;
+        let root = schema::builtin(root.level, &root.name)?;
         let mut search = GatedFieldFinder {
             disabled_gates: &self.disabled_gates,
             path: Vec::new(),

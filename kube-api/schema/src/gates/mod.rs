@@ -11,9 +11,7 @@ use std::collections::BTreeMap;
 use crate::Level;
 use crate::error::{Error, Result};
 
-#[doc(hidden)]
 pub use behavior::{BehaviorGate, BehaviorGates};
-#[doc(hidden)]
 pub use dropped::DisabledFieldDropper;
 
 const TABLE: &str = include_str!("../../schemas/gates.txt");
@@ -31,7 +29,8 @@ const TABLE: &str = include_str!("../../schemas/gates.txt");
 ///   loses such a field gets a warning.
 ///
 /// ```
-/// let mut gates = kube_api_schema::gates::FeatureGates::default();
+/// # use kube_api_schema::gates as kube_api;
+/// let mut gates = kube_api::FeatureGates::default();
 /// assert!(!gates.is_on("ContainerStopSignals"));
 /// gates.set("ContainerStopSignals", true)?;
 /// assert!(gates.is_on("ContainerStopSignals"));
@@ -69,14 +68,13 @@ impl FeatureGates {
     /// Applies the explicitly set feature gates to the defaults of another Kubernetes version.
     ///
     /// # Errors
-    /// Returns [`Error::BadRequest`] if a gate that is GA in that version is disabled, unless it is only
-    /// [ignored](Self::ignored).
-    #[doc(hidden)]
+    /// Returns [`Error::BadRequest`] if a gate that is GA in that version is disabled.
     pub fn at(self, level: Level) -> Result<Self> {
-        // Earlier releases started with any setting of these gates, so they are only ignored.
-        let is_tolerated = |name| behavior::contains(name) || name == "DRAExtendedResource";
-        let refused = self.disabled_locked_gates(level).find(|gate| !is_tolerated(gate.name));
-        match refused {
+        let is_disabled = |gate: &FeatureGateSpec| self.set.get(gate.name) == Some(&false);
+        match parse_gates(level)
+            .into_iter()
+            .find(|gate| gate.state == FeatureGateState::Ga && is_disabled(gate))
+        {
             Some(FeatureGateSpec { name, .. }) => Err(Error::bad_request(format!(
                 "cannot set feature gate {name} to false, feature is locked to true in {level}"
             ))),
@@ -84,21 +82,7 @@ impl FeatureGates {
         }
     }
 
-    /// Returns the gates that are set to false, but stay on because they are GA.
-    #[doc(hidden)]
-    pub fn ignored(&self) -> impl Iterator<Item = &'static str> + '_ {
-        self.disabled_locked_gates(self.level).map(|gate| gate.name)
-    }
-
-    fn disabled_locked_gates(&self, level: Level) -> impl Iterator<Item = FeatureGateSpec> + '_ {
-        let is_locked = |gate: &FeatureGateSpec| gate.state == FeatureGateState::Ga;
-        parse_gates(level)
-            .into_iter()
-            .filter(is_locked)
-            .filter(move |gate| self.set.get(gate.name) == Some(&false))
-    }
-
-    #[doc(hidden)]
+    /// Returns the Kubernetes version whose defaults apply.
     pub fn level(&self) -> Level {
         self.level
     }

@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::schema::{builtin, builtin_at, builtin_definitions};
+use crate::schema::{builtin, builtin_definitions};
 
 fn drop_disabled_fields(
     gates: &FeatureGates,
@@ -9,7 +9,7 @@ fn drop_disabled_fields(
     mut new: Value,
     old: Option<&Value>,
 ) -> Value {
-    let root = builtin(&format!("io.k8s.api.{definition}")).unwrap();
+    let root = builtin(crate::Level::V1_35, &format!("io.k8s.api.{definition}")).unwrap();
     DisabledFieldDropper::new(gates).apply(&root, &mut new, old);
     new
 }
@@ -17,7 +17,7 @@ fn drop_disabled_fields(
 #[test]
 fn feature_gated_fields_exist_in_schemas() {
     for field in parse_gates(Level::LATEST).iter().flat_map(|gate| &gate.fields) {
-        let owner = |level: &Level| builtin_at(*level, &format!("io.k8s.api.{}", field.owner));
+        let owner = |level: &Level| builtin(*level, &format!("io.k8s.api.{}", field.owner));
         assert!(Level::ALL.iter().filter_map(owner).any(|it| it.property(field.name).is_some()), "{field:?}");
     }
 }
@@ -31,8 +31,10 @@ fn new_fields_in_stable_types_have_feature_gate() {
         let gated = || {
             gates.iter().filter(|gate| gate.state != FeatureGateState::Absent).flat_map(|gate| &gate.fields)
         };
-        for old in builtin_definitions().filter(|it| it.name.contains(".v1.") || it.name.contains(".v2.")) {
-            let Some((new, owner)) = builtin_at(level, &old.name).zip(old.name.strip_prefix("io.k8s.api."))
+        for old in builtin_definitions(crate::Level::V1_35)
+            .filter(|it| it.name.contains(".v1.") || it.name.contains(".v2."))
+        {
+            let Some((new, owner)) = builtin(level, &old.name).zip(old.name.strip_prefix("io.k8s.api."))
             else {
                 continue;
             };
@@ -73,7 +75,8 @@ fn gated_fields_are_dropped_unless_enabled_or_in_use() {
 fn gated_fields_in_map_values_are_dropped() {
     let slice = |capacity: Value| json!({"spec": {"devices": [{"capacity": {"a": capacity}}]}});
     let given = slice(json!({"value": "1", "requestPolicy": {}}));
-    let stored = drop_disabled_fields(&FeatureGates::default(), "resource.v1.ResourceSlice", given, None);
+    let gates = FeatureGates::default().at(Level::V1_35).unwrap();
+    let stored = drop_disabled_fields(&gates, "resource.v1.ResourceSlice", given, None);
     assert_eq!(stored, slice(json!({"value": "1"})));
 }
 
@@ -95,13 +98,12 @@ fn unknown_feature_gate_is_rejected() {
 }
 
 #[test]
-fn disabling_a_ga_gate_is_ignored_if_earlier_releases_accepted_it() {
+fn disabling_a_locked_gate_is_refused() {
     for name in ["RelaxedServiceNameValidation", "DRAExtendedResource"] {
         let mut gates = FeatureGates::default();
         gates.set(name, false).unwrap();
-        for (level, is_locked) in [(Level::V1_36, false), (Level::V1_37, true)] {
-            let gates = gates.clone().at(level).unwrap();
-            assert_eq!((gates.is_on(name), gates.ignored().eq([name])), (is_locked, is_locked), "{name}");
-        }
+        assert!(!gates.clone().at(Level::V1_36).unwrap().is_on(name));
+        let refusal = format!("cannot set feature gate {name} to false, feature is locked to true in 1.37");
+        assert_eq!(gates.at(Level::V1_37).unwrap_err().to_string(), refusal);
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::schema::builtin;
 
 fn patch_deployment(before: Value, patch: Value) -> Value {
-    let deployment = builtin("io.k8s.api.apps.v1.Deployment").unwrap();
+    let deployment = builtin(crate::Level::V1_35, "io.k8s.api.apps.v1.Deployment").unwrap();
     strategic_merge(&before, &patch, &deployment).unwrap()
 }
 
@@ -45,7 +45,7 @@ fn strategic_merge_puts_new_elements_first() {
 
 #[test]
 fn strategic_merge_rejects_malformed_directives() {
-    let deployment = builtin("io.k8s.api.apps.v1.Deployment").unwrap();
+    let deployment = builtin(crate::Level::V1_35, "io.k8s.api.apps.v1.Deployment").unwrap();
     for (patch, expected) in [
         (
             json!({"spec": {"$patch": "other", "paused": true}}),
@@ -113,7 +113,7 @@ fn strategic_merge_adds_env_var_to_nested_list() {
 
 #[test]
 fn strategic_merge_rejects_element_without_merge_key() {
-    let deployment = builtin("io.k8s.api.apps.v1.Deployment").unwrap();
+    let deployment = builtin(crate::Level::V1_35, "io.k8s.api.apps.v1.Deployment").unwrap();
     let before = containers(json!([{"name": "a"}]));
     let patch = containers(json!([{"image": "x"}]));
     let error = strategic_merge(&before, &patch, &deployment).unwrap_err();

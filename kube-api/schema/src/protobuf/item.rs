@@ -1,4 +1,5 @@
 //! Encodes objects from their JSON text, for responses, lists and watches.
+#![expect(missing_docs, reason = "internal")]
 
 use serde_json::Map;
 

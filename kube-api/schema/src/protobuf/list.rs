@@ -1,4 +1,5 @@
 //! Encodes long protobuf lists one item at a time.
+#![expect(missing_docs, reason = "internal")]
 
 use serde_json::{Map, Value};
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::Level;
 use crate::decode::{MediaType, decode};
-use crate::schema::{FieldValidation, SchemaRef, builtin_at};
+use crate::schema::{FieldValidation, SchemaRef, builtin};
 
 /// Returns the schema for a fixture such as `rbac.authorization.k8s.io.v1.Role.json`, or `None` if the given
 /// Kubernetes version no longer has that API version.
@@ -16,7 +16,7 @@ fn definition(level: Level, file: &Path) -> Option<SchemaRef> {
     let words = Vec::from_iter(file.file_stem()?.to_str()?.split('.'));
     let [package, .., version, kind] = words[..] else { return None };
     let package = if package == "internal" { "apiserverinternal" } else { package };
-    builtin_at(level, &format!("io.k8s.api.{package}.{version}.{kind}"))
+    builtin(level, &format!("io.k8s.api.{package}.{version}.{kind}"))
 }
 
 /// Checks that every format decodes to the JSON fixture, and that encoding it yields the protobuf fixture.

@@ -48,20 +48,19 @@ fn split_definitions(level: Level) -> Vec<LazyDefinition> {
     slots
 }
 
-/// Returns the built-in definition with this full name, e.g. `io.k8s.api.core.v1.Pod`, at the default [`Level`].
-pub fn builtin(name: &str) -> Option<SchemaRef> {
-    builtin_at(Level::default(), name)
-}
-
-/// Returns the built-in definition with this full name in the given Kubernetes version.
-pub fn builtin_at(level: Level, name: &str) -> Option<SchemaRef> {
+/// Returns the built-in definition with this full name, e.g. `io.k8s.api.core.v1.Pod`, in the given Kubernetes version.
+pub fn builtin(level: Level, name: &str) -> Option<SchemaRef> {
     by_short_name(level, &to_short_name(name))
 }
 
-/// Returns every built-in schema definition of the default Kubernetes version ([`Level`]), sorted by its name
-/// in the embedded schema file.
-pub fn builtin_definitions() -> impl Iterator<Item = SchemaRef> {
-    table(Level::default()).slots.iter().map(SchemaRef::builtin)
+/// Returns every built-in schema definition of a Kubernetes version, sorted by its name in the embedded schema file.
+pub fn builtin_definitions(level: Level) -> impl Iterator<Item = SchemaRef> {
+    table(level).slots.iter().map(SchemaRef::builtin)
+}
+
+/// Returns the definition of a custom resource's `metadata`, which is the same in all supported versions.
+pub fn object_meta() -> Option<SchemaRef> {
+    builtin(Level::V1_35, "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta")
 }
 
 pub(super) fn by_short_name(level: Level, name: &str) -> Option<SchemaRef> {
@@ -91,7 +90,6 @@ pub(super) fn to_full_name(name: &str) -> String {
 }
 
 /// Returns the unescaped description on a line of the descriptions file, which is decompressed on first use.
-#[doc(hidden)]
 pub fn description(level: Level, line: usize) -> Option<&'static str> {
     static LINES: [OnceLock<Vec<String>>; LEVEL_COUNT] = [const { OnceLock::new() }; LEVEL_COUNT];
     let lines = LINES[level as usize].get_or_init(|| {

@@ -55,7 +55,6 @@ impl CheckError {
 }
 
 /// The path and value of a field that does not match its schema.
-#[doc(hidden)]
 pub type MismatchedValue = (String, Value);
 
 impl Definition {
@@ -87,20 +86,17 @@ impl Definition {
     }
 
     /// Like [`Definition::check`], but removes and returns mismatched values instead of failing.
-    #[doc(hidden)]
     pub fn coerce(&self, value: &mut Value) -> Vec<MismatchedValue> {
         self.coerce_with(value, false).0
     }
 
     /// Like [`Definition::coerce`], but returns the paths of the unknown fields.
-    #[doc(hidden)]
     pub fn coerce_and_prune(&self, value: &mut Value) -> Vec<String> {
         self.coerce_with(value, false).1
     }
 
     /// Normalizes a value for comparison: equal quantities become equal strings, in a form that is not meant
     /// for clients.
-    #[doc(hidden)]
     pub fn normalize_for_comparison(&self, value: &mut Value) {
         self.coerce_with(value, true);
     }

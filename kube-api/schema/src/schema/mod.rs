@@ -30,12 +30,10 @@ mod zero;
 #[cfg(test)]
 mod tests;
 
-pub use builtin::{builtin, builtin_at, builtin_definitions};
+pub use builtin::{builtin, builtin_definitions, object_meta};
 pub use check::{CheckError, FieldValidation};
 pub use node::{Definition, ListType, PatchStrategy, Property, Schema, SchemaRef, Type};
 pub use structural::structural;
 
-#[doc(hidden)]
 pub use builtin::description;
-#[doc(hidden)]
 pub use check::MismatchedValue;

@@ -128,7 +128,6 @@ pub struct Definition {
     /// The properties, sorted by name. Empty for a scalar or for a struct without fields.
     pub properties: Vec<Property>,
     /// How an absent or zero value of each property is serialized, in the order of `properties`.
-    #[doc(hidden)]
     pub zeros: Vec<ZeroValuePolicy>,
     /// The underlying type, for definitions that are not structs.
     pub scalar: Option<Type>,
@@ -139,10 +138,8 @@ pub struct Definition {
     /// Whether unknown fields are preserved rather than pruned.
     pub preserve_unknown: bool,
     /// The line of this definition in the descriptions file.
-    #[doc(hidden)]
     pub line: Option<usize>,
     /// The Kubernetes version that this definition belongs to. The default version if it is not built in.
-    #[doc(hidden)]
     pub level: Level,
 }
 
@@ -175,7 +172,6 @@ impl Definition {
     }
 
     /// The Go type with its package: `v1.DeploymentSpec`.
-    #[doc(hidden)]
     pub fn go_type(&self) -> String {
         let mut parts = self.name.rsplit('.');
         let name = parts.next().unwrap_or_default();
@@ -215,7 +211,6 @@ impl SchemaRef {
     }
 
     /// Whether this is one of upstream's definitions.
-    #[doc(hidden)]
     pub fn is_builtin(&self) -> bool {
         matches!(self.0, DefinitionSource::Builtin(_))
     }

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::builtin;
 use super::node::{Definition, ListType, Property, Schema, SchemaRef, Type};
+use super::object_meta;
 
 const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 const EMBEDDED: &str = "x-kubernetes-embedded-resource";
@@ -46,7 +46,7 @@ fn build_definition(name: &str, schema: &Value, preserve: bool) -> Definition {
         atomic: false,
         unions: Vec::new(),
         line: None,
-        level: crate::Level::default(),
+        level: crate::Level::V1_35,
     }
 }
 
@@ -91,7 +91,7 @@ fn build_object(name: &str, schema: &Value, preserve: bool) -> SchemaRef {
 
 /// Adds `apiVersion`, `kind` and `metadata`, replacing any declarations of them in the schema.
 fn add_object_fields(definition: &mut Definition) {
-    let metadata = builtin("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta").map_or(Type::Any, Type::Struct);
+    let metadata = object_meta().map_or(Type::Any, Type::Struct);
     for (name, ty) in [("apiVersion", Type::String), ("kind", Type::String), ("metadata", metadata)] {
         definition.properties.retain(|property| property.name != name);
         let property = Property { name: name.to_owned(), required: false, schema: Schema::of(ty) };

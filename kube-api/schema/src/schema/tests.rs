@@ -3,19 +3,19 @@ use serde_json::json;
 use super::*;
 
 fn pod() -> SchemaRef {
-    builtin("io.k8s.api.core.v1.Pod").unwrap()
+    builtin(crate::Level::V1_35, "io.k8s.api.core.v1.Pod").unwrap()
 }
 
 #[test]
 fn builtin_definitions_parse_and_have_descriptions() {
     let mut lines = 0;
-    for definition in builtin_definitions() {
-        assert!(builtin(&definition.name).is_some(), "{}", definition.name);
+    for definition in builtin_definitions(crate::Level::V1_35) {
+        assert!(builtin(crate::Level::V1_35, &definition.name).is_some(), "{}", definition.name);
         lines = definition.line.unwrap() + definition.properties.len();
         assert!(definition.properties.windows(2).all(|w| w[0].name < w[1].name), "{}", definition.name);
     }
     assert!(lines > 3000);
-    let spec = builtin("io.k8s.api.apps.v1.DeploymentSpec").unwrap();
+    let spec = builtin(crate::Level::V1_35, "io.k8s.api.apps.v1.DeploymentSpec").unwrap();
     assert!(
         description(spec.level, spec.line.unwrap())
             .unwrap()
@@ -30,7 +30,7 @@ fn builtin_definitions_parse_and_have_descriptions() {
 
 #[test]
 fn builtin_properties_have_merge_keys_and_list_types() {
-    let spec = builtin("io.k8s.api.core.v1.PodSpec").unwrap();
+    let spec = builtin(crate::Level::V1_35, "io.k8s.api.core.v1.PodSpec").unwrap();
     let containers = &spec.property("containers").unwrap().schema;
     assert!(containers.patch.merge);
     assert_eq!(containers.merge_key.as_deref(), Some("name"));
@@ -94,7 +94,7 @@ fn quantities_and_times_are_canonicalized() {
 
 #[test]
 fn base64_fields_are_parsed_like_go() {
-    let secret = builtin("io.k8s.api.core.v1.Secret").unwrap();
+    let secret = builtin(crate::Level::V1_35, "io.k8s.api.core.v1.Secret").unwrap();
     let check = |text: &str| {
         let mut value = json!({"data": {"a": text}});
         let checked = secret.check(&mut value, &[], FieldValidation::Warn).map_err(|error| error.to_string());
@@ -108,7 +108,7 @@ fn base64_fields_are_parsed_like_go() {
 
 #[test]
 fn schema_check_keeps_zero_values_after_property_is_added() {
-    let mut spec = builtin("io.k8s.api.core.v1.PodSpec").unwrap().get().clone();
+    let mut spec = builtin(crate::Level::V1_35, "io.k8s.api.core.v1.PodSpec").unwrap().get().clone();
     let own = Property { name: "a".to_owned(), required: false, schema: Schema::of(Type::String) };
     spec.properties.insert(0, own);
     let value = json!({"a": "", "containers": [], "hostNetwork": false});

@@ -9,7 +9,6 @@ use crate::pointer::map_key;
 
 /// How Go's JSON encoder treats a field that is absent or holds its type's zero value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum ZeroValuePolicy {
     /// Absent and zero values are both omitted (`omitempty`).
     Omitted,
@@ -89,7 +88,6 @@ impl Definition {
     }
 
     /// Returns the value that a field is serialized with when unset, or `None` if it is omitted.
-    #[doc(hidden)]
     pub fn value_when_unset(&self, name: &str) -> Option<Value> {
         let (property, kind) = self.field(name)?;
         (kind == ZeroValuePolicy::Written).then(|| zero_value(&property.schema.ty))
@@ -106,7 +104,7 @@ mod tests {
 
     #[track_caller]
     fn check(definition: &str, given: Value, expected: Value) {
-        let definition = builtin(&format!("io.k8s.api.{definition}")).unwrap();
+        let definition = builtin(crate::Level::V1_35, &format!("io.k8s.api.{definition}")).unwrap();
         let mut value = given;
         definition.check(&mut value, &[], FieldValidation::Strict).unwrap();
         assert_eq!(value, expected);

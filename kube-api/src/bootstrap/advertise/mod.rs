@@ -11,8 +11,7 @@
 mod driver;
 mod leases;
 mod plan;
-mod reconciler;
 
 pub(crate) use driver::{EndpointAdvertiser, unencrypted_store};
+pub(crate) use kube_api_http::EndpointReconciler;
 pub(crate) use leases::{decode_lease, hold_key};
-pub use reconciler::EndpointReconciler;

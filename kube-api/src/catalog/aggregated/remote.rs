@@ -21,7 +21,7 @@ use serde_json::Value;
 use super::tls;
 use crate::catalog::ApiStateReader;
 use crate::net::node::{
-    NodeAddress, NodeBody, NodeConnector, NodeError, proxy_request_with, resolve_proxy_targets,
+    NodeAddress, NodeBody, NodeConnector, NodeError, Target, proxy_request_with, resolve_proxy_targets,
 };
 use crate::net::outbound::{ConnectionPool, http1_builder, resolve_service};
 use crate::net::serve::IdentityFiles;
@@ -164,9 +164,8 @@ impl RemoteBackend {
 
     async fn dial(&self, target: &NodeAddress) -> Result<BackendConnection, String> {
         let (address, addresses) = self.resolve().await?;
-        let connector = &*self.dial_context.connector;
-        let stream =
-            kube_shared_transport::connect_with(addresses, |address| connector.dial(address, false)).await;
+        let connect = |address| self.dial_context.connector.connect(Target::Address { address, tls: false });
+        let stream = kube_shared_transport::connect_with(addresses, connect).await;
         let stream = stream.map_err(|error| format!("dial tcp {address}: connect: {error}"))?;
         let stream = kube_shared_transport::TlsStream::connect(stream, &target.host, self.tls.clone()?).await;
         let stream = stream.map_err(|error| format!("tls: {error}"))?;

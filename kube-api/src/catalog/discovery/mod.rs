@@ -12,7 +12,7 @@ use crate::catalog::aggregated::AggregatedApis;
 mod tests;
 
 /// `/api`: the versions of the core group. `address` is how clients reach the server, `host:port`.
-pub fn api_versions(address: &str) -> Value {
+pub(crate) fn api_versions(address: &str) -> Value {
     json!({
         "kind": "APIVersions",
         "versions": ["v1"],
@@ -20,20 +20,10 @@ pub fn api_versions(address: &str) -> Value {
     })
 }
 
-/// `/apis`: every group but the core group.
-pub fn api_group_list(kinds: &Kinds) -> Value {
-    group_list(&kinds.groups())
-}
-
 /// Builds the `APIGroupList` for the given groups.
 pub(crate) fn group_list(groups: &[GroupVersion]) -> Value {
     let groups: Vec<Value> = groups.iter().map(group).collect();
     json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
-}
-
-/// Builds the `/apis/GROUP` response, or `None` if the group does not exist.
-pub fn api_group(kinds: &Kinds, name: &str) -> Option<Value> {
-    find_group(&kinds.groups(), name)
 }
 
 /// Builds the `APIGroup` for the group called `name` in `groups`.
@@ -57,7 +47,7 @@ fn group(group: &GroupVersion) -> Value {
 
 /// Builds the `/api/v1` or `/apis/GROUP/VERSION` response, which lists resources and subresources. Returns
 /// `None` if the version does not exist.
-pub fn api_resource_list(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
+pub(crate) fn api_resource_list(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
     let mut kinds = Vec::from_iter(kinds.of_version(group, version));
     kinds.sort_by(|a, b| a.plural.cmp(&b.plural));
 
@@ -80,7 +70,7 @@ pub fn api_resource_list(kinds: &Kinds, group: &str, version: &str) -> Option<Va
 
 /// Returns the verbs of a kind, without `create`, `patch` and `update` while its CRD is terminating.
 fn verbs(kind: &Kind) -> Vec<&str> {
-    let is_terminating = kind.strategy.lifecycle().is_ending;
+    let is_terminating = kind.rules.lifecycle().is_ending;
     let verbs = kind.verbs.iter().map(AsRef::as_ref);
     verbs.filter(|verb| !(is_terminating && matches!(*verb, "create" | "patch" | "update"))).collect()
 }
@@ -130,15 +120,9 @@ fn subresource_entries(kind: &Kind) -> impl Iterator<Item = Value> {
     })
 }
 
-/// Builds the aggregated discovery response
-/// (`application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList`): for `/api` if `core` is set,
-/// otherwise for `/apis`.
-pub fn aggregated(kinds: &Kinds, core: bool) -> Value {
-    aggregated_with_apis(kinds, &AggregatedApis::default(), core)
-}
-
-/// Builds the aggregated discovery response, including the aggregated APIs in `apis`.
-pub(crate) fn aggregated_with_apis(kinds: &Kinds, apis: &AggregatedApis, core: bool) -> Value {
+/// Builds the aggregated discovery response (`APIGroupDiscoveryList`), including the aggregated APIs in `apis`: for
+/// `/api` if `core` is set, otherwise for `/apis`.
+pub(crate) fn aggregated(kinds: &Kinds, apis: &AggregatedApis, core: bool) -> Value {
     let groups = if core {
         vec![GroupVersion { group: String::new(), versions: vec!["v1".to_owned()] }]
     } else {

@@ -15,12 +15,15 @@ fn discovery_lists_resources_with_subresources() {
 
 #[test]
 fn aggregated_discovery_lists_all_groups() {
-    let core = aggregated(Kinds::builtin(), true);
+    let core = aggregated(Kinds::builtin(), &AggregatedApis::default(), true);
     assert_eq!(core["items"].as_array().unwrap().len(), 1);
     assert_eq!(core["items"][0]["versions"][0]["resources"][0]["resource"], "bindings");
-    let groups = aggregated(Kinds::builtin(), false);
+    let groups = aggregated(Kinds::builtin(), &AggregatedApis::default(), false);
     assert_eq!(groups["items"][0]["metadata"]["name"], "apiregistration.k8s.io");
-    let listed = api_group_list(Kinds::builtin());
+    let listed = group_list(&Kinds::builtin().groups());
     assert_eq!(groups["items"].as_array().unwrap().len(), listed["groups"].as_array().unwrap().len());
-    assert_eq!(api_group(Kinds::builtin(), "autoscaling").unwrap()["preferredVersion"]["version"], "v2");
+    assert_eq!(
+        find_group(&Kinds::builtin().groups(), "autoscaling").unwrap()["preferredVersion"]["version"],
+        "v2"
+    );
 }

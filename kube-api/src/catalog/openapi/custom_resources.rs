@@ -20,7 +20,7 @@ const INT_OR_STRING: &str = "x-kubernetes-int-or-string";
 /// Adds a kind's own published schema to `schemas`, and a schema for its list kind if that is missing.
 pub(super) fn add_v2_schemas(kind: &Kind, schemas: &mut Map<String, Value>) {
     let spec_version = OpenApiVersion::V2;
-    let published = kind.strategy.open_api().and_then(|text| serde_json::from_str::<Value>(text).ok());
+    let published = kind.open_api.as_deref().and_then(|text| serde_json::from_str::<Value>(text).ok());
     if let Some(published) = published {
         schemas.insert(kind.schema.name.clone(), object_schema(spec_version, kind, published));
     }
@@ -44,7 +44,7 @@ pub(super) fn add_v3_schemas<'a>(kind: &'a Kind, schemas: &mut JsonObject<'a>) {
 /// Like [`object_schema`], but parses only the properties that publishing may change.
 fn v3_object_schema(kind: &Kind) -> Option<JsonObject<'_>> {
     let ShallowSchema { keywords, properties: encoded } =
-        serde_json::from_str(kind.strategy.open_api()?).ok()?;
+        serde_json::from_str(kind.open_api.as_deref()?).ok()?;
     let mut schema = Value::Object(keywords);
     let mut all_properties = JsonObject::new();
     for (name, property) in encoded {
@@ -72,7 +72,9 @@ fn may_change_in_v3(schema: &str) -> bool {
 /// Returns the named standard properties, such as `metadata`, borrowed from the built-in ConfigMap or
 /// ConfigMapList definition.
 fn standard_properties(spec_version: OpenApiVersion, definition: &str, names: &[&str]) -> Map<String, Value> {
-    let Some(definition) = schema::builtin(definition) else { return Map::new() };
+    let Some(definition) = schema::builtin(kube_api_schema::Level::V1_35, definition) else {
+        return Map::new();
+    };
     property_schemas(spec_version, &definition, |name| names.contains(&name))
 }
 
@@ -214,7 +216,7 @@ mod tests {
             (json!({"type": "object", EMBEDDED_RESOURCE: true, PRESERVE_UNKNOWN_FIELDS: true}), false),
         ] {
             let kind = kind_with(&property);
-            let parsed = serde_json::from_str(kind.strategy.open_api().unwrap()).unwrap();
+            let parsed = serde_json::from_str(kind.open_api.as_deref().unwrap()).unwrap();
             let expected = object_schema(OpenApiVersion::V3, &kind, parsed);
 
             let published = v3_object_schema(&kind).unwrap();

@@ -29,25 +29,21 @@ use crate::catalog::aggregated::{AggregatedApi, add_openapi};
 use json_tree::{JsonTree, parsed_fields};
 use spec_version::OpenApiVersion;
 
-/// The Kubernetes version of the default [`Level`]. Each OpenAPI document reports the Kubernetes version that
-/// its own kinds emulate.
-pub const VERSION: &str = Level::V1_35.version();
-
 /// The bytes that a custom resource takes in a v3 document besides its schema, rounded up.
 const V3_KIND_BYTES: usize = 24 << 10;
 
 /// An encoded document and its content hash.
 #[derive(Debug, Clone)]
-pub struct Document {
+pub(crate) struct Document {
     /// The document, encoded as JSON or protobuf.
-    pub bytes: Bytes,
+    pub(crate) bytes: Bytes,
     /// The hash used in the links of the v3 index. Also the `ETag`, once quoted.
-    pub hash: String,
+    pub(crate) hash: String,
 }
 
 /// The OpenAPI documents for a set of kinds.
 #[derive(Debug)]
-pub struct OpenApi {
+pub(crate) struct OpenApi {
     kinds: Arc<Kinds>,
     index: OnceLock<Bytes>,
     v2: OnceLock<Document>,
@@ -73,7 +69,7 @@ struct GroupVersionSpec {
 
 impl OpenApi {
     /// Creates the OpenAPI documents for these kinds. Cheap, because documents are built lazily.
-    pub fn new(kinds: Arc<Kinds>) -> Self {
+    pub(crate) fn new(kinds: Arc<Kinds>) -> Self {
         Self {
             kinds,
             index: OnceLock::new(),
@@ -112,7 +108,7 @@ impl OpenApi {
     }
 
     /// Returns the `/openapi/v3` index, which links to the document of each group version.
-    pub fn v3_index(&self) -> Bytes {
+    pub(crate) fn v3_index(&self) -> Bytes {
         let build = || {
             let entry = |(name, place): (&String, &Arc<GroupVersionSpec>)| {
                 let url = format!("/openapi/v3/{name}?hash={}", place.hash());
@@ -127,7 +123,7 @@ impl OpenApi {
 
     /// Returns the v3 document of a group version path, such as `api/v1` or `apis/apps/v1`, or `None` if that
     /// version is not served.
-    pub fn v3(&self, group_version: &str) -> Option<&Document> {
+    pub(crate) fn v3(&self, group_version: &str) -> Option<&Document> {
         let group_version = self.specs().get(group_version)?;
         Some(group_version.document.get_or_init(|| {
             let kinds: Vec<&Kind> = group_version.kinds.iter().map(Arc::as_ref).collect();
@@ -137,7 +133,7 @@ impl OpenApi {
     }
 
     /// Returns the `/openapi/v2` document, which covers all group versions.
-    pub fn v2(&self) -> &Document {
+    pub(crate) fn v2(&self) -> &Document {
         self.v2.get_or_init(|| {
             let kinds: Vec<&Kind> = self.kinds.iter().map(Arc::as_ref).collect();
             let mut hasher = Sha256::new();
@@ -152,7 +148,7 @@ impl OpenApi {
     }
 
     /// The OpenAPI v2 document as protobuf (gnostic's `openapi.v2.Document`), with the same hash as its JSON form.
-    pub fn v2_protobuf(&self) -> &Document {
+    pub(crate) fn v2_protobuf(&self) -> &Document {
         self.v2_protobuf.get_or_init(|| {
             let Document { bytes, hash } = self.v2();
             // Parsing cannot fail, because the bytes were just serialized as JSON.
@@ -181,7 +177,7 @@ impl GroupVersionSpec {
                 let row =
                     (&kind.group, &kind.version, &kind.kind, &kind.plural, &kind.verbs, &kind.subresources);
                 hasher.update(format!("{row:?}{:?}", kind.scope));
-                if let Some(published) = kind.strategy.open_api() {
+                if let Some(published) = kind.open_api.as_deref() {
                     hasher.update(&kind.schema.name);
                     hasher.update(published);
                 } else if kind.schema.line.is_none() {
@@ -227,7 +223,7 @@ fn v3_document(level: Level, kinds: &[&Kind]) -> Bytes {
         ("paths", JsonTree::Object(paths.collect())),
     ]);
 
-    let expected_len = |kind: &&Kind| V3_KIND_BYTES + kind.strategy.open_api().map_or(0, str::len);
+    let expected_len = |kind: &&Kind| V3_KIND_BYTES + kind.open_api.as_deref().map_or(0, str::len);
     let mut bytes = Vec::with_capacity(kinds.iter().map(expected_len).sum());
     // Encoding cannot fail, because all keys are strings.
     let _ = serde_json::to_writer(&mut bytes, &document);

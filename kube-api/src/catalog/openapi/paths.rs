@@ -1,6 +1,6 @@
 //! The OpenAPI paths and operations of a kind.
 
-use kube_api_kinds::kinds::{Kind, Subresource};
+use kube_api_kinds::kinds::{Kind, Subresource, schema_of_subresource};
 use kube_api_schema::Level;
 use kube_api_schema::schema;
 use kube_api_schema::schema::SchemaRef;
@@ -44,7 +44,7 @@ const DELETED: &[(&str, &str)] = &[("200", "OK"), ("202", "Accepted")];
 pub(super) fn definitions(level: Level, kind: &Kind) -> Vec<SchemaRef> {
     let mut all = vec![kind.schema.clone()];
     all.extend(
-        schema::builtin_at(level, &list_name(kind)).or_else(|| schemas::meta_definition(level, "ListMeta")),
+        schema::builtin(level, &list_name(kind)).or_else(|| schemas::meta_definition(level, "ListMeta")),
     );
     all.extend(
         ["DeleteOptions", "Patch", "Status", "WatchEvent"]
@@ -65,12 +65,12 @@ fn subresource_schema(kind: &Kind, subresource: &Subresource) -> Option<SchemaRe
     let is_object = subresource.group == kind.group
         && subresource.version == kind.version
         && subresource.kind == kind.kind;
-    if is_object { Some(kind.schema.clone()) } else { subresource.schema(kind.level()) }
+    if is_object { Some(kind.schema.clone()) } else { schema_of_subresource(subresource, kind.level()) }
 }
 
 /// Returns the patch media types that a kind accepts.
 fn patch_types(kind: &Kind) -> &'static [&'static str] {
-    if kind.strategy.lifecycle().strategic_merge { PATCH_TYPES } else { UNTYPED_PATCH_TYPES }
+    if kind.rules.lifecycle().strategic_merge { PATCH_TYPES } else { UNTYPED_PATCH_TYPES }
 }
 
 /// Builds every path of a kind, with its operations.
@@ -247,7 +247,7 @@ fn item_operations(kind: &Kind) -> Vec<OpenApiOperation> {
         .filter_map(|verb| operation_for_verb(verb, &kind.schema.name, patch_types(kind)))
         .collect();
     if kind.has_verb("delete") {
-        let returns_object = kind.strategy.lifecycle().returns_deleted;
+        let returns_object = kind.rules.lifecycle().returns_deleted;
         let response_schema =
             if returns_object { kind.schema.name.clone() } else { format!("{META}.Status") };
         operations.push(delete("delete", parameters::DELETE, DELETED, response_schema));

@@ -30,7 +30,7 @@ pub(super) fn transitive_schemas(
 
 /// Returns the built-in definition of a `meta.k8s.io` type.
 pub(super) fn meta_definition(level: Level, name: &str) -> Option<SchemaRef> {
-    schema::builtin_at(level, &format!("io.k8s.apimachinery.pkg.apis.meta.v1.{name}"))
+    schema::builtin(level, &format!("io.k8s.apimachinery.pkg.apis.meta.v1.{name}"))
 }
 
 fn referenced_definition(ty: &Type) -> Option<&SchemaRef> {

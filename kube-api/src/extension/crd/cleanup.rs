@@ -7,7 +7,7 @@ use kube_api_http::request::{DeleteOptions, ListOptions, QueryParams, WriteOptio
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::crd::{CLEANUP_FINALIZER, conditions};
 use kube_api_kinds::custom_resource::crd_kinds::CrdKinds;
-use kube_api_kinds::kinds::{DefaultStrategy, Kind, ResourceOrSubresource};
+use kube_api_kinds::kinds::{Kind, NoRules, ResourceOrSubresource};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{is_deleting, meta, meta_list, set_meta};
 use serde_json::Value;
@@ -61,8 +61,8 @@ fn owned_kind(registry: &Registry, rows: &CrdKinds) -> Option<Arc<Kind>> {
 
 /// Returns the kind without its converter, so that a conversion webhook that is already gone cannot block deletion.
 fn without_converter(kind: &Arc<Kind>) -> Arc<Kind> {
-    match kind.strategy.converter() {
-        Some(_) => Arc::new(Kind { strategy: Arc::new(DefaultStrategy), ..Kind::clone(kind) }),
+    match kind.converter() {
+        Some(_) => Arc::new(Kind { rules: Arc::new(NoRules), ..Kind::clone(kind) }),
         None => Arc::clone(kind),
     }
 }

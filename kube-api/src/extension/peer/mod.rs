@@ -115,8 +115,7 @@ impl PeerProxy {
         let resources = peers.iter().flat_map(|peer| &peer.resources);
         let resources: Vec<_> = resources.filter(|resource| resource.group.is_empty() == is_core).collect();
         resources.first()?;
-        let mut document =
-            crate::catalog::discovery::aggregated_with_apis(&local.kinds, &local.apis, is_core);
+        let mut document = crate::catalog::discovery::aggregated(&local.kinds, &local.apis, is_core);
         for resource in resources {
             discovery::merge(&mut document, resource);
         }

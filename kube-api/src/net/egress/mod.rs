@@ -6,10 +6,10 @@
 mod config;
 mod konnectivity;
 mod proxy;
-mod selector;
+pub(crate) mod selector;
 
-pub use kube_shared_transport::Dialer;
-pub use selector::{AlreadyInstalled, EgressSelector, EgressType};
+pub(crate) use selector::EgressType;
+pub use selector::{AlreadyInstalled, EgressSelector};
 
 pub(crate) use config::EgressSelectorFile;
 pub(crate) use proxy::register_metrics;

@@ -53,8 +53,7 @@ impl EgressSelector {
     }
 
     /// Removes the installed selector, once the API servers that need it have stopped. Its memory is not freed,
-    /// because [`EgressType::dialer`] returns static references.
-    #[doc(hidden)]
+    /// because its dialers may still be in use.
     pub fn uninstall() {
         *INSTALLED.write() = None;
     }

@@ -48,7 +48,7 @@ pub(crate) async fn resolve_proxy_targets(
 mod tests {
     use async_trait::async_trait;
 
-    use super::super::{Connection, NodeAddress};
+    use super::super::{Connection, Target};
     use super::*;
 
     /// A connector that resolves every name to fixed addresses and never connects.
@@ -57,7 +57,7 @@ mod tests {
 
     #[async_trait]
     impl NodeConnector for StaticResolver {
-        async fn connect(&self, _: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
+        async fn connect(&self, _: Target) -> std::io::Result<Box<dyn Connection>> {
             Err(std::io::Error::other("nothing is dialled"))
         }
 

@@ -12,12 +12,12 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 
 use super::upgrade::ProtocolUpgrade;
-use super::{Connection, NodeAddress, NodeConnector, NodeError, tunnel};
+use super::{Connection, NodeAddress, NodeConnector, NodeError, Target, tunnel};
 use crate::net::outbound::http1_builder;
 use crate::net::tenant_memory::Reservation;
 
 /// The streaming body of a kubelet's response.
-pub type NodeBody = UnsyncBoxBody<Bytes, hyper::Error>;
+pub(crate) type NodeBody = UnsyncBoxBody<Bytes, hyper::Error>;
 
 /// A request extension for a kubelet that declares `ExtendWebSocketsToKubelet`, and so unwraps tunneled SPDY itself.
 #[derive(Debug, Clone, Copy)]
@@ -60,7 +60,7 @@ where
     let client = ClientUpgrade::take(&mut request);
     let path: PathAndQuery = path.parse().map_err(|_| NodeError::Path { path: path.into() })?;
     let connection = connector
-        .connect(node)
+        .connect(Target::Kubelet { node: node.clone(), verify: true })
         .await
         .map_err(|source| NodeError::Unreachable { node: node.clone(), source })?;
     let response = send(connection, node, kubelet_request(request, path, node, upgrade.as_ref())).await?;

@@ -21,21 +21,23 @@ mod insecure_tls;
 mod proxy;
 pub(crate) mod relay;
 pub mod reverse;
+mod target;
 mod tcp;
 mod tls;
 mod tunnel;
 mod upgrade;
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 pub(crate) use address_filter::{is_allowed_proxy_target, resolve_proxy_target, resolve_proxy_targets};
-pub(crate) use forward::{KubeletAcceptsWebSockets, strip_identity_headers};
-pub use forward::{NodeBody, forward};
+pub use forward::forward;
+pub(crate) use forward::{KubeletAcceptsWebSockets, NodeBody, strip_identity_headers};
 pub(crate) use proxy::{proxy_request, proxy_request_with};
+pub use target::Target;
 pub(crate) use tcp::TcpConnector;
 pub use tls::TlsConnector;
 pub(crate) use upgrade::{TOKEN as TOKEN_PROTOCOL, is_asked as asks_for_upgrade, strip_token_subprotocol};
@@ -65,7 +67,7 @@ pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
-/// Opens secured, authenticated connections to kubelets. [`TlsConnector`] dials them over the network; a
+/// Opens connections to kubelets, pods and Services. [`TlsConnector`] dials them over the network; a
 /// single-process cluster can return one end of a [`tokio::io::duplex`] instead.
 ///
 /// Each connection carries one request. Dropping the future cancels the connection attempt.
@@ -79,7 +81,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 /// use http_body_util::BodyExt;
 /// use hyper::{server::conn::http1, service::service_fn};
 /// use hyper_util::rt::TokioIo;
-/// use kube_api::node::{Connection, NodeAddress, NodeConnector, forward};
+/// use kube_api::node::{Connection, NodeAddress, NodeConnector, Target, forward};
 /// use kube_api::{Body, async_trait};
 ///
 /// #[derive(Debug)]
@@ -87,7 +89,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 ///
 /// #[async_trait]
 /// impl NodeConnector for FakeKubelets {
-///     async fn connect(&self, _node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
+///     async fn connect(&self, target: Target) -> std::io::Result<Box<dyn Connection>> {
+///         let Target::Kubelet { .. } = target else { return Err(target.unsupported()) };
 ///         let (client, server) = tokio::io::duplex(4096);
 ///         let logs = service_fn(|_| async { Response::builder().body("started".to_owned()) });
 ///         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(server), logs));
@@ -103,40 +106,12 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 /// ```
 #[async_trait]
 pub trait NodeConnector: Send + Sync + fmt::Debug {
-    /// Connects to the kubelet at `node`.
+    /// Connects to `target`.
     ///
     /// # Errors
-    /// Any I/O error. Its message is shown to the API client.
-    async fn connect(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>>;
-
-    /// Connects to the kubelet at `node` without verifying its certificate, for a log request that sets
-    /// `insecureSkipTLSVerifyBackend`. The default implementation calls [`connect`](Self::connect).
-    ///
-    /// # Errors
-    /// Any I/O error. Its message is shown to the API client.
-    async fn connect_unverified(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
-        self.connect(node).await
-    }
-
-    /// Secures and authenticates a stream through a node's [tunnel](reverse), as [`connect`](Self::connect) does a
-    /// dialed connection. The default implementation always fails.
-    ///
-    /// # Errors
-    /// Any I/O error. Its message is shown to the API client.
-    async fn connect_over(&self, stream: reverse::TunnelStream) -> std::io::Result<Box<dyn Connection>> {
-        Err(std::io::Error::other(format!("this server cannot use the tunnel of node {}", stream.node)))
-    }
-
-    /// Connects to a target other than a kubelet: a pod, or another port of a node. If `tls` is set, the
-    /// connection is encrypted but the server certificate is not verified, because there is no CA for pods.
-    /// The default implementation always fails.
-    ///
-    /// # Errors
-    /// Any I/O error. Its message is shown to the API client.
-    async fn dial(&self, address: SocketAddr, tls: bool) -> std::io::Result<Box<dyn Connection>> {
-        let _ = tls;
-        Err(std::io::Error::other(format!("this server has no way to reach {address}")))
-    }
+    /// Any I/O error, and [`Target::unsupported`] for a target of a kind that the connector cannot reach. The message
+    /// is shown to the API client.
+    async fn connect(&self, target: Target) -> std::io::Result<Box<dyn Connection>>;
 
     /// Resolves a host name to IP addresses. The default implementation uses the system resolver.
     ///
@@ -153,8 +128,11 @@ pub(crate) struct UnverifiedConnector<'c>(pub(crate) &'c dyn NodeConnector);
 
 #[async_trait]
 impl NodeConnector for UnverifiedConnector<'_> {
-    async fn connect(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
-        self.0.connect_unverified(node).await
+    async fn connect(&self, mut target: Target) -> std::io::Result<Box<dyn Connection>> {
+        if let Target::Kubelet { verify, .. } = &mut target {
+            *verify = false;
+        }
+        self.0.connect(target).await
     }
 }
 

@@ -1,10 +1,9 @@
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use kube_shared_transport::Stream;
 
-use super::{Connection, NodeAddress, NodeConnector, insecure_tls};
+use super::{Connection, NodeConnector, Target, insecure_tls};
 use crate::net::egress::EgressType;
 
 /// The timeout for connecting to a pod or Service. It is short because a client is waiting for the result.
@@ -26,11 +25,8 @@ impl TcpConnector {
 
 #[async_trait]
 impl NodeConnector for TcpConnector {
-    async fn connect(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
-        Err(std::io::Error::other(format!("no node connector is configured to reach the kubelet at {node}")))
-    }
-
-    async fn dial(&self, address: SocketAddr, tls: bool) -> std::io::Result<Box<dyn Connection>> {
+    async fn connect(&self, target: Target) -> std::io::Result<Box<dyn Connection>> {
+        let Target::Address { address, tls } = target else { return Err(target.unsupported()) };
         let dialled = async {
             let stream = self.open(&address.ip().to_string(), address.port()).await?;
             if !tls {

@@ -52,7 +52,7 @@ async fn handle_kubelet_request(
 
 #[async_trait]
 impl NodeConnector for FakeKubelet {
-    async fn connect(&self, _: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
+    async fn connect(&self, _: Target) -> std::io::Result<Box<dyn Connection>> {
         let (near, far) = duplex(4096);
         let heads = self.heads.clone();
         let service =
@@ -191,7 +191,7 @@ struct RefusingConnector;
 
 #[async_trait]
 impl NodeConnector for RefusingConnector {
-    async fn connect(&self, _: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
+    async fn connect(&self, _: Target) -> std::io::Result<Box<dyn Connection>> {
         Err(std::io::ErrorKind::ConnectionRefused.into())
     }
 }

@@ -1,5 +1,4 @@
 use std::fmt;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,8 +8,7 @@ use kube_shared_transport::Verifier;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 
-use super::reverse::TunnelStream;
-use super::{Connection, NodeAddress, NodeConnector, TcpConnector};
+use super::{Connection, NodeConnector, Target, TcpConnector};
 use crate::net::egress::EgressType;
 use crate::net::read_ahead::ReadAhead;
 use crate::net::serve::{IdentityFiles, TlsError};
@@ -69,13 +67,13 @@ impl TlsConnector {
         Self { tls: files.apply_to_client_config(rustls::ClientConfig::clone(self.tls.config())).into() }
     }
 
-    fn without_verification(&self) -> Self {
+    fn without_verification(&self) -> tokio_rustls::TlsConnector {
         let mut config = rustls::ClientConfig::clone(self.tls.config());
         config.dangerous().set_certificate_verifier(Arc::new(Verifier::insecure()));
         // A verified connection must never resume this session.
         config.resumption = rustls::client::Resumption::disabled();
 
-        Self { tls: Arc::new(config).into() }
+        Arc::new(config).into()
     }
 }
 
@@ -87,28 +85,24 @@ impl fmt::Debug for TlsConnector {
 
 #[async_trait]
 impl NodeConnector for TlsConnector {
-    async fn connect(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
-        let dialled = async {
-            let name = ServerName::try_from(node.host.clone()).map_err(std::io::Error::other)?;
-            let stream = TcpConnector(EgressType::Cluster).open(&node.host, node.port).await?;
-            self.tls.connect(name, ReadAhead::new(stream)).await
-        };
-        Ok(Box::new(tokio::time::timeout(CONNECT_TIMEOUT, dialled).await??))
-    }
-
-    async fn connect_unverified(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
-        self.without_verification().connect(node).await
-    }
-
-    async fn connect_over(&self, stream: TunnelStream) -> std::io::Result<Box<dyn Connection>> {
-        // Verifying the name keeps a node from passing the stream on to another kubelet.
-        let name = ServerName::try_from(stream.node).map_err(std::io::Error::other)?;
-        let tls = if stream.verify { self.tls.clone() } else { self.without_verification().tls };
-
-        Ok(Box::new(tokio::time::timeout(CONNECT_TIMEOUT, tls.connect(name, stream.io)).await??))
-    }
-
-    async fn dial(&self, address: SocketAddr, tls: bool) -> std::io::Result<Box<dyn Connection>> {
-        TcpConnector(EgressType::Cluster).dial(address, tls).await
+    async fn connect(&self, target: Target) -> std::io::Result<Box<dyn Connection>> {
+        match target {
+            Target::Kubelet { node, verify } => {
+                let dialled = async {
+                    let name = ServerName::try_from(node.host.clone()).map_err(std::io::Error::other)?;
+                    let stream = TcpConnector(EgressType::Cluster).open(&node.host, node.port).await?;
+                    let tls = if verify { self.tls.clone() } else { self.without_verification() };
+                    tls.connect(name, ReadAhead::new(stream)).await
+                };
+                Ok(Box::new(tokio::time::timeout(CONNECT_TIMEOUT, dialled).await??))
+            }
+            Target::Tunnel { node, verify, stream } => {
+                // Verifying the name keeps a node from passing the stream on to another kubelet.
+                let name = ServerName::try_from(node).map_err(std::io::Error::other)?;
+                let tls = if verify { self.tls.clone() } else { self.without_verification() };
+                Ok(Box::new(tokio::time::timeout(CONNECT_TIMEOUT, tls.connect(name, stream)).await??))
+            }
+            Target::Address { .. } => TcpConnector(EgressType::Cluster).connect(target).await,
+        }
     }
 }

@@ -102,7 +102,6 @@ fn record_client_request((method, host): (&str, &str), elapsed: Duration, status
 }
 
 /// Records one client's requests. It caches the common series, so that recording takes no lock and does not allocate.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct ClientRequestRecorder {
     host: String,

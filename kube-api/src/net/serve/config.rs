@@ -60,8 +60,7 @@ pub struct ServeConfig {
     /// A reloadable TLS configuration for new connections, which overrides the one passed to
     /// [`super::serve`]. [`super::TlsFiles`] provides one. Default: none.
     pub tls: Option<watch::Receiver<Arc<rustls::ServerConfig>>>,
-    /// The reloadable client CA in PEM, for
-    /// [`Builder::client_authorities`](crate::Builder::client_authorities). It has no effect on connections.
+    /// The reloadable client CA in PEM, for publishing to aggregated API servers. It has no effect on connections.
     /// [`super::TlsFiles`] provides one. Default: none.
     pub client_ca: Option<watch::Receiver<Arc<str>>>,
 }

@@ -18,7 +18,6 @@ mod client_auth;
 mod coalesce;
 mod config;
 mod connection;
-mod exposition;
 mod files;
 mod frame_cursor;
 mod front_proxy;
@@ -29,7 +28,7 @@ mod in_flight;
 mod limiter;
 mod long_url;
 mod pacing;
-mod process_metrics;
+pub(crate) mod process_metrics;
 mod stall;
 mod tls;
 
@@ -50,20 +49,15 @@ use tokio_util::task::TaskTracker;
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
 
-#[doc(hidden)]
-pub use crate::net::outbound::ClientRequestRecorder;
 pub use certificate::ClientCertificate;
 pub(crate) use certificate::{CertificateInfo, FrontProxyCertificate};
 pub(crate) use client_auth::RejectedCertificate;
 pub use config::ServeConfig;
 pub(crate) use connection::ListenerShutdown;
-pub use exposition::{METRICS_CONTENT_TYPE, metrics_text};
 pub use files::TlsFiles;
 pub use front_proxy::FrontProxies;
 pub use identity_files::IdentityFiles;
-#[doc(hidden)]
-pub use process_metrics::write_process_metrics;
-pub use tls::{TlsError, TlsLimits, tls_config, tls_config_with};
+pub use tls::{TlsError, TlsLimits, tls_config};
 
 use crate::net::log_throttle::LogThrottle;
 use crate::net::turnstile::{Turnstile, next_round};

@@ -7,7 +7,6 @@ use crate::net::outbound::RestClientCollector;
 
 /// Writes the `process_*`, `go_goroutines` and `rest_client_*` metrics. Components that share a process report
 /// the same values.
-#[doc(hidden)]
 pub fn write_process_metrics(text: &mut TextEncoder) {
     let mut clients = Registry::default();
     encode_process_metrics(text);

@@ -74,7 +74,8 @@ impl TlsLimits {
         self.config_with(Arc::new(SingleCertAndKey::from(certified)), client_ca_pem)
     }
 
-    /// Builds a configuration like [`tls_config_with`], restricted to these limits.
+    /// Like [`TlsLimits::config`], for a serving certificate that changes at runtime. `certificates` is queried on each
+    /// handshake.
     ///
     /// # Errors
     /// Returns [`TlsError`] if the CA is malformed, or none of the allowed curves is implemented.
@@ -94,18 +95,6 @@ impl TlsLimits {
         let is_named = |name: &String| *name == format!("{:?}", suite.suite());
         self.cipher_suites.is_empty() || suite.tls13().is_some() || self.cipher_suites.iter().any(is_named)
     }
-}
-
-/// Builds a configuration like [`tls_config`] for a serving certificate that changes at runtime.
-/// `certificates` is queried on each handshake.
-///
-/// # Errors
-/// Returns [`TlsError`] if the CA is malformed.
-pub fn tls_config_with(
-    certificates: Arc<dyn ResolvesServerCert>,
-    client_ca_pem: &str,
-) -> Result<Arc<rustls::ServerConfig>, TlsError> {
-    build_server_config(certificates, client_ca_pem, &TlsLimits::default())
 }
 
 fn build_server_config(

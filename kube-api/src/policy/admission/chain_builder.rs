@@ -44,8 +44,6 @@ pub(crate) struct AdmissionChainBuilder {
     pub(crate) inserted_plugins: Vec<(String, SharedAdmissionPlugin)>,
     /// Custom plugins that run after the built-in ones.
     pub(crate) appended_plugins: Vec<SharedAdmissionPlugin>,
-    /// Whether pods are admitted without the `default` ServiceAccount even though tokens are issued.
-    pub(crate) is_default_account_optional: bool,
 }
 
 impl AdmissionChainBuilder {
@@ -60,7 +58,9 @@ impl AdmissionChainBuilder {
         let builtin: [SharedAdmissionPlugin; _] = [
             Arc::new(NamespaceLifecycle),
             Arc::new(LimitRanger),
-            Arc::new(ServiceAccount { has_tokens: issues_tokens && !self.is_default_account_optional }),
+            Arc::new(ServiceAccount {
+                has_tokens: issues_tokens && !server.optional_default_service_account,
+            }),
             Arc::new(TaintNodesByCondition),
             Arc::new(Priority),
             Arc::new(DefaultTolerationSeconds([

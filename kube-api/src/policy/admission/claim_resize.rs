@@ -8,7 +8,7 @@ use kube_api_schema::object::text;
 use serde_json::Value;
 
 use super::{Admission, Operation, Review};
-use crate::quantity::Quantity;
+use kube_api_values::quantity::Quantity;
 
 const BETA_CLASS_ANNOTATION: &str = "/metadata/annotations/volume.beta.kubernetes.io~1storage-class";
 

@@ -14,7 +14,7 @@ use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
 use super::{Admission, Review};
-use crate::policy::auth::{AuthorizationRequest, Authorizer, associated_node};
+use crate::policy::auth::{Authorizer, Request, associated_node};
 
 const GROUP: &str = "resource.k8s.io";
 
@@ -74,13 +74,12 @@ impl ClaimStatusRights {
         for prefix in prefixes {
             for verb in ["update", "patch"].map(|verb| format!("{prefix}{verb}")) {
                 let resource = [GROUP, "resourceclaims", subresource];
-                let request =
-                    AuthorizationRequest::of_resource(review.user, &verb, resource, namespace, name);
-                let verdict = self.0.judge(&request).await;
-                if verdict.is_allowed() {
+                let request = Request::of_resource(review.user, &verb, resource, namespace, name);
+                let decision = self.0.authorize(&request).await;
+                if decision.is_allowed() {
                     return None;
                 }
-                first.get_or_insert_with(|| request.attributes.forbidden_error(verdict.reason()));
+                first.get_or_insert_with(|| request.forbidden_error(decision.reason()));
             }
         }
         first

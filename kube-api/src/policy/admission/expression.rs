@@ -19,12 +19,10 @@ use crate::policy::auth::Authorizer;
 /// The CEL cost budgets per request, for policy expressions and for match conditions. Both match upstream's.
 pub(super) const COST_BUDGET: u64 = 10_000_000;
 const MATCH_CONDITIONS_COST_BUDGET: u64 = 2_500_000;
-const OUT_OF_BUDGET: &str =
-    "validation failed due to running out of cost budget, no further validation rules will be run";
 
 /// Builds the environment that evaluates stored expressions. Declares `params` only if `has_params` is set.
 pub(super) fn environment(has_params: bool) -> Environment {
-    let environment = with_authorizer(request_environment(Type::dynamic(), Type::dynamic()));
+    let environment = with_authorizer(request_environment(Type::dynamic(), Type::dynamic())).lenient();
     if has_params { environment.with("params", Type::dynamic()) } else { environment }
 }
 
@@ -119,7 +117,7 @@ impl CelInputs {
     }
 
     /// Binds the inputs to the environment's variables.
-    fn scope<'d>(&'d self, environment: &'d Environment, rulings: &'d AuthorizerDecisions) -> Scope<'d> {
+    fn scope<'d>(&'d self, environment: &'d Environment, decisions: &'d AuthorizerDecisions) -> Scope<'d> {
         let text =
             |pointer: &str| self.request.at(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
         let mut check = AuthorizerCheck::default();
@@ -137,7 +135,7 @@ impl CelInputs {
             Cel::resource_check(check),
             Cel::json(&self.params),
         ];
-        Scope::new(environment, values).with_rulings(rulings)
+        Scope::new(environment, values).with_decisions(decisions)
     }
 }
 
@@ -156,11 +154,29 @@ pub(super) struct CelEvaluator<'d> {
     pub(super) budget: u64,
 }
 
+/// The reason why an expression has no usable result.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(super) enum ExpressionError {
+    #[error("compilation error: {0}")]
+    Compile(String),
+    #[error("validation failed due to running out of cost budget, no further validation rules will be run")]
+    OutOfBudget,
+    /// The evaluation failed, or its result or the policy's configuration is wrong.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl From<ExpressionError> for String {
+    fn from(error: ExpressionError) -> Self {
+        error.to_string()
+    }
+}
+
 /// The reason why an evaluation stopped early.
 #[derive(Debug)]
 pub(super) enum CelEvalInterrupt {
     /// The cost budget is exhausted.
-    OutOfBudget(String),
+    OutOfBudget,
     /// An expression needs an authorization decision that is not cached yet.
     NeedsAuthorization(Box<AuthorizerCheck>),
 }
@@ -171,18 +187,18 @@ impl<'d> CelEvaluator<'d> {
         &mut self,
         text: &str,
         program: &CompiledExpression,
-    ) -> Result<Result<Cel<'d>, String>, CelEvalInterrupt> {
+    ) -> Result<Result<Cel<'d>, ExpressionError>, CelEvalInterrupt> {
         let program = match program {
             Ok(program) => program,
-            Err(error) => return Ok(Err(format!("compilation error: {error}"))),
+            Err(error) => return Ok(Err(ExpressionError::Compile(error.clone()))),
         };
         match self.scope.evaluate(program, &mut self.budget) {
             Ok(value) => Ok(Ok(value)),
-            Err(Failure::Unanswered(check)) => Err(CelEvalInterrupt::NeedsAuthorization(check)),
-            Err(Failure::TooDear) if self.budget == 0 => {
-                Err(CelEvalInterrupt::OutOfBudget(OUT_OF_BUDGET.to_owned()))
+            Err(Failure::NeedsAuthorization(check)) => Err(CelEvalInterrupt::NeedsAuthorization(check)),
+            Err(Failure::CostLimitExceeded) if self.budget == 0 => Err(CelEvalInterrupt::OutOfBudget),
+            Err(failure) => {
+                Ok(Err(ExpressionError::Invalid(format!("expression '{text}' resulted in error: {failure}"))))
             }
-            Err(failure) => Ok(Err(format!("expression '{text}' resulted in error: {failure}"))),
         }
     }
 }
@@ -195,17 +211,17 @@ pub(super) async fn evaluate_with_authorizer<T>(
     inputs: &CelInputs,
     budget: u64,
     mut evaluate: impl FnMut(&mut CelEvaluator<'_>) -> Result<T, CelEvalInterrupt>,
-) -> Result<T, String> {
-    let mut rulings = AuthorizerDecisions::new();
+) -> Result<T, ExpressionError> {
+    let mut decisions = AuthorizerDecisions::new();
     loop {
-        let mut evaluation = CelEvaluator { scope: inputs.scope(environment, &rulings), budget };
+        let mut evaluation = CelEvaluator { scope: inputs.scope(environment, &decisions), budget };
         match evaluate(&mut evaluation) {
             Ok(done) => return Ok(done),
-            Err(CelEvalInterrupt::OutOfBudget(text)) => return Err(text),
+            Err(CelEvalInterrupt::OutOfBudget) => return Err(ExpressionError::OutOfBudget),
             Err(CelEvalInterrupt::NeedsAuthorization(check)) => {
                 drop(evaluation);
-                let ruling = authorize_check(authorizer, user, &check).await;
-                rulings.insert(*check, Arc::new(ruling));
+                let decision = authorize_check(authorizer, user, &check).await;
+                decisions.insert(*check, Arc::new(decision));
             }
         }
     }
@@ -226,11 +242,11 @@ async fn authorize_check(
     let AuthorizerCheck { verb, group, resource, subresource, namespace, name, path, .. } = check;
     let attributes = if path.is_empty() {
         let resource = [group, resource, subresource].map(String::as_str);
-        auth::AuthorizationRequest::of_resource(&user, verb, resource, namespace, name)
+        auth::Request::of_resource(&user, verb, resource, namespace, name)
     } else {
-        auth::AuthorizationRequest::of_path(&user, verb, path)
+        auth::Request::of_path(&user, verb, path)
     };
-    let decision = authorizer.judge(&attributes).await;
+    let decision = authorizer.authorize(&attributes).await;
     AuthorizerDecision::new(decision.is_allowed(), decision.reason())
 }
 
@@ -256,7 +272,7 @@ impl MatchConditions {
         user: &User,
         environment: &Environment,
         inputs: &CelInputs,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, ExpressionError> {
         let all = |evaluation: &mut CelEvaluator<'_>| {
             let mut errors = Vec::new();
             for (text, program) in &self.0 {
@@ -269,7 +285,10 @@ impl MatchConditions {
             Ok(match errors.as_slice() {
                 [] => Ok(true),
                 [error] => Err(error.clone()),
-                errors => Err(format!("[{}]", errors.join(", "))),
+                errors => {
+                    let messages: Vec<_> = errors.iter().map(ToString::to_string).collect();
+                    Err(ExpressionError::Invalid(format!("[{}]", messages.join(", "))))
+                }
             })
         };
         evaluate_with_authorizer(authorizer, user, environment, inputs, MATCH_CONDITIONS_COST_BUDGET, all)

@@ -14,7 +14,7 @@ use kube_api_schema::object::list;
 use serde_json::Value;
 
 use super::{Admission, Operation, Review};
-use crate::policy::auth::{AuthorizationRequest, Authorizer};
+use crate::policy::auth::{Authorizer, Request};
 
 #[derive(Debug)]
 pub(super) struct ServiceExternalIps(pub(super) Arc<dyn Authorizer>);
@@ -43,9 +43,8 @@ impl Admission for ServiceExternalIps {
             return Ok(());
         };
         let status = ["", "services", "status"];
-        let attributes =
-            AuthorizationRequest::of_resource(review.user, "update", status, review.namespace, review.name);
-        if self.0.judge(&attributes).await.is_allowed() {
+        let attributes = Request::of_resource(review.user, "update", status, review.namespace, review.name);
+        if self.0.authorize(&attributes).await.is_allowed() {
             return Ok(());
         }
         Err(Error::forbidden(review.target(), detail))

@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 
 use super::totals::{Amounts, amounts, is_shared, of_containers};
 use super::{Admission, Operation, Review};
-use crate::quantity::Quantity;
+use kube_api_values::quantity::Quantity;
 
 /// The annotation that lists the requests and limits that this plugin defaulted.
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use kube_api_kinds::convert;
-use kube_api_kinds::kinds::Kind;
 use kube_api_kinds::kinds::scale;
+use kube_api_kinds::kinds::{Kind, schema_of_subresource};
 use kube_api_schema::budget;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::schema::{FieldValidation, SchemaRef};
@@ -28,7 +28,7 @@ impl MatchedApiVersion {
     /// Returns the schema of the objects that [`MatchedApiVersion::convert`] produces.
     pub(super) fn schema(&self, attrs: &AdmissionAttributes<'_>) -> SchemaRef {
         let kind = self.kind(attrs.review.kind);
-        subresource_schema(attrs).or_else(|| kind.strategy.merged_as()).unwrap_or_else(|| kind.schema.clone())
+        subresource_schema(attrs).or_else(|| kind.rules.merged_as()).unwrap_or_else(|| kind.schema.clone())
     }
 
     /// Converts a request's object to the matched version. A missing object becomes `null`.
@@ -72,8 +72,8 @@ impl MatchedApiVersion {
             return Ok(scale::with_scale(request_kind, attrs.object.unwrap_or_default(), &object));
         }
         if sub_schema.is_none() {
-            if request_kind.strategy.crd_versions().is_none() {
-                request_kind.strategy.prune(&mut object);
+            if request_kind.rules.crd_versions().is_none() {
+                request_kind.rules.prune(&mut object);
             }
             budget::with_default_budget(|| request_kind.default(&mut object))?;
         }
@@ -83,8 +83,8 @@ impl MatchedApiVersion {
 
 /// Removes the unknown fields that mutating admission added to a custom resource.
 pub(super) fn prune_custom_resource(review: &Review<'_>, object: &mut Value) -> Result<()> {
-    if review.kind.strategy.crd_versions().is_some() && review.subresource != "scale" {
-        review.kind.strategy.prune(object);
+    if review.kind.rules.crd_versions().is_some() && review.subresource != "scale" {
+        review.kind.rules.prune(object);
         budget::with_default_budget(|| review.kind.default(object))?;
     }
     Ok(())
@@ -93,7 +93,7 @@ pub(super) fn prune_custom_resource(review: &Review<'_>, object: &mut Value) -> 
 /// Returns the schema of the request's subresource, if that has its own kind.
 fn subresource_schema(attrs: &AdmissionAttributes<'_>) -> Option<SchemaRef> {
     let kind = attrs.review.kind;
-    kind.subresource(attrs.review.subresource)
-        .filter(|subresource| subresource.kind != kind.kind)?
-        .schema(kind.level())
+    let subresource =
+        kind.subresource(attrs.review.subresource).filter(|subresource| subresource.kind != kind.kind)?;
+    schema_of_subresource(subresource, kind.level())
 }

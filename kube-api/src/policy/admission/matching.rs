@@ -7,7 +7,7 @@ use kube_api_kinds::kinds::Kind;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_schema::selector::LabelSelector;
+use kube_api_values::selector::LabelSelector;
 use serde_json::Value;
 
 pub(super) use super::matched::MatchedApiVersion;

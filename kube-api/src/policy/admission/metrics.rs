@@ -8,6 +8,8 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::counter::Counter;
 
+use super::expression::ExpressionError;
+
 /// Upstream's histogram buckets in seconds, for phases and plugins, webhook calls, match conditions, and
 /// policy checks.
 const PLUGIN_BUCKETS: &[f64] = &[0.005, 0.025, 0.1, 0.5, 1.0, 2.5];
@@ -158,7 +160,7 @@ impl AdmissionMetrics {
         &self,
         labels: [&str; 4],
         elapsed: Duration,
-        result: &Result<bool, String>,
+        result: &Result<bool, ExpressionError>,
     ) {
         self.conditions.durations.with_label_values(labels).observe(elapsed.as_secs_f64());
         match result {

@@ -65,16 +65,13 @@ pub(crate) use chain::AdmissionChain;
 pub(crate) use chain_builder::AdmissionChainBuilder;
 pub use config::AdmissionConfig;
 pub(crate) use external_view::WebhookVisibleMetadata;
-pub use kube_api_kinds::admission_context::AuditAnnotations;
+pub(crate) use kube_api_kinds::admission_context::AuditAnnotations;
 pub use kube_api_kinds::lookup::{InProcessWebhook, Lookup};
 pub(crate) use kube_api_values::totals;
 pub(crate) use metrics::AdmissionMetrics;
 pub(crate) use namespace::ensure_not_terminating;
-// Not a public API: only for the crates that are released together with this one.
 pub(crate) use node_restriction::NodeRestriction;
 pub use pod_security::PodSecurityConfig;
-#[doc(hidden)]
-pub use quota::QuotaLedger;
 
 /// The operation of a request under admission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -105,8 +105,7 @@ impl Environments {
     /// Only a new expression lacks the authorizer.
     fn without_authorizer(spec: &Value) -> Self {
         let has_params = spec["paramKind"].is_object();
-        let new =
-            request_environment(Type::admission_request(), Type::admission_namespace()).with_strict_checks();
+        let new = request_environment(Type::admission_request(), Type::admission_namespace());
         let new = if has_params { new.with("params", Type::dynamic()) } else { new };
 
         let stored = environment(has_params);

@@ -11,7 +11,7 @@ use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Map, Value};
 
 use super::{Admission, Operation, Review, tolerations};
-use crate::quantity::Quantity;
+use kube_api_values::quantity::Quantity;
 
 const OVERHEAD_MISMATCH: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
 const UNEXPECTED_OVERHEAD: &str =

@@ -12,7 +12,7 @@ use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::{Admission, Operation, Review};
-use crate::policy::auth::{AuthorizationRequest, Authorizer};
+use crate::policy::auth::{Authorizer, Request};
 
 const GROUP: &str = "certificates.k8s.io";
 
@@ -99,8 +99,8 @@ pub(super) async fn is_authorized_for_signer(
 ) -> bool {
     let domain = signer.split('/').next().unwrap_or_default();
     for name in [signer.to_owned(), format!("{domain}/*")] {
-        let attributes = AuthorizationRequest::of_resource(user, verb, [GROUP, "signers", ""], "", &name);
-        if authorizer.judge(&attributes).await.is_allowed() {
+        let attributes = Request::of_resource(user, verb, [GROUP, "signers", ""], "", &name);
+        if authorizer.authorize(&attributes).await.is_allowed() {
             return true;
         }
     }

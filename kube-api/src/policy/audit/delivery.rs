@@ -4,6 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::policy::auth::ConfigurationError;
+
 /// The delivery mode of an audit backend, as in upstream's `--audit-log-mode` and `--audit-webhook-mode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -16,11 +18,6 @@ pub enum DeliveryMode {
     BlockingStrict,
 }
 
-/// The error for a string that is not the name of a delivery mode.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("invalid audit mode {0:?}, allowed modes are batch, blocking and blocking-strict")]
-pub struct UnknownDelivery(String);
-
 const NAMES: [(&str, DeliveryMode); 3] = [
     ("batch", DeliveryMode::Batch),
     ("blocking", DeliveryMode::Blocking),
@@ -28,11 +25,15 @@ const NAMES: [(&str, DeliveryMode); 3] = [
 ];
 
 impl FromStr for DeliveryMode {
-    type Err = UnknownDelivery;
+    type Err = ConfigurationError;
 
-    fn from_str(name: &str) -> Result<Self, UnknownDelivery> {
+    fn from_str(name: &str) -> Result<Self, ConfigurationError> {
         let found = NAMES.iter().find(|(known, _)| *known == name);
-        found.map(|(_, mode)| *mode).ok_or_else(|| UnknownDelivery(name.to_owned()))
+        found.map(|(_, mode)| *mode).ok_or_else(|| {
+            ConfigurationError::UnknownName(format!(
+                "invalid audit mode {name:?}, allowed modes are batch, blocking and blocking-strict"
+            ))
+        })
     }
 }
 

@@ -40,7 +40,7 @@ mod delivery;
 mod dropped;
 mod event;
 mod latency;
-mod log;
+pub(crate) mod log;
 mod memory;
 mod metrics;
 mod policy;
@@ -53,11 +53,9 @@ mod webhook;
 #[cfg(test)]
 mod tests;
 
-pub use delivery::{AuditDeliveryConfig, DeliveryMode, Throttle, Truncation, UnknownDelivery};
+pub use delivery::{AuditDeliveryConfig, DeliveryMode, Throttle, Truncation};
 pub use event::{Event, Level, ObjectReference, ResponseStatus, Stage};
-#[doc(hidden)]
-pub use log::VersionedLogDefaults;
-pub use log::{LogConfig, LogFormat, UnknownFormat, log};
+pub use log::{LogConfig, LogFormat, log};
 pub use memory::MemorySink;
 pub use policy::{Policy, PolicyError};
 pub use sink::{AuditError, AuditSink};

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::rule::{self, AuditRule, parse_omit_stages};
 use super::{Level, Stage};
-use crate::policy::auth::Attributes;
+use crate::policy::auth::Request;
 
 /// An invalid audit policy, with upstream's error message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -89,8 +89,8 @@ impl Policy {
     }
 
     /// Returns the audit level for a request.
-    pub fn level(&self, attributes: &Attributes) -> Level {
-        self.audit_config(&attributes.user, &attributes.info).level
+    pub fn level(&self, request: &Request) -> Level {
+        self.audit_config(&request.user, &request.info).level
     }
 
     pub(super) fn audit_config(&self, user: &User, info: &RequestInfo) -> RequestAuditConfig {

@@ -3,8 +3,8 @@
 use kube_api_http::request::RequestInfo;
 use kube_api_http::user::User;
 use kube_api_schema::field::FieldError;
-use kube_api_schema::names;
 use kube_api_schema::object::text;
+use kube_api_values::names;
 use serde_json::Value;
 
 use super::policy::{RequestAuditConfig, stage_bit};

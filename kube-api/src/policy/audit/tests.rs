@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use super::backend::{AuditBackend, BackendSink};
 use super::*;
-use crate::policy::auth::Attributes;
+use crate::policy::auth;
 
 fn policy(rules: &str) -> Result<Policy, String> {
     let text = format!("apiVersion: audit.k8s.io/v1\nkind: Policy\n{rules}");
@@ -24,7 +24,7 @@ fn level(policy: &Policy, method: &str, target: &str) -> Level {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let method = Method::from_bytes(method.as_bytes()).unwrap();
     let info = RequestInfo::parse(&method, path, query).unwrap();
-    policy.level(&Attributes { user: User::new("ann", ["people"]), info })
+    policy.level(&auth::Request::new(User::new("ann", ["people"]), info))
 }
 
 #[test]
@@ -194,7 +194,7 @@ async fn audit_delivery_failure_is_error_only_in_strict_mode() {
         let sink = BackendSink::new(broken(), &AuditDeliveryConfig { mode, ..AuditDeliveryConfig::to_log() });
         assert_eq!(sink.record(&event()).await.is_err(), expect_error, "{mode}");
         assert_eq!(sink.lost(), [("slow", 1)]);
-        assert_eq!(mode.to_string().parse(), Ok(mode));
+        assert_eq!(mode.to_string().parse().ok(), Some(mode));
     }
 }
 

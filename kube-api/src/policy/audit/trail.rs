@@ -19,7 +19,7 @@ use super::metrics::AuditMetrics;
 use super::policy::RequestAuditConfig;
 use super::{AuditSink, Event, LatencyTracker, Level, Policy, ResponseStatus, Stage};
 use crate::policy::admission::AuditAnnotations;
-use crate::policy::auth::{AuthorizationRequest, AuthorizationResult};
+use crate::policy::auth::{Decision, Request};
 
 mod identity;
 mod object;
@@ -89,9 +89,7 @@ impl Auditor {
     ) -> Result<AuditContext> {
         let sender = user.ok().cloned().unwrap_or_default();
         let method = || parts.method.as_str().to_ascii_lowercase();
-        let non_resource_info = || {
-            Cow::Owned(AuthorizationRequest::of_path(&sender, &method(), parts.uri.path()).attributes.info)
-        };
+        let non_resource_info = || Cow::Owned(Request::of_path(&sender, &method(), parts.uri.path()).info);
         let info = info.map_or_else(non_resource_info, Cow::Borrowed);
         let config = self.policy.audit_config(&sender, &info);
         self.metrics.record_level(config.level);
@@ -190,10 +188,10 @@ impl AuditContext {
     }
 
     /// Records the authorization decision and its reason as annotations.
-    pub(crate) fn record_authorization(&mut self, verdict: &AuthorizationResult) {
+    pub(crate) fn record_authorization(&mut self, decision: &Decision) {
         let Some(active) = &mut self.0 else { return };
-        let decision = if verdict.is_allowed() { "allow" } else { "forbid" };
-        for (key, value) in [("decision", decision), ("reason", verdict.reason())] {
+        let outcome = if decision.is_allowed() { "allow" } else { "forbid" };
+        for (key, value) in [("decision", outcome), ("reason", decision.reason())] {
             active.event.annotations.insert(format!("authorization.k8s.io/{key}"), value.to_owned());
         }
     }

@@ -11,9 +11,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::configuration::ConfigurationError;
-use super::{
-    Attributes, AuthorizationRequest, AuthorizationResult, Authorizer, Decision, PolicyRule, RuleList,
-};
+use super::{Authorizer, Decision, PolicyRule, Request, RuleList};
 
 const VERSION: &str = "abac.authorization.kubernetes.io/v1beta1";
 
@@ -123,15 +121,11 @@ impl AbacRule {
 
 #[async_trait]
 impl Authorizer for AbacAuthorizer {
-    async fn authorize(&self, attributes: &Attributes) -> Decision {
-        self.judge(&AuthorizationRequest::new(attributes.clone())).await.into()
-    }
-
-    async fn judge(&self, question: &AuthorizationRequest) -> AuthorizationResult {
-        let Attributes { user, info } = &question.attributes;
+    async fn authorize(&self, request: &Request) -> Decision {
+        let Request { user, info, .. } = request;
         match self.0.iter().any(|rule| rule.matches_subject(user) && rule.allows(info)) {
-            true => AuthorizationResult::Allow(Arc::default()),
-            false => AuthorizationResult::NoOpinion("No policy matched.".into()),
+            true => Decision::Allow(Arc::default()),
+            false => Decision::NoOpinion("No policy matched.".into()),
         }
     }
 
@@ -180,9 +174,9 @@ mod tests {
             (&old, "get", pods, "b", false),
             (&User::anonymous(), "get", pods, "shop", false),
         ] {
-            let question = AuthorizationRequest::of_resource(user, verb, resource, namespace, "");
-            let verdict = policy.judge(&question).await;
-            assert_eq!(verdict.is_allowed(), allowed, "{} {verb} {resource:?} {namespace}", user.name);
+            let request = Request::of_resource(user, verb, resource, namespace, "");
+            let decision = policy.authorize(&request).await;
+            assert_eq!(decision.is_allowed(), allowed, "{} {verb} {resource:?} {namespace}", user.name);
         }
         for (user, path, allowed) in [
             (&ann, "/version", false),
@@ -190,8 +184,8 @@ mod tests {
             (&dev, "/metrics", false),
             (&User::anonymous(), "/healthz", false),
         ] {
-            let verdict = policy.judge(&AuthorizationRequest::of_path(user, "get", path)).await;
-            assert_eq!(verdict.is_allowed(), allowed, "{} {path}", user.name);
+            let decision = policy.authorize(&Request::of_path(user, "get", path)).await;
+            assert_eq!(decision.is_allowed(), allowed, "{} {path}", user.name);
         }
         assert_eq!(
             policy.rules(&dev, "shop").await.rules,

@@ -67,6 +67,7 @@ impl Authenticator {
     /// header so that no backend sees the token.
     pub(crate) async fn authenticate(&self, parts: &mut Parts, objects: &dyn AuthnStorage) -> Result<User> {
         if let Some(InProcessUser(user)) = parts.extensions.get() {
+            parts.headers.remove(AUTHORIZATION);
             return Ok(user.clone());
         }
 

@@ -1,34 +1,16 @@
 //! The [`Authorizer`] trait and the default authorizer.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use kube_api_http::request::{RequestInfo, Verb};
 use kube_api_http::user::User;
-use kube_api_schema::error::{Error, Target};
 
-use super::{AuthorizationRequest, AuthorizationResult, RuleList, rules};
+use super::{Decision, Request, RuleList};
 
-/// The attributes of a request that authorization is based on.
-#[derive(Debug, Clone)]
-pub struct Attributes {
-    /// The user who makes the request.
-    pub user: User,
-    /// The request's verb, and its resource or path.
-    pub info: RequestInfo,
-}
-
-/// An authorizer's decision on a request.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Decision {
-    /// The request is allowed.
-    Allow,
-    /// The authorizer has no opinion, so the request is denied unless another one allows it. Holds a
-    /// human-readable reason, which may be empty.
-    NoOpinion(String),
-}
-
-/// Decides whether a user may perform a request. Called concurrently for every request, so it must not block.
+/// Decides whether a user may perform a request. Called concurrently for every request, so it must not block. To wrap
+/// another authorizer, return its decision: a denial then stays one.
 ///
 /// This authorizer gives each team the ConfigMaps of its namespace, and leaves the rest to the default:
 /// ```
@@ -36,7 +18,7 @@ pub enum Decision {
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # use std::sync::Arc;
 /// use k8s_openapi::api::core::v1::ConfigMap;
-/// use kube_api::auth::{Attributes, Authorizer, Decision, SystemAuthorizer};
+/// use kube_api::auth::{Authorizer, Decision, Request, SystemAuthorizer};
 /// use kube_api::{ApiServer, User, async_trait};
 ///
 /// #[derive(Debug)]
@@ -44,13 +26,13 @@ pub enum Decision {
 ///
 /// #[async_trait]
 /// impl Authorizer for Teams {
-///     async fn authorize(&self, attributes: &Attributes) -> Decision {
-///         let Attributes { user, info } = attributes;
+///     async fn authorize(&self, request: &Request) -> Decision {
+///         let Request { user, info, .. } = request;
 ///         let is_config_map = info.group.is_empty() && info.resource == "configmaps";
 ///         if is_config_map && user.is_in(&format!("team:{}", info.namespace)) {
-///             return Decision::Allow;
+///             return Decision::Allow("a member of the team".into());
 ///         }
-///         SystemAuthorizer.authorize(attributes).await
+///         SystemAuthorizer.authorize(request).await
 ///     }
 /// }
 ///
@@ -66,33 +48,25 @@ pub enum Decision {
 /// ```
 #[async_trait]
 pub trait Authorizer: Send + Sync + Debug + 'static {
-    /// Authorizes one request.
-    async fn authorize(&self, attributes: &Attributes) -> Decision;
+    /// Authorizes one request. The first authorizer of a chain that allows or denies decides.
+    async fn authorize(&self, request: &Request) -> Decision;
 
-    /// Authorizes a request, for authorizers that can deny, give a reason for allowing, or inspect selectors. This is
-    /// the method that the server calls; by default it delegates to [`Authorizer::authorize`].
-    async fn judge(&self, question: &AuthorizationRequest) -> AuthorizationResult {
-        self.authorize(&question.attributes).await.into()
-    }
-
-    /// Lists a user's permissions in a namespace and cluster-wide. The default detects only whether the user
-    /// may do everything, and otherwise returns an incomplete list.
+    /// Lists a user's permissions in a namespace and cluster-wide, for `kubectl auth can-i --list`. It grants
+    /// nothing. The default detects only whether the user may do everything, and otherwise returns an incomplete list.
     async fn rules(&self, user: &User, namespace: &str) -> RuleList {
-        let everything = AuthorizationRequest::of_resource(user, "*", ["*", "*", ""], namespace, "");
-        if self.judge(&everything).await.is_allowed() {
+        let everything = Request::of_resource(user, "*", ["*", "*", ""], namespace, "");
+        if self.authorize(&everything).await.is_allowed() {
             return RuleList::everything();
         }
         RuleList { is_incomplete: true, ..RuleList::default() }
     }
 }
 
-/// A fixed authorizer that knows only the cluster's own components, by their exact names. The group
-/// `system:masters` and the users `system:kube-controller-manager` and `system:kube-scheduler` may do
-/// everything. `system:kube-proxy` may watch Services and their endpoints, and get nodes by name.
-/// `system:node:NAME` in the group `system:nodes` has a kubelet's permissions and may not write another Node
-/// or its Lease; whether pods and Secrets belong to the node is not checked. All users may read the health
-/// and version endpoints, and authenticated users may use discovery and self reviews. Service accounts get
-/// nothing more; for further permissions, provide an [`Authorizer`].
+/// The default authorizer. The group `system:masters` may do everything. All users may read the health and version
+/// endpoints, and authenticated users may use discovery and self reviews.
+///
+/// A user's name grants nothing, so that a platform's users can have any. The scheduler, controllers and kubelets get
+/// their permissions from [`Builder::authorization`](crate::Builder::authorization), or by being in `system:masters`.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SystemAuthorizer;
 
@@ -101,16 +75,15 @@ const SELF_REVIEWS: [&str; 3] = ["selfsubjectaccessreviews", "selfsubjectrulesre
 
 #[async_trait]
 impl Authorizer for SystemAuthorizer {
-    async fn authorize(&self, attributes: &Attributes) -> Decision {
-        let Attributes { user, info } = attributes;
-        let is_system_request = user.is_in("system:masters") || rules::allow(&user.name, &user.groups, info);
-        if is_system_request
+    async fn authorize(&self, request: &Request) -> Decision {
+        let Request { user, info, .. } = request;
+        if user.is_in("system:masters")
             || is_public(info)
             || (user.is_in(kube_api_http::user::AUTHENTICATED) && is_discovery_or_self_review(info))
         {
-            return Decision::Allow;
+            return Decision::Allow(Arc::default());
         }
-        Decision::NoOpinion(String::new())
+        Decision::NoOpinion(Arc::default())
     }
 }
 
@@ -133,36 +106,4 @@ fn is_discovery_or_self_review(info: &RequestInfo) -> bool {
     get && roots
         .iter()
         .any(|r| info.path.strip_prefix(r).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
-}
-
-impl Attributes {
-    /// Builds the `Forbidden` error for a denied request, with upstream's message.
-    pub(crate) fn forbidden_error(&self, reason: &str) -> Error {
-        let Self { user, info } = self;
-        if !info.is_resource {
-            let user = user.name.clone();
-            let verb = info.verb.as_str().to_owned();
-            let path = info.path.clone();
-            return Error::ForbiddenPath { user, verb, path };
-        }
-        let resource = match info.subresource.as_str() {
-            "" => info.resource.clone(),
-            sub => format!("{}/{sub}", info.resource),
-        };
-        let scope = match info.namespace.as_str() {
-            "" => "at the cluster scope".to_owned(),
-            namespace => format!("in the namespace {namespace:?}"),
-        };
-        let mut detail = format!(
-            "User {:?} cannot {} resource {resource:?} in API group {:?} {scope}",
-            user.name,
-            info.verb.as_str(),
-            info.group
-        );
-        if !reason.is_empty() {
-            detail.push_str(": ");
-            detail.push_str(reason);
-        }
-        Error::forbidden(Target::new(&info.group, &info.resource, &info.name), detail)
-    }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kube_api_http::user::User;
 
-use super::{Attributes, AuthorizationRequest, AuthorizationResult, Authorizer, Decision, RuleList};
+use super::{Authorizer, ConfigurationError, Decision, Request, RuleList};
 
 /// A built-in authorizer, by its name in upstream's `--authorization-mode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -23,11 +23,6 @@ pub enum AuthorizationMode {
     AlwaysDeny,
 }
 
-/// The error for a string that is not the name of an authorization mode.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown authorization mode {0:?}: expected Node, RBAC, AlwaysAllow or AlwaysDeny")]
-pub struct UnknownMode(String);
-
 const NAMES: [(&str, AuthorizationMode); 4] = [
     ("Node", AuthorizationMode::Node),
     ("RBAC", AuthorizationMode::Rbac),
@@ -36,11 +31,15 @@ const NAMES: [(&str, AuthorizationMode); 4] = [
 ];
 
 impl FromStr for AuthorizationMode {
-    type Err = UnknownMode;
+    type Err = ConfigurationError;
 
-    fn from_str(name: &str) -> Result<Self, UnknownMode> {
+    fn from_str(name: &str) -> Result<Self, ConfigurationError> {
         let found = NAMES.iter().find(|(known, _)| *known == name);
-        found.map(|(_, mode)| *mode).ok_or_else(|| UnknownMode(name.to_owned()))
+        found.map(|(_, mode)| *mode).ok_or_else(|| {
+            ConfigurationError::UnknownName(format!(
+                "unknown authorization mode {name:?}: expected Node, RBAC, AlwaysAllow or AlwaysDeny"
+            ))
+        })
     }
 }
 
@@ -67,20 +66,16 @@ pub(crate) struct UnionAuthorizer(pub(crate) Vec<Arc<dyn Authorizer>>);
 
 #[async_trait]
 impl Authorizer for UnionAuthorizer {
-    async fn authorize(&self, attributes: &Attributes) -> Decision {
-        self.judge(&AuthorizationRequest::new(attributes.clone())).await.into()
-    }
-
-    async fn judge(&self, question: &AuthorizationRequest) -> AuthorizationResult {
+    async fn authorize(&self, request: &Request) -> Decision {
         let mut reasons: Vec<Arc<str>> = Vec::new();
         for authorizer in &self.0 {
-            match authorizer.judge(question).await {
-                AuthorizationResult::NoOpinion(reason) if reason.is_empty() => {}
-                AuthorizationResult::NoOpinion(reason) => reasons.push(reason),
+            match authorizer.authorize(request).await {
+                Decision::NoOpinion(reason) if reason.is_empty() => {}
+                Decision::NoOpinion(reason) => reasons.push(reason),
                 decided => return decided,
             }
         }
-        AuthorizationResult::NoOpinion(reasons.join("\n").into())
+        Decision::NoOpinion(reasons.join("\n").into())
     }
 
     async fn rules(&self, user: &User, namespace: &str) -> RuleList {
@@ -106,10 +101,10 @@ pub(crate) struct PrivilegedGroupAuthorizer;
 
 #[async_trait]
 impl Authorizer for PrivilegedGroupAuthorizer {
-    async fn authorize(&self, attributes: &Attributes) -> Decision {
-        match attributes.user.is_in("system:masters") {
-            true => Decision::Allow,
-            false => Decision::NoOpinion(String::new()),
+    async fn authorize(&self, request: &Request) -> Decision {
+        match request.user.is_in("system:masters") {
+            true => Decision::Allow(Arc::default()),
+            false => Decision::NoOpinion(Arc::default()),
         }
     }
 
@@ -128,10 +123,10 @@ pub(crate) enum ConstantAuthorizer {
 
 #[async_trait]
 impl Authorizer for ConstantAuthorizer {
-    async fn authorize(&self, _attributes: &Attributes) -> Decision {
+    async fn authorize(&self, _request: &Request) -> Decision {
         match self {
-            Self::Allow => Decision::Allow,
-            Self::Deny => Decision::NoOpinion("Everything is forbidden.".to_owned()),
+            Self::Allow => Decision::Allow(Arc::default()),
+            Self::Deny => Decision::NoOpinion("Everything is forbidden.".into()),
         }
     }
 
@@ -147,37 +142,34 @@ impl Authorizer for ConstantAuthorizer {
 mod tests {
     use super::*;
 
-    /// An authorizer that returns a fixed verdict.
+    /// An authorizer that returns a fixed decision.
     #[derive(Debug)]
-    struct FixedAuthorizer(AuthorizationResult);
+    struct FixedAuthorizer(Decision);
 
     #[async_trait]
     impl Authorizer for FixedAuthorizer {
-        async fn authorize(&self, _attributes: &Attributes) -> Decision {
-            self.0.clone().into()
-        }
-
-        async fn judge(&self, _question: &AuthorizationRequest) -> AuthorizationResult {
+        async fn authorize(&self, _request: &Request) -> Decision {
             self.0.clone()
         }
     }
 
     #[tokio::test]
     async fn union_authorizer_returns_first_allow_or_deny() {
-        let allow = AuthorizationResult::Allow("a".into());
-        let deny = AuthorizationResult::Deny("b".into());
-        let no_opinion = |reason: &str| AuthorizationResult::NoOpinion(reason.into());
+        let allow = Decision::Allow("a".into());
+        let deny = Decision::Deny("b".into());
+        let no_opinion = |reason: &str| Decision::NoOpinion(reason.into());
         let cases = [
             (vec![], no_opinion("")),
             (vec![no_opinion("x"), no_opinion(""), no_opinion("y")], no_opinion("x\ny")),
             (vec![no_opinion("x"), allow.clone(), deny.clone()], allow.clone()),
             (vec![no_opinion("x"), deny.clone(), allow], deny),
         ];
-        let question = AuthorizationRequest::of_path(&User::anonymous(), "get", "/");
-        for (verdicts, expected) in cases {
-            let chain =
-                verdicts.into_iter().map(|verdict| Arc::new(FixedAuthorizer(verdict)) as Arc<dyn Authorizer>);
-            assert_eq!(UnionAuthorizer(chain.collect()).judge(&question).await, expected);
+        let request = Request::of_path(&User::anonymous(), "get", "/");
+        for (decisions, expected) in cases {
+            let chain = decisions
+                .into_iter()
+                .map(|decision| Arc::new(FixedAuthorizer(decision)) as Arc<dyn Authorizer>);
+            assert_eq!(UnionAuthorizer(chain.collect()).authorize(&request).await, expected);
         }
     }
 

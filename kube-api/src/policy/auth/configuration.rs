@@ -6,13 +6,16 @@ use kube_api_values::yaml::Document;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// An error in a configuration file of the API server.
+/// An error in a configuration file of the API server, or in the text of a setting.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigurationError {
     /// The file has the wrong kind or version, or does not match its kind's schema.
     #[error("{0}")]
     Shape(String),
+    /// A setting, such as an authorization mode or a log format, is none of the names that it may be.
+    #[error("{0}")]
+    UnknownName(String),
     /// Some fields failed validation.
     #[error("invalid configuration: {}", listed(.0))]
     Fields(Vec<FieldError>),

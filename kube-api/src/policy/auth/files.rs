@@ -13,9 +13,8 @@ use parking_lot::RwLock;
 
 use super::chain::UnionAuthorizer;
 use super::{
-    Anonymous, Attributes, AuthenticationConfiguration, AuthorizationConfiguration, AuthorizationMode,
-    AuthorizationRequest, AuthorizationResult, AuthorizationStep, Authorizer, Decision, OidcUsers, RuleList,
-    TokenAuthenticator, TokenOwner,
+    Anonymous, AuthenticationConfiguration, AuthorizationConfiguration, AuthorizationMode, AuthorizationStep,
+    Authorizer, Decision, OidcUsers, Request, RuleList, TokenAuthenticator, TokenOwner,
 };
 
 /// The `--authentication-config` file, for [`Authentication::file`](super::Authentication::file). Its JWT
@@ -166,12 +165,8 @@ impl fmt::Debug for ReloadableAuthorizer {
 
 #[async_trait]
 impl Authorizer for ReloadableAuthorizer {
-    async fn authorize(&self, attributes: &Attributes) -> Decision {
-        self.current().authorize(attributes).await
-    }
-
-    async fn judge(&self, question: &AuthorizationRequest) -> AuthorizationResult {
-        self.current().judge(question).await
+    async fn authorize(&self, request: &Request) -> Decision {
+        self.current().authorize(request).await
     }
 
     async fn rules(&self, user: &User, namespace: &str) -> RuleList {

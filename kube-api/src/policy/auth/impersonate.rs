@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use http::HeaderMap;
 use kube_api_http::user::{AUTHENTICATED, User};
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::names;
+use kube_api_values::names;
 use kube_api_values::url;
 
-use super::{AuthorizationRequest, Authorizer};
+use super::{Authorizer, Request};
 
 pub(crate) use constrained::associated_node;
 
@@ -37,7 +37,7 @@ struct ImpersonationRequest {
 pub(crate) async fn impersonate(
     headers: &mut HeaderMap,
     caller: User,
-    request: Option<AuthorizationRequest>,
+    request: Option<Request>,
     authorizer: &dyn Authorizer,
 ) -> Result<(User, Option<String>)> {
     let Some(mut requested) = ImpersonationRequest::take_from_headers(headers)? else {
@@ -57,11 +57,11 @@ pub(crate) async fn impersonate(
     Ok((user, constraint))
 }
 
-async fn authorize_all(checks: Vec<AuthorizationRequest>, authorizer: &dyn Authorizer) -> Result<()> {
+async fn authorize_all(checks: Vec<Request>, authorizer: &dyn Authorizer) -> Result<()> {
     for check in checks {
-        let verdict = authorizer.judge(&check).await;
-        if !verdict.is_allowed() {
-            return Err(check.attributes.forbidden_error(verdict.reason()));
+        let decision = authorizer.authorize(&check).await;
+        if !decision.is_allowed() {
+            return Err(check.forbidden_error(decision.reason()));
         }
     }
     Ok(())
@@ -113,27 +113,20 @@ impl ImpersonationRequest {
     }
 
     /// Returns all the authorization checks that the caller must pass, in upstream's order.
-    fn required_checks(&self, caller: &User) -> Vec<AuthorizationRequest> {
+    fn required_checks(&self, caller: &User) -> Vec<Request> {
         let (resource, namespace, name) = match parse_service_account(&self.user) {
             Some((namespace, name)) => ("serviceaccounts", namespace, name),
             None => ("users", "", self.user.as_str()),
         };
-        let identity =
-            AuthorizationRequest::of_resource(caller, "impersonate", ["", resource, ""], namespace, name);
+        let identity = Request::of_resource(caller, "impersonate", ["", resource, ""], namespace, name);
         [vec![identity], self.attribute_checks(caller, "impersonate", "")].concat()
     }
 
     /// Returns the authorization checks for the groups, extras and UID. `groups_api_group` is the API group
     /// of the `groups` resource.
-    fn attribute_checks(
-        &self,
-        caller: &User,
-        verb: &str,
-        groups_api_group: &str,
-    ) -> Vec<AuthorizationRequest> {
-        let check_for = |resource: [&str; 3], name: &str| {
-            AuthorizationRequest::of_resource(caller, verb, resource, "", name)
-        };
+    fn attribute_checks(&self, caller: &User, verb: &str, groups_api_group: &str) -> Vec<Request> {
+        let check_for =
+            |resource: [&str; 3], name: &str| Request::of_resource(caller, verb, resource, "", name);
         let mut checks = Vec::from_iter(
             self.groups.iter().map(|group| check_for([groups_api_group, "groups", ""], group)),
         );

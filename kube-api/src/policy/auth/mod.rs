@@ -1,7 +1,7 @@
 //! Authentication and authorization.
 //!
-//! An [`Authorizer`] authorizes every request. The default is the [`SystemAuthorizer`], which knows the
-//! cluster's own components; [`crate::Builder::authorization`] enables upstream's authorizers:
+//! An [`Authorizer`] authorizes every request. The default is the [`SystemAuthorizer`], under which only
+//! administrators can read or write objects; [`crate::Builder::authorization`] enables upstream's authorizers:
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -55,30 +55,27 @@ mod front_proxy;
 mod impersonate;
 mod node;
 mod oidc;
-mod question;
 pub(crate) mod rbac;
-mod rules;
+mod request;
 mod settings;
 mod start;
 mod step;
 mod webhook;
 
 pub use abac::AbacAuthorizer;
-pub use authorize::{Attributes, Authorizer, Decision, SystemAuthorizer};
+pub use authorize::{Authorizer, SystemAuthorizer};
 pub use bearer::{StaticTokens, StaticTokensError, TokenAuthenticator, TokenOwner};
-pub use chain::{AuthorizationMode, UnknownMode};
+pub use chain::AuthorizationMode;
 pub use configuration::ConfigurationError;
 pub use files::{AuthenticationFile, AuthorizationFile};
 pub use front_proxy::RequestHeaders;
-pub use kube_api_http::user::User;
 pub use oidc::{AuthenticationConfiguration, ClassicProvider, OidcUsers};
-pub use question::{AuthorizationRequest, AuthorizationResult, RuleList};
 pub use rbac::PolicyRule;
+pub use request::{Decision, Request, RuleList};
 pub use settings::{Anonymous, Authentication, ServiceAccountTokens};
 pub use step::AuthorizationStep;
 pub use webhook::{
-    AuthorizationConfiguration, ReviewVersion, TokenWebhook, UnknownVersion, WebhookAuthorizer,
-    WebhookSettings,
+    AuthorizationConfiguration, ReviewVersion, TokenWebhook, WebhookAuthorizer, WebhookSettings,
 };
 
 pub(crate) use account::ServiceAccountAuthenticator;

@@ -38,7 +38,7 @@ impl Registry {
     ) -> Result<AllocationTxn<'c>> {
         let mut txn =
             AllocationTxn { registry: self, subject, dry_run, allocated: BTreeSet::new(), used_ports: None };
-        if subject.kind.strategy.lifecycle().allocates_ips_and_ports
+        if subject.kind.rules.lifecycle().allocates_ips_and_ports
             && subject.subresource.is_empty()
             && let Some(spec) = object.get_mut("spec").filter(|spec| spec.is_object())
             && let Err(error) = Box::pin(txn.allocate_unless_cancelled(spec, old)).await
@@ -51,7 +51,7 @@ impl Registry {
 
     /// Releases the ClusterIPs and NodePorts that `old` holds and `new` does not. `new` is `None` after a deletion.
     pub(crate) async fn release(&self, subject: &ResourceRequestContext, old: &Value, new: Option<&Value>) {
-        if subject.kind.strategy.lifecycle().allocates_ips_and_ports {
+        if subject.kind.rules.lifecycle().allocates_ips_and_ports {
             let allocated = &ServiceIpOrPort::all_in_service(old)
                 - &new.map(ServiceIpOrPort::all_in_service).unwrap_or_default();
             AllocationTxn { registry: self, subject, dry_run: false, allocated, used_ports: None }

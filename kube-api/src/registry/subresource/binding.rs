@@ -6,9 +6,9 @@ use kube_api_http::request::WriteOptions;
 use kube_api_kinds::kinds::metadata;
 use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
-use kube_api_schema::names;
 use kube_api_schema::object::{meta, text};
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_values::names;
 use serde_json::Value;
 
 use super::{SubresourceResponse, created_status};

@@ -3,7 +3,7 @@
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{field_mut, meta, text};
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_schema::selector::LabelSelector;
+use kube_api_values::selector::LabelSelector;
 use serde_json::{Value, json};
 
 /// The maximum size of `status.disruptedPods`: evictions that the disruption controller has not observed yet.

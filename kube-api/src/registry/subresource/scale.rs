@@ -136,9 +136,9 @@ impl ScaleWrite<'_> {
 
 /// Returns the path of a custom resource's replica count, if it is unset.
 fn missing_replicas(subject: &ResourceRequestContext, parent: &Value) -> Option<String> {
-    subject.kind.strategy.crd_versions()?;
-    let pointer = subject.kind.strategy.scale().spec;
-    parent.pointer(&pointer).is_none().then(|| pointer.replace('/', "."))
+    subject.kind.rules.crd_versions()?;
+    let pointer = &subject.kind.scale.spec;
+    parent.pointer(pointer).is_none().then(|| pointer.replace('/', "."))
 }
 
 /// Returns the parent object with the Scale's replica count and preconditions.

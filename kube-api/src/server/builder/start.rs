@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use futures::future::OptionFuture;
-use kube_api_kinds::kinds::Kinds;
-use kube_api_schema::error::{Error, Result};
+use kube_api_http::BuildError;
+use kube_api_kinds::kinds::{self, Kinds};
 use kube_api_storage::encrypt::{EncryptedStore, Encryption};
 use kube_api_storage::level::ClusterVersionRecord;
 use kube_api_storage::reload::{self, ConfigReloadMetrics, WatchedConfigFile};
@@ -25,7 +25,7 @@ use crate::server::inflight::InFlightLimiter;
 use crate::server::metrics::{ApiServerMetrics, InstrumentedStore};
 use crate::server::request_memory::RequestMemory;
 use crate::server::shutdown::ShutdownState;
-use crate::server::{ApiServer, ApiServerState, zpages};
+use crate::server::{ApiServer, ApiServerState, compaction, zpages};
 
 impl Builder {
     /// Returns the reload statistics of the watched configuration files.
@@ -40,34 +40,32 @@ impl Builder {
     /// Checks that all stored data is readable and determines the Kubernetes version to serve. Wraps the
     /// store of a cluster created by upstream Kubernetes to translate its keys. Returns the kinds, and
     /// whether the store is such a cluster's.
-    async fn preflight(&mut self) -> Result<(Arc<Kinds>, bool)> {
+    async fn preflight(&mut self) -> Result<(Arc<Kinds>, bool), BuildError> {
         self.advance_seed().await?;
         let keys = UpstreamKeyTranslation::detect(
             &*self.store,
-            self.stock_prefix.as_deref().unwrap_or(stock::PREFIX),
+            self.config.stock_prefix.as_deref().unwrap_or(stock::PREFIX),
         )
         .await?;
-        match (&keys, &self.stock_prefix) {
+        match (&keys, &self.config.stock_prefix) {
             (Some(keys), _) => self.store = keys.clone().over(Arc::clone(&self.store)),
             (None, Some(prefix)) => {
-                return Err(Error::Unavailable(format!("the store has no stock cluster below {prefix}")));
+                return Err(BuildError::IncompatibleData(format!(
+                    "the store has no stock cluster below {prefix}"
+                )));
             }
             (None, None) => {}
         }
         self.encryption = self.encryption.take().map(|encryption| encryption.with_keys(keys.clone()));
         let record = ClusterVersionRecord::read(&*self.store).await?;
-        let level = record.choose(self.level_settings.level, self.level_settings.initial);
+        let level = record.choose(self.level_settings.level, self.config.initial_level);
         self.config.feature_gates = self.config.feature_gates.clone().at(level)?;
-        for gate in self.config.feature_gates.ignored() {
-            tracing::warn!("the feature gate {gate} has no effect: the feature is locked to true in {level}");
-        }
-        let kinds = self.level_settings.kinds(level)?;
-        let encryption = self.encryption.as_ref();
-        let kinds = kinds.with_gates(self.config.feature_gates.behavior());
+        let kinds = kinds::adapt((self.level_settings.kinds)(level)?, self.config.feature_gates.behavior());
+        self.check_rbac_kinds(&kinds)?;
         let survey = StartupStoreScan {
             kinds: &kinds,
-            encryption,
-            requires_keys: self.requires_keys,
+            encryption: self.encryption.as_ref(),
+            requires_keys: self.config.require_decryptable,
             stock: keys.as_ref(),
         };
         survey.check(&*self.store).await?;
@@ -78,7 +76,7 @@ impl Builder {
 
     /// Mixes the store's revision into the seed, so that a restarted server does not repeat the UIDs and
     /// names of its previous run. An empty store, at revision 0 or 1, leaves the seed unchanged.
-    async fn advance_seed(&mut self) -> Result<()> {
+    async fn advance_seed(&mut self) -> kube_store::Result<()> {
         if let Some(seed) = &mut self.config.seed {
             let writes = self.store.head().await?.max(1).abs_diff(1);
             *seed ^= writes.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -90,21 +88,31 @@ impl Builder {
         auth::has_mode(&self.authorization_steps, AuthorizationMode::Rbac)
     }
 
-    fn bootstrap_options(&self) -> BootstrapOptions {
-        BootstrapOptions {
-            create_rbac_defaults: self.has_rbac(),
-            create_flow_control_defaults: self.apf_enabled,
-            endpoints: self.endpoints,
+    /// Fails if RBAC is to authorize requests although no role or binding could ever exist.
+    fn check_rbac_kinds(&self, kinds: &Kinds) -> Result<(), BuildError> {
+        let missing =
+            auth::rbac::KINDS.iter().find(|(group, plural)| kinds.find(group, "v1", plural).is_none());
+        match missing {
+            Some((_, plural)) if self.has_rbac() => Err(BuildError::MissingRbacKind(plural)),
+            _ => Ok(()),
         }
     }
 
-    fn validate_config(&self) -> Result<()> {
+    fn bootstrap_options(&self) -> BootstrapOptions {
+        BootstrapOptions {
+            create_rbac_defaults: self.has_rbac(),
+            create_flow_control_defaults: self.config.priority_and_fairness,
+            endpoints: self.config.endpoint_reconciler,
+        }
+    }
+
+    fn validate_config(&self) -> Result<(), BuildError> {
         self.config.validate()?;
         self.admission.config.validate()?;
         Ok(())
     }
 
-    pub(super) async fn start(mut self) -> Result<ApiServer> {
+    pub(super) async fn start(mut self) -> Result<ApiServer, BuildError> {
         self.validate_config()?;
         let (kinds, is_stock) = self.preflight().await?;
         let clock = self.config.clock;
@@ -191,11 +199,12 @@ fn with_optional_metrics(mut state: ApiServerState) -> ApiServerState {
     state
 }
 
-/// Spawns the reconcilers of the mandatory FlowSchemas and the aggregated ClusterRoles, and supervises the tasks that
-/// were started before the server.
+/// Spawns compaction and the reconcilers of the mandatory FlowSchemas and the aggregated ClusterRoles, and supervises
+/// the tasks that were started before the server.
 fn spawn_reconcilers(server: ApiServer, aggregator: Option<ClusterRoleAggregator>) -> ApiServer {
     let inner = &server.0;
     supervise_backends(inner);
+    compaction::start(&inner.registry);
 
     if let Some(flow) = &inner.flow {
         let controller = bootstrap::flow::FlowControlConfigController::new(flow);

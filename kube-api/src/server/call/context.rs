@@ -9,7 +9,7 @@ use http::{Method, StatusCode};
 use kube_api_http::request::{QueryParams, RequestInfo, Verb};
 use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::selector::FieldSelector;
+use kube_api_values::selector::FieldSelector;
 use kube_shared_telemetry::trace::Span;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;

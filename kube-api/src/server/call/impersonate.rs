@@ -6,7 +6,7 @@ use kube_api_schema::gates::BehaviorGate::ConstrainedImpersonation;
 use super::context::take;
 use super::{ApiServerState, IncomingRequest};
 use crate::policy::audit::Layer;
-use crate::policy::auth::{Attributes, AuthorizationRequest, impersonate};
+use crate::policy::auth::{Request, impersonate};
 
 pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     let headers = &mut incoming.parts.headers;
@@ -14,9 +14,10 @@ pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest
         let _timer = Layer::Impersonation.start();
         let caller = take(&mut incoming.user)?;
         let info = incoming.info.as_ref().ok().filter(|_| server.registry.has_gate(ConstrainedImpersonation));
-        let request = info.map(|info| AuthorizationRequest {
+        let request = info.map(|info| Request {
+            user: caller.clone(),
+            info: info.clone(),
             fields: incoming.fields.clone(),
-            ..AuthorizationRequest::new(Attributes { user: caller.clone(), info: info.clone() })
         });
         let (user, constraint) = Box::pin(impersonate(headers, caller, request, &*server.authorizer)).await?;
         incoming.record.trail.record_impersonation(&user, constraint);

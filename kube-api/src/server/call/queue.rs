@@ -1,14 +1,13 @@
-//! The flow control filter: max-in-flight limits or APF. In-process callers take no seat, and neither do
+//! The flow control filter: max-in-flight limits or APF. In-process components take no seat, and neither do
 //! long-running requests, except for the start of a watch.
 
 use kube_api_http::request::Verb;
-use kube_api_http::user::InProcessUser;
 use kube_api_schema::error::Result;
 use tokio::time::Instant;
 
 use super::{ApiServerState, IncomingRequest};
 use crate::policy::flow::causes_kubelet_writes;
-use crate::server::inflight;
+use crate::server::{InProcessComponent, inflight};
 
 pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     let IncomingRequest { parts, info, user, record, permits, .. } = incoming;
@@ -16,12 +15,12 @@ pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest
     let info = info.as_ref().map_err(Clone::clone)?;
     record.request_info = Some(info.clone());
 
-    let is_in_process = parts.extensions.get::<InProcessUser>().is_some();
+    let is_component = parts.extensions.get::<InProcessComponent>().is_some();
     match &server.flow {
-        Some(flow) if is_in_process && causes_kubelet_writes(info) => {
+        Some(flow) if is_component && causes_kubelet_writes(info) => {
             flow.yield_to_kubelets(&info.namespace).await;
         }
-        _ if is_in_process => {}
+        _ if is_component => {}
         None => permits.0 = server.in_flight.admit(user, info)?,
         Some(_) if info.verb != Verb::Watch && inflight::is_long_running(info) => {}
         Some(flow) => {

@@ -21,7 +21,7 @@ use super::target::{PodEndpoint, ProxyTarget, first_port, pod_endpoints, port_na
 use super::{kubelet_address, map_node_error, tunnel};
 use crate::net::node::reverse::TunnelConnector;
 use crate::net::node::{
-    NodeAddress, NodeBody, NodeConnector, NodeError, forward, is_allowed_proxy_target, proxy_request,
+    NodeAddress, NodeBody, NodeConnector, NodeError, Target, forward, is_allowed_proxy_target, proxy_request,
     resolve_proxy_target,
 };
 use crate::server::call::{ApiRequest, RequestBody};
@@ -75,8 +75,10 @@ impl ApiServerState {
             ProxyDestination::Direct(address, tls) => {
                 let backend = node_address_from(address);
                 let request = Request::from_parts(parts, body);
-                let connection =
-                    connector.dial(address, tls).await.map_err(|error| unreachable_error(&error))?;
+                let connection = connector
+                    .connect(Target::Address { address, tls })
+                    .await
+                    .map_err(|error| unreachable_error(&error))?;
                 (
                     backend.clone(),
                     proxy_request(connection, &backend, &path, &uri, request)

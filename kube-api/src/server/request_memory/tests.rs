@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tower::ServiceExt;
 
 use super::*;
-use crate::auth::{Attributes, Authentication, Authorizer, Decision, TokenAuthenticator, TokenOwner};
+use crate::auth::{self, Authentication, Authorizer, Decision, TokenAuthenticator, TokenOwner};
 use crate::token::TokenError;
 use crate::{ApiServer, User};
 
@@ -34,8 +34,8 @@ impl TokenAuthenticator for TrustAll {
 
 #[async_trait]
 impl Authorizer for TrustAll {
-    async fn authorize(&self, _: &Attributes) -> Decision {
-        Decision::Allow
+    async fn authorize(&self, _: &auth::Request) -> Decision {
+        Decision::Allow(Arc::default())
     }
 }
 
@@ -175,7 +175,7 @@ async fn server_with_one_seat() -> ApiServer {
         max_mutating_requests_inflight: 1,
         ..Config::default()
     };
-    builder(config).priority_and_fairness().build().await.unwrap()
+    builder(config).build().await.unwrap()
 }
 
 async fn assert_bystander_writes_promptly(server: &ApiServer) {

@@ -1,4 +1,5 @@
 //! The metrics of how a watch cache follows the store, and of the lists of its resource.
+#![expect(missing_docs, reason = "internal")]
 
 use std::sync::atomic::AtomicU64;
 

@@ -77,7 +77,7 @@ impl BookmarkBatchTimer {
 mod tests {
     use kube_api_http::config::Config;
     use kube_api_kinds::kinds::Kinds;
-    use kube_api_schema::selector::{FieldSelector, LabelSelector};
+    use kube_api_values::selector::{FieldSelector, LabelSelector};
     use kube_store::{MemoryStore, StoreExt};
     use tokio_util::sync::CancellationToken;
 

@@ -1,4 +1,5 @@
 //! Object changes in the watch cache, and the watch events made from them.
+#![expect(missing_docs, reason = "internal")]
 
 use std::sync::{Arc, OnceLock};
 

@@ -19,7 +19,7 @@ use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::nesting;
 use kube_api_schema::object;
-use kube_api_schema::selector::{FieldSelector, LabelSelector};
+use kube_api_values::selector::{FieldSelector, LabelSelector};
 use kube_store::Revision;
 use serde_json::Value;
 use tokio::sync::Notify;

@@ -83,7 +83,7 @@ impl DecodedSizes {
 ///
 /// Only built-in kinds, which are those with a strategic merge patch, are decoded whole. No informer caches Events.
 pub fn decoded_size(kind: &Kind, json: &[u8]) -> u32 {
-    let lifecycle = kind.strategy.lifecycle();
+    let lifecycle = kind.rules.lifecycle();
     if !kind.is_namespaced() || !lifecycle.strategic_merge || lifecycle.expires {
         return 0;
     }

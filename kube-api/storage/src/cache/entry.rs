@@ -1,4 +1,5 @@
 //! An object in the watch cache.
+#![expect(missing_docs, reason = "internal")]
 
 use std::sync::Arc;
 
@@ -42,7 +43,7 @@ impl CacheEntry {
     pub fn new(kind: &Kind, key: Bytes, mut stored: Bytes, revision: Revision) -> Result<Self> {
         // A kind with a converter has one cache per API version, so its cached objects are already in the
         // requested version.
-        if kind.converts() && kind.strategy.converter().is_none() {
+        if kind.converts() && kind.converter().is_none() {
             stored = convert_from_storage(kind, &stored, revision)?;
         }
         let index = SelectableAttributes::from_stored(kind, &stored)

@@ -1,11 +1,12 @@
 //! Selects cached objects for a list or watch.
+#![expect(missing_docs, reason = "internal")]
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kind;
-use kube_api_schema::selector::{FieldSelector, LabelSelector};
+use kube_api_values::selector::{FieldSelector, LabelSelector};
 use memchr::memmem::Finder;
 
 use super::change::{ObjectChange, WatchEventType};
@@ -37,7 +38,7 @@ impl ObjectFilter {
         // verbatim in JSON unless the JSON uses `\u` escapes.
         let is_plain =
             |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte));
-        let requirements = self.fields.requirements.iter().filter(|_| self.kind.strategy.lifecycle().expires);
+        let requirements = self.fields.requirements.iter().filter(|_| self.kind.rules.lifecycle().expires);
         let needles: Vec<_> = requirements
             .filter(|requirement| requirement.equal && is_plain(&requirement.value))
             .map(|requirement| Finder::new(&requirement.value))

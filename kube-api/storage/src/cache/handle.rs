@@ -214,7 +214,6 @@ impl WatchCache {
     }
 
     /// Returns the number of objects and their total size in bytes.
-    #[doc(hidden)]
     pub fn size(&self) -> (usize, usize) {
         self.0.state.lock().size()
     }
@@ -260,7 +259,7 @@ impl WatchCacheInner {
         stop: CancellationToken,
         source: Option<ConversionSource>,
     ) -> Self {
-        let is_history_only = kind.strategy.lifecycle().expires && kind.strategy.converter().is_none();
+        let is_history_only = kind.rules.lifecycle().expires && kind.converter().is_none();
         let replays = (is_history_only || config.pack_objects) && source.is_none();
         Self {
             kind,

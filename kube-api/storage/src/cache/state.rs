@@ -1,4 +1,5 @@
 //! The watch cache's state, without I/O: objects, change history and watchers.
+#![expect(missing_docs, reason = "internal")]
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;

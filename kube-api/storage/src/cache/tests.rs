@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kube_api_kinds::kinds::Kinds;
-use kube_api_schema::selector::{FieldSelector, LabelSelector};
+use kube_api_values::selector::{FieldSelector, LabelSelector};
 use kube_store::{MemoryStore, Store, StoreExt};
 use tokio_util::sync::CancellationToken;
 

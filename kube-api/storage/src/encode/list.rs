@@ -1,4 +1,5 @@
 //! Encodes list responses lazily, as the client reads them.
+#![expect(missing_docs, reason = "internal")]
 
 use std::sync::Arc;
 

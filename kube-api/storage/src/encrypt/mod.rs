@@ -1,19 +1,4 @@
 //! Encryption at rest, configured by an `EncryptionConfiguration` file.
-//!
-//! Values are encrypted on their way into the store and decrypted on their way out, transparently to all
-//! other code. The format matches upstream's, with the same prefixes and authenticated data (the storage
-//! key), so each server can read what the other wrote.
-//!
-//! # Rules
-//! - The first provider of a resource encrypts, and all of them decrypt. To rotate to a new key, put it first; to
-//!   re-encrypt stored objects, write them back unchanged.
-//! - Plaintext values stay readable as long as `identity` is among the providers.
-//! - A value that cannot be decrypted is an error on every read, lists included, and never counts as absent. With
-//!   `Builder::require_decryptable` a server that lacks a key does not start.
-//! - `aesgcm` and `kms` detect a value that was moved to another store key; `aescbc` and `secretbox` do not, and
-//!   `aescbc` does not detect every modification either.
-//! - A KMS plugin is called over its socket (KMS v2 only). While it is unavailable, everything that was read or written
-//!   before stays readable, and writes continue for three minutes.
 
 mod aes;
 mod chain;
@@ -42,7 +27,6 @@ use rules::EncryptionRules;
 use tasks::EncryptionTasks;
 
 pub(crate) use chain::ENCRYPTED_PREFIX;
-#[doc(hidden)]
 pub use store::EncryptedStore;
 
 /// The default interval for polling the configuration file for changes.
@@ -54,12 +38,28 @@ trait Cipher: Send + Sync {
     fn open(&self, data: &[u8], aad: &[u8]) -> Result<Vec<u8>, String>;
 }
 
-/// A loaded `EncryptionConfiguration`; see [the module](self). Cheap to clone.
+/// A loaded `EncryptionConfiguration`. Cheap to clone.
+///
+/// Values are encrypted on their way into the store and decrypted on their way out, transparently to all
+/// other code. The format matches upstream's, with the same prefixes and authenticated data (the storage
+/// key), so each server can read what the other wrote.
+///
+/// # Rules
+/// - The first provider of a resource encrypts, and all of them decrypt. To rotate to a new key, put it first; to
+///   re-encrypt stored objects, write them back unchanged.
+/// - Plaintext values stay readable as long as `identity` is among the providers.
+/// - A value that cannot be decrypted is an error on every read, lists included, and never counts as absent. With
+///   `Config::require_decryptable` a server that lacks a key does not start.
+/// - `aesgcm` and `kms` detect a value that was moved to another store key; `aescbc` and `secretbox` do not, and
+///   `aescbc` does not detect every modification either.
+/// - A KMS plugin is called over its socket (KMS v2 only). While it is unavailable, everything that was read or written
+///   before stays readable, and writes continue for three minutes.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use kube_api_storage::encrypt::Encryption;
+/// # use kube_api_storage as kube_api;
+/// use kube_api::encrypt::Encryption;
 ///
 /// let file = tempfile::NamedTempFile::new()?;
 /// std::fs::write(&file, "
@@ -122,8 +122,8 @@ impl Encryption {
 
     /// Returns the same encryption providers, but using upstream's etcd keys instead of this server's own as
     /// additional authenticated data.
-    #[doc(hidden)]
     #[must_use]
+    #[doc(hidden)]
     pub fn with_keys(self, keys: Option<crate::stock::UpstreamKeyTranslation>) -> Self {
         Self(self.0, keys)
     }
@@ -139,19 +139,16 @@ impl Encryption {
     }
 
     /// Resolves when a KMS health probe or the reloading of the file has panicked.
-    #[doc(hidden)]
     pub fn failure(&self) -> impl Future<Output = ()> + Send + use<> {
         self.0.tasks.failure()
     }
 
     /// Returns whether every KMS provider is healthy, or `None` if there are none.
-    #[doc(hidden)]
     pub fn health(&self) -> Option<bool> {
         self.rules().health()
     }
 
     /// Like [`health`](Self::health), but asks the KMS plugins now.
-    #[doc(hidden)]
     pub async fn probe_health(&self) -> Option<bool> {
         let rules = self.rules();
         for provider in rules.kms_providers() {

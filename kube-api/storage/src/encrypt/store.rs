@@ -1,4 +1,5 @@
 //! A store wrapper that encrypts values at rest.
+#![expect(missing_docs, reason = "internal")]
 
 use std::sync::Arc;
 
@@ -20,7 +21,6 @@ use crate::stock::StoreTranslation;
 /// Wraps another store, encrypting writes and decrypting reads. Values cannot be compared in transactions,
 /// because the same object encrypts differently each time.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct EncryptedStore {
     inner: Arc<dyn Store>,
     encryption: Encryption,
@@ -129,25 +129,21 @@ impl Encryption {
 }
 
 impl EncryptedStore {
-    #[doc(hidden)]
     pub fn new(inner: Arc<dyn Store>, encryption: Encryption) -> Self {
         Self { inner, encryption }
     }
 
     /// Returns the underlying store, which holds the encrypted values.
-    #[doc(hidden)]
     pub fn inner(&self) -> &Arc<dyn Store> {
         &self.inner
     }
 
-    #[doc(hidden)]
     pub fn encryption(&self) -> &Encryption {
         &self.encryption
     }
 
     /// Returns whether a stored value is not encrypted with the current write key, so that even an unchanged
     /// object should be rewritten.
-    #[doc(hidden)]
     pub async fn is_stale(&self, key: &Bytes) -> Result<bool> {
         let Some(found) = self.inner.get(key.clone()).await? else { return Ok(false) };
         Ok(self.encryption.decrypt_value(key, &found.value).await.map_err(corrupt)?.1)

@@ -192,5 +192,6 @@ fn validate_kms(service: &KmsConfiguration, path: &str, used_names: &BTreeSet<&s
 
 /// Parses a KMS provider's timeout. Returns `None` unless it is a positive duration.
 pub(super) fn kms_timeout(service: &KmsConfiguration) -> Option<Duration> {
-    kube_api_values::duration::parse_unsigned(&service.timeout).ok().filter(|time| !time.is_zero())
+    let timeout = kube_api_values::duration::parse_stored(&service.timeout).ok()?;
+    timeout.is_positive().then(|| timeout.unsigned_abs())
 }

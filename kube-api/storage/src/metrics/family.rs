@@ -1,5 +1,6 @@
 //! Metric families with bounded cardinality, for label values that come from cluster objects, such as the
 //! names of webhooks, policies and hosts.
+#![expect(missing_docs, reason = "internal")]
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

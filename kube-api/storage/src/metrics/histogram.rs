@@ -1,4 +1,5 @@
 //! Histograms for the request path, and their standard buckets.
+#![expect(missing_docs, reason = "internal")]
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

@@ -1,4 +1,5 @@
 //! Metrics for reloads of configuration files, under upstream's names.
+#![expect(missing_docs, reason = "internal")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};

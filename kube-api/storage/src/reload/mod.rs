@@ -2,6 +2,7 @@
 //!
 //! Each file is polled every five seconds. An invalid file leaves the previous configuration in effect. The
 //! failure is logged, and counted in `/metrics` under upstream's names.
+#![expect(missing_docs, reason = "internal")]
 
 mod metrics;
 

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use kube_api_http::BuildError;
 use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::Level;
-use kube_api_schema::error::{Error, Result};
 use kube_store::{KeyValue, RangeRequest, Store};
 
 use super::{PREFIX, StoreTranslation};
@@ -54,7 +54,7 @@ impl UpstreamKeyTranslation {
     ///
     /// # Errors
     /// Fails if the store also holds this server's own keys, because only one of the two clusters would be visible.
-    pub async fn detect(store: &dyn Store, prefix: &str) -> Result<Option<Self>> {
+    pub async fn detect(store: &dyn Store, prefix: &str) -> Result<Option<Self>, BuildError> {
         let first = async |resource_prefix: &str| {
             let request =
                 RangeRequest::prefix(format!("{prefix}/{resource_prefix}/")).with_limit(1).keys_only();
@@ -64,7 +64,7 @@ impl UpstreamKeyTranslation {
         let Some(ours) = first("core").await? else {
             return Ok(Some(Self { prefix: prefix.to_owned().into() }));
         };
-        Err(Error::Unavailable(format!(
+        Err(BuildError::IncompatibleData(format!(
             "the store holds both a stock Kubernetes cluster's objects, such as {}, and this server's, such as {}; nothing was written. \
             Delete the keys of one of the two",
             theirs.key.escape_ascii(),

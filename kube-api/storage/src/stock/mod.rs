@@ -19,7 +19,8 @@ mod translated;
 mod values;
 
 use bytes::Bytes;
-use kube_api_schema::error::Result;
+use kube_api_http::BuildError;
+use kube_api_schema::Level;
 use kube_store::{Store, StoreExt};
 
 pub use keys::UpstreamKeyTranslation;
@@ -33,13 +34,13 @@ pub const PREFIX: &str = "/registry";
 
 /// Reads one of this server's keys before the server starts, translating it if the store holds an upstream
 /// cluster. Encrypted values are not decrypted.
-pub async fn peek(store: &dyn Store, key: String) -> Result<Option<Bytes>> {
+pub async fn peek(store: &dyn Store, key: String) -> Result<Option<Bytes>, BuildError> {
     let Some(keys) = UpstreamKeyTranslation::detect(store, PREFIX).await? else {
         return Ok(store.get(key).await?.map(|found| found.value));
     };
     Ok(store.get(keys.key(&key.into())).await?.map(|mut found| {
         keys.read(&mut found);
-        UpstreamValueTranslation::default().read(&mut found);
+        UpstreamValueTranslation::new(Level::V1_35).read(&mut found);
         found.value
     }))
 }

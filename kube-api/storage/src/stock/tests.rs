@@ -13,7 +13,7 @@ async fn stores() -> (Arc<dyn Store>, Arc<dyn Store>) {
     assert!(UpstreamKeyTranslation::detect(&*raw, "/k").await.unwrap().is_none());
     raw.put("/k/namespaces/default", "{}").await.unwrap();
     let keys = UpstreamKeyTranslation::detect(&*raw, "/k").await.unwrap().unwrap();
-    (raw.clone(), UpstreamValueTranslation::default().over(keys.over(raw)))
+    (raw.clone(), UpstreamValueTranslation::new(kube_api_schema::Level::V1_35).over(keys.over(raw)))
 }
 
 #[tokio::test]

@@ -1,4 +1,5 @@
 //! Upstream's storage encoding: protobuf for built-in kinds, and JSON in Go's field order for all others.
+#![expect(missing_docs, reason = "internal")]
 
 use std::collections::HashMap;
 
@@ -16,7 +17,7 @@ use super::{StoreTranslation, crd};
 
 /// Translates values to and from upstream's encoding, and rejects writes that would drop fields set by a
 /// newer Kubernetes.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct UpstreamValueTranslation {
     level: Level,
     /// The keys of objects with an unknown field, each with the revision read and the name of the field.

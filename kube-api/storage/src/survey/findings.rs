@@ -29,8 +29,8 @@ pub(super) struct KnownKeyDirectories<'k> {
 
 impl<'k> KnownKeyDirectories<'k> {
     pub(super) fn new(kinds: &'k Kinds) -> Self {
-        let groups = kinds.iter().chain(Kinds::builtin().iter()).map(|kind| &*kind.storage.group);
-        let resources = Kinds::builtin().iter().map(|kind| &*kind.plural);
+        let groups = kinds.iter().chain(Kinds::at(Level::V1_35).iter()).map(|kind| &*kind.storage.group);
+        let resources = Kinds::at(Level::V1_35).iter().map(|kind| &*kind.plural);
         Self {
             native: groups.chain(["core"]).collect(),
             upstream: resources.chain(UPSTREAM_RENAMED_DIRS).collect(),
@@ -104,7 +104,7 @@ impl StartupScanResults {
     /// Decodes a value of an upstream cluster and records any failure. Returns whether the value is encrypted
     /// or a valid object.
     pub(super) fn decode(&mut self, keys: &impl StoreTranslation, kv: &KeyValue) -> bool {
-        match crate::stock::decode(Level::default(), kv) {
+        match crate::stock::decode(Level::V1_35, kv) {
             _ if kv.value.starts_with(ENCRYPTED_PREFIX) => true,
             Ok(object) => object.is_some(),
             Err(error) => {

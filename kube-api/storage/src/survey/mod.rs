@@ -1,11 +1,12 @@
 //! Scans the whole store at startup, before the first write. A server that could read only part of a cluster
 //! would treat the other objects as deleted, and the garbage collector would delete their dependents.
+#![expect(missing_docs, reason = "internal")]
 
 mod findings;
 
 use bytes::Bytes;
+use kube_api_http::BuildError;
 use kube_api_kinds::kinds::Kinds;
-use kube_api_schema::error::{Error, Result};
 use kube_store::{KeyRange, KeyValue, RangeRequest, Store};
 
 use crate::encrypt::{ENCRYPTED_PREFIX, Encryption};
@@ -33,7 +34,7 @@ pub struct StartupStoreScan<'s> {
 impl StartupStoreScan<'_> {
     /// Fails if the store holds data that the server cannot read completely. Corrupt objects are left to the
     /// watch caches, which report and skip them.
-    pub async fn check(&self, store: &dyn Store) -> Result<()> {
+    pub async fn check(&self, store: &dyn Store) -> Result<(), BuildError> {
         let layout = KnownKeyDirectories::new(self.kinds);
         let mut findings = StartupScanResults::default();
         let mut from = Bytes::from_static(REGISTRY_START);
@@ -52,7 +53,11 @@ impl StartupStoreScan<'_> {
             from = match page.last().filter(|_| page.len() == PAGE_SIZE) {
                 Some(last) if last.key.starts_with(EVENTS_RANGE.0) => Bytes::from_static(EVENTS_RANGE.1),
                 Some(last) => [&last.key, &[0][..]].concat().into(),
-                None => return findings.startup_error().map_or(Ok(()), |why| Err(Error::Unavailable(why))),
+                None => {
+                    return findings
+                        .startup_error()
+                        .map_or(Ok(()), |why| Err(BuildError::IncompatibleData(why)));
+                }
             };
         }
     }

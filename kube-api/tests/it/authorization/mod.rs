@@ -153,7 +153,7 @@ async fn rbac_bootstrap_roles_are_created_and_reconciled() {
         admin_caller.get(&format!("{RBAC}/{plural}")).await.ok()["items"].as_array().unwrap().len()
     };
     let counts = (count("clusterroles").await, count("clusterrolebindings").await);
-    assert_eq!((counts, count("roles").await, count("rolebindings").await), ((68, 49), 7, 7));
+    assert_eq!((counts, count("roles").await, count("rolebindings").await), ((73, 54), 7, 7));
     let get = async |name: &str| admin_caller.get(&format!("{RBAC}/clusterroles/{name}")).await.ok();
     let admins = get("admin").await;
     let edit = get("edit").await;

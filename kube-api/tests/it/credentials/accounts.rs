@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use kube_api::admission::AuditAnnotations;
 use kube_api::auth::Authentication;
 use kube_api::auth::AuthorizationMode::{Node, Rbac};
-use kube_api::token::{Audiences, BoundObjectRef, Claims, KubernetesClaim, Signer};
 use kube_api::{ApiServer, Config, User};
+use kube_api_kinds::admission_context::AuditAnnotations;
+use kube_api_pki::token::{Audiences, BoundObjectRef, Claims, KubernetesClaim, Signer};
 use kube_store::MemoryStore;
 use rcgen::KeyPair;
 use serde_json::{Value, json};

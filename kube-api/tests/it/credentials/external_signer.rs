@@ -62,7 +62,7 @@ impl FakeSigner {
     }
 }
 
-async fn start(socket: &Path, signer: &Arc<Mutex<FakeSigner>>) -> kube_api::Result<AdminFixture> {
+async fn start(socket: &Path, signer: &Arc<Mutex<FakeSigner>>) -> Result<AdminFixture, kube_api::BuildError> {
     let signer = Arc::clone(signer);
     // The first fetch of the keys gets `Unavailable`, which must not fail the start.
     let has_failed = Arc::new(AtomicBool::new(false));

@@ -8,8 +8,9 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kube_api::Clock;
 use kube_api::auth::{AuthenticationConfiguration, ConfigurationError, TokenAuthenticator};
-use kube_api::egress::{EgressSelector, EgressType};
-use kube_api::node::{NodeAddress, NodeConnector, TlsConnector};
+use kube_api::egress::EgressSelector;
+use kube_api::internal::EgressType;
+use kube_api::node::{NodeAddress, NodeConnector, Target, TlsConnector};
 use kube_api::pki::{Pki, Subject};
 use kube_shared_telemetry::trace::testing::Collector;
 use kube_shared_telemetry::trace::{Process, Tracer};
@@ -180,9 +181,14 @@ async fn check_nodes_and_issuer(pki: &Pki, cluster: &FakeProxy) {
     let nodes =
         TlsConnector::new(&pki.client("client", &Subject::new("client")).unwrap(), pki.ca_pem()).unwrap();
     let node = NodeAddress { name: "node".to_owned(), host: "node.test".to_owned(), port: 10250 };
-    assert!(nodes.connect(&node).await.is_err());
+    assert!(nodes.connect(Target::Kubelet { node, verify: true }).await.is_err());
     assert_eq!(last_dialed(cluster), "node.test:10250");
-    assert!(nodes.dial("[2001:db8::1]:80".parse().unwrap(), false).await.is_err());
+    assert!(
+        nodes
+            .connect(Target::Address { address: "[2001:db8::1]:80".parse().unwrap(), tls: false })
+            .await
+            .is_err()
+    );
     assert_eq!(last_dialed(cluster), "[2001:db8::1]:80");
     let token = [r#"{"alg":"RS256"}"#, r#"{"iss":"https://issuer.test"}"#, "-"]
         .map(|part| URL_SAFE_NO_PAD.encode(part));

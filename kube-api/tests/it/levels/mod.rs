@@ -8,7 +8,7 @@ use std::sync::Arc;
 use kube_api::Level::{self, V1_35, V1_36, V1_37};
 use kube_api::auth::AuthorizationMode::{Node, Rbac};
 use kube_api::kinds::Kinds;
-use kube_api::{ApiServer, Builder};
+use kube_api::{ApiServer, BuildError, Builder, Config};
 use kube_store::{MemoryStore, StoreExt};
 use serde_json::{Value, json};
 
@@ -68,23 +68,26 @@ async fn version_discovery_and_openapi_follow_emulated_version() {
 #[tokio::test]
 async fn emulated_version_persists_and_is_never_lowered() {
     let level = async |builder: Builder| builder.build().await.map(|server| server.level());
-    assert_eq!(level(builder_over(&Arc::default()).initial_level(V1_37)).await.unwrap(), V1_37);
+    assert_eq!(level(builder_over(&Arc::default())).await.unwrap(), Level::LATEST);
     let store = Arc::default();
+    let config = Config { initial_level: V1_35, ..Config::default() };
+    assert_eq!(level(builder_over(&store).config(config)).await.unwrap(), V1_35);
     assert_eq!(level(builder_over(&store)).await.unwrap(), V1_35);
-    assert_eq!(level(builder_over(&store).initial_level(V1_37)).await.unwrap(), V1_35);
     assert_eq!(level(builder_over(&store).level(V1_36)).await.unwrap(), V1_36);
     assert_eq!(level(builder_over(&store).level(V1_35)).await.unwrap(), V1_36);
-    let stale = level(builder_over(&store).level(V1_37).kinds(Kinds::builtin().clone())).await.unwrap_err();
-    assert!(stale.to_string().contains("the kinds are those of 1.35"), "{stale}");
+    let server = builder_over(&store).kinds(Kinds::builtin().clone()).build().await.unwrap();
+    assert!(server.kinds().iter().all(|kind| kind.level() == V1_36));
+    assert!(server.kinds().find("certificates.k8s.io", "v1", "clustertrustbundles").is_none());
     assert_eq!(level(builder_over(&store)).await.unwrap(), V1_36);
     store.put("/registry/level/version", "1.99").await.unwrap();
-    assert!(level(builder_over(&store)).await.unwrap_err().to_string().contains("the cluster is at 1.99"));
+    let newer = level(builder_over(&store)).await.unwrap_err();
+    assert!(matches!(&newer, BuildError::IncompatibleData(text) if text.contains("the cluster is at 1.99")));
 }
 
 #[tokio::test]
 async fn emulated_version_upgrade_serves_stored_objects_or_is_blocked() {
     let store = Arc::default();
-    let old = builder_over(&store).build().await.unwrap();
+    let old = builder_over(&store).level(V1_35).build().await.unwrap();
     let workloads = "/apis/scheduling.k8s.io/v1alpha1/namespaces/default/workloads";
     let groups = json!({"podGroups": [{"name": "g", "policy": {"basic": {}}}]});
     admin(&old).send("POST", workloads, object_with_spec("w", groups)).await.ok();
@@ -105,7 +108,7 @@ async fn emulated_version_upgrade_serves_stored_objects_or_is_blocked() {
     admin(&new).send("PATCH", &format!("{PODS}/p"), labels.clone()).await.ok();
     admin(&new).send("PATCH", &format!("{}/b", bindings("v1")), labels).await.ok();
     for version in ["v1", "v1beta1"] {
-        let binding = admin(&new).get(&bindings(version)).await.ok()["items"][0].take();
+        let binding = admin(&new).get(&format!("{}/b", bindings(version))).await.ok();
         assert_eq!(binding["apiVersion"], format!("admissionregistration.k8s.io/{version}"));
         assert_eq!(binding["metadata"]["labels"]["a"], "b");
     }
@@ -133,7 +136,7 @@ async fn storage_version_migration_is_validated_and_served_as_v1() {
         "spec.resource.resource: Required",
     );
     admin.send("POST", all, object_with_spec("m", json!({"resource": {"resource": "secrets"}}))).await.ok();
-    assert_eq!(admin.get(all).await.ok()["items"][0]["apiVersion"], "storagemigration.k8s.io/v1");
+    assert_eq!(admin.get(&format!("{all}/m")).await.ok()["apiVersion"], "storagemigration.k8s.io/v1");
     let other = json!({"spec": {"resource": {"resource": "pods"}}});
     assert_rejected(&admin.send("PATCH", &format!("{all}/m"), other).await, 422, "immutable");
 }

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use kube_api::Config;
-use kube_api::decode::{MediaType, decode};
+use kube_api_schema::decode::{MediaType, decode};
 use kube_store::{MemoryStore, StoreExt};
 use serde_json::json;
 

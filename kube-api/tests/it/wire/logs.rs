@@ -2,7 +2,7 @@ use std::io;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kube_api::node::{Connection, NodeAddress, NodeConnector};
+use kube_api::node::{Connection, NodeConnector, Target};
 use kube_api::{ApiServer, User};
 use kube_store::MemoryStore;
 use serde_json::json;
@@ -17,11 +17,8 @@ struct UntrustedKubelet;
 
 #[async_trait]
 impl NodeConnector for UntrustedKubelet {
-    async fn connect(&self, _: &NodeAddress) -> io::Result<Box<dyn Connection>> {
-        Err(io::Error::other("untrusted"))
-    }
-
-    async fn connect_unverified(&self, _: &NodeAddress) -> io::Result<Box<dyn Connection>> {
+    async fn connect(&self, target: Target) -> io::Result<Box<dyn Connection>> {
+        let Target::Kubelet { verify: false, .. } = target else { return Err(io::Error::other("untrusted")) };
         let (client, mut server) = tokio::io::duplex(4096);
         tokio::spawn(async move {
             let line = BufReader::new(&mut server).lines().next_line().await.unwrap().unwrap();

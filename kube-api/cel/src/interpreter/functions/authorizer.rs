@@ -93,7 +93,7 @@ fn run_check<'d>(run: &mut Evaluator<'d, '_>, check: AuthorizerCheck) -> Result<
     run.charge_alloc(CHECK_COST)?;
     match run.authorization_decision(&check) {
         Some(decision) => Ok(Value::Decision(decision)),
-        None => Err(Failure::Unanswered(Box::new(check))),
+        None => Err(Failure::NeedsAuthorization(Box::new(check))),
     }
 }
 

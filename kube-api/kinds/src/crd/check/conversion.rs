@@ -1,9 +1,9 @@
 //! Validates a CRD's `spec.conversion`.
 
 use kube_api_schema::field::FieldError;
-use kube_api_schema::names::dns1035_label;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_values::names::dns1035_label;
 use serde_json::Value;
 
 use super::validate_enum;

@@ -62,7 +62,7 @@ pub(crate) fn record_stored_version(crd: &mut Value) {
 /// may also hold an array or a boolean.
 pub fn normalize_schemas(crd: &mut Value) -> Vec<String> {
     let name = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps";
-    if let Some(properties) = builtin(name) {
+    if let Some(properties) = builtin(kube_api_schema::Level::V1_35, name) {
         let versions = crd.pointer_mut("/spec/versions").and_then(Value::as_array_mut);
         for version in versions.into_iter().flatten() {
             if let Some(schema) = version.pointer_mut("/schema/openAPIV3Schema") {

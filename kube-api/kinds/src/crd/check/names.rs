@@ -1,8 +1,8 @@
 //! Validates a CRD's name, group and `spec.names`.
 
 use kube_api_schema::field::FieldError;
-use kube_api_schema::names::{dns1035_label, dns1123_subdomain};
 use kube_api_schema::object::{meta, text};
+use kube_api_values::names::{dns1035_label, dns1123_subdomain};
 use serde_json::Value;
 
 use crate::crd::definition::items;

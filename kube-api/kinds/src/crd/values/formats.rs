@@ -3,8 +3,8 @@
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::LazyLock;
 
-use kube_api_schema::names;
 use kube_api_values::base64;
+use kube_api_values::names;
 use kube_api_values::regexp::Regex;
 
 /// The formats that are validated by a regular expression.

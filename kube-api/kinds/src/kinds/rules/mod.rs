@@ -29,12 +29,12 @@ use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
 use super::validate::tables::KindValidator;
-use super::{Lifecycle, Strategy, convert};
+use super::{KindRules, Lifecycle, convert};
 use defaults::DefaultingRules;
 use fields::{list, object_at, restore, set_default, sync_singular_and_plural, text};
 pub(super) use pod::qos_class;
 
-/// A [`Strategy`] built from hook functions. Each kind overrides only the hooks that it needs.
+/// [`KindRules`] built from hook functions. Each kind overrides only the hooks that it needs.
 struct BuiltinStrategy {
     /// Normalizes the fields that the schema does not describe, and returns the paths of unknown fields.
     normalize: fn(&mut Value) -> Vec<String>,
@@ -55,7 +55,6 @@ struct BuiltinStrategy {
     is_valid_as_stored: fn(&Value, &Value) -> bool,
     /// The fields that are dropped or rounded when an object is received.
     cleanups: &'static [cleanup::FieldNormalizationRule],
-    deprecation: Option<&'static str>,
     checks: KindValidator,
     warnings: fn(&Value) -> Vec<String>,
     /// Replaces `warnings` in an update, and runs only if that changes the generation.
@@ -86,7 +85,6 @@ impl BuiltinStrategy {
         on_status_update: |_, _| {},
         is_valid_as_stored: |_, _| false,
         cleanups: &[],
-        deprecation: None,
         checks: KindValidator::NONE,
         warnings: |_| Vec::new(),
         spec_warnings: None,
@@ -108,7 +106,7 @@ fn truncate_warnings(mut warnings: Vec<String>) -> Vec<String> {
     warnings
 }
 
-impl Strategy for BuiltinStrategy {
+impl KindRules for BuiltinStrategy {
     fn prune(&self, object: &mut Value) -> Vec<String> {
         (self.normalize)(object)
     }
@@ -140,10 +138,6 @@ impl Strategy for BuiltinStrategy {
 
     fn prepare_status_update(&self, new: &mut Value, old: &Value) {
         (self.on_status_update)(new, old);
-    }
-
-    fn deprecation(&self) -> Option<&str> {
-        self.deprecation
     }
 
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -197,7 +191,7 @@ impl Strategy for BuiltinStrategy {
 }
 
 /// Builds the strategy of a built-in kind.
-pub(super) fn strategy(gates: BehaviorGates, group: &str, kind: &str) -> Arc<dyn Strategy> {
+pub(super) fn strategy(gates: BehaviorGates, group: &str, kind: &str) -> Arc<dyn KindRules> {
     let level = gates.level;
     let defaults = DefaultingRules::from_table(level, &format!("{group}/{kind}"));
     let checks = KindValidator::builtin(gates, group, kind);
@@ -220,6 +214,14 @@ pub(super) fn strategy(gates: BehaviorGates, group: &str, kind: &str) -> Arc<dyn
     })
 }
 
+/// Returns the warning for the clients of a deprecated built-in kind.
+pub(super) fn deprecation(group: &str, kind: &str) -> Option<&'static str> {
+    match (group, kind) {
+        ("", "Endpoints") => Some(warnings::ENDPOINTS_DEPRECATION),
+        _ => None,
+    }
+}
+
 /// Returns a kind's hand-written hooks, in addition to its table-driven defaults and validation.
 fn hooks_for(group: &str, kind: &str) -> Option<BuiltinStrategy> {
     Some(match (group, kind) {
@@ -238,11 +240,7 @@ fn hooks_for(group: &str, kind: &str) -> Option<BuiltinStrategy> {
             ..BuiltinStrategy::NONE
         },
         ("", "ReplicationController") => workload::replication_controller(),
-        ("", "Endpoints") => BuiltinStrategy {
-            warnings: warnings::endpoints,
-            deprecation: Some(warnings::ENDPOINTS_DEPRECATION),
-            ..BuiltinStrategy::NONE
-        },
+        ("", "Endpoints") => BuiltinStrategy { warnings: warnings::endpoints, ..BuiltinStrategy::NONE },
         ("discovery.k8s.io", "EndpointSlice") => {
             BuiltinStrategy { warnings: warnings::endpoint_slice, ..BuiltinStrategy::NONE }
         }
@@ -269,5 +267,5 @@ fn hooks_for(group: &str, kind: &str) -> Option<BuiltinStrategy> {
 /// Returns the schema of a kind with a pod spec or pod template. All such kinds have the version `v1`.
 fn schema_of(level: Level, group: &str, kind: &str) -> Option<SchemaRef> {
     let package = if group.is_empty() { "core" } else { group };
-    kube_api_schema::schema::builtin_at(level, &format!("io.k8s.api.{package}.v1.{kind}"))
+    kube_api_schema::schema::builtin(level, &format!("io.k8s.api.{package}.v1.{kind}"))
 }

@@ -14,7 +14,7 @@ use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_values::quantity::Quantity;
 
 static POD_SPEC_DEFAULTS: LazyLock<DefaultingRules> =
-    LazyLock::new(|| DefaultingRules::from_table(Level::default(), "PodSpec"));
+    LazyLock::new(|| DefaultingRules::from_table(Level::V1_35, "PodSpec"));
 
 /// The container lists of a pod spec.
 pub(super) const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];

@@ -8,7 +8,7 @@ use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::schema::FieldValidation;
 use serde_json::Value;
 
-use super::{BuiltinStrategy, Strategy};
+use super::{BuiltinStrategy, KindRules};
 
 /// Restores the old value at the JSON pointer `pointer` if the new value differs from it only by defaults.
 pub(super) fn restore_if_only_defaulted(

@@ -183,7 +183,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use kube_api_schema::names;
+    use kube_api_values::names;
 
     #[track_caller]
     fn check(object: Value, path: &str, expected: &[&str]) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kube_api_schema::field::FieldError;
+use kube_api_schema::field::{FieldError, invalid_struct};
 use serde_json::{Value, json};
 
 use super::check::FieldConstraint::{ForbidChange, Immutable, OneOf, ReportAs, StrictFormat, With};
@@ -83,7 +83,7 @@ pub(super) fn validate_disruption_budget(errors: &mut ErrorList, spec: &Value, p
     let bounds = ["minAvailable", "maxUnavailable"].map(|key| (key, spec.get(key)));
     if bounds.iter().all(|(_, bound)| bound.is_some()) {
         let detail = "minAvailable and maxUnavailable cannot be both set";
-        errors.add(FieldError::invalid_struct(path, &FIELDS, spec, detail));
+        errors.add(invalid_struct(path, &FIELDS, spec, detail));
     }
     for (key, bound) in bounds.into_iter().filter_map(|(key, bound)| Some((key, bound?))) {
         validate_int_or_percent(errors, bound, &path.child(key));

@@ -112,8 +112,7 @@ pub(super) fn validate_data_size(errors: &mut ErrorList, data: &Value, path: &Fi
     }
 }
 
-static SELECTOR_ENVIRONMENT: LazyLock<Environment> =
-    LazyLock::new(|| Environment::for_device_selectors().with_strict_checks());
+static SELECTOR_ENVIRONMENT: LazyLock<Environment> = LazyLock::new(Environment::for_device_selectors);
 
 fn validate_selector_expression(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_>) {
     let source = source.as_str().unwrap_or_default();

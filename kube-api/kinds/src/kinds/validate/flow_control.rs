@@ -1,6 +1,6 @@
 //! Validates FlowSchemas and PriorityLevelConfigurations (API Priority and Fairness).
 
-use kube_api_schema::field::FieldError;
+use kube_api_schema::field::{FieldError, not_supported_struct};
 use serde_json::Value;
 
 use super::check::FieldConstraint::{Format, Required, With};
@@ -46,7 +46,7 @@ fn validate_matching_precedence(errors: &mut ErrorList, schema: &Value, _: &Fiel
 fn validate_distinguisher_method(errors: &mut ErrorList, method: &Value, path: &FieldPath<'_>) {
     const TYPES: &[&str] = &["ByNamespace", "ByUser"];
     if !TYPES.contains(&text(method, "type")) {
-        errors.add(FieldError::not_supported_struct(path.child("type"), &["type"], method, TYPES));
+        errors.add(not_supported_struct(path.child("type"), &["type"], method, TYPES));
     }
 }
 

@@ -4,8 +4,8 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
-use kube_api_schema::names;
-use kube_api_schema::names::regex_error;
+use kube_api_values::names;
+use kube_api_values::names::regex_error;
 
 use crate::labels::ignoring_case;
 

@@ -6,7 +6,7 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::gates::BehaviorGate::{
     MutablePodResourcesForSuspendedJobs, MutableSchedulingDirectivesForSuspendedJobs,
 };
-use kube_api_schema::selector::LabelSelector;
+use kube_api_values::selector::LabelSelector;
 use serde_json::{Value, json};
 
 use super::check::FieldConstraint::{

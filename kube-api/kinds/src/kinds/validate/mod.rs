@@ -47,7 +47,7 @@ mod pod_update;
 mod probe;
 mod pvc;
 mod quota;
-mod ratchet;
+pub(super) mod ratchet;
 mod rbac;
 mod registration;
 mod requirements;
@@ -74,8 +74,8 @@ mod workload;
 #[cfg(test)]
 mod tests;
 
-use kube_api_schema::names;
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_values::names;
 use serde_json::Value;
 
 use check::{FieldConstraint, FieldRule};

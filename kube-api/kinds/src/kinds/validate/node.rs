@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn node_status_rejects_new_duplicate_addresses() {
-        let strategy = &Kinds::builtin().find("", "v1", "nodes").unwrap().strategy;
+        let strategy = &Kinds::builtin().find("", "v1", "nodes").unwrap().rules;
         let address = json!({"type": "InternalIP", "address": "10.0.0.1"});
         let node = json!({"status": {"addresses": [address, address]}});
 

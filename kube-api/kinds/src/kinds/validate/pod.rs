@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use kube_api_schema::field::FieldError;
+use kube_api_schema::field::{FieldError, invalid_struct};
 use serde_json::Value;
 
 use super::annotations::{
@@ -223,7 +223,7 @@ fn validate_resource_claims<'v>(
         };
         if !detail.is_empty() {
             let fields = ["name", sources[0], sources[1]];
-            errors.add(FieldError::invalid_struct(path, &fields, claim, detail));
+            errors.add(invalid_struct(path, &fields, claim, detail));
         }
         for source in sources.into_iter().filter(|source| claim.field(source).is_some()) {
             errors.check_format(&path, source, text(claim, source), names::dns1123_subdomain);

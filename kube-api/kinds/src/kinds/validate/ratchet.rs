@@ -16,17 +16,17 @@ use crate::kinds::Kind;
 impl Kind {
     /// Returns the validation errors of `new`, minus those that `old` already had.
     pub(in crate::kinds) fn validate_with_ratcheting(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        if let Some(errors) = self.strategy.validate_ratcheting(new, old) {
+        if let Some(errors) = self.rules.validate_ratcheting(new, old) {
             return errors;
         }
-        if self.strategy.validate(new).is_empty() {
+        if self.rules.validate(new).is_empty() {
             return Vec::new();
         }
         // Default both objects first: the stored object may lack newer defaults.
         let default_and_validate = |object: &Value| {
             let mut object = object.clone();
             self.default(&mut object);
-            let errors = self.strategy.validate(&object);
+            let errors = self.rules.validate(&object);
             (object, errors)
         };
         let (new, new_errors) = default_and_validate(new);
@@ -40,7 +40,7 @@ impl Kind {
 }
 
 /// Removes from the new object's errors those that the old object had too.
-pub(super) fn subtract_existing_errors(
+pub(in crate::kinds) fn subtract_existing_errors(
     (new, mut found): (&Value, Vec<FieldError>),
     (old, known): (&Value, Vec<FieldError>),
 ) -> Vec<FieldError> {
@@ -159,7 +159,7 @@ mod tests {
     fn unchanged_pod_spec_is_not_validated_again() {
         let kind = Kinds::builtin().find("", "v1", "pods").unwrap();
         let pod = invalid_stored_pod();
-        assert!(kind.strategy.validate_ratcheting(&pod, &pod).is_some_and(|errors| errors.is_empty()));
+        assert!(kind.rules.validate_ratcheting(&pod, &pod).is_some_and(|errors| errors.is_empty()));
     }
 
     #[test]

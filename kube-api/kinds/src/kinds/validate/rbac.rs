@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use kube_api_schema::field::FieldError;
+use kube_api_schema::field::{FieldError, invalid_struct};
 use serde_json::Value;
 
 use super::check::FieldConstraint::{Format, Required, Supported, Update, With};
@@ -107,7 +107,6 @@ fn validate_cluster_subject(errors: &mut ErrorList, binding_subject: &Value, pat
 
 /// Validates that a binding's `roleRef` is unchanged.
 fn validate_role_ref_unchanged(new: &Value, old: &Value) -> Vec<FieldError> {
-    let error =
-        || FieldError::invalid_struct("roleRef", &["apiGroup", "kind", "name"], new, "cannot change roleRef");
+    let error = || invalid_struct("roleRef", &["apiGroup", "kind", "name"], new, "cannot change roleRef");
     (new != old).then(error).into_iter().collect()
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use kube_api_schema::field::FieldError;
+use kube_api_schema::field::{FieldError, invalid_struct};
 use serde_json::Value;
 
 use super::{
@@ -82,7 +82,7 @@ pub(super) fn validate_container_security_context(
     }
     let mut reject = |what: &str| {
         let detail = format!("cannot set `allowPrivilegeEscalation` to false and {what}");
-        errors.add(FieldError::invalid_struct(path, &SECURITY_CONTEXT_FIELDS, context, &detail));
+        errors.add(invalid_struct(path, &SECURITY_CONTEXT_FIELDS, context, &detail));
     };
     if is_true(context, "privileged") {
         reject("`privileged` to true");
@@ -138,7 +138,7 @@ fn validate_seccomp_profile(errors: &mut ErrorList, profile: &Value, path: &Fiel
         }
         (_, Some(_)) => {
             let detail = "can only be set when seccomp type is Localhost";
-            errors.add(FieldError::invalid_struct(at, &["type", "localhostProfile"], profile, detail));
+            errors.add(invalid_struct(at, &["type", "localhostProfile"], profile, detail));
         }
         (_, None) => {}
     }

@@ -1,7 +1,7 @@
 //! Validates label selectors.
 
 use kube_api_schema::field::FieldError;
-use kube_api_schema::selector::LabelSelector;
+use kube_api_values::selector::LabelSelector;
 use serde_json::Value;
 
 use super::{ErrorList, FieldPath, SPEC, each, names, text};

@@ -1,6 +1,6 @@
 //! Validates `StatefulSet` objects.
 
-use kube_api_schema::field::FieldError;
+use kube_api_schema::field::{FieldError, invalid_struct};
 use serde_json::{Value, json};
 
 use super::check::FieldConstraint::{Format, NotNegative, Satisfies, Supported, Update, When, With};
@@ -60,7 +60,7 @@ fn validate_update_strategy(errors: &mut ErrorList, strategy: &Value, path: &Fie
         ("RollingUpdate" | "OnDelete", None) => {}
         _ => {
             let detail = "must be 'RollingUpdate' or 'OnDelete'";
-            errors.add(FieldError::invalid_struct(path, &STRATEGY_FIELDS, strategy, detail));
+            errors.add(invalid_struct(path, &STRATEGY_FIELDS, strategy, detail));
         }
     }
 }

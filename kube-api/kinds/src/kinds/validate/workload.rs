@@ -1,6 +1,6 @@
 //! Validates `Deployment`, `ReplicaSet`, `DaemonSet` and `ReplicationController` objects.
 
-use kube_api_schema::field::FieldError;
+use kube_api_schema::field::{FieldError, not_supported_struct};
 use serde_json::Value;
 
 use super::check::FieldConstraint::{Immutable, Object};
@@ -87,7 +87,7 @@ fn validate_deployment_strategy(errors: &mut ErrorList, strategy: &Value) {
             errors.add(FieldError::required(path.child("rollingUpdate"), detail));
         }
         _ => {
-            errors.add(FieldError::not_supported_struct(
+            errors.add(not_supported_struct(
                 path,
                 &STRATEGY_FIELDS,
                 strategy,
@@ -153,7 +153,7 @@ fn validate_daemon_set(object: &Value) -> Vec<FieldError> {
         }
         _ => {
             let known = ["RollingUpdate", "OnDelete"];
-            errors.add(FieldError::not_supported_struct(path, &STRATEGY_FIELDS, strategy, &known));
+            errors.add(not_supported_struct(path, &STRATEGY_FIELDS, strategy, &known));
         }
     }
     errors.nonnegative(spec, SPEC, "revisionHistoryLimit");

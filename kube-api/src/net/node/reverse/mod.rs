@@ -24,7 +24,6 @@ use std::time::Duration;
 
 pub use agent::{request, serve};
 pub(crate) use connector::TunnelConnector;
-pub use connector::TunnelStream;
 pub(crate) use registry::NodeTunnels;
 
 /// The non-resource URL at which a node opens its tunnel.

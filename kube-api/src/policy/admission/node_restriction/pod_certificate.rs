@@ -8,7 +8,7 @@ use kube_api_schema::object::{list, meta, text};
 use serde_json::Value;
 
 use super::{KubeletWriteRequest, Operation};
-use crate::policy::auth::{AuthorizationRequest, Authorizer};
+use crate::policy::auth::{Authorizer, Request};
 
 /// The RBAC verb that lets a node request a certificate from a signer that the pod's volumes do not name. The
 /// authorization check uses the signer as the resource and the ServiceAccount as the name.
@@ -37,14 +37,9 @@ impl KubeletWriteRequest<'_> {
         }
         self.get_referenced(spec, "serviceAccount", ("serviceaccounts", namespace)).await?;
         let resource = ["certificates.k8s.io", &signer.replace('/', ":"), ""];
-        let attributes = AuthorizationRequest::of_resource(
-            self.review.user,
-            REQUEST_SIGNER_VERB,
-            resource,
-            namespace,
-            account,
-        );
-        if mounts_signer(&pod, signer) || authorizer.judge(&attributes).await.is_allowed() {
+        let attributes =
+            Request::of_resource(self.review.user, REQUEST_SIGNER_VERB, resource, namespace, account);
+        if mounts_signer(&pod, signer) || authorizer.authorize(&attributes).await.is_allowed() {
             return Ok(());
         }
         self.forbid(format!("the pod does not mount a podCertificate projected volume for signer {signer:?}"))

@@ -7,7 +7,7 @@ use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::KubeletWriteRequest;
-use crate::policy::auth::{AuthorizationRequest, Authorizer};
+use crate::policy::auth::{Authorizer, Request};
 
 impl KubeletWriteRequest<'_> {
     pub(super) async fn admit_token_request(&self, authorizer: &dyn Authorizer) -> Result<()> {
@@ -53,9 +53,8 @@ impl KubeletWriteRequest<'_> {
         let verb = "request-serviceaccounts-token-audience";
         let resource = ["", audience, ""];
         let review = self.review;
-        let attributes =
-            AuthorizationRequest::of_resource(review.user, verb, resource, review.namespace, review.name);
-        authorizer.judge(&attributes).await.is_allowed()
+        let attributes = Request::of_resource(review.user, verb, resource, review.namespace, review.name);
+        authorizer.authorize(&attributes).await.is_allowed()
     }
 
     /// Whether a projected volume of the pod, or a volume's CSI driver, requests tokens for this audience.

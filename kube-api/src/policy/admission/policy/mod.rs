@@ -20,7 +20,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::AdmissionMetrics;
-use super::expression::{CelInputs, MatchConditions, environment};
+use super::expression::{CelInputs, ExpressionError, MatchConditions, environment};
 use super::matching::{AdmissionAttributes, MatchedApiVersion, RequestMatcher};
 use super::source::AdmissionSource;
 use super::webhook::GROUP;
@@ -181,7 +181,7 @@ impl<R> CompiledPolicy<R> {
         attrs: &AdmissionAttributes<'_>,
         authorizer: &dyn Authorizer,
         inputs: &CelInputs,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, ExpressionError> {
         if self.conditions.is_empty() {
             return Ok(true);
         }

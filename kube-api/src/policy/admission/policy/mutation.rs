@@ -47,6 +47,7 @@ impl CompiledMutation {
     ) -> Result<Result<Value, String>, CelEvalInterrupt> {
         let value = evaluation.evaluate(&self.expression, &self.program)?;
         Ok(value
+            .map_err(String::from)
             .and_then(|value: Cel<'_>| value.to_json().map_err(|error| format!("type mismatch: {error}"))))
     }
 
@@ -92,8 +93,8 @@ mod tests {
 
     fn apply(patch_type: &str, patch: &Value) -> Result<Value, String> {
         let spec = json!({"mutations": [{"patchType": patch_type}]});
-        let mutations = CompiledPolicyMutations::new(&spec, &Environment::new());
-        let schema = builtin("io.k8s.api.core.v1.ConfigMap").unwrap();
+        let mutations = CompiledPolicyMutations::new(&spec, &Environment::new().lenient());
+        let schema = builtin(kube_api_schema::Level::V1_35, "io.k8s.api.core.v1.ConfigMap").unwrap();
         mutations.list[0].apply(&schema, &json!({"data": {"a": "1"}}), patch)
     }
 

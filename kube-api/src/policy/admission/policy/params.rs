@@ -3,7 +3,7 @@
 use kube_api_kinds::convert;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_schema::selector::LabelSelector;
+use kube_api_values::selector::LabelSelector;
 use serde_json::Value;
 
 use super::super::matching::AdmissionAttributes;

@@ -10,7 +10,7 @@ use kube_api_schema::error::{Error, Result};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::super::expression::{COST_BUDGET, CelInputs, evaluate_with_authorizer};
+use super::super::expression::{COST_BUDGET, CelInputs, ExpressionError, evaluate_with_authorizer};
 use super::super::matching::AdmissionAttributes;
 use super::super::{Admission, CONNECT, Review, operation_name};
 use super::validation::{CompiledPolicyValidations, ValidationFailure};
@@ -109,7 +109,7 @@ impl ValidatingAdmissionPolicyPlugin {
         annotations: &mut BTreeMap<String, Vec<String>>,
     ) -> Vec<ValidationFailure> {
         let strict = !policy.ignores_failures;
-        let failed = |message| vec![ValidationFailure::from_error(0, message)];
+        let failed = |error| vec![ValidationFailure::from_error(0, &error)];
         let authorizer = &*self.0.authorizer;
         let user = attrs.review.user;
         match policy.conditions_match(attrs, authorizer, inputs).await {
@@ -195,8 +195,8 @@ fn handle_config_error(
         return Ok(());
     }
     let what = if binding.is_some() { "binding" } else { "policy" };
-    let message = format!("failed to configure {what}: {error}");
-    Err(denial(policy, binding, attrs, &ValidationFailure::from_error(0, message)))
+    let error = ExpressionError::Invalid(format!("failed to configure {what}: {error}"));
+    Err(denial(policy, binding, attrs, &ValidationFailure::from_error(0, &error)))
 }
 
 fn denial(

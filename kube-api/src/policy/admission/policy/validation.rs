@@ -4,7 +4,9 @@ use kube_api_cel::{Environment, Value as Cel};
 use kube_api_schema::object::text;
 use serde_json::Value;
 
-use super::super::expression::{CelEvalInterrupt, CelEvaluator, CompiledExpression, compile};
+use super::super::expression::{
+    CelEvalInterrupt, CelEvaluator, CompiledExpression, ExpressionError, compile,
+};
 
 /// The maximum lengths of a `messageExpression` result and of an audit annotation value, in bytes.
 const MAX_MESSAGE_BYTES: usize = 5 * 1024;
@@ -41,13 +43,13 @@ pub(super) struct ValidationFailure {
 
 impl ValidationFailure {
     /// Creates the failure for an expression that could not be evaluated.
-    pub(super) fn from_error(rule: usize, message: String) -> Self {
-        let error = match message.as_str() {
-            text if text.starts_with("compilation error") => "compile_error",
-            text if text.contains("running out of cost budget") => "out_of_budget",
-            _ => "invalid_error",
+    pub(super) fn from_error(index: usize, error: &ExpressionError) -> Self {
+        let error_type = match error {
+            ExpressionError::Compile(_) => "compile_error",
+            ExpressionError::OutOfBudget => "out_of_budget",
+            ExpressionError::Invalid(_) => "invalid_error",
         };
-        Self { index: rule, message, reason: String::new(), error_type: Some(error) }
+        Self { index, message: error.to_string(), reason: String::new(), error_type: Some(error_type) }
     }
 }
 
@@ -94,7 +96,7 @@ impl CompiledPolicyValidations {
                     let reason = rule.reason.clone();
                     ValidationFailure { index: position, message, reason, error_type: None }
                 }
-                Err(error) => ValidationFailure::from_error(position, error),
+                Err(error) => ValidationFailure::from_error(position, &error),
             });
         }
         Ok(failures)
@@ -106,7 +108,7 @@ impl CompiledPolicyValidations {
         &self,
         evaluation: &mut CelEvaluator<'_>,
         strict: bool,
-    ) -> Result<Result<Vec<(String, String)>, String>, CelEvalInterrupt> {
+    ) -> Result<Result<Vec<(String, String)>, ExpressionError>, CelEvalInterrupt> {
         let mut values = Vec::new();
         for (key, expression, program) in &self.annotations {
             match evaluation.evaluate(expression, program)? {
@@ -120,9 +122,9 @@ impl CompiledPolicyValidations {
                 Ok(other) => {
                     let rule = "Return type must be either string or null.";
                     let kind = other.type_name();
-                    return Ok(Err(format!(
+                    return Ok(Err(ExpressionError::Invalid(format!(
                         "valueExpression '{expression}' resulted in unsupported return type: {kind}. {rule}"
-                    )));
+                    ))));
                 }
                 Err(error) if strict => return Ok(Err(error)),
                 Err(_) => {}
@@ -143,8 +145,8 @@ impl ValidationRule {
                         return Ok(message.to_owned());
                     }
                 }
-                Err(CelEvalInterrupt::OutOfBudget(error)) => {
-                    return Ok(format!("failed messageExpression: {error}"));
+                Err(CelEvalInterrupt::OutOfBudget) => {
+                    return Ok(format!("failed messageExpression: {}", ExpressionError::OutOfBudget));
                 }
                 Err(stop) => return Err(stop),
                 Ok(_) => {}

@@ -6,7 +6,7 @@ use kube_api_values::quota;
 use serde_json::Value;
 
 use super::super::totals::Amounts;
-use crate::quantity::Quantity;
+use kube_api_values::quantity::Quantity;
 
 /// An API group and plural resource name.
 pub(super) type GroupResource<'n> = (&'n str, &'n str);

@@ -9,17 +9,18 @@ use kube_api_schema::Level;
 /// when the log is opened. The default retention limits never delete files that were rotated before they first
 /// applied. Clones share the version.
 #[derive(Debug, Clone, Default)]
-#[doc(hidden)]
 pub struct VersionedLogDefaults {
     /// The maximum number of rotated files, or 0 for no limit.
     pub max_backups: usize,
     /// The maximum age of rotated files in days, or 0 for no limit.
     pub max_age_days: u32,
+    /// Whether the log is never rotated.
     pub never_rotates: bool,
     is_in_effect: Arc<AtomicBool>,
 }
 
 impl VersionedLogDefaults {
+    /// Reports the cluster's version, once it is known.
     pub fn set_level(&self, level: Level) {
         self.is_in_effect.store(level >= Level::V1_36, Relaxed);
     }

@@ -17,9 +17,10 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::backend::{AuditBackend, BackendSink};
 use super::{AuditDeliveryConfig, AuditSink, Event};
-#[doc(hidden)]
 pub use defaults::VersionedLogDefaults;
 use file::RotatingLogFile;
+
+use crate::policy::auth::ConfigurationError;
 
 /// The audit log format, as in upstream's `--audit-log-format`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -32,19 +33,16 @@ pub enum LogFormat {
     Legacy,
 }
 
-/// The error for a string that is not the name of a log format.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("invalid audit log format {0}, allowed formats are json and legacy")]
-pub struct UnknownFormat(String);
-
 impl FromStr for LogFormat {
-    type Err = UnknownFormat;
+    type Err = ConfigurationError;
 
-    fn from_str(name: &str) -> Result<Self, UnknownFormat> {
+    fn from_str(name: &str) -> Result<Self, ConfigurationError> {
         match name {
             "json" => Ok(Self::Json),
             "legacy" => Ok(Self::Legacy),
-            other => Err(UnknownFormat(other.to_owned())),
+            other => Err(ConfigurationError::UnknownName(format!(
+                "invalid audit log format {other}, allowed formats are json and legacy"
+            ))),
         }
     }
 }
@@ -73,6 +71,7 @@ pub struct LogConfig {
     pub compress: bool,
     /// The delivery mode and batching. Default: [`AuditDeliveryConfig::to_log`].
     pub delivery: AuditDeliveryConfig,
+    /// The settings that depend on the cluster's version.
     #[doc(hidden)]
     pub versioned: VersionedLogDefaults,
 }

@@ -3,10 +3,10 @@
 
 use kube_api_http::request::Verb;
 use kube_api_http::user::User;
-use kube_api_schema::names;
+use kube_api_values::names;
 
 use super::{AUTHENTICATION_GROUP, ImpersonationRequest, authorize_all, parse_service_account};
-use crate::policy::auth::{AuthorizationRequest, Authorizer};
+use crate::policy::auth::{Authorizer, Request};
 
 const NODE_NAME_KEY: &str = "authentication.kubernetes.io/node-name";
 
@@ -23,22 +23,17 @@ impl ImpersonationRequest {
     /// make `request` as the impersonated user.
     pub(super) async fn authorize_constrained(
         &self,
-        request: &AuthorizationRequest,
+        request: &Request,
         authorizer: &dyn Authorizer,
     ) -> Option<String> {
-        let caller = &request.attributes.user;
+        let caller = &request.user;
         for (mode, resource, namespace, name) in self.modes(caller) {
             let mut action = request.clone();
-            let info = &mut action.attributes.info;
+            let info = &mut action.info;
             info.verb = Verb::Http(format!("impersonate-on:{mode}:{}", info.verb.as_str()));
             let verb = format!("impersonate:{mode}");
-            let identity = AuthorizationRequest::of_resource(
-                caller,
-                &verb,
-                [AUTHENTICATION_GROUP, resource, ""],
-                namespace,
-                name,
-            );
+            let identity =
+                Request::of_resource(caller, &verb, [AUTHENTICATION_GROUP, resource, ""], namespace, name);
             let checks = [action, identity].into_iter().chain(self.attribute_checks(
                 caller,
                 &verb,

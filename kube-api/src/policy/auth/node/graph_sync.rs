@@ -187,8 +187,8 @@ impl SyncedGraph {
 #[cfg(test)]
 mod tests {
     use kube_api_kinds::kinds::Kinds;
-    use kube_api_schema::selector::FieldSelector;
     use kube_api_storage::cache::{ObjectFilter, WatchCache};
+    use kube_api_values::selector::FieldSelector;
     use kube_store::{MemoryStore, StoreExt};
 
     use super::super::VertexType;

@@ -17,9 +17,7 @@ use async_trait::async_trait;
 use kube_api_http::request::RequestInfo;
 use kube_api_http::user::User;
 
-use super::{
-    Attributes, AuthorizationRequest, AuthorizationResult, Authorizer, Decision, PolicyRule, RuleList, rbac,
-};
+use super::{Authorizer, Decision, PolicyRule, Request, RuleList, rbac};
 use crate::catalog::ApiStateReader;
 use graph::NodeGraphVertex;
 use graph_sync::SyncedGraph;
@@ -52,12 +50,8 @@ impl NodeAuthorizer {
         Self { graph: SyncedGraph::start(reader), rules: rbac::role_rules(reader.level(), "system:node") }
     }
 
-    async fn authorize_kubelet(
-        &self,
-        node: &str,
-        question: &AuthorizationRequest,
-    ) -> Result<(), DenialReason> {
-        let info = &question.attributes.info;
+    async fn authorize_kubelet(&self, node: &str, request: &Request) -> Result<(), DenialReason> {
+        let info = &request.info;
         match (info.group.as_str(), info.resource.as_str(), info.subresource.as_str()) {
             _ if !info.is_resource => self.authorize_by_static_rules(info),
             ("", "secrets", _) => self.authorize_read_namespaced(node, VertexType::Secret, info).await,
@@ -78,14 +72,14 @@ impl NodeAuthorizer {
             ("storage.k8s.io", "volumeattachments", _) => {
                 self.authorize_get(node, VertexType::VolumeAttachment, info).await
             }
-            ("resource.k8s.io", "resourceslices", _) => self.authorize_resource_slice(node, question).await,
+            ("resource.k8s.io", "resourceslices", _) => self.authorize_resource_slice(node, request).await,
             ("certificates.k8s.io", "podcertificaterequests", _) => {
-                self.authorize_pod_certificate_request(node, question).await
+                self.authorize_pod_certificate_request(node, request).await
             }
             ("coordination.k8s.io", "leases", _) => authorize_lease(node, info),
             ("storage.k8s.io", "csinodes", _) => authorize_csi_node(node, info),
             ("", "nodes", subresource) => authorize_node(node, subresource, info),
-            ("", "pods", subresource) => self.authorize_pod(node, subresource, question).await,
+            ("", "pods", subresource) => self.authorize_pod(node, subresource, request).await,
             _ => self.authorize_by_static_rules(info),
         }
     }
@@ -148,18 +142,14 @@ impl NodeAuthorizer {
         self.authorize_related(node, VertexType::ServiceAccount, info).await
     }
 
-    async fn authorize_resource_slice(
-        &self,
-        node: &str,
-        question: &AuthorizationRequest,
-    ) -> Result<(), DenialReason> {
-        let info = &question.attributes.info;
+    async fn authorize_resource_slice(&self, node: &str, request: &Request) -> Result<(), DenialReason> {
+        let info = &request.info;
         require_no_subresource(info, "cannot authorize ResourceSlice subresources")?;
         match info.verb.as_str() {
             // `NodeRestriction` admission checks the ResourceSlice that the node creates.
             "create" => Ok(()),
             "get" | "update" | "patch" | "delete" => self.authorize_related(node, VertexType::ResourceSlice, info).await,
-            "watch" | "list" | "deletecollection" if has_node_field_selector(question, node) => Ok(()),
+            "watch" | "list" | "deletecollection" if has_node_field_selector(request, node) => Ok(()),
             "watch" | "list" | "deletecollection" => Err(
                 "can only list/watch/deletecollection resourceslices with nodeName field selector".to_owned(),
             ),
@@ -170,9 +160,9 @@ impl NodeAuthorizer {
     async fn authorize_pod_certificate_request(
         &self,
         node: &str,
-        question: &AuthorizationRequest,
+        request: &Request,
     ) -> Result<(), DenialReason> {
-        let info = &question.attributes.info;
+        let info = &request.info;
         require_no_subresource(
             info,
             "nodes may not access the status subresource of PodCertificateRequests",
@@ -181,7 +171,7 @@ impl NodeAuthorizer {
             // `NodeRestriction` admission checks the PodCertificateRequest that the node creates.
             "create" => Ok(()),
             "get" => self.authorize_related(node, VertexType::PodCertificateRequest, info).await,
-            "list" | "watch" if has_node_field_selector(question, node) => Ok(()),
+            "list" | "watch" if has_node_field_selector(request, node) => Ok(()),
             "list" | "watch" => {
                 Err("can only list/watch podcertificaterequests with nodeName field selector".to_owned())
             }
@@ -193,12 +183,12 @@ impl NodeAuthorizer {
         &self,
         node: &str,
         subresource: &str,
-        question: &AuthorizationRequest,
+        request: &Request,
     ) -> Result<(), DenialReason> {
-        let info = &question.attributes.info;
+        let info = &request.info;
         match (subresource, info.verb.as_str()) {
             ("", "get") => self.authorize_related(node, VertexType::Pod, info).await,
-            ("", "list" | "watch") if has_node_field_selector(question, node) => Ok(()),
+            ("", "list" | "watch") if has_node_field_selector(request, node) => Ok(()),
             ("", "list" | "watch") if !info.name.is_empty() => {
                 self.authorize_related(node, VertexType::Pod, info).await
             }
@@ -213,8 +203,8 @@ impl NodeAuthorizer {
 }
 
 /// Whether the request has a field selector that limits `spec.nodeName` to this node.
-fn has_node_field_selector(question: &AuthorizationRequest, node: &str) -> bool {
-    question.fields.exact("spec.nodeName") == Some(node)
+fn has_node_field_selector(request: &Request, node: &str) -> bool {
+    request.fields.exact("spec.nodeName") == Some(node)
 }
 
 fn require_verb(verbs: &[&str], info: &RequestInfo, detail: &str) -> Result<(), DenialReason> {
@@ -267,26 +257,19 @@ fn deletes_other_node(node: &str, info: &RequestInfo) -> bool {
 
 #[async_trait]
 impl Authorizer for NodeAuthorizer {
-    async fn authorize(&self, attributes: &Attributes) -> Decision {
-        self.judge(&AuthorizationRequest::new(attributes.clone())).await.into()
-    }
-
-    async fn judge(&self, question: &AuthorizationRequest) -> AuthorizationResult {
-        let user = &question.attributes.user;
+    async fn authorize(&self, request: &Request) -> Decision {
+        let user = &request.user;
         let result = match node_identity(user) {
             None => Err(DenialReason::new()),
             Some("") => Err(format!("unknown node for user {:?}", user.name)),
             // Explicitly deny deleting another Node: an RBAC role may let kubelets delete Nodes so that each
             // can deregister itself, and admission would reject only deletes of Nodes that exist.
-            Some(node) if deletes_other_node(node, &question.attributes.info) => {
-                return AuthorizationResult::Deny(format!("node '{node}' cannot delete another node").into());
+            Some(node) if deletes_other_node(node, &request.info) => {
+                return Decision::Deny(format!("node '{node}' cannot delete another node").into());
             }
-            Some(node) => self.authorize_kubelet(node, question).await,
+            Some(node) => self.authorize_kubelet(node, request).await,
         };
-        result.map_or_else(
-            |reason| AuthorizationResult::NoOpinion(reason.into()),
-            |()| AuthorizationResult::Allow(Arc::default()),
-        )
+        result.map_or_else(|reason| Decision::NoOpinion(reason.into()), |()| Decision::Allow(Arc::default()))
     }
 
     async fn rules(&self, user: &User, _namespace: &str) -> RuleList {

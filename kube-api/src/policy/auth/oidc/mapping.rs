@@ -11,7 +11,7 @@ use super::super::expression::AuthConfigExpression;
 
 /// The CEL environment for expressions over `claims`.
 pub(super) static CLAIMS_ENV: LazyLock<Environment> =
-    LazyLock::new(|| Environment::new().with("claims", Type::map(Type::dynamic())));
+    LazyLock::new(|| Environment::new().lenient().with("claims", Type::map(Type::dynamic())));
 
 /// The CEL environment for expressions over `user`.
 pub(super) static USER_ENV: LazyLock<Environment> = LazyLock::new(|| {
@@ -22,7 +22,7 @@ pub(super) static USER_ENV: LazyLock<Environment> = LazyLock::new(|| {
         ("groups", texts()),
         ("extra", Type::map(texts())),
     ];
-    Environment::new().with("user", Type::object("kubernetes.UserInfo", fields))
+    Environment::new().lenient().with("user", Type::object("kubernetes.UserInfo", fields))
 });
 
 /// The source of a user attribute.

@@ -353,7 +353,7 @@ fn extra_key_error(key: &str) -> Option<&'static str> {
     let (domain, rest) = key.split_once('/').unwrap_or_default();
     let is_within =
         |root: &str| domain == root || domain.strip_suffix(root).is_some_and(|sub| sub.ends_with('.'));
-    if rest.is_empty() || !kube_api_schema::names::dns1123_subdomain(domain).is_empty() {
+    if rest.is_empty() || !kube_api_values::names::dns1123_subdomain(domain).is_empty() {
         Some("must be a domain-prefixed path (such as \"acme.io/foo\")")
     } else if key.chars().any(char::is_uppercase) {
         Some("must be lowercase")

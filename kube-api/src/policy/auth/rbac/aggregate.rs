@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use kube_api_schema::selector::LabelSelector;
+use kube_api_values::selector::LabelSelector;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

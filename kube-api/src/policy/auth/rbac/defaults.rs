@@ -14,7 +14,7 @@ use super::{GROUP, PolicyRule};
 /// version repeats a role, its rules are appended.
 fn parse_table(level: Level) -> Vec<(&'static str, Vec<PolicyRule>)> {
     let mut roles = Vec::<(&str, Vec<_>)>::new();
-    let mut lines = level.roles().peekable();
+    let mut lines = kube_api_schema::default_roles(level).peekable();
     while let Some(head) = lines.next() {
         let rules = std::iter::from_fn(|| lines.next_if(|line| line.starts_with(' '))).filter_map(parse_rule);
         match roles.iter_mut().find(|(existing, _)| is_header_of(existing, head)) {

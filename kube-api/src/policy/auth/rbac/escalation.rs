@@ -15,7 +15,7 @@ use super::covers::{format_quoted_list, format_rules, uncovered_rules};
 use super::{GROUP, PolicyRule, RbacIndex};
 use crate::catalog::view::MaterializedView;
 use crate::policy::admission::{Admission, Operation, Review};
-use crate::policy::auth::{AuthorizationRequest, Authorizer, RuleList};
+use crate::policy::auth::{Authorizer, Request, RuleList};
 
 /// Metadata fields that the garbage collector updates. Changing them grants no permissions.
 const GC_FIELDS: [&str; 4] = ["ownerReferences", "finalizers", "managedFields", "resourceVersion"];
@@ -92,9 +92,8 @@ impl NoEscalation {
     }
 
     async fn is_authorized(&self, review: &Review<'_>, verb: &str, plural: &str, name: &str) -> bool {
-        let request =
-            AuthorizationRequest::of_resource(review.user, verb, [GROUP, plural, ""], review.namespace, name);
-        self.authorizer.judge(&request).await.is_allowed()
+        let request = Request::of_resource(review.user, verb, [GROUP, plural, ""], review.namespace, name);
+        self.authorizer.authorize(&request).await.is_allowed()
     }
 
     /// Rejects rules that the requester's own rules do not cover.

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::rule::list;
 use super::{GROUP, PolicyRule};
 use crate::catalog::view::WatchedObjects;
-use crate::policy::auth::{Attributes, AuthorizationResult, RuleList};
+use crate::policy::auth::{Decision, Request, RuleList};
 
 /// RBAC permissions indexed by subject, so that the cost of a decision does not grow with the number of bindings.
 #[derive(Debug, Default)]
@@ -128,13 +128,13 @@ impl RbacIndex {
     }
 
     /// Authorizes a request. If it is not allowed, the reason lists the roles that could not be resolved.
-    pub(crate) fn authorize(&self, attributes: &Attributes) -> AuthorizationResult {
-        let Attributes { user, info } = attributes;
+    pub(crate) fn authorize(&self, request: &Request) -> Decision {
+        let Request { user, info, .. } = request;
         let mut errors = Vec::new();
         for grant in self.grants(user, &info.namespace) {
             match &grant.rules {
                 Ok(rules) if rules.iter().any(|rule| rule.allows(info)) => {
-                    return AuthorizationResult::Allow(Arc::clone(&grant.reason));
+                    return Decision::Allow(Arc::clone(&grant.reason));
                 }
                 Ok(_) => {}
                 Err(error) => errors.push(&**error),
@@ -142,7 +142,7 @@ impl RbacIndex {
         }
         let reason =
             if errors.is_empty() { Arc::default() } else { format!("RBAC: {}", join_errors(errors)).into() };
-        AuthorizationResult::NoOpinion(reason)
+        Decision::NoOpinion(reason)
     }
 
     /// Returns all rules that apply to a user in a namespace.

@@ -23,7 +23,7 @@ pub(crate) use escalation::NoEscalation;
 pub(crate) use index::RbacIndex;
 pub use rule::PolicyRule;
 
-use super::{Attributes, AuthorizationRequest, AuthorizationResult, Authorizer, Decision, RuleList};
+use super::{Authorizer, Decision, Request, RuleList};
 use crate::catalog::view::{MaterializedView, StaticGroupResource};
 
 pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
@@ -38,12 +38,8 @@ pub(crate) struct RbacAuthorizer(pub(crate) MaterializedView<RbacIndex>);
 
 #[async_trait]
 impl Authorizer for RbacAuthorizer {
-    async fn authorize(&self, attributes: &Attributes) -> Decision {
-        self.0.get().authorize(attributes).into()
-    }
-
-    async fn judge(&self, question: &AuthorizationRequest) -> AuthorizationResult {
-        self.0.get().authorize(&question.attributes)
+    async fn authorize(&self, request: &Request) -> Decision {
+        self.0.get().authorize(request)
     }
 
     async fn rules(&self, user: &User, namespace: &str) -> RuleList {

@@ -4,7 +4,7 @@ use super::aggregate::pending_aggregations;
 use super::covers::{format_rules, uncovered_rules};
 use super::*;
 use crate::catalog::view::WatchedObjects;
-use crate::policy::auth::AuthorizationRequest;
+use crate::policy::auth::Request;
 
 fn build_index(objects: &[(&str, Value)]) -> RbacIndex {
     let mut all = WatchedObjects::new(KINDS);
@@ -23,19 +23,19 @@ fn binding(namespace: &str, name: &str, role: [&str; 2], subjects: Value) -> Val
     json!({"metadata": {"namespace": namespace, "name": name}, "roleRef": role, "subjects": subjects})
 }
 
-fn authorize(index: &RbacIndex, user: &User, request: &str) -> AuthorizationResult {
+fn authorize(index: &RbacIndex, user: &User, request: &str) -> Decision {
     // A test request is written as `verb group resource namespace name`, with `-` for an empty value, or as
     // `verb path`.
     let words: Vec<&str> = request.split(' ').map(|word| if word == "-" { "" } else { word }).collect();
     let request = match words.as_slice() {
-        [verb, path] => AuthorizationRequest::of_path(user, verb, path),
+        [verb, path] => Request::of_path(user, verb, path),
         [verb, group, resource, namespace, name] => {
             let (resource, part) = resource.split_once('/').unwrap_or((resource, ""));
-            AuthorizationRequest::of_resource(user, verb, [group, resource, part], namespace, name)
+            Request::of_resource(user, verb, [group, resource, part], namespace, name)
         }
         other => panic!("{other:?}"),
     };
-    index.authorize(&request.attributes)
+    index.authorize(&request)
 }
 
 #[test]
@@ -110,11 +110,11 @@ fn rbac_binding_applies_only_to_its_subjects_and_scope() {
             assert_eq!(allowed(&user, place), places.contains(place), "{} in {place}", user.name);
         }
     }
-    let verdict = authorize(&index, &user("u", "x"), "get - pods n x");
-    assert_eq!(verdict.reason(), r#"RBAC: allowed by RoleBinding "b/n" of Role "some" to User "u""#);
-    let verdict = authorize(&index, &user("u", "x"), "get - pods p x");
+    let decision = authorize(&index, &user("u", "x"), "get - pods n x");
+    assert_eq!(decision.reason(), r#"RBAC: allowed by RoleBinding "b/n" of Role "some" to User "u""#);
+    let decision = authorize(&index, &user("u", "x"), "get - pods p x");
     let expected = r#"RBAC: [clusterrole.rbac.authorization.k8s.io "gone" not found, role.rbac.authorization.k8s.io "some" not found]"#;
-    assert_eq!(verdict.reason(), expected);
+    assert_eq!(decision.reason(), expected);
 }
 
 #[test]

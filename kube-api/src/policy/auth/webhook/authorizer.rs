@@ -17,9 +17,7 @@ use super::send::send_review;
 use crate::net::log_throttle::LogThrottle;
 use crate::net::outbound::{KubeconfigMode, OutboundClient, OutboundTarget};
 use crate::policy::auth::configuration::ConfigurationError;
-use crate::policy::auth::{
-    Attributes, AuthorizationRequest, AuthorizationResult, Authorizer, Decision, RuleList,
-};
+use crate::policy::auth::{Authorizer, Decision, Request, RuleList};
 
 /// Requests of this many bytes or more are not cached, so that a client cannot use them to exhaust memory.
 const MAX_CACHED_REQUEST_BYTES: usize = 10_000;
@@ -65,7 +63,7 @@ pub struct WebhookAuthorizer {
     client: OutboundClient,
     settings: WebhookSettings,
     conditions: AuthzMatchConditions,
-    cache: WebhookResponseCache<AuthorizationResult>,
+    cache: WebhookResponseCache<Decision>,
 }
 
 impl fmt::Debug for WebhookAuthorizer {
@@ -84,7 +82,7 @@ struct SubjectAccessReviewStatus {
     reason: String,
 }
 
-impl From<SubjectAccessReviewStatus> for AuthorizationResult {
+impl From<SubjectAccessReviewStatus> for Decision {
     fn from(status: SubjectAccessReviewStatus) -> Self {
         let reason = status.reason.into();
         match (status.denied, status.allowed) {
@@ -117,10 +115,10 @@ impl WebhookAuthorizer {
         })
     }
 
-    async fn try_authorize(&self, request: &AuthorizationRequest) -> Result<AuthorizationResult, String> {
+    async fn try_authorize(&self, request: &Request) -> Result<Decision, String> {
         let spec = review_spec(request);
         if !self.conditions.matches(&spec)? {
-            return Ok(AuthorizationResult::NoOpinion(Arc::default()));
+            return Ok(Decision::NoOpinion(Arc::default()));
         }
         let text = spec.to_string();
         if let Some(cached) = self.cache.get(text.as_bytes()) {
@@ -130,23 +128,19 @@ impl WebhookAuthorizer {
         let status = send_review(&self.client, &review, self.settings.timeout).await?;
         let status: SubjectAccessReviewStatus = kube_api_values::json::from_value(status)
             .map_err(|_| "the response is not a review".to_owned())?;
-        let verdict = AuthorizationResult::from(status);
+        let decision = Decision::from(status);
         if text.len() < MAX_CACHED_REQUEST_BYTES {
             let WebhookSettings { authorized_time, unauthorized_time, .. } = self.settings;
-            let ttl = if verdict.is_allowed() { authorized_time } else { unauthorized_time };
-            self.cache.put(text.as_bytes(), verdict.clone(), verdict.reason().len(), ttl);
+            let ttl = if decision.is_allowed() { authorized_time } else { unauthorized_time };
+            self.cache.put(text.as_bytes(), decision.clone(), decision.reason().len(), ttl);
         }
-        Ok(verdict)
+        Ok(decision)
     }
 }
 
 #[async_trait]
 impl Authorizer for WebhookAuthorizer {
-    async fn authorize(&self, attributes: &Attributes) -> Decision {
-        self.judge(&AuthorizationRequest::new(attributes.clone())).await.into()
-    }
-
-    async fn judge(&self, request: &AuthorizationRequest) -> AuthorizationResult {
+    async fn authorize(&self, request: &Request) -> Decision {
         let result = self.try_authorize(request).await;
         result.unwrap_or_else(|error| {
             let WebhookSettings { name, denies_on_failure, .. } = &self.settings;
@@ -155,8 +149,8 @@ impl Authorizer for WebhookAuthorizer {
                 tracing::error!(name, error, denies_on_failure, "authorization webhook call failed");
             }
             match denies_on_failure {
-                true => AuthorizationResult::Deny(Arc::default()),
-                false => AuthorizationResult::NoOpinion(Arc::default()),
+                true => Decision::Deny(Arc::default()),
+                false => Decision::NoOpinion(Arc::default()),
             }
         })
     }

@@ -36,7 +36,7 @@ static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| {
         ("extra", Type::map(texts())),
         ("uid", Type::text()),
     ];
-    Environment::new().with("request", Type::object("kubernetes.SubjectAccessReviewSpec", request))
+    Environment::new().lenient().with("request", Type::object("kubernetes.SubjectAccessReviewSpec", request))
 });
 
 /// Compiled match conditions, all of which must be true.
@@ -86,15 +86,15 @@ impl AuthzMatchConditions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::policy::auth::AuthorizationRequest;
+    use crate::policy::auth::Request;
     use crate::policy::auth::webhook::review::review_spec;
     use kube_api_http::user::User;
 
     #[test]
     fn match_conditions_evaluate_subject_access_review_spec() {
         let ann = User::new("ann", ["people"]);
-        let pods = review_spec(&AuthorizationRequest::of_resource(&ann, "get", ["", "pods", ""], "n", "a"));
-        let path = review_spec(&AuthorizationRequest::of_path(&ann, "get", "/metrics"));
+        let pods = review_spec(&Request::of_resource(&ann, "get", ["", "pods", ""], "n", "a"));
+        let path = review_spec(&Request::of_path(&ann, "get", "/metrics"));
         for (expressions, of_pods, of_path) in [
             (&["has(request.resourceAttributes)"][..], Ok(true), Ok(false)),
             (&["request.resourceAttributes.namespace == 'n'"], Ok(true), Err(())),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube_api_schema::field::FieldError;
-use kube_api_schema::names::dns1123_subdomain;
+use kube_api_values::names::dns1123_subdomain;
 use serde::Deserialize;
 
 use super::{ReviewVersion, WebhookAuthorizer, WebhookSettings};
@@ -165,7 +165,7 @@ impl WebhookAuthorizerConfig {
             let found = if text.is_empty() {
                 Some(default)
             } else {
-                kube_api_values::duration::parse_unsigned(text).ok()
+                kube_api_values::duration::parse_stored(text).ok().and_then(|time| time.try_into().ok())
             };
             let is_valid = found.is_some_and(|found| !found.is_zero() && found <= max);
             if !is_valid {

@@ -13,6 +13,8 @@ mod tokens;
 
 use std::str::FromStr;
 
+use super::ConfigurationError;
+
 pub use authorizer::{WebhookAuthorizer, WebhookSettings};
 pub use file::AuthorizationConfiguration;
 pub use tokens::TokenWebhook;
@@ -28,11 +30,6 @@ pub enum ReviewVersion {
     V1beta1,
 }
 
-/// The error for a review version other than `v1` or `v1beta1`.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unsupported version {0:?}: expected v1 or v1beta1")]
-pub struct UnknownVersion(String);
-
 impl ReviewVersion {
     fn name(self) -> &'static str {
         match self {
@@ -43,10 +40,12 @@ impl ReviewVersion {
 }
 
 impl FromStr for ReviewVersion {
-    type Err = UnknownVersion;
+    type Err = ConfigurationError;
 
-    fn from_str(name: &str) -> Result<Self, UnknownVersion> {
+    fn from_str(name: &str) -> Result<Self, ConfigurationError> {
         let known = [Self::V1, Self::V1beta1].into_iter().find(|version| version.name() == name);
-        known.ok_or_else(|| UnknownVersion(name.to_owned()))
+        known.ok_or_else(|| {
+            ConfigurationError::UnknownName(format!("unsupported version {name:?}: expected v1 or v1beta1"))
+        })
     }
 }

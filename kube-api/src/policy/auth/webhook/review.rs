@@ -3,11 +3,11 @@
 use serde_json::{Map, Value, json};
 
 use super::ReviewVersion;
-use crate::policy::auth::{Attributes, AuthorizationRequest};
+use crate::policy::auth::Request;
 
 /// Builds the `SubjectAccessReview` spec. Empty fields are included, because match conditions may read them.
-pub(super) fn review_spec(request: &AuthorizationRequest) -> Value {
-    let Attributes { user, info } = &request.attributes;
+pub(super) fn review_spec(request: &Request) -> Value {
+    let Request { user, info, .. } = request;
     let mut spec = json!({"user": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra});
     if !info.is_resource {
         spec["nonResourceAttributes"] = json!({"path": info.path, "verb": info.verb.as_str()});
@@ -59,12 +59,12 @@ fn without_empty_fields(value: &Value) -> Value {
 mod tests {
     use super::*;
     use kube_api_http::user::User;
-    use kube_api_schema::selector::FieldSelector;
+    use kube_api_values::selector::FieldSelector;
 
     #[test]
     fn authorization_request_encodes_as_subject_access_review() {
         let ann = User { uid: "1".to_owned(), ..User::new("ann", ["g"]) };
-        let mut request = AuthorizationRequest::of_resource(&ann, "list", ["", "pods", ""], "n", "");
+        let mut request = Request::of_resource(&ann, "list", ["", "pods", ""], "n", "");
         request.fields = FieldSelector::parse("spec.nodeName=a").unwrap();
         let pods_spec = review_spec(&request);
         assert_eq!(pods_spec["resourceAttributes"]["name"], "");
@@ -75,10 +75,8 @@ mod tests {
             "user": "ann", "uid": "1", "groups": ["g", "system:authenticated"], "resourceAttributes": attributes,
         });
         assert_eq!(build_review(&pods_spec, ReviewVersion::V1)["spec"], expected);
-        let old = build_review(
-            &review_spec(&AuthorizationRequest::of_path(&ann, "get", "/healthz")),
-            ReviewVersion::V1beta1,
-        );
+        let old =
+            build_review(&review_spec(&Request::of_path(&ann, "get", "/healthz")), ReviewVersion::V1beta1);
         assert_eq!(old["apiVersion"], "authorization.k8s.io/v1beta1");
         assert_eq!(old["spec"]["group"], json!(["g", "system:authenticated"]));
         assert_eq!(old["spec"]["nonResourceAttributes"], json!({"path": "/healthz", "verb": "get"}));

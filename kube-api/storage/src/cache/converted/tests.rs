@@ -1,7 +1,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use async_trait::async_trait;
-use kube_api_kinds::kinds::{Kinds, Strategy};
+use kube_api_kinds::kinds::{KindRules, Kinds};
 use kube_api_kinds::lookup::Lookup;
 use kube_store::{MemoryStore, Store, StoreExt};
 use serde_json::json;
@@ -30,14 +30,14 @@ impl Converter for LabelingConverter {
 }
 
 #[derive(Debug)]
-struct StrategyWithConverter(Arc<LabelingConverter>);
+struct RulesWithConverter(Arc<LabelingConverter>);
 
-impl Strategy for StrategyWithConverter {
+impl KindRules for RulesWithConverter {
     fn reading(&self) -> u64 {
         1
     }
 
-    fn converter(&self) -> Option<Arc<dyn Converter>> {
+    fn converter(&self, _: Option<Arc<dyn Converter>>) -> Option<Arc<dyn Converter>> {
         Some(Arc::clone(&self.0) as Arc<dyn Converter>)
     }
 }
@@ -47,8 +47,8 @@ async fn converted_cache_recovers_from_failure_without_blocking_source() {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
     let maps = Kinds::builtin().find("", "v1", "configmaps").expect("it is built in");
     let labels = Arc::new(LabelingConverter::default());
-    let strategy: Arc<dyn Strategy> = Arc::new(StrategyWithConverter(Arc::clone(&labels)));
-    let kind = Kind { strategy, version: "v2".into(), ..Kind::clone(maps) };
+    let rules: Arc<dyn KindRules> = Arc::new(RulesWithConverter(Arc::clone(&labels)));
+    let kind = Kind { rules, version: "v2".into(), ..Kind::clone(maps) };
     let config = Config::default();
     let stop = CancellationToken::new();
     let stored = Arc::new(Kind { version: "v1".into(), ..kind.clone() });

@@ -1,5 +1,5 @@
 use kube_api_kinds::kinds::Kinds;
-use kube_api_schema::selector::LabelSelector;
+use kube_api_values::selector::LabelSelector;
 use kube_store::{MemoryStore, StoreExt};
 use tokio_util::sync::CancellationToken;
 
@@ -17,7 +17,8 @@ struct Fixture {
 
 impl Fixture {
     fn new(config: Config) -> Self {
-        let config = Config { memory_bytes: LIMIT * MACHINE_DIVISOR, ..config };
+        // With packing, most of a history is left in the store.
+        let config = Config { memory_bytes: LIMIT * MACHINE_DIVISOR, pack_objects: false, ..config };
         Self { store: Arc::new(MemoryStore::new()), budget: WatchMemoryBudget::new(&config), config }
     }
 

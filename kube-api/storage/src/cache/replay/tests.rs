@@ -3,7 +3,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::error::Error;
-use kube_api_schema::selector::{FieldSelector, LabelSelector};
+use kube_api_values::selector::{FieldSelector, LabelSelector};
 use kube_store::{KeyValue, MemoryStore, Revision, Store, StoreExt};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kube_api_schema::names::dns1123_subdomain;
+use kube_api_values::names::dns1123_subdomain;
 use prost::Message;
 use sha2::{Digest, Sha256};
 

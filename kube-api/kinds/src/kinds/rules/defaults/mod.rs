@@ -56,7 +56,8 @@ impl DefaultingRules {
 
     /// Loads the rules for `name`, which is `GROUP/KIND` or `PodSpec`, from the table.
     pub(super) fn from_table(level: Level, name: &str) -> Self {
-        let paragraphs = level.defaults().filter_map(|paragraph| paragraph.split_once('\n'));
+        let paragraphs =
+            kube_api_schema::defaulting_rules(level).filter_map(|paragraph| paragraph.split_once('\n'));
         let matching = paragraphs.filter(|(names, _)| names.split(' ').any(|named| named == name));
         Self::parse(matching.flat_map(|(_, rules)| rules.lines()))
     }

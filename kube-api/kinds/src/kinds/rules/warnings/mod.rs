@@ -9,8 +9,8 @@ mod tests;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kube_api_schema::names;
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_values::names;
 use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kube_api_schema::names;
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_values::names;
 use serde_json::Value;
 
 use super::placement::scheduling_warnings;

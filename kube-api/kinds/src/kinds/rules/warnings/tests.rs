@@ -1,13 +1,14 @@
+use kube_api_schema::Level::V1_35;
 use serde_json::{Value, json};
 
 use crate::kinds::Kinds;
 
 #[track_caller]
 fn assert_warnings(group: &str, plural: &str, mut object: Value, expected: &[&str]) {
-    let kind = Kinds::builtin().find(group, "v1", plural).unwrap();
+    let kind = Kinds::at(V1_35).find(group, "v1", plural).unwrap();
     kind.default(&mut object);
     kind.prepare_create(&mut object);
-    assert_eq!(kind.warnings(&object), expected);
+    assert_eq!(kind.warnings(&object, None), expected);
 }
 
 fn pod(spec: Value) -> Value {
@@ -45,8 +46,8 @@ fn pod_warnings_are_returned_only_on_create() {
 fn template_warnings_are_returned_only_for_unobserved_generation() {
     let template = pod(json!({"volumes": [{"name": "v", "rbd": {}}]}));
     let set = |status: Value| json!({"metadata": {"name": "a.b", "resourceVersion": "1", "generation": 2}, "spec": {"template": template}, "status": status});
-    let kind = Kinds::builtin().find("apps", "v1", "deployments").unwrap();
-    let warned = |seen: i64| kind.warnings(&set(json!({"observedGeneration": seen}))).len();
+    let kind = Kinds::at(V1_35).find("apps", "v1", "deployments").unwrap();
+    let warned = |seen: i64| kind.warnings(&set(json!({"observedGeneration": seen})), None).len();
     assert_eq!((warned(1), warned(2)), (2, 0), "its name, and the volume");
 }
 
@@ -85,8 +86,8 @@ fn ingress_pvc_and_service_return_warnings() {
 fn warnings_total_size_is_capped() {
     let ports: Vec<_> = (0..20_000).map(|_| json!({"containerPort": 80})).collect();
     let mut pod = pod(json!({"containers": [{"name": "a", "image": "x", "ports": ports}]}));
-    let kind = Kinds::builtin().find("", "v1", "pods").unwrap();
+    let kind = Kinds::at(V1_35).find("", "v1", "pods").unwrap();
     kind.default(&mut pod);
-    let size: usize = kind.warnings(&pod).iter().map(String::len).sum();
+    let size: usize = kind.warnings(&pod, None).iter().map(String::len).sum();
     assert!((1..4096).contains(&size), "{size}");
 }

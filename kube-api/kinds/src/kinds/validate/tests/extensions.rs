@@ -1,6 +1,7 @@
 //! Validation tests for kinds that extend or configure the API server: admission, flow control, Service IPs
 //! and `APIService`.
 
+use kube_api_schema::Level::V1_35;
 use serde_json::{Value, json};
 
 use crate::kinds::Kinds;
@@ -9,11 +10,11 @@ use crate::kinds::Kinds;
 #[track_caller]
 fn check(group: &str, plural: &str, name: &str, mut object: Value, expected: &[&str]) {
     let version = if plural.starts_with("mutatingadmission") { "v1beta1" } else { "v1" };
-    let kind = Kinds::builtin().find(group, version, plural).unwrap();
+    let kind = Kinds::at(V1_35).find(group, version, plural).unwrap();
     object["metadata"] = json!({"name": name});
     kind.schema.check(&mut object, &[], kube_api_schema::schema::FieldValidation::Strict).unwrap();
     kind.default(&mut object);
-    let found: Vec<_> = kind.strategy.validate(&object).iter().map(ToString::to_string).collect();
+    let found: Vec<_> = kind.rules.validate(&object).iter().map(ToString::to_string).collect();
     assert_eq!(found.len(), expected.len(), "{found:#?}");
     for (found, expected) in found.iter().zip(expected) {
         assert!(found.starts_with(expected), "{found}\n{expected}");

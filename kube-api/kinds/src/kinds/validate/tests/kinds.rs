@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kube_api_schema::Level::V1_35;
 use serde_json::{Value, json};
 
 use super::{assert_first_errors, validation_errors};
@@ -168,7 +169,7 @@ fn pv_and_pvc_are_validated() {
             ),
         ],
     );
-    let kind = Kinds::builtin().find("", "v1", "persistentvolumeclaims").unwrap();
+    let kind = Kinds::at(V1_35).find("", "v1", "persistentvolumeclaims").unwrap();
     let bound = |spec: &Value, phase: &str| json!({"spec": spec, "status": {"phase": phase}});
     let mut grown = claim.clone();
     grown["resources"]["requests"]["storage"] = "2Gi".into();
@@ -180,7 +181,7 @@ fn pv_and_pvc_are_validated() {
         (&grown, "Pending", false),
         (&grown, "Bound", true),
     ] {
-        let errors = kind.strategy.validate_update(&bound(new, phase), &bound(&claim, phase));
+        let errors = kind.rules.validate_update(&bound(new, phase), &bound(&claim, phase));
         assert_eq!(errors.is_empty(), is_valid, "{new} {phase} {errors:?}");
     }
     // A PVC that was stored with `dataSource` but without `dataSourceRef`.
@@ -188,8 +189,8 @@ fn pv_and_pvc_are_validated() {
     old["spec"]["dataSource"] = json!({"kind": "PersistentVolumeClaim", "name": "a"});
     let mut new = old.clone();
     new["spec"]["volumeName"] = "v".into();
-    kind.strategy.prepare_update(&mut new, &old);
-    let errors = kind.strategy.validate_update(&new, &old);
+    kind.rules.prepare_update(&mut new, &old);
+    let errors = kind.rules.validate_update(&new, &old);
     assert!(errors.is_empty(), "{errors:?}");
 }
 

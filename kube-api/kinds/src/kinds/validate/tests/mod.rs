@@ -1,3 +1,4 @@
+use kube_api_schema::Level::V1_35;
 use serde_json::{Value, json};
 
 use crate::kinds::Kinds;
@@ -12,9 +13,9 @@ mod writes;
 
 /// Returns an object's validation errors after defaulting. Metadata is not validated.
 fn validation_errors(group: &str, plural: &str, mut object: Value) -> Vec<String> {
-    let kind = Kinds::builtin().find(group, "v1", plural).unwrap();
+    let kind = Kinds::at(V1_35).find(group, "v1", plural).unwrap();
     kind.default(&mut object);
-    kind.strategy.validate(&object).iter().map(ToString::to_string).collect()
+    kind.rules.validate(&object).iter().map(ToString::to_string).collect()
 }
 
 fn pod_errors(spec: Value) -> Vec<String> {
@@ -70,12 +71,12 @@ fn pod_errors_match_upstream() {
 
 #[test]
 fn pod_update_allows_only_mutable_fields() {
-    let kind = Kinds::builtin().find("", "v1", "pods").unwrap();
+    let kind = Kinds::at(V1_35).find("", "v1", "pods").unwrap();
     let old = json!({"spec": {"containers": [{"name": "a", "image": "x"}]}});
     let changed = |edit: fn(&mut Value)| {
         let mut new = old.clone();
         edit(&mut new["spec"]);
-        kind.strategy.validate_update(&new, &old).iter().map(ToString::to_string).collect::<Vec<_>>()
+        kind.rules.validate_update(&new, &old).iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     assert!(changed(|spec| spec["containers"][0]["image"] = "y".into()).is_empty());
     assert!(changed(|spec| spec["tolerations"] = json!([{"operator": "Exists"}])).is_empty());
@@ -119,8 +120,8 @@ fn deployment_errors_match_upstream() {
         with(stuck),
         ["spec.strategy.rollingUpdate.maxUnavailable: Invalid value: 0: may not be 0 when `maxSurge` is 0"]
     );
-    let kind = Kinds::builtin().find("apps", "v1", "deployments").unwrap();
-    let errors = kind.strategy.validate_update(
+    let kind = Kinds::at(V1_35).find("apps", "v1", "deployments").unwrap();
+    let errors = kind.rules.validate_update(
         &json!({"spec": {"selector": {"matchLabels": {"a": "c"}}}}),
         &json!({"spec": {"selector": {"matchLabels": {"a": "b"}}}}),
     );
@@ -323,9 +324,9 @@ fn resource_quota_errors_match_upstream() {
         first_error("", "resourcequotas", scoped("Terminating", "In", json!(["a"])))
             .contains("must be 'Exists' when scope")
     );
-    let kind = Kinds::builtin().find("", "v1", "resourcequotas").unwrap();
+    let kind = Kinds::at(V1_35).find("", "v1", "resourcequotas").unwrap();
     let with = |scopes: Value| json!({"spec": {"scopes": scopes}});
-    let changed = kind.strategy.validate_update(&with(json!(["Terminating"])), &with(json!([])));
+    let changed = kind.rules.validate_update(&with(json!(["Terminating"])), &with(json!([])));
     assert_eq!(changed[0].to_string(), "spec.scopes: Invalid value: [\"Terminating\"]: field is immutable");
 }
 
@@ -375,11 +376,11 @@ fn resource_claim_errors_match_upstream() {
 
 #[test]
 fn resource_claim_allocation_and_reservation_updates_are_validated() {
-    let kind = Kinds::builtin().find("resource.k8s.io", "v1", "resourceclaims").unwrap();
+    let kind = Kinds::at(V1_35).find("resource.k8s.io", "v1", "resourceclaims").unwrap();
     let claim = |status: Value| json!({"metadata": {"name": "a"}, "spec": {}, "status": status});
     let user = |uid: &str| json!({"resource": "pods", "name": "p", "uid": uid});
     let check = |new: &Value, old: &Value| {
-        let errors = kind.strategy.validate_status_update(new, old);
+        let errors = kind.rules.validate_status_update(new, old);
         errors.first().map(ToString::to_string).unwrap_or_default()
     };
     let free = claim(json!({}));
@@ -402,7 +403,7 @@ fn resource_claim_allocation_and_reservation_updates_are_validated() {
     );
     let changed = json!({"metadata": {"name": "a"}, "spec": {"devices": {"config": [{}]}}});
     assert_eq!(
-        kind.strategy.validate_update(&changed, &free)[0].to_string(),
+        kind.rules.validate_update(&changed, &free)[0].to_string(),
         "spec: Invalid value: {\"devices\":{\"config\":[{}]}}: field is immutable"
     );
 }

@@ -7,6 +7,7 @@
 //! `shows` with a substring of the table row, or a JSON pointer with the value at that location. Objects are
 //! single-line YAML.
 
+use kube_api_schema::Level::V1_35;
 use kube_api_schema::schema::FieldValidation;
 use serde_json::{Value, json};
 
@@ -48,7 +49,7 @@ fn check_outcome(
         None if field_errors.is_empty() => return Ok(()),
         None => return Err(field_errors.join(", ")),
         _ if !field_errors.is_empty() => (field_errors.join(", "), expected),
-        Some(("warns", part)) => (kind.warnings(&object).join(", "), part),
+        Some(("warns", part)) => (kind.warnings(&object, None).join(", "), part),
         Some(("shows", part)) => {
             (row(kind, &object, IncludeObject::None, jiff::Timestamp::UNIX_EPOCH).to_string(), part)
         }
@@ -66,7 +67,7 @@ fn builtin_kinds_default_validate_and_warn_on_create_and_update() {
         let mut lines = block.lines();
         let (address, base) = lines.next().unwrap().strip_prefix("kind ").unwrap().split_once(' ').unwrap();
         let names: Vec<_> = address.split('/').collect();
-        let kind = Kinds::builtin().find(names[0], names[1], names[2]).expect(address);
+        let kind = Kinds::at(V1_35).find(names[0], names[1], names[2]).expect(address);
         for line in ["create {} => ok", "update {} => ok"].into_iter().chain(lines) {
             let (request, expected) = line.split_once(" => ").expect(line);
             let (verb, patch) = request.split_once(' ').expect(line);
@@ -80,7 +81,7 @@ fn builtin_kinds_default_validate_and_warn_on_create_and_update() {
 #[test]
 fn hpa_round_trips_through_v1_without_loss() {
     let [first, second] =
-        ["v1", "v2"].map(|v| Kinds::builtin().find("autoscaling", v, "horizontalpodautoscalers").unwrap());
+        ["v1", "v2"].map(|v| Kinds::at(V1_35).find("autoscaling", v, "horizontalpodautoscalers").unwrap());
     let base = "{spec: {behavior: {}, metrics: [\
         {type: Object, object: {describedObject: {kind: K, name: a}, metric: {name: m}, target: {type: Value, value: 1}}}, \
         {type: External, external: {metric: {name: m, selector: {}}, target: {type: AverageValue, averageValue: 2}}}]}, \

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use kube_api_http::config::Config;
 use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::error::Error;
-use kube_api_schema::selector::FieldSelector;
+use kube_api_values::selector::FieldSelector;
 use kube_store::{
     LeaseRequest, LeaseResponse, MemoryStore, RangeRequest, RangeResponse, Result, Revision, Store, StoreExt,
     StoreStatus, TxnRequest, TxnResponse, WatchProgress, WatchRequest, WatchStream,
@@ -86,7 +86,8 @@ async fn churn(store: &ObservedStore, rng: &mut fastrand::Rng, changes: usize) -
 async fn start_cache(store: &Arc<ObservedStore>, watch_ring_bytes: usize) -> WatchCache {
     store.put("/other", "").await.unwrap();
 
-    let config = Config { watch_ring_bytes, ..Config::default() };
+    // With packing, changes beyond the history are replayed instead.
+    let config = Config { watch_ring_bytes, pack_objects: false, ..Config::default() };
     let cache = WatchCache::start(
         on_node(0).kind,
         "/x/".into(),

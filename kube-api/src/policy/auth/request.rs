@@ -1,27 +1,30 @@
-//! Authorization requests, verdicts and rule lists.
+//! Authorization requests, decisions and rule lists.
 
 use std::sync::Arc;
 
 use kube_api_http::request::{RequestInfo, Verb};
 use kube_api_http::user::User;
-use kube_api_schema::selector::FieldSelector;
+use kube_api_schema::error::{Error, Target};
+use kube_api_values::selector::FieldSelector;
 
-use super::{Attributes, Decision, PolicyRule};
+use super::PolicyRule;
 
-/// An authorization request: the request's attributes, and the field selector that some authorizers inspect.
+/// The request that an authorizer decides on, like upstream's `authorizer.Request`.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
-pub struct AuthorizationRequest {
-    /// The user, verb, and resource or path of the request.
-    pub attributes: Attributes,
+pub struct Request {
+    /// The user who makes the request.
+    pub user: User,
+    /// The request's verb, and its resource or path.
+    pub info: RequestInfo,
     /// The field selector of a list or watch.
     pub fields: FieldSelector,
 }
 
-impl AuthorizationRequest {
+impl Request {
     /// Creates an authorization request without a field selector.
-    pub fn new(attributes: Attributes) -> Self {
-        Self { attributes, fields: FieldSelector::default() }
+    pub fn new(user: User, info: RequestInfo) -> Self {
+        Self { user, info, fields: FieldSelector::default() }
     }
 
     /// Creates an authorization request for `verb` on a resource, given as group, resource and subresource.
@@ -37,13 +40,43 @@ impl AuthorizationRequest {
             name: name.to_owned(),
             ..empty_request_info(parse_verb(verb))
         };
-        Self::new(Attributes { user: user.clone(), info })
+        Self::new(user.clone(), info)
     }
 
     /// Creates an authorization request for a non-resource path. `verb` is a lower-case HTTP method.
     pub fn of_path(user: &User, verb: &str, path: &str) -> Self {
         let info = RequestInfo { path: path.to_owned(), ..empty_request_info(Verb::Http(verb.to_owned())) };
-        Self::new(Attributes { user: user.clone(), info })
+        Self::new(user.clone(), info)
+    }
+
+    /// Builds the `Forbidden` error for a denied request, with upstream's message.
+    pub(crate) fn forbidden_error(&self, reason: &str) -> Error {
+        let Self { user, info, .. } = self;
+        if !info.is_resource {
+            let user = user.name.clone();
+            let verb = info.verb.as_str().to_owned();
+            let path = info.path.clone();
+            return Error::ForbiddenPath { user, verb, path };
+        }
+        let resource = match info.subresource.as_str() {
+            "" => info.resource.clone(),
+            sub => format!("{}/{sub}", info.resource),
+        };
+        let scope = match info.namespace.as_str() {
+            "" => "at the cluster scope".to_owned(),
+            namespace => format!("in the namespace {namespace:?}"),
+        };
+        let mut detail = format!(
+            "User {:?} cannot {} resource {resource:?} in API group {:?} {scope}",
+            user.name,
+            info.verb.as_str(),
+            info.group
+        );
+        if !reason.is_empty() {
+            detail.push_str(": ");
+            detail.push_str(reason);
+        }
+        Error::forbidden(Target::new(&info.group, &info.resource, &info.name), detail)
     }
 }
 
@@ -77,10 +110,10 @@ fn parse_verb(verb: &str) -> Verb {
     }
 }
 
-/// An authorizer's decision, with a human-readable reason that may be empty.
+/// An authorizer's decision, with a human-readable reason that may be empty. The audit log records it, and a client
+/// that is refused sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum AuthorizationResult {
+pub enum Decision {
     /// The request is allowed.
     Allow(Arc<str>),
     /// The request is denied, and later authorizers are not consulted.
@@ -89,7 +122,7 @@ pub enum AuthorizationResult {
     NoOpinion(Arc<str>),
 }
 
-impl AuthorizationResult {
+impl Decision {
     /// Whether the request is allowed.
     pub fn is_allowed(&self) -> bool {
         matches!(self, Self::Allow(_))
@@ -99,28 +132,6 @@ impl AuthorizationResult {
     pub fn reason(&self) -> &str {
         match self {
             Self::Allow(reason) | Self::Deny(reason) | Self::NoOpinion(reason) => reason,
-        }
-    }
-}
-
-impl From<Decision> for AuthorizationResult {
-    fn from(decision: Decision) -> Self {
-        match decision {
-            Decision::Allow => Self::Allow(Arc::default()),
-            Decision::NoOpinion(reason) => Self::NoOpinion(reason.into()),
-        }
-    }
-}
-
-/// Converts `Deny` to `NoOpinion`, because a `Decision` cannot express an explicit denial. Code that combines
-/// authorizers must use `Verdict`.
-impl From<AuthorizationResult> for Decision {
-    fn from(verdict: AuthorizationResult) -> Self {
-        match verdict {
-            AuthorizationResult::Allow(_) => Self::Allow,
-            AuthorizationResult::Deny(reason) | AuthorizationResult::NoOpinion(reason) => {
-                Self::NoOpinion(reason.as_ref().to_owned())
-            }
         }
     }
 }

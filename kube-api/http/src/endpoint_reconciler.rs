@@ -1,5 +1,7 @@
+//! The choice of how API servers list themselves as endpoints.
+
 /// Selects how the endpoints of the `kubernetes` Service are maintained, like upstream's
-/// `--endpoint-reconciler-type` flag. A server whose [`advertise_address`](crate::Config::advertise_address)
+/// `--endpoint-reconciler-type` flag. A server whose [`advertise_address`](crate::config::Config::advertise_address)
 /// is a loopback address is never listed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]

@@ -1,0 +1,8 @@
+//! Not an API: items for the crates that are released together with this one.
+
+pub use crate::net::egress::selector::EgressType;
+pub use crate::net::outbound::ClientRequestRecorder;
+pub use crate::net::serve::process_metrics::write_process_metrics;
+pub use crate::policy::admission::quota::QuotaLedger;
+pub use crate::policy::audit::log::VersionedLogDefaults;
+pub use crate::server::BuilderExt;
