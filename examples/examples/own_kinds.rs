@@ -6,14 +6,40 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use kube::api::{ApiResource, DynamicObject, GroupVersionKind, PostParams};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams};
 use kube::runtime::wait::await_condition;
 use kube::{Api, Client};
+use kube_api::field::FieldError;
 use kube_api::kinds::{Kind, Kinds};
 use kube_api::kube_store::MemoryStore;
 use kube_api::serde_json::{Value, from_value, json};
 use kube_api::{ApiServer, User};
+use serde::Deserialize;
 
+/// Any type that serde can decode will do, such as one that derives kube-rs's `CustomResource`.
+#[derive(Deserialize)]
+struct Bucket {
+    spec: BucketSpec,
+}
+
+#[derive(Deserialize)]
+struct BucketSpec {
+    replicas: u8,
+}
+
+/// The rules that the schema does not state. `old` is the stored bucket in an update.
+fn validate(new: &Bucket, old: Option<&Bucket>) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    if new.spec.replicas.is_multiple_of(2) {
+        errors.push(FieldError::invalid("spec.replicas", new.spec.replicas, "must be odd"));
+    }
+    if old.is_some_and(|old| new.spec.replicas < old.spec.replicas) {
+        errors.push(FieldError::forbidden("spec.replicas", "cannot be lowered"));
+    }
+    errors
+}
+
+/// With kube-rs's derive macro, this is `Bucket::crd()`.
 fn bucket_crd() -> Value {
     let spec = json!({"type": "object", "properties": {"replicas": {"type": "integer", "minimum": 1, "default": 3}}});
     let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
@@ -34,8 +60,8 @@ fn bucket(name: &str, spec: &Value) -> Result<DynamicObject, Box<dyn Error>> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let kinds = Kinds::new(Kind::from_crd(&bucket_crd())?.into_iter().map(Arc::new));
-    let server = ApiServer::builder(Arc::new(MemoryStore::new())).kinds(Arc::new(kinds)).build().await?;
+    let kind = Kind::of::<Bucket>(&bucket_crd())?.with_validation(validate);
+    let server = ApiServer::builder(Arc::new(MemoryStore::new())).kinds(Kinds::new([kind])).build().await?;
     let client = Client::new(server.as_user(User::admin()), "default");
 
     for group in client.list_api_groups().await?.groups {
@@ -49,9 +75,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let watched = await_condition(buckets.clone(), "photos", exists).await?.ok_or("the bucket is gone")?;
     println!("photos has the spec {}", watched.data["spec"]);
 
-    match buckets.create(&PostParams::default(), &bucket("empty", &json!({"replicas": 0}))?).await {
-        Err(kube::Error::Api(status)) => println!("refused with {}: {}", status.code, status.message),
-        other => return Err(format!("an invalid bucket was not refused: {other:?}").into()),
+    // The schema refuses the first, the type the second, and `validate` the others.
+    for replicas in [0, 301, 4, 1] {
+        let patch = Patch::Merge(json!({"spec": {"replicas": replicas}}));
+        match buckets.patch("photos", &PatchParams::default(), &patch).await {
+            Err(kube::Error::Api(status)) => println!("refused with {}: {}", status.code, status.message),
+            other => return Err(format!("an invalid bucket was not refused: {other:?}").into()),
+        }
     }
     Ok(())
 }
