@@ -258,7 +258,11 @@ async fn device_plugin_registers_through_plugin_watcher() {
     let devices = Arc::new(DeviceManager::open(dir.path()));
     let plugin = FakeDevicePlugin::new(&["a", "b"]);
     let _serving = plugin.run(&devices, dir.path()).await;
-    let devices = Arc::new(DeviceManager::open(dir.path()));
+
+    // The first manager may still be writing its checkpoint, so this one gets another directory.
+    let root = dir.path().join("other");
+    std::fs::create_dir_all(root.join("device-plugins")).unwrap();
+    let devices = Arc::new(DeviceManager::open(&root));
     let mut plugin_info = DiscoveredPlugin {
         name: RESOURCE.into(),
         endpoint: dir.path().join("device-plugins/gpu.sock"),
