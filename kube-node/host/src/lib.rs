@@ -1,37 +1,19 @@
-//! Internal crate: use `kube-node` instead.
-//! Linux host utilities shared by the kubelet and the embedded runtime: cgroups, durable files, kernel
-//! feature detection and `resolv.conf`.
+//! Internal crate, without a stable API: what the kubelet and the embedded runtime need of a Linux host.
 //!
-//! The only public module is [`oci`], the OCI runtime configuration, which `kube-node` re-exports as `shim::oci`.
+//! It has cgroups, durable files, directories that a container can write to, kernel feature detection,
+//! `resolv.conf` and the OCI runtime configuration. It knows nothing of pods.
+#![expect(missing_docs, reason = "internal")]
 
-pub mod oci;
-
-// Internal module for `kube-node` and `kube-node-runtime`, which are released together with this crate. Not a
-// public API.
-#[doc(hidden)]
 pub mod cgroup;
 #[cfg(target_os = "linux")]
-#[doc(hidden)]
 pub mod daemon;
-#[doc(hidden)]
 pub mod files;
-#[doc(hidden)]
 pub mod kernel;
-#[doc(hidden)]
 pub mod mount_table;
-#[doc(hidden)]
+pub mod oci;
 pub mod private;
-#[doc(hidden)]
 pub mod resolv;
-#[doc(hidden)]
 pub mod safe_dir;
-#[doc(hidden)]
 pub mod sys;
-#[doc(hidden)]
 pub mod usage;
-#[doc(hidden)]
 pub mod user_namespace;
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct ReadmeDoctests;

@@ -1,12 +1,9 @@
 //! The subset of the OCI runtime spec (version 1.0.2) that the shim reads. Fields keep the spec's names, so a
 //! bundle's `config.json` is valid for any OCI runtime.
 //!
-//! Features without a field here are unsupported, so the shim never silently ignores part of a spec. The shim
-//! also reads three settings that have no field: `linux.seccomp`, `process.apparmorProfile`, and the
-//! `createContainer` and `startContainer` entries of `hooks`. The mount type `image` and the mount option
-//! `copyup` are extensions, and the user namespace belongs to the shim.
+//! Features without a field here are unsupported, so the shim never silently ignores part of a spec. The mount
+//! type `image` and the mount option `copyup` are extensions, and the user namespace belongs to the shim.
 
-mod apparmor;
 mod hooks;
 mod seccomp;
 
@@ -15,21 +12,14 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
-pub use apparmor::AppArmorProfileName;
-#[doc(hidden)]
 pub use hooks::{Hook, Hooks};
-#[doc(hidden)]
 pub use seccomp::{Seccomp, SeccompAction, SeccompArg, SeccompOperator, Syscall};
 
 /// The mount type for image layers. The `lowerdir` option lists the layers, and the source is a path inside them.
-#[doc(hidden)]
 pub const IMAGE_MOUNT_TYPE: &str = "image";
 /// A bind mount option: the source is first created as a copy of the root file system's content at the destination.
-#[doc(hidden)]
 pub const COPY_UP: &str = "copyup";
 /// A bind mount option: the mount is idmapped with the pod's user namespace.
-#[doc(hidden)]
 pub const ID_MAP: &str = "idmap";
 
 /// A container's OCI runtime configuration (`config.json`).
@@ -46,6 +36,9 @@ pub struct Spec {
     pub mounts: Vec<Mount>,
     /// The Linux-specific configuration.
     pub linux: Linux,
+    /// The programs that run at points of the container's lifecycle.
+    #[serde(default, skip_serializing_if = "Hooks::is_empty")]
+    pub hooks: Hooks,
 }
 
 /// The configuration of a process in a container.
@@ -69,6 +62,9 @@ pub struct Process {
     /// The OOM score adjustment, from -1000 to 1000. A value that the kernel rejects is replaced by the
     /// nearest accepted value.
     pub oom_score_adj: i32,
+    /// The name of the process's AppArmor profile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub apparmor_profile: Option<String>,
 }
 
 /// The numeric user and group IDs of a process.
@@ -142,6 +138,9 @@ pub struct Linux {
     /// Defaults to private.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rootfs_propagation: Option<Propagation>,
+    /// The seccomp filter of all processes in the container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seccomp: Option<Seccomp>,
 }
 
 /// A mount propagation mode.

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use kube_node_host::mount_table;
-use kube_node_host::oci::{AppArmorProfileName, Seccomp, Spec};
+use kube_node_host::oci::Spec;
 use kube_node_host::private::{create_private_dir, replace_unsynced};
 use kube_node_host::user_namespace::UserNamespace;
 use kube_node_seam::{
@@ -49,14 +49,15 @@ impl EmbeddedRuntimeInner {
             shm: self.shm_source(&sandbox.record),
             storage: mount_inputs(record, &sandbox.record, &dir),
         };
-        let (mut spec, hooks) = spec::build_with_edits(&inputs, cdi_edits).map_err(failed)?;
+        let mut spec = spec::build_with_edits(&inputs, cdi_edits).map_err(failed)?;
         if let Some(namespace) = UserNamespace::current() {
             unprivileged::adapt(&mut spec, namespace).map_err(failed)?;
         }
-        let filter = spec::seccomp_filter(&spec, security).map_err(failed)?;
+        spec.linux.seccomp = spec::seccomp_filter(&spec, security).map_err(failed)?;
         let profile =
             apparmor::select_profile(security, self.apparmor && sandbox.record.apparmor_and_volumes);
-        let profile = AppArmorProfileName(profile.map_err(failed)?);
+        spec.process.apparmor_profile = profile.map_err(failed)?;
+
         let write = || {
             for name in ["rootfs", "upper", "work"] {
                 create_private_dir(&dir.join(name))?;
@@ -64,9 +65,7 @@ impl EmbeddedRuntimeInner {
             // The overlayfs `upper` directory becomes the container's root, which all container users must be
             // able to traverse. Its private parent keeps host users out.
             fs::set_permissions(dir.join("upper"), fs::Permissions::from_mode(0o755))?;
-            let config = profile
-                .add_to_config(hooks.add_to_config(Seccomp::serialize_config(&spec, filter.as_ref())?)?)?;
-            replace_unsynced(&dir.join("config.json"), &config)
+            replace_unsynced(&dir.join("config.json"), &serde_json::to_vec(&spec)?)
         };
         write().map_err(Error::io(format!("create container {}", record.id)))
     }

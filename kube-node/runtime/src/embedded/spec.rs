@@ -52,16 +52,13 @@ impl OciSpecInputs<'_> {
     }
 }
 
-/// Builds the OCI runtime spec with the edits of CDI devices, and returns their hooks separately. An error is a
-/// user-facing message about a config that cannot be satisfied.
-pub(super) fn build_with_edits(
-    inputs: &OciSpecInputs<'_>,
-    edits: ContainerEdits,
-) -> Result<(Spec, Hooks), String> {
+/// Builds the OCI runtime spec with the edits of CDI devices. An error is a user-facing message about
+/// a config that cannot be satisfied.
+pub(super) fn build_with_edits(inputs: &OciSpecInputs<'_>, edits: ContainerEdits) -> Result<Spec, String> {
     let mut spec = build(inputs)?;
-    let hooks = cdi::inject(&mut spec, edits)?;
+    cdi::inject(&mut spec, edits)?;
     add_default_home(&mut spec.process.env, &inputs.identity.home);
-    Ok((spec, hooks))
+    Ok(spec)
 }
 
 /// Appends `HOME` if it is missing or empty. runc does so after all edits, so that it is the last variable.
@@ -81,6 +78,7 @@ fn build(inputs: &OciSpecInputs<'_>) -> Result<Spec, String> {
         root: Root { path: "rootfs".into(), readonly: security.readonly_rootfs },
         mounts: mounts::mounts(inputs),
         linux: linux(inputs)?,
+        hooks: Hooks::default(),
     })
 }
 
@@ -124,6 +122,7 @@ fn process(inputs: &OciSpecInputs<'_>) -> Result<Process, String> {
         },
         no_new_privileges: security.no_new_privs,
         oom_score_adj: config.linux.resources.oom_score_adj.unwrap_or(0),
+        apparmor_profile: None,
     })
 }
 
@@ -190,6 +189,7 @@ fn linux(inputs: &OciSpecInputs<'_>) -> Result<Linux, String> {
         resources: oci::Resources { devices: device_rules, ..limits(&inputs.config.linux.resources) },
         devices,
         rootfs_propagation: shared.then_some(Propagation::Shared),
+        seccomp: None,
     })
 }
 

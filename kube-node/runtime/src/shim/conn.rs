@@ -5,7 +5,6 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 
 use super::descriptor;
-use super::forward::PortForward;
 use super::protocol::{self, Frame, FrameKind, HEADER_LEN};
 
 /// The backpressure threshold: with this many bytes queued for a peer, the shim stops reading data for it.
@@ -22,8 +21,6 @@ pub(super) enum ShimConnectionKind {
     Subscriber,
     /// The connection carries the stdio streams of the given task.
     Streams(u64),
-    /// The connection carries a port-forwarded TCP connection.
-    Forward(Box<PortForward>),
 }
 
 #[derive(Debug)]

@@ -1,8 +1,6 @@
 //! The shim: a small per-pod supervisor process that owns the pod's namespaces and containers and survives
 //! kubelet restarts.
 //!
-//! Requires the `embedded` feature when used through `kube-node`.
-//!
 //! Creating a container requires `fork`, which is unsafe in a multithreaded process: a lock held by another
 //! thread stays locked in the child forever. The kubelet therefore never forks. It re-executes itself as
 //! a fork server, which forks one shim per pod. [`maybe_run`], called first in `main`, detects that from
@@ -46,10 +44,8 @@ mod container;
 mod descriptor;
 mod entry;
 mod fork_server;
-mod forward;
 mod launcher;
 mod log;
-#[doc(hidden)]
 pub mod node;
 mod pause;
 pub(crate) mod processes;
@@ -62,9 +58,7 @@ mod task;
 mod users;
 
 pub use client::{ShimClient, ShimStream, ShimWriter};
-#[doc(hidden)]
-pub use entry::maybe_run_with;
-pub use entry::{PROGRAM_NAME, maybe_run};
+pub use entry::{PROGRAM_NAME, maybe_run, maybe_run_with};
 pub use kube_node_host::oci;
 pub use launcher::start;
 pub(crate) use launcher::{CURRENT_EXE, ShimLauncher};

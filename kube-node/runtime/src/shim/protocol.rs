@@ -222,7 +222,8 @@ pub enum Request {
         /// The stdio streams to attach to.
         streams: Streams,
     },
-    /// Connects to a port on the pod's loopback. The connection then carries the forwarded data.
+    /// Connects to a port on the pod's loopback. The connection then carries the forwarded data. Only shims
+    /// before 0.1.3, which lack [`Connect`](Self::Connect), serve it.
     Forward {
         /// The TCP port in the pod.
         port: u16,

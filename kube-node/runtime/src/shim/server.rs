@@ -36,7 +36,6 @@ const RELEASE_DELAY: Duration = Duration::from_secs(1);
 enum PollToken {
     Listener,
     Conn(u64),
-    Forward(u64),
     Exit,
     Stdin(u64),
     Output(u64, LogStream),
@@ -120,7 +119,6 @@ impl ShimServer {
         match token {
             PollToken::Listener => self.accept(),
             PollToken::Conn(id) => self.on_conn(id, flags),
-            PollToken::Forward(id) => self.on_forward(id),
             PollToken::Exit => {}
             PollToken::Stdin(id) => {
                 if let Some(task) = self.tasks.get_mut(&id) {
@@ -169,17 +167,10 @@ impl ShimServer {
             }
             return;
         }
-        let (Some(frame), Some(conn)) = (Frame::decode(kind, payload), self.conns.get_mut(&id)) else {
-            return;
-        };
-        match (&mut conn.role, frame) {
-            (ShimConnectionKind::Forward(forward), Frame::Data(data)) => forward.push(&data),
-            (ShimConnectionKind::Forward(forward), Frame::DataEof) => forward.shutdown_write(),
-            (ShimConnectionKind::Streams(task), frame) => {
-                let task = *task;
-                self.on_stream_frame(task, id, frame);
-            }
-            _ => {}
+        if let Some(frame) = Frame::decode(kind, payload)
+            && let Some(&ShimConnectionKind::Streams(task)) = self.conns.get(&id).map(|conn| &conn.role)
+        {
+            self.on_stream_frame(task, id, frame);
         }
     }
 
@@ -221,23 +212,6 @@ impl ShimServer {
             if let Some(conn) = self.conns.get_mut(conn) {
                 conn.send_bytes(&encode(kind, &data));
             }
-        }
-    }
-
-    fn on_forward(&mut self, id: u64) {
-        let Some(conn) = self.conns.get_mut(&id) else { return };
-        let ShimConnectionKind::Forward(forward) = &mut conn.role else { return };
-        forward.flush();
-        if forward.pod_eof {
-            return;
-        }
-        match forward.read() {
-            Some(data) if data.is_empty() => {
-                forward.pod_eof = true;
-                conn.send(&Frame::DataEof);
-            }
-            Some(data) => conn.send(&Frame::Data(data)),
-            None => {}
         }
     }
 

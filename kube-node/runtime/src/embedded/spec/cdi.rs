@@ -6,9 +6,9 @@ use kube_node_host::oci::{DeviceKind, Hooks, Spec, User};
 use super::devices;
 use crate::cdi::{CdiHook, CdiMount, ContainerEdits, DeviceNode};
 
-/// Applies CDI container edits to the spec, as other runtimes do, and returns the hooks separately. The edits
-/// override the container's own settings.
-pub(super) fn inject(spec: &mut Spec, edits: ContainerEdits) -> Result<Hooks, String> {
+/// Applies CDI container edits to the spec, as other runtimes do. The edits override
+/// the container's own settings.
+pub(super) fn inject(spec: &mut Spec, edits: ContainerEdits) -> Result<(), String> {
     for entry in edits.env {
         let Some((name, _)) = entry.split_once('=').filter(|(name, _)| !name.is_empty()) else {
             return Err(format!("CDI: invalid environment variable {entry:?}"));
@@ -37,7 +37,8 @@ pub(super) fn inject(spec: &mut Spec, edits: ContainerEdits) -> Result<Hooks, St
             groups.push(group);
         }
     }
-    hooks(edits.hooks)
+    spec.hooks = hooks(edits.hooks)?;
+    Ok(())
 }
 
 fn node(requested: &DeviceNode, user: &User) -> Result<oci::Device, String> {

@@ -60,7 +60,7 @@ fn default_home_follows_cdi_variables() {
         let envs = Vec::from_iter(home.map(|home| ("HOME".to_owned(), home.to_owned())));
         let config = ContainerConfig { envs, ..ContainerConfig::default() };
         let edits: ContainerEdits = serde_json::from_str(r#"{"env": ["GPU=0"]}"#).unwrap();
-        let (spec, _) = build_with_edits(&inputs(&config, &image, &identity), edits).unwrap();
+        let spec = build_with_edits(&inputs(&config, &image, &identity), edits).unwrap();
         assert_eq!(spec.process.env[2..], expected, "{home:?}");
     }
 }
@@ -127,12 +127,7 @@ fn seccomp_profile_applies_unless_container_is_privileged() {
     let security = &mut config.linux.security;
     assert_eq!(seccomp_filter(&spec, security), Ok(None));
     security.seccomp = SecurityProfile::RuntimeDefault;
-    let found = seccomp_filter(&spec, security).unwrap();
-    let json = Seccomp::serialize_config(&spec, found.as_ref()).unwrap();
-    assert_eq!(
-        (serde_json::from_slice::<Spec>(&json).unwrap(), Seccomp::from_config(&json).unwrap()),
-        (spec.clone(), found)
-    );
+    assert!(seccomp_filter(&spec, security).unwrap().is_some());
     security.seccomp = SecurityProfile::Localhost("/no/such.json".into());
     assert!(seccomp_filter(&spec, security).unwrap_err().contains("/no/such.json"));
     security.privileged = true;
@@ -195,4 +190,23 @@ fn privileged_container_shares_host_cgroup_namespace_on_v2() {
         let mount = mounts(&inputs).into_iter().find(|it| it.destination == Path::new("/sys/fs/cgroup"));
         assert_eq!(mount.unwrap().kind, mount_type);
     }
+}
+
+/// Shims of earlier releases read `config.json`, so its keys must not change.
+#[test]
+fn config_json_has_confinement_only_if_set() {
+    let config = ContainerConfig { command: vec!["x".into()], ..ContainerConfig::default() };
+    let mut spec =
+        build(&inputs(&config, &ImageConfig::default(), &ResolvedContainerUser::default())).unwrap();
+    let plain = serde_json::to_value(&spec).unwrap();
+    for pointer in ["/hooks", "/process/apparmorProfile", "/linux/seccomp"] {
+        assert_eq!(plain.pointer(pointer), None, "{pointer}");
+    }
+
+    spec.process.apparmor_profile = Some("mine".into());
+    spec.linux.seccomp = seccomp::filter(&SecurityProfile::RuntimeDefault, &[]).unwrap();
+    let confined = serde_json::to_value(&spec).unwrap();
+    assert_eq!(confined["process"]["apparmorProfile"], "mine");
+    assert_eq!(confined["linux"]["seccomp"]["defaultAction"], "SCMP_ACT_ERRNO");
+    assert_eq!(serde_json::from_value::<Spec>(confined).unwrap(), spec);
 }

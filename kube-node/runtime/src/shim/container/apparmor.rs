@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::Write;
 
-use kube_node_host::oci::AppArmorProfileName;
+use kube_node_host::oci::Process;
 
 use super::{ErrorContext, Result};
 
@@ -13,8 +13,8 @@ use super::{ErrorContext, Result};
 pub(super) struct PendingAppArmorTransition<'a>(Option<(File, &'a str)>);
 
 impl<'a> PendingAppArmorTransition<'a> {
-    pub(super) fn prepare(profile: &'a AppArmorProfileName) -> Result<Self> {
-        let Some(name) = &profile.0 else { return Ok(Self(None)) };
+    pub(super) fn prepare(process: &'a Process) -> Result<Self> {
+        let Some(name) = &process.apparmor_profile else { return Ok(Self(None)) };
         let file = File::options().write(true).open("/proc/thread-self/attr/apparmor/exec");
         Ok(Self(Some((file.during(|| "open the AppArmor attribute".into())?, name))))
     }

@@ -48,7 +48,7 @@ pub(in crate::shim) fn exec(
             let joined = hierarchies.add_process_beside(target.cgroup, getpid(), target.init_pid);
             joined.during(|| format!("join cgroup {}", target.cgroup))?;
             reset_inherited_state(target.cgroup, process)?;
-            apparmor::PendingAppArmorTransition::prepare(&program.apparmor)?.apply()?;
+            apparmor::PendingAppArmorTransition::prepare(process)?.apply()?;
             join_namespaces(target.init)?;
             let terminal = process.terminal.then(open_terminal).transpose()?;
             child_stdio.install(channel, process, target.users, terminal)?;
@@ -68,14 +68,13 @@ pub(in crate::shim) fn exec(
 
 /// Returns the container's process spec with the exec request's arguments.
 fn exec_program(bundle: &Path, request: &StartExec) -> Result<ContainerProcess> {
-    let (_, ContainerProcess { mut process, filter, apparmor }) = read_bundle(bundle)?;
+    let (_, ContainerProcess { mut process, filter }) = read_bundle(bundle)?;
     if request.tty && !process.env.iter().any(|entry| entry.starts_with("TERM=")) {
         process.env.push("TERM=xterm".to_owned());
     }
     Ok(ContainerProcess {
         process: Process { args: request.args.clone(), terminal: request.tty, ..process },
         filter,
-        apparmor,
     })
 }
 

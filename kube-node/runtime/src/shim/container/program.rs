@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use kube_node_host::oci::{AppArmorProfileName, Process};
+use kube_node_host::oci::Process;
 use rustix::io::Errno;
 use rustix::process::{chdir, getcwd};
 use rustix::thread::CapabilitySet;
@@ -17,12 +17,11 @@ use super::{ErrorContext, Result, credentials, error_message};
 use crate::shim::seccomp::SeccompFilter;
 use crate::shim::sys;
 
-/// A process to execute, with its seccomp filter and AppArmor profile.
+/// A process to execute, with its seccomp filter.
 #[derive(Debug)]
 pub(super) struct ContainerProcess {
     pub(super) process: Process,
     pub(super) filter: Option<SeccompFilter>,
-    pub(super) apparmor: AppArmorProfileName,
 }
 
 impl ContainerProcess {

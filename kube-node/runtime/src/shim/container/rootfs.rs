@@ -6,7 +6,7 @@ use std::path::Path;
 
 use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::oci;
-use kube_node_host::oci::{Hooks, Mount, Process, Propagation, Spec};
+use kube_node_host::oci::{Mount, Process, Propagation, Spec};
 use rustix::mount::{MountAttrFlags, MountPropagationFlags, UnmountFlags, mount_change, unmount};
 use rustix::process::{Pid, chdir, fchdir, getpid, pivot_root};
 use rustix::thread::CapabilitySet;
@@ -31,7 +31,6 @@ pub(super) struct RootfsConfig<'a> {
     pub(super) rootfs: &'a Path,
     pub(super) hierarchies: &'a CgroupHierarchies,
     pub(super) users: Option<&'a UserNamespace>,
-    pub(super) hooks: &'a Hooks,
     pub(super) node: &'a hooks::NodeNamespaces,
     /// The container's ID and bundle directory, which are passed to its hooks.
     pub(super) id: &'a str,
@@ -69,11 +68,11 @@ pub(super) fn enter(plan: &RootfsConfig<'_>, channel: &StartupChannel) -> Result
     masks::make_read_only(&root, &spec.linux.readonly_paths)?;
     masks::mask(&root, &spec.linux.masked_paths)?;
     act_as(|_| 0)?;
-    if !plan.hooks.create_runtime.is_empty() {
+    if !plan.spec.hooks.create_runtime.is_empty() {
         channel.send(&StartupMessage::Created).during(|| "request the createRuntime hooks".into())?;
         channel.receive_outcome()?;
     }
-    hooks::run(&plan.hooks.create_container, &plan.oci_state("creating", getpid()))?;
+    hooks::run(&plan.spec.hooks.create_container, &plan.oci_state("creating", getpid()))?;
     switch_root(&root, spec).during(|| "change the root".into())?;
     Ok(terminal)
 }

@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use kube_node_host::cgroup::CgroupHierarchies;
-use kube_node_host::oci::{AppArmorProfileName, Hooks, NamespaceKind, Process, Seccomp, Spec};
+use kube_node_host::oci::{NamespaceKind, Process, Spec};
 use rustix::fs::Mode;
 use rustix::process::{getpid, umask};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -34,7 +34,6 @@ pub(in crate::shim) fn start(
 ) -> Result<LaunchedProcess> {
     let (spec, program) = read_bundle(&request.bundle)?;
     let rootfs = request.bundle.join(&spec.root.path);
-    let hooks = read_hooks(&request.bundle)?;
     let plan = RootfsConfig {
         spec: &spec,
         layers: &config.layers,
@@ -42,7 +41,6 @@ pub(in crate::shim) fn start(
         rootfs: &rootfs,
         hierarchies,
         users,
-        hooks: &hooks,
         node,
         id: &request.id,
         bundle: &request.bundle,
@@ -60,41 +58,26 @@ pub(in crate::shim) fn start(
 
 /// Runs the `poststop` hooks of a container that has exited or failed to start.
 pub(in crate::shim) fn run_poststop_hooks(node: &NodeNamespaces, id: &str, bundle: &Path) {
-    let hooks = read_hooks(bundle).unwrap_or_default().poststop;
-    if !hooks.is_empty()
-        && let Ok((spec, _)) = read_bundle(bundle)
+    if let Ok(spec) = read_spec(bundle)
+        && !spec.hooks.poststop.is_empty()
     {
-        node.notify(
-            &hooks,
-            &OciState { oci_version: &spec.oci_version, id, status: "stopped", bundle, pid: None },
-        );
+        let state = OciState { oci_version: &spec.oci_version, id, status: "stopped", bundle, pid: None };
+        node.notify(&spec.hooks.poststop, &state);
     }
 }
 
-/// Reads a bundle's OCI runtime spec, and its process with the seccomp filter and AppArmor profile.
+/// Reads a bundle's OCI runtime spec, and its process with the compiled seccomp filter.
 pub(super) fn read_bundle(bundle: &Path) -> Result<(Spec, ContainerProcess)> {
-    let path = bundle.join("config.json");
-    let context = || format!("read {}", path.display());
-    let text = fs::read(&path).during(context)?;
-    let spec: Spec = serde_json::from_slice(&text).during(context)?;
-    let filter =
-        Seccomp::from_config(&text).during(context)?.as_ref().map(SeccompFilter::compile).transpose()?;
+    let spec = read_spec(bundle)?;
+    let filter = spec.linux.seccomp.as_ref().map(SeccompFilter::compile).transpose()?;
     let process = spec.process.clone();
-    Ok((
-        spec,
-        ContainerProcess {
-            process,
-            filter,
-            apparmor: AppArmorProfileName::from_config(&text).during(context)?,
-        },
-    ))
+    Ok((spec, ContainerProcess { process, filter }))
 }
 
-/// Reads the OCI hooks from a bundle.
-fn read_hooks(bundle: &Path) -> Result<Hooks> {
+fn read_spec(bundle: &Path) -> Result<Spec> {
     let path = bundle.join("config.json");
     let context = || format!("read {}", path.display());
-    Hooks::from_config(&fs::read(&path).during(context)?).during(context)
+    serde_json::from_slice(&fs::read(&path).during(context)?).during(context)
 }
 
 fn create_cgroup(hierarchies: &CgroupHierarchies, group: &str, spec: &Spec) -> Result<()> {
@@ -120,9 +103,9 @@ fn run(
             Ok(child_stdio)
         },
         |channel, child_stdio| init_container(channel, plan, program, child_stdio),
-        |pid| plan.node.run(&plan.hooks.create_runtime, &plan.oci_state("creating", pid)),
+        |pid| plan.node.run(&plan.spec.hooks.create_runtime, &plan.oci_state("creating", pid)),
     )?;
-    plan.node.notify(&plan.hooks.poststart, &plan.oci_state("running", spawned.pid));
+    plan.node.notify(&plan.spec.hooks.poststart, &plan.oci_state("running", spawned.pid));
     shim_stdio.into_launched(spawned)
 }
 
@@ -165,7 +148,7 @@ fn init_container(
         plan.spec.linux.namespaces.iter().any(|namespace| namespace.kind == NamespaceKind::Cgroup);
     namespaces.set(Namespaces::NEWCGROUP, has_cgroup_namespace);
     sys::unshare(namespaces).during(|| "make namespaces".into())?;
-    let profile = apparmor::PendingAppArmorTransition::prepare(&program.apparmor)?;
+    let profile = apparmor::PendingAppArmorTransition::prepare(process)?;
     let terminal = rootfs::enter(plan, channel)?;
     // Apply the AppArmor profile after the `createContainer` hooks, which are host binaries.
     profile.apply()?;
@@ -179,7 +162,7 @@ fn init_container(
     sys::close_all_but(channel.fd()).during(|| "close files".into())?;
     stdio::begin_session(process)?;
     program.enter_cwd_and_switch_user()?;
-    let hooks = &plan.hooks.start_container;
+    let hooks = &plan.spec.hooks.start_container;
     if hooks.is_empty() {
         return program::execute(channel, process, program.filter.as_ref());
     }

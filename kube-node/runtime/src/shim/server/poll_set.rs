@@ -45,20 +45,11 @@ impl ShimServer {
         let mut flags = PollFlags::empty();
         let congested = match &conn.role {
             ShimConnectionKind::Streams(task) => self.tasks.get(task).is_some_and(ShimProcess::is_full),
-            ShimConnectionKind::Forward(forward) => forward.is_full(),
             ShimConnectionKind::Control | ShimConnectionKind::Subscriber => false,
         };
         flags.set(PollFlags::IN, !congested);
         flags.set(PollFlags::OUT, conn.wants_write());
         add(PollToken::Conn(id), conn.fd(), flags);
-        if let ShimConnectionKind::Forward(forward) = &conn.role {
-            let mut flags = PollFlags::empty();
-            flags.set(PollFlags::IN, !forward.pod_eof && !conn.is_full());
-            flags.set(PollFlags::OUT, forward.wants_write());
-            if !flags.is_empty() {
-                add(PollToken::Forward(id), forward.fd(), flags);
-            }
-        }
     }
 
     fn watch_task<'a>(

@@ -1,6 +1,8 @@
 //! The shim's handlers for kubelet requests.
 
 use std::fs::File;
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, TcpStream};
 use std::os::fd::{AsFd, BorrowedFd};
 
 use jiff::Timestamp;
@@ -11,7 +13,6 @@ use rustix_libc_wrappers::process::SignalExt;
 use super::{ShimServer, encode_reply};
 use crate::shim::conn::ShimConnectionKind;
 use crate::shim::container::{self, ExecTarget};
-use crate::shim::forward::PortForward;
 use crate::shim::log::CriLogWriter;
 use crate::shim::protocol::{Event, Reply, Request, ShimContainerStatus, StartContainer, StartExec, Streams};
 use crate::shim::task::ShimProcess;
@@ -44,10 +45,12 @@ impl ShimServer {
             }),
             Request::Exec(request) => return self.exec(conn, &request),
             Request::Attach { id, streams } => self.attach(conn, &id, streams),
-            Request::Forward { port } => return self.forward(conn, port),
-            Request::Connect { port } => match PortForward::connect(port) {
-                Ok(forward) => return self.send_descriptor(conn, forward.fd()),
-                Err(error) => connect_failure(port, &error),
+            Request::Forward { .. } => {
+                Reply::Failed("port forwarding needs a kubelet of 0.1.3 or later".to_owned())
+            }
+            Request::Connect { port } => match connect_to_loopback(port) {
+                Ok(socket) => return self.send_descriptor(conn, socket.as_fd()),
+                Err(error) => Reply::Failed(format!("connect to port {port}: {error}")),
             },
             Request::Update { id, resources } => self.update(&id, &resources),
             Request::Subscribe => {
@@ -170,18 +173,6 @@ impl ShimServer {
         Reply::Done
     }
 
-    fn forward(&mut self, conn: u64, port: u16) {
-        match PortForward::connect(port) {
-            Ok(forward) => {
-                if let Some(conn) = self.conns.get_mut(&conn) {
-                    conn.role = ShimConnectionKind::Forward(Box::new(forward));
-                }
-                self.send_reply(conn, &Reply::Done);
-            }
-            Err(error) => self.send_reply(conn, &connect_failure(port, &error)),
-        }
-    }
-
     fn update(&self, id: &str, resources: &Resources) -> Reply {
         match self.bundles.get(id) {
             Some((_, cgroup)) => {
@@ -200,8 +191,12 @@ impl ShimServer {
     }
 }
 
-fn connect_failure(port: u16, error: &std::io::Error) -> Reply {
-    Reply::Failed(format!("connect to port {port}: {error}"))
+/// Connects to a loopback port in the pod's network namespace, trying IPv4 and then IPv6.
+fn connect_to_loopback(port: u16) -> io::Result<TcpStream> {
+    let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port))
+        .or_else(|error| TcpStream::connect((Ipv6Addr::LOCALHOST, port)).map_err(|_| error))?;
+    socket.set_nonblocking(true)?;
+    Ok(socket)
 }
 
 fn to_reply(result: Result<(), String>) -> Reply {

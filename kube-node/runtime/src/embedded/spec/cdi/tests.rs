@@ -15,16 +15,16 @@ fn spec() -> Spec {
     .unwrap()
 }
 
-fn apply_edits(edits: Value) -> Result<(Value, Hooks), String> {
+fn apply_edits(edits: Value) -> Result<Value, String> {
     let mut spec = spec();
-    let hooks = inject(&mut spec, from_value(edits).unwrap())?;
-    Ok((serde_json::to_value(spec).unwrap(), hooks))
+    inject(&mut spec, from_value(edits).unwrap())?;
+    Ok(serde_json::to_value(spec).unwrap())
 }
 
 #[test]
 fn cdi_edits_apply_env_groups_devices_and_mounts() {
     let check = |edits: Value, pointer: &str, expected: Value| {
-        let (spec, _) = apply_edits(edits.clone()).unwrap();
+        let spec = apply_edits(edits.clone()).unwrap();
         assert_eq!(spec.pointer(pointer), Some(&expected), "{edits}");
     };
     check(json!({"env": ["A=new=1"]}), "/process/env", json!(["AB=kept", "A=new=1"]));
@@ -54,12 +54,14 @@ fn cdi_edits_apply_env_groups_devices_and_mounts() {
 fn cdi_hooks_round_trip_through_oci_config_json() {
     let hook =
         |name: &str| json!({"hookName": name, "path": "/bin/hook", "args": ["hook", name], "timeout": 5});
-    let (spec, hooks) =
-        apply_edits(json!({"hooks": [hook("createContainer"), hook("startContainer")]})).unwrap();
-    assert_eq!((hooks.create_container.len(), hooks.start_container.len()), (1, 1));
-    let config = hooks.add_to_config(serde_json::to_vec(&spec).unwrap()).unwrap();
-    assert_eq!(Hooks::from_config(&config).unwrap(), hooks);
-    assert_eq!(serde_json::from_slice::<Spec>(&config).unwrap(), from_value(spec).unwrap());
+    let spec = apply_edits(json!({"hooks": [hook("createContainer"), hook("startContainer")]})).unwrap();
+
+    let written =
+        |name: &str| json!([{"path": "/bin/hook", "args": ["hook", name], "env": [], "timeout": 5}]);
+    let expected =
+        json!({"createContainer": written("createContainer"), "startContainer": written("startContainer")});
+    assert_eq!(spec["hooks"], expected);
+    assert_eq!(from_value::<Spec>(spec).unwrap().hooks.start_container.len(), 1);
 }
 
 #[test]
