@@ -1,5 +1,5 @@
-//! Attaches containers to networks through [CNI][spec] plugin binaries: it reads network configuration lists and runs their
-//! plugin chains (`ADD`, `CHECK`, `DEL`, `STATUS`, `GC`, `VERSION`).
+//! Public crate: attaches containers to networks through [CNI][spec] plugin binaries. It reads network configuration
+//! lists and runs their plugin chains (`ADD`, `CHECK`, `DEL`, `STATUS`, `GC`, `VERSION`).
 //!
 //! It follows version 1.1.0 of the specification and supports plugins of versions 0.3.0 to 1.1.0. It does not create
 //! network namespaces, and leaves configuring interfaces to the plugins.

@@ -1,5 +1,5 @@
-//! A client for the [Container Runtime Interface][cri] (CRI v1): talks to a container runtime (containerd, CRI-O) over
-//! its Unix socket.
+//! Public crate: a client for the [Container Runtime Interface][cri] (CRI v1), which talks to a container runtime
+//! (containerd, CRI-O) over its Unix socket.
 //!
 //! This crate contains no policy: it starts no pods of its own, never retries and uses no Kubernetes types.
 //!
@@ -27,8 +27,7 @@
 //! - [`Client`]: the connection and its RPCs (`client.rs`); [`Config`]: timeouts and size limits.
 //! - [`Error`]: the error type, with variants grouped by how the caller can react.
 //! - [`CallObserver`]: adds metadata to calls and sees their status, for tracing.
-//! - [`streaming`]: stdin, stdout, stderr, resize and exit status over a WebSocket; port-forward over SPDY, whose
-//!   client and server are in [`streaming::spdy`].
+//! - [`streaming`]: stdin, stdout, stderr, resize and exit status over a WebSocket; port-forward over SPDY.
 //! - [`v1`]: the generated messages; with the feature `server` also the traits that a runtime implements.
 //!
 //! [cri]: https://github.com/kubernetes/cri-api
@@ -46,6 +45,15 @@ pub use config::Config;
 pub use error::{Error, Result};
 pub use r#gen::runtime_v1 as v1;
 pub use observer::{CallObserver, ObserveCall};
+
+/// What `kube-node` needs of this crate. It is not API, and changes in any release.
+#[doc(hidden)]
+pub mod internal {
+    /// SPDY, which the kubelet also serves.
+    pub mod spdy {
+        pub use crate::streaming::spdy::{Headers, Reader, Session, Stream, StreamEnded, Writer};
+    }
+}
 
 // Dependencies whose types appear in the API.
 pub use {bytes, futures, tonic};

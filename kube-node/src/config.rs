@@ -29,7 +29,24 @@ pub struct Config {
     pub static_pod_path: Option<PathBuf>,
     /// Additional validation for static pod manifests, for an application that embeds the API server's own
     /// validation. Quantities, names, ports, enum values and references to API objects are always checked.
-    /// Default: none.
+    /// The error message is reported as a node event. Default: none.
+    ///
+    /// # Example
+    /// ```
+    /// use k8s_openapi::api::core::v1::Pod;
+    /// use kube::ResourceExt;
+    /// use kube_node::Config;
+    ///
+    /// fn require_team(pod: &Pod) -> Result<(), String> {
+    ///     match pod.labels().get("team") {
+    ///         Some(_) => Ok(()),
+    ///         None => Err("the label `team` is required".into()),
+    ///     }
+    /// }
+    ///
+    /// let config = Config { static_pod_validator: Some(require_team), ..Config::default() };
+    /// assert!(require_team(&Pod::default()).is_err());
+    /// ```
     pub static_pod_validator: Option<PodValidator>,
     /// The interval for polling the static pod directory, in addition to reloads on inotify events. Default: 20 s.
     pub file_check: Duration,
@@ -40,7 +57,7 @@ pub struct Config {
     pub image_verification: crate::config::image_verification::VerificationPolicy,
     /// The directory for container logs. The kubelet removes the logs of its own pods once they are deleted.
     /// With [`PodFilesMode::Skip`] it may be empty, and logs then come from
-    /// [`Runtime::logs`](crate::seam::Runtime::logs). Default: `/var/log/pods`.
+    /// [`RuntimeStreams::logs`](crate::seam::RuntimeStreams::logs). Default: `/var/log/pods`.
     pub log_dir: PathBuf,
     /// The directory for symlinks to each container's log, which log collectors read; usually
     /// `/var/log/containers`. Default: none.
@@ -82,6 +99,9 @@ pub struct Config {
     pub files: PodFilesMode,
     /// The node's IP addresses, primary first. Default: `127.0.0.1`.
     pub node_ips: Vec<IpAddr>,
+    /// Whether the program detected `node_ips`, and the operator did not choose them. An external cloud provider then
+    /// does not get them in the annotation `alpha.kubernetes.io/provided-node-ip`. Default: false.
+    pub node_ips_detected: bool,
     /// Additional labels for the Node. Default: none.
     pub labels: BTreeMap<String, String>,
     /// The taints that the Node is registered with. Default: none.
@@ -158,13 +178,11 @@ pub struct Config {
     /// none. Default: 10250.
     pub kubelet_port: u16,
     /// Whether the kubelet's server also accepts clients that the API server authenticates (TokenReview) and
-    /// authorizes (SubjectAccessReview). Default: false.
+    /// authorizes (SubjectAccessReview). Default: true.
     pub webhook_auth: bool,
-    /// The kubelet version to report, starting with `v`. Default: `v1.35.0`, which suits every API server.
-    pub version: String,
-    /// Whether to report the API server's version as the kubelet version instead of `version`, for a
-    /// single-binary cluster whose emulated Kubernetes version can be upgraded. Default: false.
-    pub reports_server_version: bool,
+    /// The kubelet version to report, starting with `v`. Default: none, so the kubelet reports the API server's
+    /// version, up to 1.37, and behaves as a kubelet of that version.
+    pub version: Option<String>,
     /// The interval between renewals of the node's Lease. Default: 10 s.
     pub lease_renew: Duration,
     /// The duration of the node's Lease. Default: 40 s.
@@ -179,25 +197,8 @@ pub struct Config {
     pub seed: u64,
 }
 
-/// Validates a static pod. The error message is reported as a node event.
-///
-/// # Example
-/// ```
-/// use k8s_openapi::api::core::v1::Pod;
-/// use kube::ResourceExt;
-/// use kube_node::Config;
-///
-/// fn require_team(pod: &Pod) -> Result<(), String> {
-///     match pod.labels().get("team") {
-///         Some(_) => Ok(()),
-///         None => Err("the label `team` is required".into()),
-///     }
-/// }
-///
-/// let config = Config { static_pod_validator: Some(require_team), ..Config::default() };
-/// assert!(require_team(&Pod::default()).is_err());
-/// ```
-pub type PodValidator = fn(&Pod) -> std::result::Result<(), String>;
+/// Validates a static pod.
+pub(crate) type PodValidator = fn(&Pod) -> std::result::Result<(), String>;
 
 /// Whether the kubelet writes files for pods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -269,6 +270,7 @@ impl Default for Config {
             image_gc_check: Duration::from_secs(300),
             files: PodFilesMode::Write,
             node_ips: vec![IpAddr::from([127, 0, 0, 1])],
+            node_ips_detected: false,
             labels: BTreeMap::new(),
             taints: Vec::new(),
             provider_id: None,
@@ -297,9 +299,8 @@ impl Default for Config {
             shutdown_grace: ShutdownGrace::default(),
             shutdown_policy: ShutdownPolicy::default(),
             kubelet_port: 10250,
-            webhook_auth: false,
-            version: "v1.35.0".to_owned(),
-            reports_server_version: false,
+            webhook_auth: true,
+            version: None,
             lease_renew: Duration::from_secs(10),
             lease_duration: Duration::from_secs(40),
             status_check: Duration::from_secs(10),

@@ -1,4 +1,4 @@
-//! A Kubernetes kubelet. It runs the pods that are bound to one node, with a pluggable container runtime,
+//! Public crate: a Kubernetes kubelet. It runs the pods that are bound to one node, with a pluggable container runtime,
 //! network and storage.
 //!
 //! It does not schedule pods or proxy Services. The actual state comes from the runtime and the desired state
@@ -48,9 +48,6 @@
 //! # }
 //! ```
 //!
-//! The repository's manual describes what pods can use, and the limits (`examples/docs/workloads/nodes.md` and
-//! `examples/docs/workloads/storage.md`).
-//!
 //! # Features
 //! - `embedded` (default): the embedded container runtime, with its image store and pod network.
 //! - `logind`: graceful node shutdown through systemd-logind. With the cgroup driver `systemd`, it also makes
@@ -78,7 +75,7 @@
 //! | `state` | What all components share: the pod table, cached ConfigMaps and Secrets, the event recorder and the kubelet's own metrics. |
 //! | `resources` | Cgroups, the CPU, memory and topology managers, device plugins and ResourceClaims. |
 //! | `storage` | Mounting each kind of volume (`volumes`), and the [`csi`] client and server. |
-//! | `container` | A container's [`image`] credentials, environment, DNS, probe handlers, [`log`] and files. |
+//! | `container` | A container's [`image`] credentials, environment, DNS, probe handlers, logs and files. |
 //! | `node` | The Node object: its registration, status, conditions and Lease. |
 //! | `api` | The HTTP [`server`], usage `stats`, and the PodResources and Pods APIs. |
 //! | `worker` | One task for each pod: admission, the sync loop, and the operations that pull images and start, stop and resize containers. |
@@ -94,17 +91,25 @@ mod config;
 mod container;
 mod host;
 pub mod identity;
+pub mod image;
+#[doc(hidden)]
+pub mod internal;
+#[cfg(feature = "embedded")]
+pub mod network;
 mod node;
 mod pod;
 mod resources;
 pub mod runtime;
+pub mod seam;
+#[cfg(feature = "embedded")]
+pub mod shim;
 mod state;
 mod storage;
+#[cfg(feature = "testing")]
+pub mod testing;
 mod worker;
 
 pub use agent::{Kubelet, ShutdownSwitch, stop_pods};
-#[doc(hidden)]
-pub use api::podsapi::ProtobufEncoder;
 pub use api::server;
 pub use api::server::KubeletServer;
 pub use config::eviction::{EvictionHard, EvictionSoft};
@@ -114,20 +119,12 @@ pub use config::resource_policies::{
 };
 pub use config::settings::Settings;
 pub use config::shutdown_grace::{ShutdownGrace, ShutdownPolicy};
-pub use config::{Capacity, Config, PodFilesMode, PodValidator};
-pub use container::image;
-pub use container::log;
-#[cfg(feature = "embedded")]
-pub use kube_node_runtime::{network, shim};
-pub use kube_node_seam as seam;
-#[cfg(feature = "testing")]
-pub use kube_node_seam::testing;
+pub use config::{Capacity, Config, PodFilesMode};
 pub use kube_node_seam::{Error, Result};
 pub use kube_shared_base::Clock;
 pub use kube_shared_telemetry::trace::TracingConfig;
-pub use node::VOLUMES_FILL_DISK;
 pub use storage::csi;
-pub use storage::volumes::{LocalVolumes, VolumeFolders, VolumeGuard};
+pub use storage::volumes::{LocalVolumes, VolumeFolders};
 
 // Dependencies whose types appear in the API.
 pub use async_trait::async_trait;

@@ -1,21 +1,7 @@
-//! A Linux container runtime as a library, which needs no daemon, runc or CNI binaries.
+//! Internal crate, without a stable API: the embedded container runtime, its image store and its pod network.
 //!
-//! This crate implements the traits of `kube-node-seam`. Only [`network::mesh`], which watches Nodes, talks to
-//! an API server. `kube-node` re-exports the crate under the `embedded` feature.
-//!
-//! ```no_run
-//! use std::{path::PathBuf, sync::Arc};
-//! use kube_node_runtime::embedded::{EmbeddedConfig, EmbeddedRuntime};
-//! use kube_node_seam::{NetworkPlugin, Result, Runtime};
-//!
-//! // `main` must call `kube_node_runtime::shim::maybe_run()` first.
-//! async fn start(network: Arc<dyn NetworkPlugin>) -> Result<EmbeddedRuntime> {
-//!     let config = EmbeddedConfig::new(PathBuf::from("/var/lib/my-node"), network);
-//!     let runtime = EmbeddedRuntime::open(config).await?;
-//!     runtime.images().pull("busybox", None).await?;
-//!     Ok(runtime)
-//! }
-//! ```
+//! Use them through `kube_node::runtime::embedded` and `kube_node::network`. This crate implements the traits of
+//! `kube-node-seam`. Only [`network::mesh`], which watches Nodes, talks to an API server.
 //!
 //! - [`embedded`] implements the [`Runtime`](kube_node_seam::Runtime) trait.
 //! - [`shim`] is the per-pod supervisor process, which starts the pod's containers and survives kubelet restarts.
@@ -28,10 +14,3 @@ pub mod embedded;
 pub mod image;
 pub mod network;
 pub mod shim;
-
-// Dependencies whose types appear in the API.
-pub use {ipnet, jiff, k8s_openapi, kube, tokio_util};
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct ReadmeDoctests;

@@ -18,7 +18,6 @@ pub enum CgroupDriver {
 impl CgroupDriver {
     /// Converts a pod cgroup path such as `/kubepods/burstable/pod<uid>` to this driver's format. A systemd
     /// slice name repeats the names of its ancestors.
-    #[doc(hidden)]
     pub fn parent(self, path: &str) -> String {
         let parts = path.split('/').filter(|part| !part.is_empty());
         match self {

@@ -46,7 +46,7 @@ pub struct ContainerConfig {
     /// Host devices to expose in the container.
     pub devices: Vec<Device>,
     /// Container Device Interface (CDI) device names, e.g. `example.com/gpu=0`. Runtimes report support
-    /// through [`Runtime::knows_cdi`](super::Runtime::knows_cdi).
+    /// in [`RuntimeCapabilities`](crate::RuntimeCapabilities).
     #[serde(default)]
     pub cdi_devices: Vec<String>,
     /// The log file path relative to the sandbox's `log_dir`, e.g. `web/0.log`; the runtime creates its
@@ -88,7 +88,7 @@ pub struct Mount {
     #[serde(default)]
     pub host_ids: bool,
     /// An image to mount read-only instead of `host_path`. Runtimes report support in
-    /// [`Isolation`](super::Isolation).
+    /// [`RuntimeCapabilities`](crate::RuntimeCapabilities).
     #[serde(default)]
     pub image: Option<ImageMount>,
 }
@@ -162,7 +162,7 @@ pub struct ContainerSecurity {
     /// Supplemental GIDs, added to the user's groups from the image.
     pub supplemental_groups: Vec<i64>,
     /// Whether to ignore the user's groups from the image (`supplementalGroupsPolicy: Strict`). Runtimes
-    /// report support in [`Isolation`](super::Isolation).
+    /// report support in [`RuntimeCapabilities`](crate::RuntimeCapabilities).
     #[serde(default)]
     pub strict_groups: bool,
     /// Whether the root file system is read-only.
@@ -170,7 +170,7 @@ pub struct ContainerSecurity {
     /// Whether to set the `no_new_privs` flag on the process.
     pub no_new_privs: bool,
     /// The seccomp profile; ignored for privileged containers. Runtimes report support in
-    /// [`Isolation`](super::Isolation).
+    /// [`RuntimeCapabilities`](crate::RuntimeCapabilities).
     pub seccomp: SecurityProfile,
     /// The AppArmor profile; ignored if the kernel lacks AppArmor. It is `RuntimeDefault` if the pod
     /// specifies no profile.
@@ -180,7 +180,7 @@ pub struct ContainerSecurity {
     #[serde(default)]
     pub apparmor_optional: bool,
     /// The SELinux label; ignored if the kernel lacks SELinux. Runtimes report support in
-    /// [`Isolation`](super::Isolation).
+    /// [`RuntimeCapabilities`](crate::RuntimeCapabilities).
     #[serde(default)]
     pub selinux: Option<SeLinuxLabel>,
     /// Paths to mask in the container.
@@ -266,15 +266,16 @@ pub struct ContainerStatus {
     pub reason: ContainerReason,
     /// A human-readable message about the container's state.
     pub message: String,
-    /// The image name from the pod spec.
+    /// The image name from the pod spec: [`ContainerConfig::user_image`].
     pub image: String,
-    /// The image's digest or ID.
+    /// The image's digest or ID, such as [`ContainerConfig::image`].
     pub image_ref: ImageRef,
     /// The labels from the container's configuration.
     pub labels: BTreeMap<String, String>,
     /// The annotations from the container's configuration.
     pub annotations: BTreeMap<String, String>,
-    /// The absolute path of the log file; empty if the container has no log file.
+    /// The absolute path of the log file: the sandbox's `log_dir` joined with [`ContainerConfig::log_path`], or
+    /// empty if that is empty.
     pub log_path: PathBuf,
 }
 
@@ -304,23 +305,4 @@ impl ContainerFilter {
             && self.state.is_none_or(|state| state == status.state)
             && self.labels.iter().all(|(k, v)| status.labels.get(k) == Some(v))
     }
-}
-
-/// A sample of a container's resource usage.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct ContainerStats {
-    /// The container ID.
-    pub id: ContainerId,
-    /// The time when the container's resource usage was sampled.
-    pub at: Timestamp,
-    /// Cumulative CPU time since the container started, in nanoseconds.
-    pub cpu_nanos: u64,
-    /// The working set (memory usage minus inactive page cache), in bytes.
-    pub memory_working_set: u64,
-    /// Anonymous memory in bytes.
-    pub memory_rss: u64,
-    /// Bytes used by the container's writable layer.
-    pub fs_used: u64,
-    /// Number of processes and threads.
-    pub pids: u64,
 }

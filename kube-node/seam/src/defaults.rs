@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::stream::{self, BoxStream, StreamExt};
-use tokio::io::AsyncReadExt;
 
 use crate::{
-    Error, ExecOutput, ExecSession, FsUsage, ImageRef, ImageService, ImageStatus, OutputStream, RegistryAuth,
-    Result, RuntimeEvent, RuntimeEventKind,
+    ImageRef, ImageService, ImageStatus, ImageUsage, RegistryAuth, Result, RuntimeEvent, RuntimeEventKind,
 };
 
 /// The relist period of upstream's PLEG.
@@ -20,24 +18,6 @@ pub(crate) fn relist_events() -> BoxStream<'static, RuntimeEvent> {
         RuntimeEvent { pod_uid: String::new(), kind: RuntimeEventKind::Lagged }
     };
     stream::repeat(()).then(lagged).boxed()
-}
-
-pub(crate) async fn collect_output(session: ExecSession) -> Result<ExecOutput> {
-    let (stdout, stderr, exit_code) =
-        tokio::try_join!(read_truncated(session.stdout), read_truncated(session.stderr), session.exit)?;
-    Ok(ExecOutput { stdout, stderr, exit_code })
-}
-
-/// Reads a stream up to the exec output limit. The rest is drained, so that the process does not block on a
-/// full pipe.
-async fn read_truncated(stream: Option<OutputStream>) -> Result<Vec<u8>> {
-    let (Some(mut stream), mut buffer) = (stream, Vec::new()) else { return Ok(Vec::new()) };
-    let read = async {
-        (&mut stream).take(ExecOutput::LIMIT as u64).read_to_end(&mut buffer).await?;
-        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
-    };
-    read.await.map_err(Error::io("read the output of exec"))?;
-    Ok(buffer)
 }
 
 /// The default image service, which reports every image as present.
@@ -61,7 +41,7 @@ impl ImageService for NoopImageService {
         Ok(())
     }
 
-    async fn usage(&self) -> Result<FsUsage> {
-        Ok(FsUsage::default())
+    async fn usage(&self) -> Result<ImageUsage> {
+        Ok(ImageUsage::default())
     }
 }

@@ -44,10 +44,10 @@ pub enum Error {
     #[error("{}", kube_shared_base::error_chain(&**.0))]
     Api(#[source] Box<kube::Error>),
     /// An I/O error from the operating system.
-    #[error("{doing}: {source}")]
+    #[error("{operation}: {source}")]
     Io {
         /// The operation that failed, including the path.
-        doing: String,
+        operation: String,
         /// The underlying I/O error.
         #[source]
         source: std::io::Error,
@@ -63,7 +63,7 @@ impl Error {
     /// Returns a `map_err` closure that wraps an I/O error with a description of the operation.
     pub fn io(operation: impl Into<String>) -> impl FnOnce(std::io::Error) -> Self {
         let operation = operation.into();
-        move |source| Self::Io { doing: operation, source }
+        move |source| Self::Io { operation, source }
     }
 
     /// Returns whether this is a not-found error, including a 404 from the API server.

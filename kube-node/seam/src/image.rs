@@ -10,12 +10,18 @@ use crate::Result;
 
 /// Lists, pulls and removes images (CRI `ImageService`).
 ///
+/// Before it creates a container, the kubelet asks for the image's `status`, and calls `pull` if the image is
+/// absent or the pull policy is `Always`. When the disk fills, it removes unused images that are not
+/// [pinned](ImageStatus::pinned). Calls are concurrent, and a dropped `pull` leaves no partial image listed.
+/// `kube_node::testing::image_suite` tests an implementation.
+///
 /// # Example
 /// A fixed set of images, for a device without a registry. [`Runtime::images`](crate::Runtime::images) would
 /// return it.
 ///
 /// ```
-/// use kube_node_seam::*;
+/// # mod kube_node { pub use kube_node_seam as seam; }
+/// use kube_node::seam::*;
 ///
 /// struct Preloaded(Vec<ImageStatus>);
 ///
@@ -41,8 +47,9 @@ use crate::Result;
 ///         Err(Error::Unsupported("removing a preloaded image"))
 ///     }
 ///
-///     async fn usage(&self) -> Result<FsUsage> {
-///         Ok(FsUsage { used_bytes: self.0.iter().map(|status| status.size).sum(), inodes_used: 0 })
+///     async fn usage(&self) -> Result<ImageUsage> {
+///         let used_bytes = self.0.iter().map(|status| status.size).sum();
+///         Ok(ImageUsage { images: FsUsage { used_bytes, inodes_used: 0 }, ..Default::default() })
 ///     }
 /// }
 ///
@@ -72,23 +79,12 @@ pub trait ImageService: Send + Sync {
     /// response).
     async fn pull(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<ImageRef>;
 
-    /// Removes the image and all its names. Containers created from the image keep running.
+    /// Removes the image and all its names. Containers created from the image keep running. Idempotent.
     async fn remove(&self, image: &str) -> Result<()>;
 
-    /// Returns the disk usage of all images.
-    async fn usage(&self) -> Result<FsUsage>;
-
-    /// Returns a directory on the file system that holds images and writable layers (`imagefs`). The default,
-    /// `None`, means the file system of the kubelet's root directory.
-    async fn filesystem(&self) -> Result<Option<PathBuf>> {
-        Ok(None)
-    }
-
-    /// Returns a directory on the file system that holds writable layers (`containerfs`), if they are not kept with
-    /// the images. The default is `None`.
-    async fn container_filesystem(&self) -> Result<Option<PathBuf>> {
-        Ok(None)
-    }
+    /// Returns the disk usage of all images, and the file systems to watch for disk pressure. Called every few
+    /// seconds, so it must be cheap.
+    async fn usage(&self) -> Result<ImageUsage>;
 
     /// Frees data that no image or container needs, such as the layers of a failed pull. Called when disk
     /// space is low. The default does nothing.
@@ -141,6 +137,19 @@ impl std::fmt::Debug for RegistryAuth {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RegistryAuth").field("username", &self.username).finish_non_exhaustive()
     }
+}
+
+/// The disk usage of a runtime's images, and the file systems that the runtime writes to.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ImageUsage {
+    /// The space that all images take.
+    pub images: FsUsage,
+    /// A directory on the file system that holds the images (`imagefs`). `None` means the file system of the
+    /// kubelet's root directory.
+    pub image_fs: Option<PathBuf>,
+    /// A directory on the file system that holds writable layers (`containerfs`), if they are not kept with the
+    /// images.
+    pub container_fs: Option<PathBuf>,
 }
 
 /// File system usage.

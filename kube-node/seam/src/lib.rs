@@ -1,70 +1,62 @@
-//! The three plugin interfaces of a node: [`Runtime`] with [`ImageService`] for containers, [`NetworkPlugin`]
-//! for the pod network, and [`StoragePlugin`] for volumes. In addition, [`ShutdownSource`] reports node
-//! shutdowns. All traits are object-safe and use the plain data types of this crate; adapters map them to
-//! CRI, CNI and CSI.
+//! Internal crate, without a stable API: the traits between a kubelet and its container runtime, pod network and
+//! volumes, with their values and contract suites.
 //!
-//! These rules apply to every method of every interface:
-//! - **Cancel safety.** Dropping a returned future may or may not complete the operation, but never leaves
-//!   partial state that a later `stop` or `remove` of the same ID cannot clean up.
-//! - **Idempotency.** Every stop, remove or teardown operation succeeds when there is nothing left to do; it
-//!   never returns [`Error::NotFound`].
-//! - **Concurrency.** Methods may be called concurrently from many tasks. The kubelet serializes calls for
-//!   the same container, except streams, queries and `stop`, which may overlap with any call.
-//! - **Errors.** See [`Error`]: `Failed` is shown to the user and retried with backoff, `Unavailable` is
-//!   retried soon, and `Invalid` and `Unsupported` are not retried until the spec changes.
+//! Use them through `kube_node::seam` and `kube_node::testing`. They are a crate of their own so that the embedded
+//! runtime can implement them without depending on the kubelet.
 
+mod capabilities;
 mod cgroup;
 mod container;
 mod defaults;
 mod error;
 mod event;
 mod image;
+pub mod image_name;
 mod isolation;
 mod network;
 mod probe;
+pub mod progress;
 mod resources;
 mod runtime;
+mod runtime_metrics;
+mod runtime_resize;
+mod runtime_streams;
 mod sandbox;
 mod shutdown;
-mod stats;
 mod storage;
 mod stream;
+mod sysctl;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod volume;
 
-// Image name normalization, shared by the kubelet and the embedded runtime. Not a public API.
-#[doc(hidden)]
-pub mod image_name;
-#[doc(hidden)]
-pub mod progress;
-mod sysctl;
-
+pub use capabilities::RuntimeCapabilities;
 pub use cgroup::CgroupDriver;
 pub use container::{
     Capabilities, ContainerConfig, ContainerFilter, ContainerId, ContainerLinux, ContainerReason,
-    ContainerSecurity, ContainerState, ContainerStats, ContainerStatus, Device, ImageMount, ImageRef, Mount,
+    ContainerSecurity, ContainerState, ContainerStatus, Device, ImageMount, ImageRef, Mount,
     MountPropagation,
 };
 pub use error::{Error, Result};
 pub use event::{RuntimeEvent, RuntimeEventKind};
-pub use image::{FsUsage, ImageService, ImageStatus, RegistryAuth};
-pub use isolation::{ContainerUser, IdRange, Isolation, SeLinuxLabel};
+pub use image::{FsUsage, ImageService, ImageStatus, ImageUsage, RegistryAuth};
+pub use isolation::{ContainerUser, IdRange, SeLinuxLabel};
 pub use network::{Bandwidth, NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork};
-pub use probe::Probe;
+pub use probe::{Probe, ProbeOutcome};
 pub use resources::Resources;
 pub use runtime::{Runtime, RuntimeInfo};
+pub use runtime_metrics::{ContainerStats, NodeStats, RuntimeMetrics, StatsScope};
+pub use runtime_resize::RuntimeResize;
+pub use runtime_streams::RuntimeStreams;
 pub use sandbox::{
     DnsConfig, NamespaceMode, Namespaces, PodRef, PortMapping, Protocol, SandboxConfig, SandboxFilter,
     SandboxId, SandboxLinux, SandboxState, SandboxStatus, SecurityProfile,
 };
 pub use shutdown::{ShutdownEvent, ShutdownHold, ShutdownSource};
-pub use stats::NodeStats;
-pub use storage::{PublishVolume, StageVolume, StoragePlugin, VolumeStats};
+pub use storage::{PublishVolume, StageVolume, StorageCapabilities, StoragePlugin, VolumeStats};
 pub use stream::{
     DuplexStream, ExecOutput, ExecRequest, ExecSession, InputStream, OutputStream, TerminalSize,
 };
-#[doc(hidden)]
 pub use sysctl::{SysctlNamespace, normalize_sysctl, sysctl_file};
 pub use volume::{
     AccessMode, ExpandVolume, NewVolume, NodeInfo, Secrets, VolumeOptions, VolumeProvisioner, VolumeRef,
@@ -73,7 +65,3 @@ pub use volume::{
 // Dependencies whose types appear in the API.
 pub use async_trait::async_trait;
 pub use {futures, ipnet, jiff};
-
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;

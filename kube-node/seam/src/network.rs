@@ -10,13 +10,28 @@ use super::{PodRef, PortMapping, SandboxId};
 use crate::Result;
 
 /// Sets up networking in a sandbox's network namespace, with the semantics of CNI's ADD, DEL, CHECK, STATUS
-/// and GC. The general rules are in [the module's documentation](super).
+/// and GC. The container runtime calls it, not the kubelet: pass it to `EmbeddedConfig::new`, or serve it to
+/// containerd with `CniServer`.
+///
+/// # Rules
+/// - **Order.** `configure` comes first. For each sandbox that is not in the node's network, the runtime creates a
+///   network namespace and calls `add`, and `remove` when the sandbox stops. Calls for different sandboxes are
+///   concurrent.
+/// - **State is keyed by [`PodNetwork::sandbox`]**, not by the pod: a pod's new sandbox may be added before its old
+///   one is removed. The state should outlive the process, as the pods do.
+/// - **Addresses are unique** among the added sandboxes, and `remove` frees them. A CIDR's first address is never
+///   given to a pod.
+/// - **A future may be dropped.** `remove` then releases whatever `add` has set up.
+/// - **An error of `add`** appears in the pod's events, and the kubelet retries with a new sandbox.
+///
+/// `kube_node::testing::network_checks` tests these rules.
 ///
 /// # Example
-/// A wrapper that refuses host ports. The repository's example `custom_network` has another plugin.
+/// A wrapper that refuses host ports:
 ///
 /// ```
-/// use kube_node_seam::*;
+/// # mod kube_node { pub use kube_node_seam::{self as seam, *}; }
+/// use kube_node::seam::*;
 ///
 /// struct NoHostPorts<N>(N);
 ///
@@ -41,7 +56,7 @@ use crate::Result;
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # #[cfg(feature = "testing")] {
 /// // The fake network requires the `testing` feature.
-/// let network = NoHostPorts(testing::FakeNetwork::default());
+/// let network = NoHostPorts(kube_node::testing::FakeNetwork::default());
 /// network.configure(&["10.244.0.0/24".parse()?]).await?;
 /// assert_eq!(network.add(&PodNetwork::default()).await?.ips.len(), 1);
 ///
@@ -56,15 +71,16 @@ pub trait NetworkPlugin: Send + Sync {
     /// Sets the node's pod CIDRs, at startup and whenever they change. Allocated addresses stay allocated.
     async fn configure(&self, pod_cidrs: &[IpNet]) -> Result<()>;
 
-    /// Configures the interface, addresses and routes of the network namespace. On error, the caller calls
-    /// `remove`. A second call for the same sandbox returns the result of the first.
+    /// Configures the interface, addresses and routes of the network namespace, from the current CIDRs. On error,
+    /// the caller calls `remove`. A second call for the same sandbox returns the result of the first.
     async fn add(&self, pod: &PodNetwork) -> Result<NetworkStatus>;
 
     /// Releases all network resources of the sandbox, even if the namespace is already gone or `add` failed
     /// partway. Idempotent.
     async fn remove(&self, pod: &PodNetwork) -> Result<()>;
 
-    /// Checks that the configuration from `add` is still in place; a `Failed` error describes the mismatch.
+    /// Checks that the configuration from `add` is still in place. A `Failed` error describes the mismatch, or says
+    /// that the sandbox was not added.
     async fn check(&self, pod: &PodNetwork) -> Result<()>;
 
     /// Returns whether the plugin is ready to handle `add`. Must be cheap.

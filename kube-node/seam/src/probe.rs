@@ -24,3 +24,15 @@ pub enum Probe {
         service: String,
     },
 }
+
+/// The answer to a [`Probe`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ProbeOutcome {
+    /// The port accepted the connection, or the gRPC service is serving.
+    Success,
+    /// The container answered an HTTP request with this status code. A probe succeeds from 200 to 399, and a
+    /// lifecycle hook with any code.
+    HttpStatus(u16),
+    /// The container did not answer or is not serving, for this reason, which appears in the pod's events.
+    Failure(String),
+}

@@ -27,10 +27,12 @@ impl Progress {
         self.0.lock().iter().fold((0, 0), add)
     }
 
+    /// Adds a layer of `size` bytes.
     pub fn add(&self, meter: LayerByteCounter, size: u64) {
         self.0.lock().push((meter, size));
     }
 
+    /// Forgets all layers.
     pub fn clear(&self) {
         self.0.lock().clear();
     }
@@ -46,6 +48,7 @@ impl Progress {
 pub struct PullProgressObserver(Arc<Mutex<Progress>>);
 
 impl PullProgressObserver {
+    /// Runs `pull` with this observer.
     pub fn observe<F: Future>(&self, pull: F) -> impl Future<Output = F::Output> + use<F> {
         OBSERVER.scope(self.clone(), pull)
     }
@@ -61,13 +64,14 @@ impl PullProgressObserver {
 pub struct LayerByteCounter(Arc<AtomicU64>);
 
 impl LayerByteCounter {
+    /// Sets the number of completed bytes.
     pub fn set(&self, bytes: u64) {
         self.0.store(bytes, Ordering::Relaxed);
     }
 }
 
 /// A reader that counts the bytes read.
-#[expect(missing_debug_implementations, reason = "not a public API")]
+#[expect(missing_debug_implementations, reason = "a reader need not be `Debug`")]
 pub struct ByteCountingReader<R>(pub R, pub LayerByteCounter);
 
 impl<R: Read> Read for ByteCountingReader<R> {

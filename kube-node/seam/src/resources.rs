@@ -32,7 +32,7 @@ pub struct Resources {
 
 impl Resources {
     /// Returns a copy of these cgroup limits, overridden by the fields that are set in `new`.
-    #[doc(hidden)]
+    #[must_use]
     pub fn merged_with(&self, new: &Self) -> Self {
         let non_empty_or =
             |new: &String, old: &String| if new.is_empty() { old.clone() } else { new.clone() };

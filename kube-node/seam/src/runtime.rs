@@ -1,31 +1,67 @@
 //! The container runtime interface.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 
-use super::{
-    ContainerConfig, ContainerFilter, ContainerId, ContainerStats, ContainerStatus, ContainerUser,
-    DuplexStream, ExecOutput, ExecRequest, ExecSession, FsUsage, ImageService, Isolation, NodeStats,
-    Resources, RuntimeEvent, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
+use crate::{
+    ContainerConfig, ContainerFilter, ContainerId, ContainerStatus, ContainerUser, ImageService, Probe,
+    ProbeOutcome, Result, RuntimeCapabilities, RuntimeEvent, RuntimeMetrics, RuntimeResize, RuntimeStreams,
+    SandboxConfig, SandboxFilter, SandboxId, SandboxStatus, defaults,
 };
-use crate::{Error, Probe, Result, defaults};
 
-/// Runs sandboxes and containers, with the semantics of CRI v1's `RuntimeService`.
+/// Runs sandboxes and containers, with the semantics of CRI v1's `RuntimeService`. A sandbox is what the
+/// containers of one pod share: above all, its IP addresses.
 ///
-/// Eight methods are required: four for sandboxes and four for containers. The others have defaults.
+/// # What to implement
+/// | for | implement |
+/// |---|---|
+/// | running pods | the eight required methods, and [`start_container`](Self::start_container) |
+/// | a name in `kubectl get nodes -o wide` | [`info`](Self::info) |
+/// | pod IPs from the node's ranges | [`set_pod_cidrs`](Self::set_pod_cidrs) |
+/// | pods that ask for seccomp, a RuntimeClass, devices and the like | [`capabilities`](Self::capabilities) |
+/// | `kubectl exec`, exec probes and hooks, `port-forward`, log rotation | [`streams`](Self::streams) |
+/// | `kubectl top`, autoscaling and eviction by usage | [`metrics`](Self::metrics) |
+/// | in-place resize | [`resize`](Self::resize) |
+/// | pulling images | [`images`](Self::images) |
+/// | noticing an exit in less than a second | [`events`](Self::events) |
 ///
-/// The general rules are in [the module's documentation](super). A runtime's state outlives the kubelet:
-/// after the kubelet process is killed, a new instance with the same state lists the same sandboxes and
-/// containers, still running, with their labels, attempts, timestamps and exit codes.
+/// `kubectl logs` needs no method: the kubelet reads the file that [`ContainerConfig::log_path`] describes.
+///
+/// # The life of a pod
+/// The kubelet calls `run_sandbox`, and then `create_container` and `start_container` for each container. It
+/// learns all state from `sandboxes` and `containers`. A runtime never restarts or removes anything by itself:
+/// an exited container stays listed, and the kubelet creates another with the next `attempt`. At the end, the
+/// kubelet calls `stop_container` for each container, `stop_sandbox`, and later `remove_container` and
+/// `remove_sandbox`.
+///
+/// | a container's `state` | from | its status also has |
+/// |---|---|---|
+/// | `Created` | `create_container` | `created_at`, and the name, attempt, image, labels, annotations and log path of its configuration |
+/// | `Running` | `start_container` | `started_at` |
+/// | `Exited` | the end of its process, once its log is complete | `finished_at`, `exit_code` (128 + the signal if killed) and `reason` |
+///
+/// # Rules
+/// - **Labels and annotations** come back unchanged. They are the kubelet's only record of its pods.
+/// - **Stopping and removing are idempotent**, and succeed for an unknown ID. Any other method fails with
+///   [`Error::NotFound`](crate::Error::NotFound) for one. The variants of [`Error`](crate::Error) say how the
+///   kubelet reacts; the message appears in the pod's events.
+/// - **Calls are concurrent.** Those for one container come in order, except for queries, streams and
+///   `stop_container`. Hold no lock during a grace period.
+/// - **A future may be dropped.** The operation may or may not complete, but whatever it has created is listed,
+///   so that it can be stopped and removed.
+/// - **State outlives the kubelet.** A new instance on the same state lists the same sandboxes and containers,
+///   still running. A runtime for tests may keep its state in memory.
+///
+/// `kube_node::testing::runtime_checks` tests these rules, and `machine_checks` the last one.
 ///
 /// # Example
-/// The sandbox methods of an in-memory runtime. The repository's example `custom_runtime` is a complete runtime
-/// that passes the contract suite.
+/// The sandbox methods of an in-memory runtime, whose pods are all in the host's network:
 ///
 /// ```
-/// use kube_node_seam::*;
+/// # mod kube_node { pub use kube_node_seam as seam; }
+/// use kube_node::seam::*;
 /// # use std::{collections::BTreeMap, time::Duration};
 /// # use tokio::sync::Mutex;
 ///
@@ -90,32 +126,29 @@ use crate::{Error, Probe, Result, defaults};
 /// ```
 #[async_trait]
 pub trait Runtime: Send + Sync {
-    /// Returns the runtime's name, version and readiness. Called every few seconds, so it must be cheap. An
-    /// error means not ready. The default reports a ready runtime named `custom`.
-    async fn info(&self) -> Result<RuntimeInfo> {
-        let name = "custom".to_owned();
-        Ok(RuntimeInfo { name, ready: true, network_ready: true, ..RuntimeInfo::default() })
-    }
-
-    /// Creates and starts a sandbox with its network. On success, the sandbox is ready and has its IP
-    /// addresses. On error, nothing is left behind that `sandboxes` would not list. Two calls create two
-    /// sandboxes, but a second call for the same pod and attempt may fail with `Conflict` until the first
-    /// sandbox is removed.
+    /// Creates and starts a sandbox with its network. On success, the sandbox is ready. It has one address of
+    /// each [pod CIDR](Self::set_pod_cidrs) that no other ready sandbox has, or none if its network namespace is
+    /// [the node's](crate::NamespaceMode::Node).
+    ///
+    /// Fails with `Invalid` for a [`runtime_handler`](SandboxConfig::runtime_handler) that is neither empty nor
+    /// known. On error, nothing is left behind that `sandboxes` would not list. Two calls create two sandboxes,
+    /// but a second call for the same pod and attempt may fail with `Conflict` until the first is removed.
     async fn run_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId>;
 
-    /// Kills the sandbox's processes and releases its network. The sandbox stays listed as not ready. Idempotent.
+    /// Kills the sandbox's containers and releases its addresses. When it returns, the containers are listed as
+    /// exited, and the sandbox as not ready. Idempotent.
     async fn stop_sandbox(&self, id: &SandboxId) -> Result<()>;
 
     /// Stops the sandbox if necessary and removes it with its containers. Log files are kept. Idempotent.
     async fn remove_sandbox(&self, id: &SandboxId) -> Result<()>;
 
-    /// Lists the sandboxes that match the filter, in no particular order.
+    /// Lists the sandboxes that [match](SandboxFilter::matches) the filter, in no particular order.
     async fn sandboxes(&self, filter: &SandboxFilter) -> Result<Vec<SandboxStatus>>;
 
     /// Creates a container in a ready sandbox. Fails with `Conflict` if the sandbox is not ready, and with
     /// `NotFound` if it does not exist. `sandbox_config` is the configuration that the sandbox was created
-    /// with. A second call with the same name and attempt fails with `Conflict` unless the first container
-    /// was removed.
+    /// with. A second call with the same sandbox, name and attempt fails with `Conflict` unless the first
+    /// container was removed.
     async fn create_container(
         &self,
         sandbox: &SandboxId,
@@ -125,39 +158,89 @@ pub trait Runtime: Send + Sync {
 
     /// Starts a created container; fails with `Conflict` in any other state. On success, the process has been
     /// executed. A command that cannot be executed returns `Failed` and leaves the container exited with
-    /// `StartError`. The default does nothing, for runtimes whose `create_container` starts the container.
+    /// `StartError` and code 128. The default does nothing, for runtimes whose `create_container` starts the
+    /// container.
     async fn start_container(&self, id: &ContainerId) -> Result<()> {
         let _ = id;
         Ok(())
     }
 
     /// Sends the stop signal (`signal`, e.g. `SIGTERM`, else the image's, else SIGTERM), waits up to `grace`,
-    /// then sends SIGKILL. Returns once the process has exited; a zero grace period kills immediately. A
-    /// second call can shorten the grace period. Runtimes whose protocol has no signal parameter use the
-    /// image's stop signal. Idempotent.
+    /// then sends SIGKILL, which gives the exit code 137. Returns once the container is listed as exited; a zero
+    /// grace period kills immediately. A second, concurrent call can shorten the grace period. Runtimes whose
+    /// protocol has no signal parameter use the image's stop signal. Idempotent.
     async fn stop_container(&self, id: &ContainerId, grace: Duration, signal: Option<&str>) -> Result<()>;
 
-    /// Updates the resources of a running container in place; `None` or empty fields stay unchanged. Other
-    /// states fail with `Conflict`, but a container that has not started yet may be accepted. On success, the
-    /// new limits are in effect. `Failed` explains why the host rejected them; the old limits then remain,
-    /// possibly with some of the new ones. Runtimes without in-place resize keep the default, and their
-    /// containers keep their initial resources.
-    async fn update_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
-        let _ = (id, resources);
-        Err(Error::Unsupported("in-place resize of a running container"))
+    /// Kills the container if necessary and removes it. The log file is kept. Idempotent.
+    async fn remove_container(&self, id: &ContainerId) -> Result<()>;
+
+    /// Lists the containers that [match](ContainerFilter::matches) the filter, in any state and in no
+    /// particular order.
+    async fn containers(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStatus>>;
+
+    /// Returns the runtime's name, version and readiness. Called every few seconds, so it must be cheap. An
+    /// error means not ready. The default reports a ready runtime named `custom`.
+    async fn info(&self) -> Result<RuntimeInfo> {
+        let name = "custom".to_owned();
+        Ok(RuntimeInfo { name, ready: true, network_ready: true, ..RuntimeInfo::default() })
     }
 
-    /// Updates the pod-level resources of a sandbox
-    /// ([`SandboxLinux::resources`](super::SandboxLinux::resources)), as `update_container` does for a
-    /// container. Runtimes without pod-level limits keep the default.
-    async fn update_sandbox(&self, id: &SandboxId, resources: &Resources) -> Result<()> {
-        let _ = (id, resources);
+    /// Returns what the runtime supports for the pods of a RuntimeClass handler; the empty name is the default
+    /// handler. Called before each sandbox and container is created. The default claims nothing.
+    async fn capabilities(&self, handler: &str) -> Result<RuntimeCapabilities> {
+        let _ = handler;
+        Ok(RuntimeCapabilities::default())
+    }
+
+    /// Sets the node's pod CIDRs (`spec.podCIDRs`), one for each IP family, at startup and whenever they
+    /// change. A runtime that needs them reports its network as not [ready](RuntimeInfo::network_ready) until
+    /// then. The default ignores them.
+    async fn set_pod_cidrs(&self, cidrs: &[ipnet::IpNet]) -> Result<()> {
+        let _ = cidrs;
         Ok(())
     }
 
-    /// Returns a container's current resources: the initial ones, with any updates applied. The default,
-    /// `None`, is for runtimes that do not report them.
-    async fn container_resources(&self, id: &ContainerId) -> Result<Option<Resources>> {
+    /// Subscribes to runtime events that occur after this call, including the exit of a container by itself.
+    /// Every subscriber receives every event or [`Lagged`](crate::RuntimeEventKind::Lagged), and the stream does
+    /// not end while the runtime exists. The default emits `Lagged` once per second, which makes the kubelet
+    /// relist and ends `kubectl logs -f`.
+    fn events(&self) -> BoxStream<'static, RuntimeEvent> {
+        defaults::relist_events()
+    }
+
+    /// Returns the image service. By default every image is reported as present, and `create_container`
+    /// receives the image name from the pod spec.
+    fn images(&self) -> Arc<dyn ImageService> {
+        Arc::new(defaults::NoopImageService)
+    }
+
+    /// Returns exec, attach, port forwarding and logs; usually `Some(self)`. With the default, `None`, they
+    /// fail with `Unsupported`.
+    fn streams(&self) -> Option<&dyn RuntimeStreams> {
+        None
+    }
+
+    /// Returns in-place resize. With the default, `None`, containers keep their initial resources, and a pod's
+    /// conditions say why.
+    fn resize(&self) -> Option<&dyn RuntimeResize> {
+        None
+    }
+
+    /// Returns resource usage. With the default, `None`, pods have no metrics.
+    fn metrics(&self) -> Option<&dyn RuntimeMetrics> {
+        None
+    }
+
+    /// Answers an HTTP, TCP or gRPC probe or an HTTP lifecycle hook on behalf of the container. The kubelet
+    /// applies the timeout. The default returns `None`, and the kubelet then connects to the pod IP itself.
+    async fn probe(&self, id: &ContainerId, probe: &Probe) -> Option<ProbeOutcome> {
+        let _ = (id, probe);
+        None
+    }
+
+    /// Returns the user and groups of a container's initial process, for the pod's status. The default, `None`,
+    /// is for runtimes that do not report them.
+    async fn container_user(&self, id: &ContainerId) -> Result<Option<ContainerUser>> {
         let _ = id;
         Ok(None)
     }
@@ -175,150 +258,6 @@ pub trait Runtime: Send + Sync {
     async fn inspect_container(&self, id: &ContainerId) -> Result<Option<ContainerConfig>> {
         let _ = id;
         Ok(None)
-    }
-
-    /// Returns the user and groups of a container's initial process. The default, `None`, is for runtimes
-    /// that do not report them.
-    async fn container_user(&self, id: &ContainerId) -> Result<Option<ContainerUser>> {
-        let _ = id;
-        Ok(None)
-    }
-
-    /// Kills the container if necessary and removes it. The log file is kept. Idempotent.
-    async fn remove_container(&self, id: &ContainerId) -> Result<()>;
-
-    /// Lists the containers that match the filter, in no particular order.
-    async fn containers(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStatus>>;
-
-    /// Reopens a container's log file after it was renamed for rotation. Default: `Unsupported`.
-    async fn reopen_log(&self, id: &ContainerId) -> Result<()> {
-        let _ = id;
-        Err(Error::Unsupported("log rotation"))
-    }
-
-    /// Writes a checkpoint of a running container to the tar archive `location`, and leaves the container running.
-    /// A zero `timeout` stands for the runtime's own. Default: `Unsupported`.
-    async fn checkpoint_container(&self, id: &ContainerId, location: &Path, timeout: Duration) -> Result<()> {
-        let _ = (id, location, timeout);
-        Err(Error::Unsupported("checkpointing a container with this runtime"))
-    }
-
-    /// Runs a command with streaming I/O in a container; fails with `Conflict` if the container is not
-    /// running. Default: `Unsupported`.
-    async fn exec(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        let _ = (id, request);
-        Err(Error::Unsupported("exec"))
-    }
-
-    /// Runs a command to completion and captures up to [`ExecOutput::LIMIT`] bytes of each output. After
-    /// `timeout`, kills the command and fails with `Deadline`. The default is implemented with `exec`.
-    async fn exec_sync(&self, id: &ContainerId, command: &[String], timeout: Duration) -> Result<ExecOutput> {
-        let request =
-            ExecRequest { command: command.to_vec(), stdout: true, stderr: true, ..ExecRequest::default() };
-        let output = async { defaults::collect_output(self.exec(id, request).await?).await };
-        let deadline_error = |_| Error::Deadline(format!("command {command:?} in container {id}"));
-        tokio::time::timeout(timeout, output).await.map_err(deadline_error)?
-    }
-
-    /// Attaches to the streams of the container's main process. The session's exit future resolves when the
-    /// container exits. Default: `Unsupported`.
-    async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        let _ = (id, request);
-        Err(Error::Unsupported("attach"))
-    }
-
-    /// Connects to a TCP port on the sandbox's loopback interface. Default: `Unsupported`.
-    async fn port_forward(&self, sandbox: &SandboxId, port: u16) -> Result<Box<dyn DuplexStream>> {
-        let _ = (sandbox, port);
-        Err(Error::Unsupported("port-forward"))
-    }
-
-    /// Handles an HTTP, TCP or gRPC probe or an HTTP lifecycle hook on behalf of the container; the error
-    /// message is the failure reason. The default returns `None`, and the kubelet then connects to the pod IP
-    /// itself.
-    async fn probe(&self, id: &ContainerId, probe: &Probe) -> Option<Result<()>> {
-        let _ = (id, probe);
-        None
-    }
-
-    /// Returns the log of a container without a [`log_path`](ContainerStatus::log_path), as lines in the CRI
-    /// log format. Default: `Unsupported`.
-    async fn logs(&self, id: &ContainerId) -> Result<Vec<String>> {
-        let _ = id;
-        Err(Error::Unsupported("a log without a file"))
-    }
-
-    /// Subscribes to runtime events that occur after this call. Every subscriber receives every event or
-    /// [`Lagged`](super::RuntimeEventKind::Lagged), and the stream does not end while the runtime exists. The
-    /// default emits `Lagged` once per second, which makes the kubelet relist and ends `kubectl logs -f`.
-    fn events(&self) -> BoxStream<'static, RuntimeEvent> {
-        defaults::relist_events()
-    }
-
-    /// Returns the resource usage of the running containers that match the filter. Default: no metrics.
-    async fn stats(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
-        let _ = filter;
-        Ok(Vec::new())
-    }
-
-    /// Like `stats`, but only CPU time and memory are needed. Called several times per minute, so a runtime
-    /// should skip stats that require scanning files.
-    async fn cpu_and_memory(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
-        self.stats(filter).await
-    }
-
-    /// Returns the bytes and inodes used by a container's writable layer, to rank pods for eviction when
-    /// inodes run out. The default, `None`, is for runtimes that do not report them.
-    async fn writable_layer(&self, id: &ContainerId) -> Result<Option<FsUsage>> {
-        let _ = id;
-        Ok(None)
-    }
-
-    /// Returns the node's resource usage, for runtimes whose containers run on a different host than the
-    /// kubelet, or on no host. With the default, `None`, the kubelet measures its own host.
-    async fn node_stats(&self) -> Result<Option<NodeStats>> {
-        Ok(None)
-    }
-
-    /// Returns the image service. By default every image is reported as present, and `create_container`
-    /// receives the image name from the pod spec.
-    fn images(&self) -> Arc<dyn ImageService> {
-        Arc::new(defaults::NoopImageService)
-    }
-
-    /// Returns the isolation features of a RuntimeClass handler; the empty name is the default handler.
-    /// Called before a pod's sandbox is created: a pod that requires an unsupported feature is not run, and
-    /// its Events explain why. The default supports nothing, so that a runtime unaware of a restriction never
-    /// runs a pod without it.
-    async fn isolation(&self, handler: &str) -> Result<Isolation> {
-        let _ = handler;
-        Ok(Isolation::default())
-    }
-
-    /// Returns the names of the runtime handlers, which the Node status lists with their features. The
-    /// default is only the empty name, which is the default handler.
-    async fn handlers(&self) -> Result<Vec<String>> {
-        Ok(vec![String::new()])
-    }
-
-    /// Returns whether the runtime injects [`cdi_devices`](ContainerConfig::cdi_devices); if so, an unknown
-    /// device name fails the container. The default is `false`: the kubelet then does not create containers
-    /// that need CDI devices, because they would run without them.
-    fn knows_cdi(&self) -> bool {
-        false
-    }
-
-    /// Returns whether containers are only simulated, so that they need no files, volumes or routes on the host.
-    /// The answer never changes, and a decorator forwards it. Default: `false`.
-    fn is_simulated(&self) -> bool {
-        false
-    }
-
-    /// Sets the node's pod CIDRs (`spec.podCIDRs`), at startup and whenever they change. Runtimes that do not
-    /// need them keep the default.
-    async fn set_pod_cidrs(&self, cidrs: &[ipnet::IpNet]) -> Result<()> {
-        let _ = cidrs;
-        Ok(())
     }
 }
 

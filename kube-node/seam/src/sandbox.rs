@@ -89,7 +89,7 @@ pub struct SandboxLinux {
     /// The pod overhead from the RuntimeClass.
     pub overhead: Resources,
     /// The ID mapping of the pod's user namespace; `None` to use the host's user namespace. Runtimes report
-    /// support in [`Isolation`](super::Isolation).
+    /// support in [`RuntimeCapabilities`](crate::RuntimeCapabilities).
     #[serde(default)]
     pub user_namespace: Option<IdRange>,
     /// The pod's SELinux label.

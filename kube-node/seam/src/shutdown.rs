@@ -14,7 +14,8 @@ use crate::Result;
 ///
 /// ```
 /// use futures::stream::{self, BoxStream, StreamExt};
-/// use kube_node_seam::{Result, ShutdownEvent, ShutdownHold, ShutdownSource, async_trait};
+/// # mod kube_node { pub use kube_node_seam as seam; }
+/// use kube_node::seam::{Result, ShutdownEvent, ShutdownHold, ShutdownSource, async_trait};
 /// # use std::{sync::Arc, time::Duration};
 /// # use tokio::sync::Notify;
 ///

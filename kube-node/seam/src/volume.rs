@@ -11,7 +11,8 @@ use crate::Result;
 ///
 /// # Example
 /// ```
-/// use kube_node_seam::{Error, NewVolume, Result, VolumeProvisioner, async_trait};
+/// # mod kube_node { pub use kube_node_seam as seam; }
+/// use kube_node::seam::{Error, NewVolume, Result, VolumeProvisioner, async_trait};
 /// # use std::collections::BTreeMap;
 /// # use tokio::sync::Mutex;
 ///

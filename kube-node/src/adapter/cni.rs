@@ -34,22 +34,20 @@
 //! | `config`, `network`, `gc` | [`CniConfig`], [`CniNetwork`] and its garbage collection |
 //! | `convert` | pure conversions between the pod network types and CNI's |
 //! | `server`, `plugin`, `wire` | [`CniServer`], the plugin binary, and the protocol between them |
-//! | `chain` | [`ChainedNetwork`]: a network behind its own plugin, to which others can chain |
-//! | `runtime_dirs` | [`RuntimeDirs`]: where containerd looks for plugins |
+//! | `chain` | a network behind its own plugin, to which others can chain |
+//! | `runtime_dirs` | where containerd looks for plugins |
 
-mod chain;
+pub(crate) mod chain;
 mod config;
 mod convert;
 mod gc;
 mod network;
 mod plugin;
-mod runtime_dirs;
+pub(crate) mod runtime_dirs;
 mod server;
 mod wire;
 
-pub use chain::ChainedNetwork;
 pub use config::CniConfig;
 pub use network::CniNetwork;
 pub use plugin::{conflist, run_plugin};
-pub use runtime_dirs::RuntimeDirs;
 pub use server::CniServer;

@@ -7,7 +7,7 @@
 //! The client's only state is the last list of sandboxes and containers, from which events are derived if the
 //! runtime does not stream them. CRI cannot express three things: the signal for
 //! [`stop_container`](crate::seam::Runtime::stop_container) (the runtime uses the image's), the process count
-//! in [`stats`](crate::seam::Runtime::stats) (reported as 0), and a distinct error for an unknown runtime
+//! in [`stats`](crate::seam::RuntimeMetrics::stats) (reported as 0), and a distinct error for an unknown runtime
 //! handler.
 //!
 //! The kubelet and the runtime must use the same cgroup driver. The runtime's driver is queried before each
@@ -32,6 +32,7 @@ mod sandbox;
 mod server;
 mod session;
 mod stats;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod trace;

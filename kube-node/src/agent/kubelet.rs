@@ -19,7 +19,6 @@ use crate::{
         server::{AllowedClients, KubeletServer},
     },
     config::{Config, PodFilesMode},
-    node::cloud::NodeIpSource,
     resources::{cgroups, claims::DraManager, resource_managers::ResourceManager},
     seam::{Runtime, ShutdownSource, StoragePlugin},
     state::{metrics::KubeletMetrics, pod_table::PodTable},
@@ -70,7 +69,7 @@ use crate::{
 /// # What the kubelet removes
 /// The kubelet removes only what it created, and records its pods in `owners/` under [`Config::root_dir`]. It
 /// leaves alone another kubelet's directories, logs and sockets, and its sandboxes in a
-/// [shared](crate::seam::Isolation::shared) runtime.
+/// [shared](crate::seam::RuntimeCapabilities::shared) runtime.
 ///
 /// # Static pods
 /// Manifests in [`Config::static_pod_path`] and pods from [`Kubelet::with_static_pods`] run with or without an
@@ -97,7 +96,6 @@ use crate::{
 /// ([`ShutdownSwitch`](crate::ShutdownSwitch)) or systemd-logind. The shutdown is then delayed until the API
 /// server has the pods' final status. Static pods run again after the reboot, and
 /// [`Config::shutdown_policy`] says whether the others do. [`stop_pods`](crate::stop_pods) needs no kubelet.
-#[doc(alias = "kubelet")]
 pub struct Kubelet {
     client: Client,
     runtime: Arc<dyn Runtime>,
@@ -109,7 +107,6 @@ pub struct Kubelet {
     ready: watch::Sender<bool>,
     reconnected: watch::Sender<()>,
     attached: AttachedVolumes,
-    ip_source: NodeIpSource,
     /// The static pods supplied by the embedding application.
     static_pods: Vec<Arc<Pod>>,
     /// The source of node shutdown notifications.
@@ -164,7 +161,6 @@ impl Kubelet {
             ready,
             reconnected: watch::Sender::default(),
             attached: AttachedVolumes::default(),
-            ip_source: NodeIpSource::Configured,
             static_pods: Vec::new(),
             shutdown_source: None,
             pod_registry: None,
@@ -195,13 +191,6 @@ impl Kubelet {
         Self { shutdown_source: Some(source), ..self }
     }
 
-    /// Marks [`Config::node_ips`] as detected rather than chosen by the operator. An external cloud provider then
-    /// does not get them in the annotation `alpha.kubernetes.io/provided-node-ip`.
-    #[must_use]
-    pub fn with_detected_node_ips(self) -> Self {
-        Self { ip_source: NodeIpSource::Detected, ..self }
-    }
-
     /// Adds local volumes as a storage plugin. A provisioner can create and delete them through
     /// [`server`](Self::server), with `PUT` and `DELETE` on `/volumes/NAME`.
     #[must_use]
@@ -210,9 +199,8 @@ impl Kubelet {
         Self { local: Some(volumes), ..self }
     }
 
-    /// Serves the gRPC Pods API, unless the node is simulated. The caller supplies the encoder, whose schemas
-    /// belong to the API server.
-    #[doc(hidden)]
+    /// Serves the gRPC Pods API, unless the node is simulated. `encoder` turns a pod into
+    /// `application/vnd.kubernetes.protobuf`, whose schemas belong to the API server, or returns `None` if it cannot.
     #[must_use]
     pub fn with_pods_api(self, encoder: ProtobufEncoder) -> Self {
         let is_real = self.config.files == PodFilesMode::Write;

@@ -85,7 +85,7 @@ pub(crate) const SIGNALS: [&str; 6] = [
 /// and `pid.available<10%`. Memory and PIDs are those of the host, or of the pods' cgroup or one above it if
 /// that is closer to a threshold.
 /// `nodefs` is the filesystem of [`Config::root_dir`](crate::Config::root_dir), and `imagefs` that of
-/// [`ImageService::filesystem`](crate::seam::ImageService::filesystem).
+/// [`ImageUsage::image_fs`](crate::seam::ImageUsage::image_fs).
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EvictionHard {
     thresholds: [Option<Threshold>; 6],

@@ -2,10 +2,10 @@
 
 pub(crate) mod dns;
 pub(crate) mod env;
-pub mod image;
+pub(crate) mod image;
 pub(crate) mod instance_files;
 pub(crate) mod interruption;
-pub mod log;
+pub(crate) mod log;
 pub(crate) mod ownership;
 pub(crate) mod probe;
 pub(crate) mod stop;

@@ -54,6 +54,19 @@ pub(crate) struct PodDirInventory {
     pub(crate) unclaimed: PodUidSet,
 }
 
+impl PodDirInventory {
+    /// Returns whether only the record and the logs of one of this kubelet's pods are left. `is_known` tells whether
+    /// the caller still tracks a pod.
+    pub(crate) fn is_gone(&self, uid: &str, is_known: impl Fn(&str) -> bool) -> bool {
+        self.owned.contains(uid) && !self.pods.contains(uid) && !is_known(uid)
+    }
+
+    /// Returns the log directories of the pods that [are gone](Self::is_gone).
+    pub(crate) fn logs_of_gone_pods(&self, is_known: impl Fn(&str) -> bool) -> impl Iterator<Item = PathBuf> {
+        self.logs.iter().filter(move |(uid, _)| self.is_gone(uid, &is_known)).map(|(_, dir)| dir.clone())
+    }
+}
+
 impl PodOwnershipRecords {
     /// Opens the ownership records for this configuration and runtime. On the very first start, also returns
     /// the pods for [`PodDirInventory::unclaimed`].

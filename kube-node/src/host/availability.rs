@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{files::read_trimmed, memory::read_meminfo};
-use crate::seam::ImageService;
+use crate::seam::{ImageService, ImageUsage};
 
 /// The timeout for querying the image filesystem, so that a hung runtime does not delay the other eviction signals.
 const IMAGE_FS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -55,7 +55,11 @@ pub(crate) async fn image_fs_availability(images: &dyn ImageService, root: &Path
 }
 
 async fn image_fs_path(images: &dyn ImageService) -> Option<PathBuf> {
-    tokio::time::timeout(IMAGE_FS_TIMEOUT, images.filesystem()).await.ok()?.ok()?
+    image_usage(images).await?.image_fs
+}
+
+async fn image_usage(images: &dyn ImageService) -> Option<ImageUsage> {
+    tokio::time::timeout(IMAGE_FS_TIMEOUT, images.usage()).await.ok()?.ok()
 }
 
 /// Reads the signals of nodefs, which holds `root`, and of imagefs. The other signals have no capacity.
@@ -84,7 +88,7 @@ pub(crate) fn are_on_same_filesystem(one: &Path, other: &Path) -> bool {
 /// Returns the available bytes and inodes of the filesystem with the writable layers, if the runtime keeps them
 /// apart from its images.
 pub(crate) async fn container_fs_availability(images: &dyn ImageService) -> Option<[Availability; 2]> {
-    let path = tokio::time::timeout(IMAGE_FS_TIMEOUT, images.container_filesystem()).await.ok()?.ok()??;
+    let path = image_usage(images).await?.container_fs?;
     tokio::task::spawn_blocking(move || path.exists().then(|| disk_availability(&path))).await.ok()?
 }
 

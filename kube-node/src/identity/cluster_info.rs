@@ -9,7 +9,7 @@ use kube::config::Kubeconfig;
 use ring::hmac;
 use serde_json::{Value, json};
 
-use super::{BootstrapToken, KeyHash};
+use super::{hash::KeyHash, token::BootstrapToken};
 
 /// The key of the kubeconfig in the ConfigMap `kube-public/cluster-info`. Its signatures are stored under
 /// `SIGNATURE_KEY_PREFIX` plus the token ID.

@@ -16,7 +16,7 @@ pub struct IdentityConfig {
     /// The IP addresses to include in the serving certificate, in addition to the node name. Default: none.
     pub ips: Vec<IpAddr>,
     /// How long to wait for a CSR to be approved before submitting a new one. Default: 15 min.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// The clock used for certificate expiry and rotation. Default: the system clock.
     pub clock: Clock,
     /// The seed for the jitter of the rotation deadline. Default: 0.
@@ -30,7 +30,7 @@ impl IdentityConfig {
             node_name: node_name.into(),
             dir: dir.into(),
             ips: Vec::new(),
-            patience: Duration::from_secs(15 * 60),
+            timeout: Duration::from_secs(15 * 60),
             clock: Clock::system(),
             seed: 0,
         }

@@ -27,7 +27,7 @@ pub(super) async fn request_certificate(
     let object = serde_json::from_value(object).map_err(|error| Error::Invalid(error.to_string()))?;
     let requests: Api<CertificateSigningRequest> = Api::all(client.clone());
     let name = requests.create(&PostParams::default(), &object).await?.name_any();
-    let issued = tokio::time::timeout(config.patience, wait_for_certificate(&requests, &name)).await;
+    let issued = tokio::time::timeout(config.timeout, wait_for_certificate(&requests, &name)).await;
     let pem =
         issued.map_err(|_| Error::Deadline(format!("waiting for CertificateSigningRequest {name}")))??;
     NodeCertificate::new(pem, key)

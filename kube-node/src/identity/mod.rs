@@ -10,7 +10,6 @@
 //! |---|---|
 //! | [`ClientIdentity`] | the node's client certificate, as a [`kube::Client`] that always uses the latest one |
 //! | [`ServingIdentity`] | the kubelet's serving certificate, as a resolver that is consulted at each TLS handshake |
-//! | [`ClusterInfo`] | the cluster-info ConfigMap, verified with [`BootstrapToken`] and [`KeyHash`] |
 //!
 //! Both certificates are stored under upstream's file names (`kubelet-client-current.pem`,
 //! `kubelet-server-current.pem`) and are rotated at 70 to 90 % of their lifetime, without a restart. An
@@ -45,22 +44,19 @@
 
 mod certificate;
 mod client;
-mod cluster_info;
+pub(crate) mod cluster_info;
 mod config;
 mod csr;
-mod hash;
+pub(crate) mod hash;
 mod manager;
 mod request;
 pub(crate) mod rotation_metrics;
 mod serving;
 #[cfg(test)]
 mod tests;
-mod token;
+pub(crate) mod token;
 
 pub use certificate::NodeCertificate;
 pub use client::ClientIdentity;
-pub use cluster_info::{ClusterInfo, DiscoveryError};
 pub use config::IdentityConfig;
-pub use hash::KeyHash;
 pub use serving::ServingIdentity;
-pub use token::BootstrapToken;

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::manager::rotation_deadline;
-use super::*;
+use super::{cluster_info::ClusterInfo, hash::KeyHash, token::BootstrapToken, *};
 use crate::{Clock, Error};
 
 fn generate_ca() -> (String, Issuer<'static, KeyPair>) {

@@ -10,29 +10,22 @@ const UNINITIALIZED_TAINT: &str = "node.cloudprovider.kubernetes.io/uninitialize
 /// Tells the provider which of the instance's addresses the node uses.
 const NODE_IP_ANNOTATION: &str = "alpha.kubernetes.io/provided-node-ip";
 
-/// The origin of [`Config::node_ips`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NodeIpSource {
-    Configured,
-    Detected,
-}
-
 fn has_provider(config: &Config) -> bool {
     config.taints.iter().any(|taint| taint.key == UNINITIALIZED_TAINT)
 }
 
 /// Returns the annotation's value. A provider does not initialize a node that names an IP unknown to it, so neither
 /// a detected IP nor the default one is named.
-fn provided_ips(config: &Config, source: NodeIpSource) -> Option<String> {
-    let is_chosen = source == NodeIpSource::Configured && config.node_ips.iter().all(|ip| !ip.is_loopback());
+fn provided_ips(config: &Config) -> Option<String> {
+    let is_chosen = !config.node_ips_detected && config.node_ips.iter().all(|ip| !ip.is_loopback());
     let ips = Vec::from_iter(config.node_ips.iter().map(ToString::to_string));
 
     (has_provider(config) && is_chosen).then(|| ips.join(","))
 }
 
 /// Annotates a new Node, which the provider may initialize before its first status update.
-pub(super) fn annotate(config: &Config, source: NodeIpSource, node: &mut Node) {
-    if let Some(ips) = provided_ips(config, source) {
+pub(super) fn annotate(config: &Config, node: &mut Node) {
+    if let Some(ips) = provided_ips(config) {
         node.metadata.annotations.get_or_insert_default().insert(NODE_IP_ANNOTATION.to_owned(), ips);
     }
 }
@@ -50,18 +43,12 @@ fn internal_ips(status: &NodeStatus) -> Vec<&NodeAddress> {
 }
 
 /// Sets or removes the annotation, and omits unchanged addresses, which the provider may have updated meanwhile.
-pub(super) fn adjust_patch(
-    config: &Config,
-    source: NodeIpSource,
-    old: &NodeStatus,
-    status: &NodeStatus,
-    patch: &mut Value,
-) {
+pub(super) fn adjust_patch(config: &Config, old: &NodeStatus, status: &NodeStatus, patch: &mut Value) {
     if !has_provider(config) {
         return;
     }
 
-    patch["metadata"]["annotations"][NODE_IP_ANNOTATION] = json!(provided_ips(config, source));
+    patch["metadata"]["annotations"][NODE_IP_ANNOTATION] = json!(provided_ips(config));
     if let Some(fields) = patch["status"].as_object_mut().filter(|_| old.addresses == status.addresses) {
         fields.remove("addresses");
     }
@@ -86,17 +73,18 @@ mod tests {
 
     #[test]
     fn cloud_provider_is_told_only_configured_ips() {
-        for (ip, source, expected) in [
-            ("192.0.2.1", NodeIpSource::Configured, json!("192.0.2.1")),
-            ("192.0.2.1", NodeIpSource::Detected, Value::Null),
-            ("127.0.0.1", NodeIpSource::Configured, Value::Null),
+        for (ip, node_ips_detected, expected) in [
+            ("192.0.2.1", false, json!("192.0.2.1")),
+            ("192.0.2.1", true, Value::Null),
+            ("127.0.0.1", false, Value::Null),
         ] {
+            let config = Config { node_ips_detected, ..config(ip) };
             let mut node = Node::default();
-            annotate(&config(ip), source, &mut node);
+            annotate(&config, &mut node);
             assert_eq!(json!(node.metadata.annotations)[NODE_IP_ANNOTATION], expected);
 
             let mut patch = json!({});
-            adjust_patch(&config(ip), source, &status(&[]), &status(&[ip]), &mut patch);
+            adjust_patch(&config, &status(&[]), &status(&[ip]), &mut patch);
             assert_eq!(patch["metadata"]["annotations"].get(NODE_IP_ANNOTATION), Some(&expected));
         }
     }

@@ -48,7 +48,6 @@ pub(crate) struct NodeStatusUpdater {
     pub(crate) client: Client,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) config: Arc<Config>,
-    pub(crate) ip_source: cloud::NodeIpSource,
     pub(crate) machine: MachineInfo,
     pub(crate) clock: Clock,
     pub(crate) events: KubeletEventRecorder,
@@ -61,7 +60,7 @@ pub(crate) struct NodeStatusUpdater {
     pub(crate) attached: AttachedVolumes,
     /// Becomes true once the node is registered and Ready.
     pub(crate) ready: watch::Sender<bool>,
-    /// The API server's minor version, once it is known, if the kubelet [follows it](Config::reports_server_version).
+    /// The API server's minor version, once it is known, if the kubelet [follows it](Config::version).
     pub(crate) emulated_minor: watch::Sender<Option<u32>>,
     /// Signaled when the node reaches the API server again after an outage, or when its Node object has
     /// disappeared.
@@ -113,7 +112,7 @@ impl NodeStatusUpdater {
             Some(node) => self.ensure_labels(node, object::labels(&self.config)).await,
             None => {
                 let mut node = object::initial_node(&self.config);
-                cloud::annotate(&self.config, self.ip_source, &mut node);
+                cloud::annotate(&self.config, &mut node);
                 Ok(nodes.create(&PostParams::default(), &node).await?)
             }
         }
@@ -225,10 +224,10 @@ impl NodeStatusUpdater {
         let mut status = object::status(&self.config, &self.machine, &measured, &old, self.clock.now());
         HostMemory::read(&self.config).apply_to_status(&mut status);
         cloud::keep_addresses(&self.config, &old, &mut status);
-        if let Some(info) = status.node_info.as_mut().filter(|_| self.config.reports_server_version) {
+        if let Some(info) = status.node_info.as_mut().filter(|_| self.config.version.is_none()) {
             info.kubelet_version = match old.node_info.as_ref().filter(|_| !is_due) {
                 Some(previous) => previous.kubelet_version.clone(),
-                None => self.server_version().await?,
+                None => self.follow_server_version().await?,
             };
         }
         status.runtime_handlers = old.runtime_handlers.clone();
@@ -257,7 +256,7 @@ impl NodeStatusUpdater {
                 self.with_timeout(self.nodes().get(&self.config.node_name)).await?.status.unwrap_or_default();
             patch["status"]["addresses"] = addresses::replacement_patch(&status, &live);
         }
-        cloud::adjust_patch(&self.config, self.ip_source, &old, &status, &mut patch);
+        cloud::adjust_patch(&self.config, &old, &status, &mut patch);
         let nodes = self.nodes();
         let params = PatchParams::default();
         let patch = Patch::Strategic(&patch);
@@ -270,9 +269,23 @@ impl NodeStatusUpdater {
         Ok(measured.is_ready())
     }
 
-    async fn server_version(&self) -> Result<String> {
-        let version = self.with_timeout(self.client.apiserver_version()).await?;
-        self.emulated_minor.send_replace(version.minor.parse().ok());
+    /// Adopts the API server's version, up to the newest that the kubelet implements, and returns it.
+    async fn follow_server_version(&self) -> Result<String> {
+        let version = match self.with_timeout(self.client.apiserver_version()).await {
+            // A cluster that hides its version must not keep the node from becoming ready.
+            Err(crate::Error::Api(error)) if matches!(&*error, kube::Error::Api(status) if status.code == 403) =>
+            {
+                return Ok(object::newest_version());
+            }
+            version => version?,
+        };
+
+        // Managed clusters append a plus sign.
+        let minor: Option<u32> = version.minor.trim_end_matches('+').parse().ok();
+        self.emulated_minor.send_replace(minor);
+        if minor.is_some_and(|minor| minor > object::NEWEST_MINOR) {
+            return Ok(object::newest_version());
+        }
         Ok(version.git_version)
     }
 

@@ -20,6 +20,8 @@ use crate::{
     seam::{ImageStatus, RuntimeInfo},
 };
 
+/// The newest minor version of Kubernetes whose kubelet this crate implements.
+pub(super) const NEWEST_MINOR: u32 = 37;
 /// The reason of a Node's `DiskPressure` condition while local volumes fill its disk. The message names them. The
 /// status is `True` only if they have left no room for new pods.
 pub const VOLUMES_FILL_DISK: &str = "VolumesFillDisk";
@@ -188,7 +190,7 @@ pub(crate) fn status(
             boot_id: machine.boot_id.clone(),
             container_runtime_version: format!("{}://{}", runtime.name, runtime.version),
             kernel_version: machine.kernel.clone(),
-            kubelet_version: config.version.clone(),
+            kubelet_version: config.version.clone().unwrap_or_else(newest_version),
             kube_proxy_version: String::new(),
             machine_id: machine.machine_id.clone(),
             operating_system: "linux".to_owned(),
@@ -343,4 +345,8 @@ pub(crate) fn without_heartbeats(status: &NodeStatus) -> NodeStatus {
     let mut status = status.clone();
     status.conditions.iter_mut().flatten().for_each(|c| c.last_heartbeat_time = None);
     status
+}
+
+pub(super) fn newest_version() -> String {
+    format!("v1.{NEWEST_MINOR}.0")
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use kube_node_seam::normalize_sysctl;
 
 use super::{
     byte_budget::{ByteBudget, ENTRY_OVERHEAD},
@@ -19,7 +20,7 @@ use crate::{
     Error, Result,
     seam::{
         ContainerConfig, ContainerLinux, DnsConfig, ImageStatus, Mount, PodRef, PortMapping, Protocol,
-        SandboxConfig, SandboxLinux, SecurityProfile, normalize_sysctl,
+        SandboxConfig, SandboxLinux, SecurityProfile,
     },
 };
 

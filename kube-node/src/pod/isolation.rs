@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    seam::{ContainerSecurity, Isolation, SeLinuxLabel, SecurityProfile},
+    seam::{ContainerSecurity, RuntimeCapabilities, SeLinuxLabel, SecurityProfile},
 };
 
 /// Returns upstream's rejection reason and message if the pod is for another operating system.
@@ -30,15 +30,15 @@ pub(crate) fn os_rejection(pod: &Pod) -> Option<PodRejection> {
 
 /// Returns upstream's rejection reason and message if the runtime does not support the pod's
 /// `supplementalGroupsPolicy`.
-pub(crate) fn groups_policy_rejection(pod: &Pod, supported: Isolation) -> Option<PodRejection> {
+pub(crate) fn groups_policy_rejection(pod: &Pod, supported: &RuntimeCapabilities) -> Option<PodRejection> {
     let message = "SupplementalGroupsPolicy=Strict is not supported in this node";
     (has_strict_groups(pod) && !supported.strict_groups)
         .then(|| PodRejection::new("SupplementalGroupsPolicyNotSupported", message))
 }
 
 /// Checks the pod-level isolation features. `handler` is the handler of the pod's RuntimeClass.
-pub(crate) fn check_pod(pod: &Pod, handler: &str, supported: Isolation) -> Result<()> {
-    if !handler.is_empty() && !supported.handlers {
+pub(crate) fn check_pod(pod: &Pod, handler: &str, supported: &RuntimeCapabilities) -> Result<()> {
+    if !handler.is_empty() && supported.handlers.is_none() {
         return Err(Error::Invalid(format!("RuntimeHandler {handler:?} not supported")));
     }
     if has_user_namespace(pod) && !supported.user_namespaces {
@@ -59,7 +59,7 @@ pub(crate) fn check_container(
     pod: &Pod,
     container: &PodContainer,
     security: &ContainerSecurity,
-    supported: Isolation,
+    supported: &RuntimeCapabilities,
 ) -> Result<()> {
     let unsupported =
         |feature: &str| Err(Error::Invalid(format!("the runtime does not support {feature} profiles")));
@@ -75,7 +75,7 @@ pub(crate) fn check_container(
 /// Checks that the runtime can apply a container's SELinux label. The label is ignored on a host without SELinux.
 pub(crate) fn check_selinux(
     security: &ContainerSecurity,
-    supported: Isolation,
+    supported: &RuntimeCapabilities,
     enabled: impl FnOnce() -> bool,
 ) -> Result<()> {
     let is_requested = security.selinux.as_ref().is_some_and(|label| *label != SeLinuxLabel::default());
@@ -92,12 +92,13 @@ mod tests {
     use super::*;
     use crate::pod::spec::containers;
 
-    fn full_isolation() -> Isolation {
-        let mut isolation = Isolation::default();
-        isolation.seccomp = true;
-        isolation.apparmor = true;
-        isolation.handlers = true;
-        isolation
+    fn full_isolation() -> RuntimeCapabilities {
+        RuntimeCapabilities {
+            seccomp: true,
+            apparmor: true,
+            handlers: Some(Vec::new()),
+            ..RuntimeCapabilities::default()
+        }
     }
 
     fn pod(spec: &Value) -> Pod {
@@ -106,12 +107,12 @@ mod tests {
 
     #[test]
     fn security_pod_is_rejected_if_runtime_lacks_requested_isolation() {
-        let none = Isolation::default();
+        let none = RuntimeCapabilities::default;
         for (host_users, handler, supported, expected) in [
-            (None, "", none, ""),
-            (Some(true), "", none, ""),
+            (None, "", none(), ""),
+            (Some(true), "", none(), ""),
             (None, "gvisor", full_isolation(), ""),
-            (None, "gvisor", none, "RuntimeHandler \"gvisor\" not supported"),
+            (None, "gvisor", none(), "RuntimeHandler \"gvisor\" not supported"),
             (
                 Some(false),
                 "",
@@ -120,7 +121,7 @@ mod tests {
             ),
         ] {
             let found =
-                check_pod(&pod(&json!({"containers": [], "hostUsers": host_users})), handler, supported);
+                check_pod(&pod(&json!({"containers": [], "hostUsers": host_users})), handler, &supported);
             assert_eq!(found.err().map(|e| e.to_string()).unwrap_or_default(), expected);
         }
     }
@@ -131,14 +132,10 @@ mod tests {
         label.level = "s0:c1".into();
         let selinux = Some(label);
         let security = ContainerSecurity { selinux, ..ContainerSecurity::default() };
-        let applies = {
-            let mut isolation = full_isolation();
-            isolation.selinux = true;
-            isolation
-        };
+        let applies = RuntimeCapabilities { selinux: true, ..full_isolation() };
         let cases = [(full_isolation(), true), (full_isolation(), false), (applies, true)];
         assert_eq!(
-            cases.map(|(supported, enabled)| check_selinux(&security, supported, || enabled).is_ok()),
+            cases.map(|(supported, enabled)| check_selinux(&security, &supported, || enabled).is_ok()),
             [false, true, true]
         );
     }
@@ -146,22 +143,22 @@ mod tests {
     #[test]
     fn security_container_is_rejected_if_runtime_lacks_requested_isolation() {
         for (apparmor, seccomp, privileged, supported, expected) in [
-            (Value::Null, SecurityProfile::Unconfined, false, Isolation::default(), ""),
-            (Value::Null, SecurityProfile::RuntimeDefault, true, Isolation::default(), ""),
-            (Value::Null, SecurityProfile::RuntimeDefault, false, Isolation::default(), "seccomp"),
+            (Value::Null, SecurityProfile::Unconfined, false, RuntimeCapabilities::default(), ""),
+            (Value::Null, SecurityProfile::RuntimeDefault, true, RuntimeCapabilities::default(), ""),
+            (Value::Null, SecurityProfile::RuntimeDefault, false, RuntimeCapabilities::default(), "seccomp"),
             (json!({"type": "RuntimeDefault"}), SecurityProfile::RuntimeDefault, false, full_isolation(), ""),
             (
                 json!({"type": "RuntimeDefault"}),
                 SecurityProfile::Unconfined,
                 false,
-                Isolation::default(),
+                RuntimeCapabilities::default(),
                 "AppArmor",
             ),
         ] {
             let context = json!({"appArmorProfile": apparmor});
             let pod = pod(&json!({"containers": [{"name": "c", "securityContext": context}]}));
             let security = ContainerSecurity { seccomp, privileged, ..ContainerSecurity::default() };
-            let found = check_container(&pod, &containers(&pod)[0], &security, supported);
+            let found = check_container(&pod, &containers(&pod)[0], &security, &supported);
             let text = found.err().map(|e| e.to_string()).unwrap_or_default();
             assert!(text.contains(expected) && text.is_empty() == expected.is_empty(), "{text}");
         }

@@ -2,8 +2,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use kube_node_host::kernel::KernelVersion;
-
-use crate::seam::{SysctlNamespace, normalize_sysctl};
+use kube_node_seam::{SysctlNamespace, normalize_sysctl};
 
 /// The safe sysctls, which cannot affect other pods, each with the kernel version since which it is namespaced.
 const SAFE_SYSCTLS: [(&str, KernelVersion); 14] = [

@@ -1,6 +1,5 @@
 //! Implementations of the [`Runtime`](crate::seam::Runtime) trait.
 
-pub mod fake;
-
 #[cfg(feature = "embedded")]
-pub use kube_node_runtime::embedded;
+pub mod embedded;
+pub mod fake;

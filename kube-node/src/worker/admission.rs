@@ -151,8 +151,8 @@ async fn check_node_match(context: &PodWorkerContext, pod: &Pod) -> Option<PodRe
     // If the runtime does not respond now, its support for `supplementalGroupsPolicy` is checked again
     // before each container starts.
     if has_strict_groups(pod)
-        && let Ok(capabilities) = context.runtime.isolation("").await
-        && let Some(rejection) = isolation::groups_policy_rejection(pod, capabilities)
+        && let Ok(capabilities) = context.runtime.capabilities("").await
+        && let Some(rejection) = isolation::groups_policy_rejection(pod, &capabilities)
     {
         return Some(rejection);
     }

@@ -222,8 +222,8 @@ async fn detect_recursive_read_only(
 
     let Some(sandbox) = observed.sandbox() else { return };
     let handler = sandbox.annotations.get(names::RUNTIME_HANDLER).map_or("", String::as_str);
-    let isolation = runtime.isolation(handler).await;
-    details.supports_recursive_read_only = isolation.ok().map(|isolation| isolation.recursive_read_only);
+    let capabilities = runtime.capabilities(handler).await;
+    details.supports_recursive_read_only = capabilities.ok().map(|found| found.recursive_read_only);
 }
 
 /// Updates the health of the pod's devices and returns whether it changed. A pod that has released its

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kube_node::Clock;
 use kube_node::runtime::fake::{Command, FakeRuntime, Script};
-use kube_node::seam::{ExecOutput, Runtime};
+use kube_node::seam::{ContainerConfig, ExecOutput, Runtime, SandboxConfig};
 use kube_node::testing::{
     FakeNetwork, FakeStorage, NetworkHarness, RuntimeHarness, StorageHarness, Workload, image_suite,
     network_suite, runtime_suite, storage_suite,
@@ -70,6 +70,23 @@ async fn runtime_suite_continues_after_failure() {
     let harness = harness(logs.path()).await;
     let broken = RuntimeHarness { deaf: harness.polite.clone(), lasts: harness.cat.clone(), ..harness };
     runtime_suite(&broken).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn exec_sync_truncates_output() {
+    let (fake, _) = scripted_runtime().await;
+    let exec = ExecOutput { stdout: vec![0; 20 << 10], ..ExecOutput::default() };
+    fake.script("polite", Script { exec, ..Script::default() });
+
+    let runtime: &dyn Runtime = &fake;
+    let pod = SandboxConfig::default();
+    let sandbox = runtime.run_sandbox(&pod).await.unwrap();
+    let config = ContainerConfig { user_image: "polite".into(), ..ContainerConfig::default() };
+    let id = runtime.create_container(&sandbox, &config, &pod).await.unwrap();
+    runtime.start_container(&id).await.unwrap();
+
+    let output = runtime.exec_sync(&id, &["print".to_owned()], Duration::from_secs(1)).await.unwrap();
+    assert_eq!(output.stdout.len(), ExecOutput::LIMIT);
 }
 
 #[tokio::test]

@@ -91,7 +91,6 @@ impl Stream {
     ///
     /// # Errors
     /// Returns a read error of `connection`, after which the stream is reset.
-    #[doc(alias = "copy_bidirectional")]
     pub async fn carry(self, connection: impl AsyncRead + AsyncWrite) -> io::Result<()> {
         let Self { mut reader, writer, .. } = self;
         let (from, mut to) = tokio::io::split(connection);

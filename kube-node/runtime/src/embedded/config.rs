@@ -11,7 +11,7 @@ use kube_shared_base::Clock;
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct EmbeddedConfig {
-    /// The data directory, which holds `images/` (read at startup), `layers/`, `sandboxes/` and `run/`. Must
+    /// The data directory, which holds the images, `layers/`, `sandboxes/` and `run/`. Must
     /// be on a filesystem that overlayfs can use (not itself overlayfs).
     pub data_dir: PathBuf,
     /// The network plugin that sets up pod networking.
@@ -28,8 +28,9 @@ pub struct EmbeddedConfig {
     /// The directories of Container Device Interface (CDI) spec files. Later directories take precedence.
     /// Default: `/etc/cdi` and `/var/run/cdi`.
     pub cdi_spec_dirs: Vec<PathBuf>,
-    /// A directory, such as `/run/netns`, in which each pod's network namespace is mounted too. The network plugin gets
-    /// that path, unless the mount fails. Default: none, so it gets one in the data directory.
+    /// The directory in which each pod's network namespace is mounted too. The network plugin gets that path, or one
+    /// in the data directory if this is `None` or the mount fails. Default: `/run/netns`, where Multus, Istio and
+    /// Cilium expect it.
     pub netns_dir: Option<PathBuf>,
     /// The wall clock for timestamps.
     pub clock: Clock,
@@ -55,7 +56,7 @@ impl EmbeddedConfig {
             shim_args: Vec::new(),
             log_line_bytes: 16 << 10,
             cdi_spec_dirs: ["/etc/cdi", "/var/run/cdi"].map(PathBuf::from).to_vec(),
-            netns_dir: None,
+            netns_dir: Some(PathBuf::from("/run/netns")),
             clock: Clock::system(),
         }
     }

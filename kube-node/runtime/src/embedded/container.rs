@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use kube_node_host::cgroup::resources::limits;
 use kube_node_host::private::create_private_dir;
-use kube_node_host::usage::measure_dir;
 use kube_node_seam::{
-    ContainerConfig, ContainerId, ContainerReason, ContainerState, ContainerStats, FsUsage, Resources,
-    RuntimeEventKind, SandboxConfig, SecurityProfile,
+    ContainerConfig, ContainerId, ContainerReason, ContainerState, Resources, RuntimeEventKind,
+    SandboxConfig, SecurityProfile,
 };
 use kube_node_seam::{Error, Result};
 
@@ -267,29 +266,6 @@ impl EmbeddedRuntimeInner {
         }
         state.containers.insert(record.id.clone(), record.clone());
         Ok(())
-    }
-
-    /// Returns the disk usage of a container's writable layer and anonymous volumes. Blocks.
-    pub(super) fn writable_layer(&self, record: &ContainerRecord) -> FsUsage {
-        let dir = self.layout.container(&record.sandbox, &record.id);
-        let [upper, volumes] =
-            ["upper", "volumes"].map(|part| measure_dir(&dir.join(part)).unwrap_or_default());
-        let total = upper + volumes;
-        FsUsage { used_bytes: total.bytes, inodes_used: total.files }
-    }
-
-    /// Returns a running container's stats. The writable layer is measured only if `include_fs_usage` is set.
-    pub(super) fn container_stats(&self, record: &ContainerRecord, include_fs_usage: bool) -> ContainerStats {
-        let usage = self.hierarchies.usage(&record.cgroup);
-        ContainerStats {
-            id: ContainerId(record.id.clone()),
-            at: self.config.clock.now(),
-            cpu_nanos: usage.cpu_nanos,
-            memory_working_set: usage.working_set,
-            memory_rss: usage.rss,
-            fs_used: if include_fs_usage { self.writable_layer(record).used_bytes } else { 0 },
-            pids: usage.pids,
-        }
     }
 }
 

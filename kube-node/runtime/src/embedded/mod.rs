@@ -1,7 +1,5 @@
 //! A built-in OCI container runtime, so that no external runtime has to be installed.
 //!
-//! Requires the `embedded` feature when used through `kube-node`.
-//!
 //! [`EmbeddedRuntime`] implements [`Runtime`](kube_node_seam::Runtime) on top of three independently usable
 //! parts: [`image`](crate::image) (the image store), [`shim`](crate::shim) (the per-pod process that runs
 //! containers) and a [`NetworkPlugin`](kube_node_seam::NetworkPlugin), normally
@@ -20,7 +18,8 @@
 //! | `runtime` | startup, adoption of running pods, and the `Runtime` implementation |
 //! | `sandbox`, `container` | sandbox and container lifecycle |
 //! | `watch` | events from shims |
-//! | `session`, `pod_socket`, `stdin_pipe` | exec, attach and port-forward streams |
+//! | `streams`, `session`, `pod_socket`, `stdin_pipe` | exec, attach and port-forward streams |
+//! | `metrics` | resource usage |
 //! | `bundle` | the OCI bundle from which a shim starts a container |
 //! | `apparmor` | the default AppArmor profile, and profile selection |
 //! | `spec` | conversion of a container's configuration to an OCI runtime spec |
@@ -32,16 +31,6 @@
 //!
 //! All state is in one directory that only root can access. State files are replaced atomically; a file that
 //! is corrupt nonetheless is moved to `damaged/`, and its sandbox or container is stopped.
-//!
-//! Container Device Interface (CDI) device names are resolved with the spec files in
-//! [`EmbeddedConfig::cdi_spec_dirs`].
-//!
-//! Seccomp profiles, including the default, are the same as in other container runtimes. If the kernel has
-//! AppArmor and `apparmor_parser` is installed, containers get the `kube-default` profile unless they are
-//! privileged or request another. User namespaces require Linux 5.19. SELinux labels are not supported.
-//!
-//! Each `VOLUME` of an image becomes a per-container directory, initialized with the image's content at that
-//! path, unless a pod mount covers the path.
 
 mod apparmor;
 mod bundle;
@@ -52,6 +41,7 @@ mod data_dir;
 mod handler;
 mod identity;
 mod image_file;
+mod metrics;
 mod netns_link;
 mod orphans;
 mod pod_socket;
@@ -62,8 +52,9 @@ mod seccomp;
 mod session;
 mod spec;
 mod stdin_pipe;
+mod streams;
 mod unprivileged;
 mod watch;
 
 pub use config::EmbeddedConfig;
-pub use runtime::EmbeddedRuntime;
+pub use runtime::{EmbeddedRuntime, image_store};

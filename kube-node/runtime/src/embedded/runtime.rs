@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::{kernel, user_namespace};
 use kube_node_seam::{
     CgroupDriver, ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState,
-    ContainerStats, ContainerStatus, ContainerUser, DuplexStream, ExecOutput, ExecRequest, ExecSession,
-    FsUsage, ImageRef, ImageService, ImageStatus, Isolation, RegistryAuth, Resources, Runtime, RuntimeEvent,
-    RuntimeEventKind, RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
+    ContainerStatus, ContainerUser, ImageRef, ImageService, ImageStatus, ImageUsage, RegistryAuth, Resources,
+    Runtime, RuntimeCapabilities, RuntimeEvent, RuntimeEventKind, RuntimeInfo, RuntimeMetrics, RuntimeResize,
+    RuntimeStreams, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
 };
 use kube_node_seam::{Error, Result};
 use parking_lot::{Mutex, MutexGuard};
@@ -24,9 +24,9 @@ use tokio_stream::wrappers::BroadcastStream;
 
 use super::config::EmbeddedConfig;
 use super::record::{ContainerRecord, ContainerTermination, DataDirLayout, SandboxRecord};
-use super::{apparmor, capability, data_dir, session};
+use super::{apparmor, capability, data_dir};
 use crate::image::ImageStore;
-use crate::shim::{Request, ShimClient, ShimLauncher, StartExec};
+use crate::shim::{ShimClient, ShimLauncher};
 
 /// The number of events a slow subscriber may lag behind before it is told to relist.
 const EVENT_BACKLOG: usize = 1024;
@@ -44,10 +44,16 @@ pub(super) struct EmbeddedRuntimeState {
     pub(super) containers: BTreeMap<String, ContainerRecord>,
 }
 
-/// The embedded runtime; see [the module's documentation](super). Cheap to clone.
+/// A container runtime that needs nothing installed. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct EmbeddedRuntime {
     pub(super) inner: Arc<EmbeddedRuntimeInner>,
+}
+
+/// Returns a runtime's image store. It is not a method, because the store is not part of `kube-node`'s API.
+#[must_use]
+pub fn image_store(runtime: &EmbeddedRuntime) -> &ImageStore {
+    &runtime.inner.images
 }
 
 #[derive(Debug)]
@@ -70,7 +76,7 @@ pub(super) struct EmbeddedRuntimeInner {
 }
 
 impl EmbeddedRuntime {
-    /// Opens the runtime on its data directory: imports images, adopts the pods whose shims are still
+    /// Opens the runtime on its data directory: adopts the pods whose shims are still
     /// running, and records container exits that happened in the meantime.
     ///
     /// # Errors
@@ -109,35 +115,13 @@ impl EmbeddedRuntime {
         Ok(runtime)
     }
 
-    /// Returns the image store, for building images from host files.
-    #[must_use]
-    pub fn image_store(&self) -> &ImageStore {
-        &self.inner.images
-    }
-
-    async fn collect_stats(
-        &self,
-        filter: &ContainerFilter,
-        include_fs_usage: bool,
-    ) -> Result<Vec<ContainerStats>> {
-        let running: Vec<ContainerRecord> = {
-            let state = self.inner.state.lock();
-            let is_selected = |container: &&ContainerRecord| {
-                container.state() == ContainerState::Running
-                    && container.may_match(filter)
-                    && filter.matches(&container.status())
-            };
-            state.containers.values().filter(is_selected).cloned().collect()
-        };
-        let inner = self.inner.clone();
-        let measure = move || {
-            let mut stats = Vec::from_iter(
-                running.iter().map(|container| inner.container_stats(container, include_fs_usage)),
-            );
-            crate::shim::processes::complete_stats(&inner.hierarchies, &mut stats);
-            stats
-        };
-        tokio::task::spawn_blocking(measure).await.map_err(|error| Error::Failed(error.to_string()))
+    /// Imports the images of an OCI layout directory, or of an OCI or `docker save` archive, and returns their IDs.
+    /// Returns none if the source is unchanged since its last import.
+    ///
+    /// # Errors
+    /// Fails if `path` is none of those, or on a digest mismatch.
+    pub async fn import_images(&self, path: &Path) -> Result<Vec<ImageRef>> {
+        self.inner.images.import(path).await
     }
 
     async fn adopt(&self) -> Result<()> {
@@ -296,18 +280,6 @@ impl Runtime for EmbeddedRuntime {
         self.terminate_container(&id.0, grace, signal).await
     }
 
-    async fn update_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
-        self.resize_container(id, resources).await
-    }
-
-    async fn update_sandbox(&self, id: &SandboxId, resources: &Resources) -> Result<()> {
-        self.resize_sandbox(&id.0, resources).await
-    }
-
-    async fn container_resources(&self, id: &ContainerId) -> Result<Option<Resources>> {
-        Ok(Some(self.inner.container(&id.0)?.config.linux.resources))
-    }
-
     async fn inspect_sandbox(&self, id: &SandboxId) -> Result<Option<SandboxConfig>> {
         Ok(Some(self.inner.sandbox(&id.0)?.record.config))
     }
@@ -335,49 +307,6 @@ impl Runtime for EmbeddedRuntime {
             .collect())
     }
 
-    async fn reopen_log(&self, id: &ContainerId) -> Result<()> {
-        let (_, shim) = self.inner.running_container(id)?;
-        shim.call(&Request::ReopenLog { id: id.0.clone() }).await
-    }
-
-    async fn exec(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        if request.command.is_empty() {
-            return Err(Error::Invalid("no command to execute".to_owned()));
-        }
-        let (record, shim) = self.inner.running_container(id)?;
-        let mut exec =
-            StartExec::new(&id.0, request.command.clone(), request.tty, session::streams(&request));
-        exec.pass_stdin = true;
-        exec.bundle = Some(self.inner.layout.container(&record.sandbox, &record.id));
-        session::session(shim.stream(&Request::Exec(exec)).await?, &request)
-    }
-
-    async fn exec_sync(&self, id: &ContainerId, command: &[String], timeout: Duration) -> Result<ExecOutput> {
-        let request =
-            ExecRequest { command: command.to_vec(), stdout: true, stderr: true, ..ExecRequest::default() };
-        let run = async { session::collect(self.exec(id, request).await?).await };
-        // On timeout, dropping the future drops the session, which kills the process.
-        tokio::time::timeout(timeout, run)
-            .await
-            .map_err(|_| Error::Deadline(format!("command {command:?} in container {id}")))?
-    }
-
-    async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        let (container, shim) = self.inner.running_container(id)?;
-        let request = ExecRequest {
-            tty: container.config.tty,
-            stdin: request.stdin && container.config.stdin,
-            ..request
-        };
-        let attach = Request::Attach { id: id.0.clone(), streams: session::streams(&request) };
-        session::session(shim.stream(&attach).await?, &request)
-    }
-
-    async fn port_forward(&self, sandbox: &SandboxId, port: u16) -> Result<Box<dyn DuplexStream>> {
-        let shim = self.inner.sandbox(&sandbox.0)?.shim;
-        session::forward(shim.forward(port).await?)
-    }
-
     fn events(&self) -> BoxStream<'static, RuntimeEvent> {
         let lagged = || RuntimeEvent { pod_uid: String::new(), kind: RuntimeEventKind::Lagged };
         BroadcastStream::new(self.inner.events.subscribe())
@@ -385,50 +314,56 @@ impl Runtime for EmbeddedRuntime {
             .boxed()
     }
 
-    async fn stats(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
-        self.collect_stats(filter, true).await
-    }
-
-    async fn cpu_and_memory(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
-        self.collect_stats(filter, false).await
-    }
-
-    async fn writable_layer(&self, id: &ContainerId) -> Result<Option<FsUsage>> {
-        let inner = self.inner.clone();
-        let record = self.inner.container(&id.0)?;
-        let measured = tokio::task::spawn_blocking(move || inner.writable_layer(&record)).await;
-        measured.map(Some).map_err(|error| Error::Failed(error.to_string()))
-    }
-
     fn images(&self) -> Arc<dyn ImageService> {
         Arc::new(EmbeddedImageService(self.inner.clone()))
     }
 
-    async fn isolation(&self, _handler: &str) -> Result<Isolation> {
-        let mut isolation = Isolation::default();
-        isolation.seccomp = true;
-        isolation.apparmor = self.inner.apparmor;
-        isolation.user_namespaces = kernel::has_user_namespaces() && !user_namespace::is_nested();
-        isolation.strict_groups = true;
-        isolation.recursive_read_only = true;
-        isolation.image_volumes = true;
-        isolation.handlers = true;
-        isolation.cpusets = self.inner.hierarchies.enforces("cpuset");
-        isolation.hugepage_limits = true;
-        isolation.cgroups = Some(CgroupDriver::Cgroupfs);
-        Ok(isolation)
+    fn streams(&self) -> Option<&dyn RuntimeStreams> {
+        Some(self)
     }
 
-    async fn handlers(&self) -> Result<Vec<String>> {
-        Ok(super::handler::HANDLERS.map(str::to_owned).to_vec())
+    fn resize(&self) -> Option<&dyn RuntimeResize> {
+        Some(self)
     }
 
-    fn knows_cdi(&self) -> bool {
-        true
+    fn metrics(&self) -> Option<&dyn RuntimeMetrics> {
+        Some(self)
+    }
+
+    async fn capabilities(&self, _handler: &str) -> Result<RuntimeCapabilities> {
+        Ok(RuntimeCapabilities {
+            seccomp: true,
+            apparmor: self.inner.apparmor,
+            user_namespaces: kernel::has_user_namespaces() && !user_namespace::is_nested(),
+            strict_groups: true,
+            recursive_read_only: true,
+            image_volumes: true,
+            cdi_devices: true,
+            cpusets: self.inner.hierarchies.enforces("cpuset"),
+            hugepage_limits: true,
+            handlers: Some(super::handler::HANDLERS.map(str::to_owned).to_vec()),
+            cgroups: Some(CgroupDriver::Cgroupfs),
+            ..RuntimeCapabilities::default()
+        })
     }
 
     async fn set_pod_cidrs(&self, cidrs: &[ipnet::IpNet]) -> Result<()> {
         self.inner.config.network.configure(cidrs).await
+    }
+}
+
+#[async_trait]
+impl RuntimeResize for EmbeddedRuntime {
+    async fn update_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
+        self.resize_container(id, resources).await
+    }
+
+    async fn update_sandbox(&self, id: &SandboxId, resources: &Resources) -> Result<()> {
+        self.resize_sandbox(&id.0, resources).await
+    }
+
+    async fn container_resources(&self, id: &ContainerId) -> Result<Option<Resources>> {
+        Ok(Some(self.inner.container(&id.0)?.config.linux.resources))
     }
 }
 
@@ -464,10 +399,6 @@ impl ImageService for EmbeddedImageService {
         self.prune().await
     }
 
-    async fn filesystem(&self) -> Result<Option<PathBuf>> {
-        Ok(Some(self.0.images.layers_dir()))
-    }
-
     async fn prune(&self) -> Result<()> {
         let in_use = {
             let state = self.0.state.lock();
@@ -477,7 +408,7 @@ impl ImageService for EmbeddedImageService {
         self.0.images.collect_garbage(in_use).await
     }
 
-    async fn usage(&self) -> Result<FsUsage> {
+    async fn usage(&self) -> Result<ImageUsage> {
         self.0.images.usage().await
     }
 }

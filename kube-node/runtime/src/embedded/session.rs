@@ -2,7 +2,7 @@
 
 use futures::FutureExt;
 use kube_node_seam::{Error, Result};
-use kube_node_seam::{ExecOutput, ExecRequest, ExecSession, InputStream, OutputStream, TerminalSize};
+use kube_node_seam::{ExecRequest, ExecSession, InputStream, OutputStream, TerminalSize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::{mpsc, oneshot};
 
@@ -117,27 +117,6 @@ async fn relay_output(
         let _ignored = exit.send(ended);
     }
     stream.close().await;
-}
-
-/// Runs an exec session to completion, capturing its output up to a size limit.
-pub(super) async fn collect(session: ExecSession) -> Result<ExecOutput> {
-    let (stdout, stderr, exit) =
-        tokio::join!(read_bounded(session.stdout), read_bounded(session.stderr), session.exit);
-    Ok(ExecOutput { stdout, stderr, exit_code: exit? })
-}
-
-async fn read_bounded(stream: Option<OutputStream>) -> Vec<u8> {
-    let Some(mut stream) = stream else { return Vec::new() };
-    let mut kept = Vec::new();
-    let mut buffer = vec![0; CHUNK_BYTES];
-    while let Ok(n) = stream.read(&mut buffer).await {
-        if n == 0 {
-            break;
-        }
-        let room = ExecOutput::LIMIT.saturating_sub(kept.len()).min(n);
-        kept.extend_from_slice(buffer.get(..room).unwrap_or_default());
-    }
-    kept
 }
 
 /// Wraps a port-forward connection in a bidirectional byte stream.

@@ -15,8 +15,6 @@ use super::record::{Image, ImageConfig};
 use super::store::{ImageStore, blocking};
 
 /// The source of an [`ImageFile`]'s content.
-///
-/// Requires the `embedded` feature when used through `kube-node`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Source {
@@ -29,8 +27,6 @@ pub enum Source {
 }
 
 /// A file to include in a built image.
-///
-/// Requires the `embedded` feature when used through `kube-node`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageFile {
     /// The absolute path in the image. Missing parent directories are created with mode 0755.

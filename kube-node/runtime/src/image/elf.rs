@@ -24,8 +24,6 @@ const LIBRARY_DIRS: [&str; 10] = [
 /// Returns the interpreter and the transitive shared libraries of `program` as `(container path, host path)`
 /// pairs, excluding the binary itself. The list is empty for a static binary.
 ///
-/// Requires the `embedded` feature when used through `kube-node`.
-///
 /// # Errors
 /// Fails if a file is unreadable, is not a 64-bit little-endian ELF file, or needs a library that cannot be found.
 pub fn program_files(program: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {

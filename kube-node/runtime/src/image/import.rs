@@ -98,7 +98,6 @@ impl ImageStore {
     }
 
     /// Checks that an archive is a complete tar file with an index of images. Extracts nothing. Blocks.
-    #[doc(hidden)]
     pub fn check_archive(archive: impl Read, origin: &Path) -> Result<()> {
         let cause = match contains_any(archive, &["manifest.json", "index.json"]) {
             Ok(true) => return Ok(()),

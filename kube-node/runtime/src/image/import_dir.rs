@@ -20,8 +20,6 @@ type ImportDirSnapshot = BTreeMap<PathBuf, String>;
 /// An exclusive lock on importing from an image store's `images/` directory. While it is held,
 /// [`ImageStore::open`] skips the directory and returns immediately.
 ///
-/// Requires the `embedded` feature when used through `kube-node`.
-///
 /// ```no_run
 /// # async fn example(data: &std::path::Path) -> kube_node_seam::Result<()> {
 /// use kube_node_runtime::image::{ImageStore, ImportFolder};

@@ -12,8 +12,6 @@ const STRING_OVERHEAD_BYTES: usize = 64;
 const MAX_EXPOSED_PORTS: usize = 1000;
 
 /// The default settings for an image's containers (the `config` section of an OCI image config).
-///
-/// Requires the `embedded` feature when used through `kube-node`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ImageConfig {
@@ -71,8 +69,6 @@ fn nullable<'de, D: serde::Deserializer<'de>, T: Default + Deserialize<'de>>(
 }
 
 /// A fully downloaded and unpacked image.
-///
-/// Requires the `embedded` feature when used through `kube-node`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
     /// The image ID: the digest of its config, as `sha256:…`.

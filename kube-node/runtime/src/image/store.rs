@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use kube_node_host::files;
 use kube_node_seam::image_name::{normalize, repository};
 use kube_node_seam::{Error, Result};
-use kube_node_seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
+use kube_node_seam::{FsUsage, ImageRef, ImageService, ImageStatus, ImageUsage, RegistryAuth};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
@@ -28,8 +28,6 @@ use super::weak_map::WeakValueMap;
 use super::zstd_slots::ZstdSlots;
 
 /// Stores a node's images and layers under one directory. Cheap to clone.
-///
-/// Requires the `embedded` feature when used through `kube-node`.
 #[derive(Clone, Debug)]
 pub struct ImageStore {
     shared: Arc<ImageStoreInner>,
@@ -372,9 +370,9 @@ impl ImageService for ImageStore {
             .await
     }
 
-    async fn usage(&self) -> Result<FsUsage> {
-        let index = self.shared.index.lock();
-        Ok(FsUsage { used_bytes: index.layers.values().sum(), inodes_used: 0 })
+    async fn usage(&self) -> Result<ImageUsage> {
+        let images = FsUsage { used_bytes: self.shared.index.lock().layers.values().sum(), inodes_used: 0 };
+        Ok(ImageUsage { images, image_fs: Some(self.layers_dir()), container_fs: None })
     }
 }
 

@@ -1,7 +1,5 @@
 //! The built-in pod network: routed, with one veth pair per pod and no CNI plugin binaries.
 //!
-//! Requires the `embedded` feature when used through `kube-node`.
-//!
 //! [`RoutedNetwork`] implements [`NetworkPlugin`](kube_node_seam::NetworkPlugin). A pod's interface is one
 //! end of a veth pair, with one address (`/32`, `/128`) for each of the node's IP families; the host keeps
 //! the other end and routes those addresses to it. There is deliberately no bridge: bridged pods on one node
@@ -58,7 +56,6 @@ pub(crate) mod probe;
 mod undo;
 
 pub use config::NetworkConfig;
-#[doc(hidden)]
 pub use link::Lan;
 pub(crate) use link::loopback_up;
 pub use plugin::RoutedNetwork;

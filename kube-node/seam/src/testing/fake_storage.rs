@@ -96,10 +96,6 @@ impl StoragePlugin for FakeStorage {
         Ok(())
     }
 
-    fn applies_group(&self) -> bool {
-        false
-    }
-
     async fn unpublish(&self, _: &VolumeRef, target_path: &Path) -> Result<()> {
         match std::fs::remove_file(target_path) {
             Err(error) if error.kind() != ErrorKind::NotFound => {

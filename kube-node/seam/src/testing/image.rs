@@ -1,7 +1,7 @@
 //! The contract test suite for image services.
 
-use crate::Error;
-use crate::{ImageService, ImageStatus};
+use super::rule::Call;
+use crate::{Error, ImageService, ImageStatus};
 
 /// An image name that [`image_suite`] expects not to exist: nothing listens on this localhost port.
 pub const ABSENT_IMAGE: &str = "localhost:1/conformance/none:1";
@@ -14,38 +14,46 @@ pub const ABSENT_IMAGE: &str = "localhost:1/conformance/none:1";
 pub async fn image_suite(images: &dyn ImageService, image: &str) {
     let status = check_lookup_by_all_names(images, image).await;
     check_absent_image_not_found(images).await;
-    images.usage().await.unwrap();
+    images.usage().succeeds("`usage` succeeds").await;
     check_remove_deletes_all_names(images, image, &status).await;
 }
 
+async fn look_up(images: &dyn ImageService, name: &str) -> Option<ImageStatus> {
+    images.status(name).succeeds("`status` succeeds, also for an absent image").await
+}
+
+async fn count_listed(images: &dyn ImageService, id: &str) -> usize {
+    images.list().succeeds("`list` succeeds").await.iter().filter(|image| image.id == id).count()
+}
+
 async fn check_lookup_by_all_names(images: &dyn ImageService, image: &str) -> ImageStatus {
-    let found = images.status(image).await.unwrap();
-    let status = found.unwrap_or_else(|| panic!("{image} is there"));
-    assert!(status.repo_tags.iter().any(|tag| tag == image), "{image} is among its names: {status:?}");
-    assert!(status.size > 0, "an image takes room: {status:?}");
+    let status = look_up(images, image).await.unwrap_or_else(|| panic!("the suite needs the image {image}"));
+    assert!(status.repo_tags.iter().any(|tag| tag == image), "`repo_tags` has the name {image}: {status:?}");
+    assert!(status.size > 0, "an image has a size: {status:?}");
+
     let library = image.strip_circumfix("docker.io/library/", ":latest");
     let short = library.map(|name| [name.to_owned(), format!("{name}:latest"), format!("docker.io/{name}")]);
     for name in short.into_iter().flatten().chain([status.id.clone()]) {
-        assert_eq!(images.status(&name).await.unwrap().as_ref(), Some(&status), "known as {name}");
+        assert_eq!(look_up(images, &name).await.as_ref(), Some(&status), "the image is also found as {name}");
     }
-    let listed = images.list().await.unwrap();
-    assert_eq!(listed.iter().filter(|other| other.id == status.id).count(), 1, "listed once: {listed:?}");
+    assert_eq!(count_listed(images, &status.id).await, 1, "an image is listed once");
     status
 }
 
 async fn check_absent_image_not_found(images: &dyn ImageService) {
-    assert_eq!(images.status(ABSENT_IMAGE).await.unwrap(), None);
-    let pulled = images.pull(ABSENT_IMAGE, None).await;
-    let is_expected_error = matches!(pulled, Err(Error::Failed(_) | Error::Unavailable { .. }));
-    assert!(is_expected_error, "pulling from a registry that is not there: {pulled:?}");
-    images.remove(ABSENT_IMAGE).await.unwrap();
+    assert_eq!(look_up(images, ABSENT_IMAGE).await, None, "an absent image has no status");
+
+    let rule = "a pull from an unreachable registry fails with `Failed` or `Unavailable`";
+    let is_expected = |error: &Error| matches!(error, Error::Failed(_) | Error::Unavailable { .. });
+    images.pull(ABSENT_IMAGE, None).fails(rule, is_expected).await;
+    images.remove(ABSENT_IMAGE).succeeds("removing an absent image succeeds").await;
 }
 
 async fn check_remove_deletes_all_names(images: &dyn ImageService, image: &str, status: &ImageStatus) {
     for _ in 0..2 {
-        images.remove(image).await.unwrap();
-        assert_eq!(images.status(image).await.unwrap(), None, "a removed image is gone");
-        assert_eq!(images.status(&status.id).await.unwrap(), None, "under its id too");
+        images.remove(image).succeeds("`remove` is idempotent").await;
+        assert_eq!(look_up(images, image).await, None, "a removed image is not found by its name");
+        assert_eq!(look_up(images, &status.id).await, None, "a removed image is not found by its ID");
     }
-    assert!(images.list().await.unwrap().iter().all(|other| other.id != status.id));
+    assert_eq!(count_listed(images, &status.id).await, 0, "a removed image is not listed");
 }

@@ -6,8 +6,11 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use kube_shared_base::contract::{Suite, suite};
 
-use crate::Error;
-use crate::{NetworkPlugin, PodNetwork, PodRef, SandboxId};
+use super::rule::{Call, is_failed};
+use crate::{NetworkPlugin, NetworkStatus, PodNetwork, PodRef, SandboxId};
+
+/// A number of sandboxes that exhausts a [`small_range`] if addresses leak.
+pub(super) const MORE_THAN_SMALL_RANGE: usize = 17;
 
 /// The network plugin under test and its test environment.
 #[derive(Clone)]
@@ -16,7 +19,7 @@ pub struct NetworkHarness {
     pub plugin: Arc<dyn NetworkPlugin>,
     /// The paths of two network namespaces reserved for the suite.
     pub namespaces: [PathBuf; 2],
-    /// The pod CIDR to configure. Default: `10.98.0.0/24`.
+    /// The pod CIDR to configure, of at least 16 addresses. Default: `10.98.0.0/24`.
     pub range: IpNet,
     /// A second pod CIDR, used to test reconfiguration. Default: `10.97.0.0/24`.
     pub next_range: IpNet,
@@ -52,6 +55,35 @@ impl NetworkHarness {
         };
         [pod(0), pod(1)]
     }
+
+    /// Configures the plugin and returns two test pods.
+    async fn set_up(&self) -> [PodNetwork; 2] {
+        self.configure(self.range).await;
+        self.pods()
+    }
+
+    async fn configure(&self, range: IpNet) {
+        self.plugin.configure(&[range]).succeeds("`configure` succeeds at any time").await;
+    }
+
+    async fn add(&self, pod: &PodNetwork) -> NetworkStatus {
+        self.plugin.add(pod).succeeds("`add` succeeds on a configured network").await
+    }
+
+    async fn remove(&self, pod: &PodNetwork) {
+        self.plugin.remove(pod).succeeds("`remove` succeeds, and is idempotent").await;
+    }
+
+    async fn remove_all(&self) {
+        for pod in &self.pods() {
+            self.remove(pod).await;
+            self.remove(pod).await;
+            self.plugin
+                .check(pod)
+                .fails("`check` fails with `Failed` for a removed sandbox", is_failed)
+                .await;
+        }
+    }
 }
 
 /// Tests a network plugin that has no pods, and leaves it without pods.
@@ -70,84 +102,140 @@ pub fn network_checks() -> Suite<NetworkHarness> {
         each_sandbox_gets_its_own_addresses,
         adding_twice_is_adding_once,
         what_is_in_use_survives_other_ranges,
+        a_pod_may_have_two_sandboxes,
+        removed_addresses_are_free,
+        gc_keeps_valid_sandboxes,
+        // This comes last, because it leaves an interface in the namespace that it says is gone.
         the_namespace_may_be_gone,
     ]
-}
-
-/// Configures the plugin and returns two test pods.
-async fn configure_plugin(harness: &NetworkHarness) -> [PodNetwork; 2] {
-    harness.plugin.configure(&[harness.range]).await.unwrap();
-    harness.pods()
+    .with_cleanup(|harness| Box::pin(harness.remove_all()))
 }
 
 async fn a_configured_network_is_ready(harness: &NetworkHarness) {
-    configure_plugin(harness).await;
-    let ready = harness.plugin.ready().await.unwrap();
+    harness.set_up().await;
+    let ready = harness.plugin.ready().succeeds("`ready` succeeds").await;
     assert!(ready.ready, "a configured network is ready: {ready:?}");
 }
 
-/// Removes the network of every test pod twice, to check idempotency.
-async fn remove_all(harness: &NetworkHarness) {
-    for pod in harness.pods().iter().chain(&harness.pods()) {
-        harness.plugin.remove(pod).await.unwrap();
-    }
-    what_was_not_added_is_not_there(harness).await;
-}
-
 async fn what_was_not_added_is_not_there(harness: &NetworkHarness) {
-    for pod in &configure_plugin(harness).await {
-        let checked = harness.plugin.check(pod).await;
-        assert!(matches!(checked, Err(Error::Failed(_))), "a sandbox that was not added: {checked:?}");
-        harness.plugin.remove(pod).await.unwrap();
+    for pod in &harness.set_up().await {
+        harness
+            .plugin
+            .check(pod)
+            .fails("`check` fails with `Failed` for an unknown sandbox", is_failed)
+            .await;
+        harness.plugin.remove(pod).succeeds("`remove` succeeds for an unknown sandbox").await;
     }
 }
 
 async fn each_sandbox_gets_its_own_addresses(harness: &NetworkHarness) {
-    let [one, two] = configure_plugin(harness).await;
-    let (first, second) = tokio::join!(harness.plugin.add(&one), harness.plugin.add(&two));
-    let first = first.unwrap();
-    let second = second.unwrap();
-    for status in [&first, &second] {
-        let in_range = |ip: &IpNet| harness.range.contains(&ip.addr());
-        assert!(status.ips.iter().any(in_range), "an address out of {}: {status:?}", harness.range);
-    }
-    let shared = first.ips.iter().any(|ip| second.ips.iter().any(|other| other.addr() == ip.addr()));
-    assert!(!shared, "two sandboxes share no address: {first:?} {second:?}");
-    harness.plugin.check(&one).await.unwrap();
-    harness.plugin.remove(&one).await.unwrap();
-    assert!(harness.plugin.check(&one).await.is_err(), "what was removed is not there");
-    harness.plugin.check(&two).await.expect("the other one stays");
-    remove_all(harness).await;
+    let [one, two] = harness.set_up().await;
+    let (first, second) = tokio::join!(harness.add(&one), harness.add(&two));
+    assert_in_range(&first, harness.range);
+    assert_in_range(&second, harness.range);
+    assert!(!share_address(&first, &second), "concurrent sandboxes share no address: {first:?} {second:?}");
+
+    harness.plugin.check(&one).succeeds("`check` succeeds for an added sandbox").await;
+    harness.remove(&one).await;
+    harness.plugin.check(&two).succeeds("`remove` leaves other sandboxes alone").await;
+
+    // An allocator that counts its sandboxes now arrives at the second one's address.
+    let again = harness.add(&one).await;
+    assert!(!share_address(&again, &second), "an address in use is not given out: {again:?} {second:?}");
+    harness.remove_all().await;
 }
 
 async fn adding_twice_is_adding_once(harness: &NetworkHarness) {
-    let [pod, _] = configure_plugin(harness).await;
-    let first = harness.plugin.add(&pod).await.unwrap();
-    assert_eq!(harness.plugin.add(&pod).await.unwrap(), first, "adding again returns what was returned");
-    harness.plugin.configure(&[harness.range]).await.unwrap();
-    assert_eq!(harness.plugin.add(&pod).await.unwrap(), first, "also after hearing the same ranges again");
-    remove_all(harness).await;
-    harness.plugin.add(&pod).await.expect("a removed sandbox can be added again");
-    remove_all(harness).await;
+    let [pod, _] = harness.set_up().await;
+    let first = harness.add(&pod).await;
+    assert_eq!(harness.add(&pod).await, first, "a second `add` returns the result of the first");
+
+    harness.configure(harness.range).await;
+    assert_eq!(harness.add(&pod).await, first, "a repeated `configure` keeps the allocations");
+
+    harness.remove_all().await;
+    harness.plugin.add(&pod).succeeds("a removed sandbox can be added again").await;
+    harness.remove_all().await;
 }
 
 async fn what_is_in_use_survives_other_ranges(harness: &NetworkHarness) {
-    let [old, new] = configure_plugin(harness).await;
-    let first = harness.plugin.add(&old).await.unwrap();
-    harness.plugin.configure(&[harness.next_range]).await.unwrap();
-    harness.plugin.check(&old).await.expect("what is in use stays in use");
-    assert_eq!(harness.plugin.add(&old).await.unwrap(), first, "and is what it was");
-    let second = harness.plugin.add(&new).await.unwrap();
-    let in_range = second.ips.iter().any(|ip| harness.next_range.contains(&ip.addr()));
-    assert!(in_range, "new sandboxes get an address of the new range: {second:?}");
-    remove_all(harness).await;
-    harness.plugin.configure(&[harness.range]).await.unwrap();
+    let [old, new] = harness.set_up().await;
+    let first = harness.add(&old).await;
+
+    harness.configure(harness.next_range).await;
+    let rule = "a sandbox keeps its network when the CIDRs change";
+    harness.plugin.check(&old).succeeds(rule).await;
+    assert_eq!(harness.add(&old).await, first, "{rule}");
+    assert_in_range(&harness.add(&new).await, harness.next_range);
+
+    harness.remove_all().await;
+    harness.configure(harness.range).await;
 }
 
 async fn the_namespace_may_be_gone(harness: &NetworkHarness) {
-    let [pod, _] = configure_plugin(harness).await;
-    harness.plugin.add(&pod).await.unwrap();
+    let [pod, _] = harness.set_up().await;
+    harness.add(&pod).await;
+
     let gone = PodNetwork { netns: "/no/such/namespace".into(), ..pod };
-    harness.plugin.remove(&gone).await.unwrap();
-    remove_all(harness).await;
+    let rule = "`remove` releases a sandbox whose namespace is gone";
+    harness.plugin.remove(&gone).succeeds(rule).await;
+    harness.plugin.check(&gone).fails(rule, is_failed).await;
+    harness.remove_all().await;
+}
+
+async fn a_pod_may_have_two_sandboxes(harness: &NetworkHarness) {
+    let [old, other] = harness.set_up().await;
+    let new = PodNetwork { pod: old.pod.clone(), ..other };
+    let rule = "state is keyed by the sandbox, not by the pod";
+
+    let first = harness.add(&old).await;
+    let second = harness.add(&new).await;
+    assert!(!share_address(&first, &second), "{rule}: {first:?} {second:?}");
+
+    harness.remove(&old).await;
+    harness.plugin.check(&new).succeeds(rule).await;
+    harness.remove(&new).await;
+}
+
+async fn removed_addresses_are_free(harness: &NetworkHarness) {
+    let [pod, _] = harness.pods();
+    let range = small_range(harness.range);
+    harness.configure(range).await;
+
+    for number in 0..MORE_THAN_SMALL_RANGE {
+        let pod = PodNetwork { sandbox: SandboxId(format!("conformance-churn-{number}")), ..pod.clone() };
+        let added = harness.plugin.add(&pod).in_time("`add` returns").await;
+        harness.remove(&pod).await;
+
+        let status =
+            added.unwrap_or_else(|error| panic!("`remove` frees the address for reuse: got {error:?}"));
+        assert_in_range(&status, range);
+    }
+    harness.configure(harness.range).await;
+}
+
+async fn gc_keeps_valid_sandboxes(harness: &NetworkHarness) {
+    let [pod, _] = harness.set_up().await;
+    let status = harness.add(&pod).await;
+
+    harness.plugin.gc(std::slice::from_ref(&pod.sandbox)).succeeds("`gc` succeeds").await;
+    let rule = "`gc` keeps the valid sandboxes";
+    harness.plugin.check(&pod).succeeds(rule).await;
+    assert_eq!(harness.add(&pod).await, status, "{rule}");
+    harness.remove_all().await;
+}
+
+fn assert_in_range(status: &NetworkStatus, range: IpNet) {
+    let found = status.ips.iter().map(IpNet::addr).find(|ip| range.contains(ip));
+    assert!(found.is_some(), "a new sandbox gets an address of the current CIDR {range}: {status:?}");
+    assert_ne!(found, Some(range.network()), "the first address of a CIDR is not given out");
+}
+
+fn share_address(one: &NetworkStatus, other: &NetworkStatus) -> bool {
+    one.ips.iter().any(|ip| other.ips.iter().any(|other| other.addr() == ip.addr()))
+}
+
+/// Returns the first 16 addresses of `range`.
+pub(super) fn small_range(range: IpNet) -> IpNet {
+    IpNet::new_assert(range.network(), range.max_prefix_len() - 4)
 }

@@ -5,7 +5,7 @@ use cri_client::v1;
 use kube_node_host::kernel::KernelVersion;
 
 use super::{CriRuntime, error::rpc_error};
-use crate::seam::{Isolation, Mount};
+use crate::seam::{Mount, RuntimeCapabilities};
 use crate::{Error, Result};
 
 /// For each runtime, the first version that supports image volumes and the first that supports their
@@ -17,7 +17,7 @@ const IMAGE_VOLUME_MIN_VERSIONS: [(&str, KernelVersion, KernelVersion); 3] = [
 ];
 
 /// The runtime's responses to the `Version` and `Status` RPCs.
-pub(super) struct RuntimeCapabilities {
+pub(super) struct RuntimeFeatures {
     version: v1::VersionResponse,
     status: v1::StatusResponse,
 }
@@ -29,43 +29,41 @@ impl CriRuntime {
     }
     /// Queries the runtime's features. The result is not cached, because the runtime may restart with a
     /// different version.
-    pub(super) async fn features(&self) -> Result<RuntimeCapabilities> {
+    pub(super) async fn features(&self) -> Result<RuntimeFeatures> {
         let version = self.client().version(v1::VersionRequest::default()).await.map_err(rpc_error)?;
-        Ok(RuntimeCapabilities {
+        Ok(RuntimeFeatures {
             version,
             status: self.client().status(v1::StatusRequest::default()).await.map_err(rpc_error)?,
         })
     }
 }
 
-impl RuntimeCapabilities {
-    pub(super) fn handlers(&self) -> Vec<String> {
-        let mut names: Vec<String> =
-            self.status.runtime_handlers.iter().map(|handler| handler.name.clone()).collect();
-        names.sort();
-        names
-    }
-
-    /// Returns the isolation features of a runtime handler. seccomp, AppArmor and SELinux count as supported:
-    /// CRI has always had them, and runtimes reject settings that they cannot apply.
-    pub(super) fn isolation(&self, handler: &str) -> Isolation {
-        let handler = self.status.runtime_handlers.iter().find(|candidate| candidate.name == handler);
+impl RuntimeFeatures {
+    /// Returns the capabilities of a runtime handler, without the cgroup driver. seccomp, AppArmor and SELinux count
+    /// as supported: CRI has always had them, and runtimes reject settings that they cannot apply. So do CDI devices,
+    /// for which CRI has no flag, although containerd before 1.7 silently ignores them.
+    pub(super) fn capabilities(&self, handler: &str) -> RuntimeCapabilities {
+        let handlers = &self.status.runtime_handlers;
+        let handler = handlers.iter().find(|candidate| candidate.name == handler);
         let features = handler.and_then(|handler| handler.features).unwrap_or_default();
-        let mut isolation = Isolation::default();
-        isolation.seccomp = true;
-        isolation.apparmor = true;
-        isolation.selinux = true;
-        isolation.handlers = true;
-        isolation.user_namespaces = features.user_namespaces;
-        isolation.recursive_read_only = features.recursive_read_only_mounts;
-        isolation.strict_groups =
-            self.status.features.is_some_and(|features| features.supplemental_groups_policy);
-        isolation.image_volumes = self.image_volumes().0;
-        isolation.cpusets = true;
-        isolation.hugepage_limits = true;
-        isolation.cgroups = None;
-        isolation.shared = true;
-        isolation
+        let mut names = Vec::from_iter(handlers.iter().map(|handler| handler.name.clone()));
+        names.sort();
+
+        RuntimeCapabilities {
+            seccomp: true,
+            apparmor: true,
+            selinux: true,
+            user_namespaces: features.user_namespaces,
+            strict_groups: self.status.features.is_some_and(|features| features.supplemental_groups_policy),
+            recursive_read_only: features.recursive_read_only_mounts,
+            image_volumes: self.image_volumes().0,
+            cdi_devices: true,
+            cpusets: true,
+            hugepage_limits: true,
+            handlers: Some(names),
+            shared: true,
+            ..RuntimeCapabilities::default()
+        }
     }
 
     /// Rejects a mount that needs a feature which the runtime lacks and would silently ignore.
@@ -76,7 +74,7 @@ impl RuntimeCapabilities {
             Some(image) if !has_sub_path && !image.sub_path.as_os_str().is_empty() => {
                 "a subPath of image volumes"
             }
-            _ if mount.recursive_read_only && !self.isolation(handler).recursive_read_only => {
+            _ if mount.recursive_read_only && !self.capabilities(handler).recursive_read_only => {
                 "recursive read-only mounts"
             }
             _ => return Ok(()),
@@ -104,17 +102,17 @@ mod tests {
     use super::*;
     use crate::seam::ImageMount;
 
-    fn containerd(version: &str, status: v1::StatusResponse) -> RuntimeCapabilities {
+    fn containerd(version: &str, status: v1::StatusResponse) -> RuntimeFeatures {
         let version = v1::VersionResponse {
             runtime_name: "containerd".into(),
             runtime_version: version.into(),
             ..Default::default()
         };
-        RuntimeCapabilities { version, status }
+        RuntimeFeatures { version, status }
     }
 
     #[test]
-    fn isolation_features_follow_runtime_handler_and_runtime_version() {
+    fn capabilities_follow_runtime_handler_and_runtime_version() {
         let features =
             Some(v1::RuntimeHandlerFeatures { recursive_read_only_mounts: true, user_namespaces: true });
         let status = v1::StatusResponse {
@@ -124,16 +122,11 @@ mod tests {
         };
         let old = containerd("1.6.20~ds1", v1::StatusResponse::default());
         let new = containerd("v2.1.4", status);
-        let flags = |isolation: Isolation| {
-            [
-                isolation.user_namespaces,
-                isolation.recursive_read_only,
-                isolation.strict_groups,
-                isolation.image_volumes,
-            ]
+        let flags = |found: RuntimeCapabilities| {
+            [found.user_namespaces, found.recursive_read_only, found.strict_groups, found.image_volumes]
         };
         assert_eq!(
-            [old.isolation(""), new.isolation(""), new.isolation("kata")].map(flags),
+            [old.capabilities(""), new.capabilities(""), new.capabilities("kata")].map(flags),
             [[false; 4], [true; 4], [false, false, true, true]]
         );
         let image = |sub_path: &str| Mount {

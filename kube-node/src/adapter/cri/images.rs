@@ -7,7 +7,7 @@ use cri_client::v1;
 
 use super::error::{ignore_not_found, object_error, rpc_error};
 use super::{CriRuntime, stats};
-use crate::seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
+use crate::seam::{ImageRef, ImageService, ImageStatus, ImageUsage, RegistryAuth};
 use crate::{Error, Result};
 
 fn image_spec(image: &str) -> Option<v1::ImageSpec> {
@@ -51,20 +51,13 @@ impl ImageService for CriRuntime {
         ignore_not_found(self.client().remove_image(request).await, "image", image)
     }
 
-    async fn usage(&self) -> Result<FsUsage> {
+    async fn usage(&self) -> Result<ImageUsage> {
         let response = self.client().image_fs_info(v1::ImageFsInfoRequest {}).await.map_err(rpc_error)?;
-        Ok(stats::usage(&response.image_filesystems))
-    }
-
-    async fn filesystem(&self) -> Result<Option<PathBuf>> {
-        let response = self.client().image_fs_info(v1::ImageFsInfoRequest {}).await.map_err(rpc_error)?;
-        Ok(mountpoint(response.image_filesystems))
-    }
-
-    async fn container_filesystem(&self) -> Result<Option<PathBuf>> {
-        let response = self.client().image_fs_info(v1::ImageFsInfoRequest {}).await.map_err(rpc_error)?;
-        let images = mountpoint(response.image_filesystems);
-        Ok(mountpoint(response.container_filesystems).filter(|path| Some(path) != images.as_ref()))
+        let images = stats::usage(&response.image_filesystems);
+        let image_fs = mountpoint(response.image_filesystems);
+        let container_fs =
+            mountpoint(response.container_filesystems).filter(|path| Some(path) != image_fs.as_ref());
+        Ok(ImageUsage { images, image_fs, container_fs })
     }
 }
 

@@ -1,20 +1,21 @@
 //! Implements the `Runtime` trait over CRI.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use cri_client::{streaming, v1};
+use cri_client::v1;
 use futures::{StreamExt, stream::BoxStream};
 use tokio_stream::wrappers::BroadcastStream;
 
 use super::compat::{add_cgroup_driver_hint, without_swap};
 use super::error::{ignore_not_found, is_unknown_handler, object_error, rpc_error};
 use super::inspect::{ceil_seconds, is_running, is_startable, runtime_info};
-use super::{CriRuntime, container, inspect, linux, sandbox, session, stats};
+use super::{CriRuntime, container, inspect, linux, sandbox, stats};
 use crate::seam::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerStats, ContainerStatus, ContainerUser,
-    DuplexStream, ExecOutput, ExecRequest, ExecSession, FsUsage, ImageService, Isolation, Resources, Runtime,
-    RuntimeEvent, RuntimeEventKind, RuntimeInfo, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
+    ImageService, Resources, Runtime, RuntimeCapabilities, RuntimeEvent, RuntimeEventKind, RuntimeInfo,
+    RuntimeMetrics, RuntimeResize, RuntimeStreams, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
+    StatsScope,
 };
 use crate::{Error, Result};
 
@@ -117,6 +118,67 @@ impl Runtime for CriRuntime {
         ignore_not_found(self.client().stop_container(request).await, "container", &id.0)
     }
 
+    async fn container_user(&self, id: &ContainerId) -> Result<Option<ContainerUser>> {
+        let request = v1::ContainerStatusRequest { container_id: id.0.clone(), verbose: false };
+        let response =
+            self.client().container_status(request).await.map_err(object_error("container", &id.0))?;
+        Ok(response.status.and_then(|status| linux::user(&status.user?.linux?)))
+    }
+
+    async fn remove_container(&self, id: &ContainerId) -> Result<()> {
+        let request = v1::RemoveContainerRequest { container_id: id.0.clone() };
+        ignore_not_found(self.client().remove_container(request).await, "container", &id.0)
+    }
+
+    async fn containers(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStatus>> {
+        let request = v1::ListContainersRequest { filter: Some(container::filter(filter)) };
+        let listed = self.client().list_containers(request).await.map_err(rpc_error)?.containers;
+        let ids = listed.into_iter().map(|item| (item.id, SandboxId(item.pod_sandbox_id))).collect();
+        let mut statuses = inspect::containers(self.client(), ids).await?;
+        statuses.retain(|status| filter.matches(status));
+        Ok(statuses)
+    }
+
+    fn events(&self) -> BoxStream<'static, RuntimeEvent> {
+        let lagged = || RuntimeEvent { pod_uid: String::new(), kind: RuntimeEventKind::Lagged };
+        BroadcastStream::new(self.subscribe()).map(move |event| event.unwrap_or_else(|_| lagged())).boxed()
+    }
+
+    fn images(&self) -> Arc<dyn ImageService> {
+        Arc::new(self.clone())
+    }
+
+    fn streams(&self) -> Option<&dyn RuntimeStreams> {
+        Some(self)
+    }
+
+    fn resize(&self) -> Option<&dyn RuntimeResize> {
+        Some(self)
+    }
+
+    fn metrics(&self) -> Option<&dyn RuntimeMetrics> {
+        Some(self)
+    }
+
+    async fn capabilities(&self, handler: &str) -> Result<RuntimeCapabilities> {
+        let cgroups = Some(self.cgroup_driver().await?);
+        Ok(RuntimeCapabilities { cgroups, ..self.features().await?.capabilities(handler) })
+    }
+
+    async fn set_pod_cidrs(&self, cidrs: &[ipnet::IpNet]) -> Result<()> {
+        if let Some(cni) = &self.cni {
+            cni.network().configure(cidrs).await?;
+        }
+        let pod_cidr = cidrs.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        let network_config = Some(v1::NetworkConfig { pod_cidr });
+        let runtime_config = Some(v1::RuntimeConfig { network_config });
+        let request = v1::UpdateRuntimeConfigRequest { runtime_config };
+        self.client().update_runtime_config(request).await.map(|_| ()).map_err(rpc_error)
+    }
+}
+
+#[async_trait]
+impl RuntimeResize for CriRuntime {
     async fn update_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
         let request = v1::UpdateContainerResourcesRequest {
             container_id: id.0.clone(),
@@ -145,134 +207,13 @@ impl Runtime for CriRuntime {
         let resources = response.status.and_then(|status| status.resources?.linux);
         Ok(resources.as_ref().map(linux::resources_from_cri))
     }
+}
 
-    async fn container_user(&self, id: &ContainerId) -> Result<Option<ContainerUser>> {
-        let request = v1::ContainerStatusRequest { container_id: id.0.clone(), verbose: false };
-        let response =
-            self.client().container_status(request).await.map_err(object_error("container", &id.0))?;
-        Ok(response.status.and_then(|status| linux::user(&status.user?.linux?)))
-    }
-
-    async fn remove_container(&self, id: &ContainerId) -> Result<()> {
-        let request = v1::RemoveContainerRequest { container_id: id.0.clone() };
-        ignore_not_found(self.client().remove_container(request).await, "container", &id.0)
-    }
-
-    async fn containers(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStatus>> {
-        let request = v1::ListContainersRequest { filter: Some(container::filter(filter)) };
-        let listed = self.client().list_containers(request).await.map_err(rpc_error)?.containers;
-        let ids = listed.into_iter().map(|item| (item.id, SandboxId(item.pod_sandbox_id))).collect();
-        let mut statuses = inspect::containers(self.client(), ids).await?;
-        statuses.retain(|status| filter.matches(status));
-        Ok(statuses)
-    }
-
-    async fn reopen_log(&self, id: &ContainerId) -> Result<()> {
-        let request = v1::ReopenContainerLogRequest { container_id: id.0.clone() };
-        match self.client().reopen_container_log(request).await.map_err(object_error("container", &id.0)) {
-            Ok(_) => Ok(()),
-            Err(error) => Err(self.classify_error(id, error, is_running).await),
-        }
-    }
-
-    async fn checkpoint_container(&self, id: &ContainerId, location: &Path, timeout: Duration) -> Result<()> {
-        let request = v1::CheckpointContainerRequest {
-            container_id: id.0.clone(),
-            location: location.to_string_lossy().into_owned(),
-            timeout: ceil_seconds(timeout),
-        };
-        self.client().checkpoint_container(request).await.map(drop).map_err(object_error("container", &id.0))
-    }
-
-    async fn exec(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        match self.client().exec(session::exec(id, &request)).await.map_err(object_error("container", &id.0))
-        {
-            Ok(response) => session::open(&response.url, &request).await,
-            Err(error) => Err(self.classify_error(id, error, is_running).await),
-        }
-    }
-
-    async fn exec_sync(&self, id: &ContainerId, command: &[String], timeout: Duration) -> Result<ExecOutput> {
-        // In CRI, a timeout of 0 means no timeout.
-        let limit = ceil_seconds(timeout).max(1);
-        let request =
-            v1::ExecSyncRequest { container_id: id.0.clone(), cmd: command.to_vec(), timeout: limit };
-        match self.client().exec_sync(request).await.map_err(object_error("container", &id.0)) {
-            Ok(response) => Ok(session::output(response)),
-            Err(Error::Deadline(_)) => Err(Error::Deadline(format!("command {command:?} after {timeout:?}"))),
-            Err(error) => Err(self.classify_error(id, error, is_running).await),
-        }
-    }
-
-    async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        match self
-            .client()
-            .attach(session::attach(id, &request))
-            .await
-            .map_err(object_error("container", &id.0))
-        {
-            Ok(response) => {
-                let session = session::open(&response.url, &request).await?;
-                Ok(session::with_container_exit_code(session, self.clone(), id.clone()))
-            }
-            Err(error) => Err(self.classify_error(id, error, is_running).await),
-        }
-    }
-
-    async fn port_forward(&self, sandbox: &SandboxId, port: u16) -> Result<Box<dyn DuplexStream>> {
-        let request = v1::PortForwardRequest { pod_sandbox_id: sandbox.0.clone(), port: vec![port.into()] };
-        let prepared =
-            self.client().port_forward(request).await.map_err(object_error("sandbox", &sandbox.0))?;
-        Ok(Box::new(streaming::forward(&prepared.url, port).await.map_err(rpc_error)?))
-    }
-
-    fn events(&self) -> BoxStream<'static, RuntimeEvent> {
-        let lagged = || RuntimeEvent { pod_uid: String::new(), kind: RuntimeEventKind::Lagged };
-        BroadcastStream::new(self.subscribe()).map(move |event| event.unwrap_or_else(|_| lagged())).boxed()
-    }
-
-    async fn stats(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
+#[async_trait]
+impl RuntimeMetrics for CriRuntime {
+    async fn stats(&self, filter: &ContainerFilter, scope: StatsScope) -> Result<Vec<ContainerStats>> {
         let request = v1::ListContainerStatsRequest { filter: Some(stats::filter(filter)) };
         let response = self.client().list_container_stats(request).await.map_err(rpc_error)?;
-        Ok(response.stats.into_iter().filter_map(stats::container).collect())
-    }
-
-    async fn writable_layer(&self, id: &ContainerId) -> Result<Option<FsUsage>> {
-        let filter = Some(stats::filter(&ContainerFilter::by_id(id.clone())));
-        let response = self.client().list_container_stats(v1::ListContainerStatsRequest { filter }).await;
-        let layer = response.map_err(rpc_error)?.stats.into_iter().find_map(|stats| stats.writable_layer);
-        Ok(layer.map(|layer| stats::usage(&[layer])))
-    }
-
-    fn images(&self) -> Arc<dyn ImageService> {
-        Arc::new(self.clone())
-    }
-
-    async fn isolation(&self, handler: &str) -> Result<Isolation> {
-        let cgroups = Some(self.cgroup_driver().await?);
-        let mut isolation = self.features().await?.isolation(handler);
-        isolation.cgroups = cgroups;
-        Ok(isolation)
-    }
-
-    async fn handlers(&self) -> Result<Vec<String>> {
-        Ok(self.features().await?.handlers())
-    }
-
-    /// Reports CDI device support unconditionally. A runtime without it (containerd before 1.7) silently
-    /// ignores CDI devices.
-    fn knows_cdi(&self) -> bool {
-        true
-    }
-
-    async fn set_pod_cidrs(&self, cidrs: &[ipnet::IpNet]) -> Result<()> {
-        if let Some(cni) = &self.cni {
-            cni.network().configure(cidrs).await?;
-        }
-        let pod_cidr = cidrs.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        let network_config = Some(v1::NetworkConfig { pod_cidr });
-        let runtime_config = Some(v1::RuntimeConfig { network_config });
-        let request = v1::UpdateRuntimeConfigRequest { runtime_config };
-        self.client().update_runtime_config(request).await.map(|_| ()).map_err(rpc_error)
+        Ok(response.stats.into_iter().filter_map(|from| stats::container(from, scope)).collect())
     }
 }

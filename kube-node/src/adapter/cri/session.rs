@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use super::CriRuntime;
 use super::error::rpc_error;
 use crate::seam::{
-    ContainerFilter, ContainerId, ContainerState, ExecOutput, ExecRequest, ExecSession, Runtime,
-    RuntimeEventKind, TerminalSize,
+    ContainerFilter, ContainerId, ContainerState, ExecRequest, ExecSession, Runtime, RuntimeEventKind,
+    TerminalSize,
 };
 use crate::{Error, Result};
 
@@ -34,14 +34,6 @@ pub(super) fn attach(id: &ContainerId, request: &ExecRequest) -> v1::AttachReque
         stdout: request.stdout,
         stderr: request.stderr && !request.tty,
     }
-}
-
-/// Converts an `ExecSync` response, truncating stdout and stderr to [`ExecOutput::LIMIT`].
-pub(super) fn output(from: v1::ExecSyncResponse) -> ExecOutput {
-    let v1::ExecSyncResponse { mut stdout, mut stderr, exit_code } = from;
-    stdout.truncate(ExecOutput::LIMIT);
-    stderr.truncate(ExecOutput::LIMIT);
-    ExecOutput { stdout, stderr, exit_code }
 }
 
 /// Shuts down a session's TCP connection on drop, even if other handles to it exist. The runtime treats that

@@ -3,7 +3,9 @@
 use cri_client::v1;
 
 use super::inspect::timestamp_from_nanos;
-use crate::seam::{ContainerFilter, ContainerId, ContainerStats, FsUsage, ImageStatus, RegistryAuth};
+use crate::seam::{
+    ContainerFilter, ContainerId, ContainerStats, FsUsage, ImageStatus, RegistryAuth, StatsScope,
+};
 
 /// Converts a container filter to a CRI stats filter. The state is dropped, because only running containers
 /// have stats.
@@ -15,20 +17,25 @@ pub(super) fn filter(from: &ContainerFilter) -> v1::ContainerStatsFilter {
     }
 }
 
-/// Converts a container's stats from CRI. Returns `None` for a container that is not running, which
-/// containerd lists without measurements.
-pub(super) fn container(from: v1::ContainerStats) -> Option<ContainerStats> {
+/// Converts a container's stats from CRI. Returns `None` if `scope` was not measured: containerd lists a container
+/// that is not running with only its writable layer.
+pub(super) fn container(from: v1::ContainerStats, scope: StatsScope) -> Option<ContainerStats> {
     let value = |value: Option<v1::UInt64Value>| value.map_or(0, |value| value.value);
     let cpu = from.cpu.unwrap_or_default();
     let memory = from.memory.unwrap_or_default();
-    let at = timestamp_from_nanos(cpu.timestamp).or_else(|| timestamp_from_nanos(memory.timestamp))?;
+    let at = match scope {
+        StatsScope::WritableLayer => {
+            timestamp_from_nanos(from.writable_layer.as_ref()?.timestamp).unwrap_or_default()
+        }
+        _ => timestamp_from_nanos(cpu.timestamp).or_else(|| timestamp_from_nanos(memory.timestamp))?,
+    };
     Some(ContainerStats {
         id: ContainerId(from.attributes.unwrap_or_default().id),
         at,
         cpu_nanos: value(cpu.usage_core_nano_seconds),
         memory_working_set: value(memory.working_set_bytes),
         memory_rss: value(memory.rss_bytes),
-        fs_used: value(from.writable_layer.unwrap_or_default().used_bytes),
+        writable_layer: usage(from.writable_layer.as_slice()),
         pids: 0,
     })
 }
@@ -56,7 +63,7 @@ pub(super) fn auth(from: &RegistryAuth) -> v1::AuthConfig {
     }
 }
 
-/// Sums the usage of all image filesystems.
+/// Sums the usage of several filesystems.
 pub(super) fn usage(from: &[v1::FilesystemUsage]) -> FsUsage {
     let total = |field: fn(&v1::FilesystemUsage) -> Option<&v1::UInt64Value>| {
         from.iter().filter_map(field).fold(0u64, |sum, more| sum.saturating_add(more.value))

@@ -8,9 +8,9 @@ use cri_client::{Error as CriError, v1};
 use super::{container, error, inspect, linux, sandbox, session, stats};
 use crate::Error;
 use crate::seam::{
-    ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerSecurity, ExecOutput,
-    ExecRequest, Mount, MountPropagation, NamespaceMode, PodRef, PortMapping, Protocol, Resources,
-    SandboxConfig, SandboxId, SandboxState, SecurityProfile,
+    ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerSecurity, ExecRequest, Mount,
+    MountPropagation, NamespaceMode, PodRef, PortMapping, Protocol, Resources, SandboxConfig, SandboxId,
+    SandboxState, SecurityProfile,
 };
 
 fn cri_error(make: fn(&'static str, String) -> CriError) -> CriError {
@@ -225,8 +225,6 @@ fn cri_conversion_handles_sandbox_status_image_uid_and_exec() {
     assert_eq!(stats::image(user(None, "web")).uid(), None);
     let exec = ExecRequest { tty: true, stdout: true, stderr: true, ..ExecRequest::default() };
     assert!(!session::exec(&ContainerId("c".into()), &exec).stderr, "a terminal has one output");
-    let long = v1::ExecSyncResponse { stdout: vec![0; 20 << 10], ..Default::default() };
-    assert_eq!(session::output(long).stdout.len(), ExecOutput::LIMIT);
 }
 
 #[test]

@@ -109,7 +109,7 @@ impl PodDispatcher {
     async fn runtime_pods(&self, survey: &PodDirInventory) -> Result<BTreeMap<String, PodRef>> {
         let runtime = &self.context.runtime;
         let config = &self.context.config;
-        let is_shared = config.files == PodFilesMode::Write && runtime.isolation("").await?.shared;
+        let is_shared = config.files == PodFilesMode::Write && runtime.capabilities("").await?.shared;
         let root = config.root_dir.to_string_lossy();
         let mut found = BTreeMap::new();
         for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {
@@ -162,23 +162,23 @@ impl PodDispatcher {
         orphans: &BTreeMap<String, PodRef>,
         started_at: Instant,
     ) {
-        let exists = |uid: &str| {
-            self.workers.contains_key(uid)
-                || orphans.contains_key(uid)
-                || self.unreadable.contains(uid)
-                || survey.pods.contains(uid)
+        let is_known = |uid: &str| {
+            self.workers.contains_key(uid) || orphans.contains_key(uid) || self.unreadable.contains(uid)
         };
+        let exists = |uid: &str| is_known(uid) || survey.pods.contains(uid);
         self.context.metrics.record_relist(started_at, exists);
         self.context.devices.retain(exists);
         self.context.container_manager.resource_manager.retain(exists);
         self.context.claims.retain(exists);
-        let mut gone: PodUidSet = survey.owned.iter().filter(|uid| !exists(uid)).cloned().collect();
-        logs::remove_orphans(
-            survey.logs.iter().filter(|(uid, _)| gone.contains(uid)).map(|(_, path)| path.clone()),
-        );
+        logs::remove_orphans(survey.logs_of_gone_pods(is_known));
+
         // Keep the file that marks a pod as this kubelet's until a later cleanup has seen that the pod's logs
         // are gone.
-        survey.logs.iter().for_each(|(uid, _)| _ = gone.remove(uid));
+        let mut gone: PodUidSet =
+            survey.owned.iter().filter(|uid| survey.is_gone(uid, is_known)).cloned().collect();
+        for (uid, _) in &survey.logs {
+            gone.remove(uid);
+        }
         if let Err(error) = self.context.ownership.release(gone).await {
             tracing::debug!(%error, "failed to delete the records of removed pods");
         }

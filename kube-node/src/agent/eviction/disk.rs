@@ -142,7 +142,7 @@ impl EvictionManager {
                 self.events.node(
                     &self.config.node_name,
                     Level::Warning,
-                    crate::VOLUMES_FILL_DISK,
+                    crate::node::VOLUMES_FILL_DISK,
                     message.clone(),
                 );
             }

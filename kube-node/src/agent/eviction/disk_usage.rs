@@ -16,7 +16,7 @@ use crate::{
     api::stats::summary::{ContainerSummary, FsStats, PodSummary},
     host::blocking::blocking,
     pod::{config::log_dir, spec::pod_ref},
-    seam::{ContainerFilter, ContainerId},
+    seam::{ContainerFilter, ContainerId, StatsScope},
     storage::volumes::{PodDirs, TrackedVolume, capacity_bytes, ephemeral_volume_paths},
 };
 
@@ -56,7 +56,7 @@ impl HostStatsProvider {
             tracing::warn!("timed out reading the capacity of local volumes, using the last known");
         }
 
-        let images = self.runtime.images().usage().await.unwrap_or_default();
+        let images = self.runtime.images().usage().await.unwrap_or_default().images;
         DiskUsage { pods, volumes, images: DirUsage { bytes: images.used_bytes, files: images.inodes_used } }
     }
 
@@ -109,11 +109,9 @@ impl HostStatsProvider {
     }
 
     async fn measure_layer(&self, id: &ContainerId) -> DirUsage {
-        if let Ok(Some(layer)) = self.runtime.writable_layer(id).await {
-            return DirUsage { bytes: layer.used_bytes, files: layer.inodes_used };
-        }
-        let stats = self.runtime.stats(&ContainerFilter::by_id(id.clone())).await.unwrap_or_default();
-        DirUsage { bytes: stats.iter().map(|stats| stats.fs_used).sum(), files: 0 }
+        let stats = self.runtime.stats(&ContainerFilter::by_id(id.clone()), StatsScope::WritableLayer).await;
+        let layer = stats.unwrap_or_default().pop().unwrap_or_default().writable_layer;
+        DirUsage { bytes: layer.used_bytes, files: layer.inodes_used }
     }
 
     /// Deleted files count as ephemeral storage wherever they were, because evicting the pod frees them.

@@ -53,14 +53,7 @@ impl EvictionManager {
             Err(error) => return tracing::warn!(%error, "failed to look for the logs of deleted pods"),
         };
 
-        let mut dirs = Vec::new();
-        for (uid, dir) in inventory.logs {
-            let exists = inventory.pods.contains(&uid) || self.table.get_stored(&uid).is_some();
-            if inventory.owned.contains(&uid) && !exists {
-                dirs.push(dir);
-            }
-        }
-        logs::remove_orphans(dirs.into_iter());
+        logs::remove_orphans(inventory.logs_of_gone_pods(|uid| self.table.get_stored(uid).is_some()));
     }
 
     /// Returns whether any containers, logs or volumes of a pod remain. An error counts as `true`.

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     Result,
     api::stats::{
-        StatsCollector, StatsScope,
+        StatsCollector, SummaryScope,
         summary::{MemoryStats, PodSummary, ProcessStats},
     },
     config::Config,
@@ -196,7 +196,7 @@ impl EvictionStatsProvider for HostStatsProvider {
         match resource {
             EvictionResource::Memory => {
                 // The summary comes first, because it has the containers. The cgroups need no runtime.
-                let summary = self.collector.summary(StatsScope::CpuAndMemory);
+                let summary = self.collector.summary(SummaryScope::CpuAndMemory);
                 let summary = tokio::time::timeout(STEP_TIMEOUT, summary).await.ok().and_then(Result::ok);
                 let mut pods = summary.map_or_default(|summary| summary.pods);
                 pods.extend(self.cgroup_usage().await?);
@@ -208,10 +208,10 @@ impl EvictionStatsProvider for HostStatsProvider {
                 if pods.iter().any(|pod| pod.processes.is_some_and(|it| it.process_count > 0)) {
                     return Ok(pods);
                 }
-                Ok(self.collector.summary(StatsScope::All).await?.pods)
+                Ok(self.collector.summary(SummaryScope::All).await?.pods)
             }
             EvictionResource::Storage | EvictionResource::Inodes => {
-                Ok(self.collector.summary(StatsScope::All).await?.pods)
+                Ok(self.collector.summary(SummaryScope::All).await?.pods)
             }
         }
     }

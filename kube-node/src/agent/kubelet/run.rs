@@ -79,7 +79,6 @@ impl Kubelet {
             client: self.client.clone(),
             runtime: Arc::clone(&self.runtime),
             config: Arc::clone(&self.config),
-            ip_source: self.ip_source,
             machine: machine.clone(),
             clock: self.clock,
             events: events.clone(),

@@ -13,7 +13,7 @@ use super::{
     StaticPods, pod,
     reader::{ManifestContents, has_manifest_extension},
 };
-use crate::{PodValidator, agent::mirrors::name_of, pod::mirror};
+use crate::{agent::mirrors::name_of, config::PodValidator, pod::mirror};
 
 /// The cached state of one manifest file.
 #[derive(Debug, Default)]

@@ -125,7 +125,7 @@ fn invalid_manifest_field_is_rejected_with_field_path() {
 #[test]
 fn manifest_rejected_by_validator_keeps_previous_pod() {
     let mut cache = ManifestCache::default();
-    let validator: crate::PodValidator =
+    let validator: crate::config::PodValidator =
         |pod| match pod.metadata.labels.iter().flatten().any(|(_, value)| value == "a b") {
             true => Err("no label value".to_owned()),
             false => Ok(()),

@@ -45,6 +45,8 @@ pub(crate) struct FakeApi {
     pub(crate) watch_delay: Duration,
     /// Status fields that are dropped from patches, until [`Self::upgrade`].
     pub(crate) dropped_status_fields: &'static [&'static str],
+    /// Whether the server reports version 1.35 until it is upgraded.
+    pub(crate) starts_at_1_35: bool,
     /// Whether patches of pods fail, as for a pod that is too large.
     pub(crate) refuses_pod_patches: Arc<AtomicBool>,
     /// Holding this lock for writing simulates an outage: all requests block.
@@ -131,18 +133,19 @@ impl FakeApi {
             patch_delay: Duration::ZERO,
             watch_delay: Duration::ZERO,
             dropped_status_fields: &[],
+            starts_at_1_35: false,
             refuses_pod_patches: Arc::default(),
             outage: Arc::default(),
         }
     }
 
-    /// Raises the server's version from 1.35 to 1.36.
+    /// Raises the server's version from 1.35 to 1.37.
     pub(crate) fn upgrade(&self) {
         self.state.lock().is_upgraded = true;
     }
 
     fn version(&self) -> Value {
-        let minor = if self.state.lock().is_upgraded { "36" } else { "35" };
+        let minor = if self.starts_at_1_35 && !self.state.lock().is_upgraded { "35" } else { "37" };
         json!({"major": "1", "minor": minor, "gitVersion": format!("v1.{minor}.0"), "gitCommit": "",
             "gitTreeState": "", "buildDate": "", "goVersion": "", "compiler": "", "platform": ""})
     }

@@ -9,12 +9,12 @@ use super::*;
 use crate::{
     Result,
     seam::{
-        ContainerConfig, ContainerId, ContainerStats, DuplexStream, ExecOutput, ExecRequest, ExecSession,
-        ImageService, RuntimeEvent, RuntimeInfo, SandboxConfig, SandboxId, SandboxStatus,
+        ContainerConfig, ContainerId, ExecRequest, ExecSession, ImageService, RuntimeEvent, RuntimeInfo,
+        RuntimeStreams, SandboxConfig, SandboxId, SandboxStatus,
     },
 };
 
-/// A runtime that implements only the required trait methods. The counter is the number of upcoming filtered
+/// A runtime that claims no capabilities. The counter is the number of upcoming filtered
 /// sandbox listings that panic, for fault injection. While it is not 0, the command `panic` panics and resets it.
 pub(super) struct MinimalRuntime(pub(super) FakeRuntime, pub(super) Arc<AtomicU32>);
 
@@ -58,33 +58,25 @@ impl Runtime for MinimalRuntime {
     async fn containers(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStatus>> {
         self.0.containers(filter).await
     }
-    async fn reopen_log(&self, id: &ContainerId) -> Result<()> {
-        self.0.reopen_log(id).await
-    }
-    async fn exec(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        self.0.exec(id, request).await
-    }
-    async fn exec_sync(&self, id: &ContainerId, command: &[String], timeout: Duration) -> Result<ExecOutput> {
-        assert!(command != ["panic"] || self.1.swap(0, SeqCst) == 0, "an injected panic");
-        self.0.exec_sync(id, command, timeout).await
-    }
-    async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        self.0.attach(id, request).await
-    }
-    async fn port_forward(&self, sandbox: &SandboxId, port: u16) -> Result<Box<dyn DuplexStream>> {
-        self.0.port_forward(sandbox, port).await
-    }
     fn events(&self) -> BoxStream<'static, RuntimeEvent> {
         self.0.events()
     }
-    async fn stats(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
-        self.0.stats(filter).await
+    fn streams(&self) -> Option<&dyn RuntimeStreams> {
+        Some(self)
     }
     fn images(&self) -> Arc<dyn ImageService> {
         self.0.images()
     }
     async fn set_pod_cidrs(&self, cidrs: &[ipnet::IpNet]) -> Result<()> {
         self.0.set_pod_cidrs(cidrs).await
+    }
+}
+
+#[async_trait]
+impl RuntimeStreams for MinimalRuntime {
+    async fn exec(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
+        assert!(request.command != ["panic"] || self.1.swap(0, SeqCst) == 0, "an injected panic");
+        self.0.exec(id, request).await
     }
 }
 

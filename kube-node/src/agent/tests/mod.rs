@@ -307,11 +307,11 @@ async fn preloading_image_ends_image_pull_backoff() {
 async fn missing_image_pull_secret_emits_event_after_failed_pull_or_before_1_37() {
     for (is_1_35, fails, expected) in [(true, false, 1), (true, true, 1), (false, false, 0), (false, true, 1)]
     {
-        let cluster = KubeletFixture::new();
+        let mut cluster = KubeletFixture::new();
+        cluster.api.starts_at_1_35 = is_1_35;
         let pull_error = fails.then(|| "denied".to_owned());
         cluster.runtime.script("web:1", Script { pull_error, ..Script::default() });
-        let config =
-            Config { files: PodFilesMode::Skip, reports_server_version: is_1_35, ..Config::default() };
+        let config = Config { files: PodFilesMode::Skip, ..Config::default() };
         cluster.start_with(config, Vec::new());
         tokio::time::sleep(Duration::from_secs(1)).await;
         let mut object =

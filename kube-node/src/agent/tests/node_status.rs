@@ -73,3 +73,18 @@ async fn node_events_refer_to_uid_of_registered_node() {
     let ready = cluster.api.all("events").into_iter().find(|event| event["reason"] == "NodeReady").unwrap();
     assert_eq!(ready["involvedObject"]["uid"], cluster.node()["metadata"]["uid"].as_str().unwrap());
 }
+
+#[tokio::test(start_paused = true)]
+async fn kubelet_version_follows_api_server_unless_configured() {
+    for (is_1_35, version, expected) in
+        [(true, None, "v1.35.0"), (false, None, "v1.37.0"), (false, Some("v1.36.2"), "v1.36.2")]
+    {
+        let mut cluster = KubeletFixture::new();
+        cluster.api.starts_at_1_35 = is_1_35;
+        let version = version.map(str::to_owned);
+        cluster.start_with(Config { files: PodFilesMode::Skip, version, ..Config::default() }, Vec::new());
+        sleep(Duration::from_secs(1)).await;
+
+        assert_eq!(cluster.node()["status"]["nodeInfo"]["kubeletVersion"], expected);
+    }
+}

@@ -35,7 +35,10 @@ impl KubeletFixture {
 
     async fn resources(&self) -> Resources {
         let id = &self.containers().await[0].id;
-        self.runtime.container_resources(id).await.expect("a container").expect("resources")
+        crate::seam::RuntimeResize::container_resources(&self.runtime, id)
+            .await
+            .expect("a container")
+            .expect("resources")
     }
 }
 
@@ -134,7 +137,8 @@ async fn resize_updates_pod_level_resources() {
 async fn status_fields_dropped_by_api_server_are_resent_only_after_upgrade() {
     let (mut cluster, config) = KubeletFixture::with_one_cpu();
     cluster.api.dropped_status_fields = &["resources", "allocatedResources"];
-    cluster.start_with(Config { reports_server_version: true, ..config }, Vec::new());
+    cluster.api.starts_at_1_35 = true;
+    cluster.start_with(config, Vec::new());
     let mut object = pod("web", "Always", json!([{"name": "c", "image": "web"}]));
     object["spec"]["resources"] = cpu_resources("100m");
     cluster.api.put("pods", object);

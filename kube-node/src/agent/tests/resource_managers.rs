@@ -27,7 +27,7 @@ impl KubeletFixture {
 
     async fn resources_of(&self, name: &str) -> Resources {
         let container = self.containers().await.into_iter().find(|container| container.name == name).unwrap();
-        self.runtime.container_resources(&container.id).await.unwrap().unwrap()
+        crate::seam::RuntimeResize::container_resources(&self.runtime, &container.id).await.unwrap().unwrap()
     }
 }
 

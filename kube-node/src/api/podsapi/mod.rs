@@ -11,5 +11,5 @@ mod server;
 mod tests;
 
 pub(crate) use registry::PodRegistry;
-pub use registry::ProtobufEncoder;
+pub(crate) use registry::ProtobufEncoder;
 pub(crate) use server::serve;

@@ -14,8 +14,7 @@ use super::messages::{Envelope, EventType, WatchPodsEvent};
 pub(super) const WATCH_CAPACITY: usize = 256;
 
 /// Encodes an API object as `application/vnd.kubernetes.protobuf`, or returns `None` if it cannot.
-#[doc(hidden)]
-pub type ProtobufEncoder = fn(&serde_json::Value) -> Option<Vec<u8>>;
+pub(crate) type ProtobufEncoder = fn(&serde_json::Value) -> Option<Vec<u8>>;
 
 /// Holds each pod as its worker last published it. A pod is encoded once for all clients.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ mod websocket;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cri_client::streaming::spdy::Session;
+use cri_client::internal::spdy::Session;
 use futures::FutureExt;
 use http::Response;
 use http::request::Parts;

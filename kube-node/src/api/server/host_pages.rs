@@ -9,7 +9,6 @@ use kube_shared_telemetry::zpages::{ZPage, ZPages};
 use super::{Body, KubeletServer, json, text};
 
 /// Content that the program around a kubelet adds to the kubelet's API.
-#[doc(hidden)]
 #[derive(Clone, Default)]
 pub struct HostPages {
     /// Returns the body of `/healthz/machine`. Without it, that path is not found.
@@ -34,14 +33,13 @@ impl HostPages {
     }
 }
 
-impl KubeletServer {
-    /// Adds the surrounding program's content.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_host_pages(self, host_pages: HostPages) -> Self {
-        Self { host_pages, ..self }
-    }
+/// Adds the surrounding program's content to a server.
+#[must_use]
+pub fn with_host_pages(server: KubeletServer, host_pages: HostPages) -> KubeletServer {
+    KubeletServer { host_pages, ..server }
+}
 
+impl KubeletServer {
     pub(super) fn zpage(&self, page: ZPage, headers: &HeaderMap) -> Response<Body> {
         let accept = headers.get(http::header::ACCEPT).and_then(|accept| accept.to_str().ok());
         let pages = self.host_pages.zpages.as_ref();

@@ -4,7 +4,7 @@
 //! | path | description |
 //! |---|---|
 //! | `/healthz` | returns `ok`; needs no credentials, but a bearer token, if sent, must be authorized for `healthz` or `proxy` |
-//! | `/containerLogs/NAMESPACE/POD/CONTAINER` | streams a container's log ([`crate::container::log::Query`]) |
+//! | `/containerLogs/NAMESPACE/POD/CONTAINER` | streams a container's log; takes `follow`, `previous`, `sinceSeconds`, `sinceTime`, `tailLines`, `limitBytes` and `timestamps` |
 //! | `/exec/NAMESPACE/POD/CONTAINER` | runs a command, over SPDY or a WebSocket |
 //! | `/attach/NAMESPACE/POD/CONTAINER` | attaches to the main process's streams, over SPDY or a WebSocket |
 //! | `/portForward/NAMESPACE/POD` | forwards ports on the pod's loopback interface, over SPDY or a WebSocket |
@@ -63,7 +63,7 @@ mod exec;
 mod find;
 mod forward;
 mod guard;
-mod host_pages;
+pub(crate) mod host_pages;
 mod introspection;
 mod log_instance;
 mod logs;
@@ -99,14 +99,13 @@ use crate::{
     state::{metrics::KubeletMetrics, pod_table::PodTable},
     storage::volumes::{LocalVolumes, StoragePlugins},
 };
-#[doc(hidden)]
-pub use host_pages::HostPages;
+use host_pages::HostPages;
 use route::KubeletRoute;
 use stream_limits::StreamLimits;
 pub(crate) use streaming::{PendingStreamingSession, StreamingServer};
 
 /// The body of a kubelet API response.
-pub type Body = UnsyncBoxBody<Bytes, Infallible>;
+pub(crate) type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// A request extension with the identity from a client's verified certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -166,6 +166,7 @@ fn parse_exec_request(parameters: &[(String, String)]) -> ExecRequest {
         stdout: has(["output", "stdout"]),
         // A TTY merges stderr into stdout.
         stderr: has(["error", "stderr"]) && !tty,
+        timeout: None,
     }
 }
 

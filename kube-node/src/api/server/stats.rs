@@ -6,7 +6,7 @@ use kube_shared_telemetry::prometheus::{MetricsPage, TextEncoder};
 use super::{Body, KubeletServer};
 use crate::{
     Error, Result,
-    api::stats::{StatsScope, cadvisor_metrics, kubelet_metrics, resource_metrics},
+    api::stats::{SummaryScope, cadvisor_metrics, kubelet_metrics, resource_metrics},
     seam::ContainerFilter,
 };
 
@@ -22,7 +22,7 @@ pub(super) enum StatsEndpoint {
     /// CPU and memory metrics, at `/metrics/resource`.
     Resource,
     /// The Summary API, at `/stats/summary`.
-    Summary(StatsScope),
+    Summary(SummaryScope),
 }
 
 impl StatsEndpoint {
@@ -34,8 +34,8 @@ impl StatsEndpoint {
             ["metrics", "cadvisor"] => Self::Cadvisor,
             ["metrics", "probes"] => Self::Probes,
             ["metrics", "resource"] => Self::Resource,
-            ["stats", "summary"] if only_cpu_and_memory => Self::Summary(StatsScope::CpuAndMemory),
-            ["stats", "summary"] => Self::Summary(StatsScope::All),
+            ["stats", "summary"] if only_cpu_and_memory => Self::Summary(SummaryScope::CpuAndMemory),
+            ["stats", "summary"] => Self::Summary(SummaryScope::All),
             _ => return None,
         })
     }
@@ -58,7 +58,7 @@ impl KubeletServer {
         };
         let MetricsPage { content_type, body } = match page {
             StatsEndpoint::Kubelet => {
-                let summary = self.stats.summary(StatsScope::All).await?;
+                let summary = self.stats.summary(SummaryScope::All).await?;
                 let containers = self.runtime.containers(&ContainerFilter::default()).await?;
                 render(&|text| {
                     kubelet_metrics(text, &summary, &containers);
@@ -67,11 +67,11 @@ impl KubeletServer {
             }
             StatsEndpoint::Probes => render(&|text| metrics.render_probes(text)),
             StatsEndpoint::Cadvisor => {
-                let summary = self.stats.summary(StatsScope::All).await?;
+                let summary = self.stats.summary(SummaryScope::All).await?;
                 render(&|text| cadvisor_metrics(text, &summary))
             }
             StatsEndpoint::Resource => {
-                let summary = self.stats.summary(StatsScope::CpuAndMemory).await;
+                let summary = self.stats.summary(SummaryScope::CpuAndMemory).await;
                 let summary =
                     summary.inspect_err(|error| tracing::warn!(%error, "failed to collect node stats"));
                 render(&|text| resource_metrics(text, summary.as_ref().ok()))

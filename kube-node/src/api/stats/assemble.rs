@@ -188,7 +188,7 @@ impl SummaryInputs {
         }
         if let Some(details) = &self.disk_stats {
             let logs = details.pods.get(&info.pod.uid).and_then(|pod| pod.logs.get(&info.name));
-            let written = DirUsage { bytes: stats.fs_used, files: 0 };
+            let written = DirUsage { bytes: stats.writable_layer.used_bytes, files: 0 };
             container.rootfs = Some(self.fs_stats(&details.container_fs(), Some(written)));
             container.logs = Some(self.fs_stats(&details.disk, Some(logs.copied().unwrap_or_default())));
         }

@@ -19,13 +19,13 @@ use crate::{
     host::availability::{container_fs_availability, image_fs_availability},
     pod::{resources::cgroup_parent, spec::host_network},
     resources::cgroups::KUBEPODS,
-    seam::{ContainerFilter, ContainerStats, Runtime},
+    seam::{ContainerFilter, ContainerStats, Runtime, StatsScope},
     state::pod_table::PodTable,
 };
 
 /// The scope of a stats request: only CPU and memory, or everything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StatsScope {
+pub(crate) enum SummaryScope {
     CpuAndMemory,
     All,
 }
@@ -66,18 +66,20 @@ impl StatsCollector {
         self
     }
 
-    pub(crate) async fn summary(&self, scope: StatsScope) -> Result<Summary> {
+    pub(crate) async fn summary(&self, scope: SummaryScope) -> Result<Summary> {
         let details = match scope {
-            StatsScope::All => Some(self.disk_stats().await?),
-            StatsScope::CpuAndMemory => None,
+            SummaryScope::All => Some(self.disk_stats().await?),
+            SummaryScope::CpuAndMemory => None,
         };
         let all_containers = ContainerFilter::default();
         let stats = match scope {
-            StatsScope::All => {
+            SummaryScope::All => {
                 let _guard = self.disks.lock().await;
-                self.runtime.stats(&all_containers).await?
+                self.runtime.stats(&all_containers, StatsScope::All).await?
             }
-            StatsScope::CpuAndMemory => self.runtime.cpu_and_memory(&all_containers).await?,
+            SummaryScope::CpuAndMemory => {
+                self.runtime.stats(&all_containers, StatsScope::CpuAndMemory).await?
+            }
         };
         let mut caches = self.caches.lock().await;
         let members = caches.0.identify(&*self.runtime, stats).await?;
@@ -105,7 +107,7 @@ impl StatsCollector {
     }
 
     async fn disk_stats(&self) -> Result<DiskStats> {
-        let images = self.runtime.images().usage().await?;
+        let images = self.runtime.images().usage().await?.images;
         let Some((config, table)) = &self.kubelet else {
             return Ok(DiskStats { images, ..DiskStats::default() });
         };
@@ -132,7 +134,7 @@ impl StatsCollector {
     async fn read_host_stats(
         &self,
         members: &[(CachedContainerInfo, ContainerStats)],
-        scope: StatsScope,
+        scope: SummaryScope,
     ) -> Result<HostStats> {
         let below_root = |group: &str| {
             self.kubelet.as_ref().map_or_else(|| group.to_owned(), |(config, _)| config.cgroup_path(group))
@@ -156,7 +158,7 @@ impl StatsCollector {
         let root = self
             .kubelet
             .as_ref()
-            .filter(|_| scope == StatsScope::All)
+            .filter(|_| scope == SummaryScope::All)
             .map(|(config, _)| config.root_dir.clone());
         let read = move || {
             let disk = root.as_deref().map(cgroups::device_of);

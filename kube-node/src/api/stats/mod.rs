@@ -5,7 +5,7 @@
 //! |---|---|
 //! | containers | the [runtime](crate::seam::Runtime); every implementation provides them |
 //! | pods, pod network, page faults, throttling, block I/O, page cache, swap | this machine's cgroups, if the pod has one under upstream's name; otherwise the sum of its containers |
-//! | the node | `/proc`, unless the [runtime reports node stats](crate::seam::Runtime::node_stats) |
+//! | the node | `/proc`, unless the [runtime reports node stats](crate::seam::RuntimeMetrics::node_stats) |
 //! | volumes and logs | their files, measured at most once a minute |
 //!
 //! `collect` does the I/O, and `summary` defines the result. The rest is pure: `assemble` builds the summary,
@@ -25,5 +25,5 @@ pub(crate) mod summary;
 mod tests;
 
 pub(crate) use cadvisor::cadvisor_metrics;
-pub(crate) use collect::{StatsCollector, StatsScope};
+pub(crate) use collect::{StatsCollector, SummaryScope};
 pub(crate) use prometheus::{kubelet_metrics, resource_metrics};

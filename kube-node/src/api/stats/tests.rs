@@ -37,7 +37,7 @@ fn container(name: &str, cpu_nanos: u64) -> (CachedContainerInfo, ContainerStats
         cpu_nanos,
         memory_working_set: 1000,
         memory_rss: 600,
-        fs_used: 50,
+        writable_layer: crate::seam::FsUsage { used_bytes: 50, inodes_used: 0 },
         pids: 2,
     };
     (member, stats)

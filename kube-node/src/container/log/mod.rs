@@ -12,7 +12,6 @@ mod send;
 mod tail;
 mod termination_message;
 
-pub use query::Query;
-pub use send::send;
-pub(crate) use send::send_lines;
+pub(crate) use query::Query;
+pub(crate) use send::{send, send_lines};
 pub(crate) use termination_message::read_termination_message;

@@ -4,19 +4,19 @@ use crate::{Error, Result};
 
 /// Options for reading a container log, like `PodLogOptions` in the Kubernetes API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Query {
+pub(crate) struct Query {
     /// Keep streaming new lines as they are written.
-    pub follow: bool,
+    pub(crate) follow: bool,
     /// Read the log of the container's previous instance.
-    pub previous: bool,
+    pub(crate) previous: bool,
     /// Return only lines written at or after this time.
-    pub since: Option<Timestamp>,
+    pub(crate) since: Option<Timestamp>,
     /// Return only this many lines from the end of the log. Applied before `since`.
-    pub tail_lines: Option<u64>,
+    pub(crate) tail_lines: Option<u64>,
     /// Return at most this many bytes. Must be at least 1.
-    pub limit_bytes: Option<u64>,
+    pub(crate) limit_bytes: Option<u64>,
     /// Prefix each line with its timestamp.
-    pub timestamps: bool,
+    pub(crate) timestamps: bool,
 }
 
 impl Query {
@@ -24,7 +24,7 @@ impl Query {
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] with the name of the invalid parameter.
-    pub fn from_parameters(parameters: &[(String, String)], now: Timestamp) -> Result<Self> {
+    pub(crate) fn from_parameters(parameters: &[(String, String)], now: Timestamp) -> Result<Self> {
         let mut query = Self::default();
         for (name, value) in parameters {
             let invalid = || Error::Invalid(format!("invalid value {value:?} for parameter {name}"));

@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 ///
 /// # Errors
 /// Returns [`Error::NotFound`] if the file does not exist, and [`Error::Io`] if it cannot be read.
-pub async fn send(
+pub(crate) async fn send(
     path: &Path,
     query: &Query,
     ended: impl Future<Output = ()>,

@@ -9,7 +9,7 @@ use k8s_openapi::{
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::http_get::{self, STATUS_FAILURE};
+use super::http_get;
 use super::url::{ProbeUrl, request_target};
 use crate::{
     Error, Result,
@@ -178,14 +178,14 @@ impl ProbeTarget {
 
     async fn tcp(&self, host: Option<&str>, port: u16) -> Result<()> {
         match self.runtime.probe(&self.id, &seam::Probe::Tcp { port }).await {
-            Some(result) => result,
+            Some(outcome) => into_result(outcome),
             None => connect(&self.address(host)?, port).await.map(drop),
         }
     }
 
     async fn grpc(&self, port: u16, service: &str) -> Result<()> {
         match self.runtime.probe(&self.id, &seam::Probe::Grpc { port, service: service.to_owned() }).await {
-            Some(result) => result,
+            Some(outcome) => into_result(outcome),
             None => super::grpc::check(self.address(None)?, port, service).await,
         }
     }
@@ -199,17 +199,16 @@ impl ProbeTarget {
         })
     }
 
-    /// Returns the result of a request if the runtime answers it itself.
-    async fn http_in_runtime(&self, url: &ProbeUrl) -> Option<Result<()>> {
+    /// Returns the outcome of a request if the runtime answers it itself.
+    async fn http_in_runtime(&self, url: &ProbeUrl) -> Option<seam::ProbeOutcome> {
         self.runtime.probe(&self.id, &seam::Probe::Http { port: url.port, path: url.path.clone() }).await
     }
 
     async fn http_probe(&self, get: &HTTPGetAction, deadline: Instant) -> Result<ProbeOutcome> {
         let url = self.url(get)?;
-        let in_runtime =
-            with_deadline(deadline, async { self.http_in_runtime(&url).await.transpose() }).await;
+        let in_runtime = with_deadline(deadline, async { Ok(self.http_in_runtime(&url).await) }).await;
         match in_runtime.transpose() {
-            Some(result) => Ok(result.into()),
+            Some(outcome) => Ok(outcome.and_then(into_result).into()),
             None => http_get::probe(&url, get.http_headers.as_deref().unwrap_or_default(), deadline).await,
         }
     }
@@ -217,10 +216,19 @@ impl ProbeTarget {
     async fn http_hook(&self, get: &HTTPGetAction) -> Result<Option<String>> {
         let url = self.url(get)?;
         match self.http_in_runtime(&url).await {
-            Some(Err(Error::Failed(text))) if text.starts_with(STATUS_FAILURE) => Ok(None),
-            Some(result) => result.map(|()| None),
+            Some(seam::ProbeOutcome::HttpStatus(_)) => Ok(None),
+            Some(outcome) => into_result(outcome).map(|()| None),
             None => http_get::hook(url, get.http_headers.as_deref().unwrap_or_default()).await,
         }
+    }
+}
+
+/// Converts a runtime's answer to the result that the kubelet's own request would have had.
+fn into_result(outcome: seam::ProbeOutcome) -> Result<()> {
+    match outcome {
+        seam::ProbeOutcome::Success | seam::ProbeOutcome::HttpStatus(200..=399) => Ok(()),
+        seam::ProbeOutcome::HttpStatus(code) => Err(Error::Failed(http_get::status_failure(code))),
+        seam::ProbeOutcome::Failure(reason) => Err(Error::Failed(reason)),
     }
 }
 

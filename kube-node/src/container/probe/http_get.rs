@@ -16,8 +16,6 @@ use super::tls::connect_unverified;
 use super::url::{ProbeUrl, is_absolute};
 use crate::{Error, Result};
 
-/// The start of the message for a response with an error status.
-pub(super) const STATUS_FAILURE: &str = "HTTP probe failed with statuscode";
 const NOT_TLS: &str = "http: server gave HTTP response to HTTPS client";
 const MAX_REQUESTS: usize = 10;
 const MAX_RESPONSE_HEADERS: usize = 1000;
@@ -66,8 +64,13 @@ pub(super) async fn probe(url: &ProbeUrl, headers: &[HTTPHeader], deadline: Inst
     Ok(match status {
         200..=299 => ProbeOutcome::Success,
         300..=399 => ProbeOutcome::Warning(format!("Probe terminated redirects, Response body: {body}")),
-        code => ProbeOutcome::Failure(format!("{STATUS_FAILURE}: {code}")),
+        code => ProbeOutcome::Failure(status_failure(code)),
     })
+}
+
+/// Returns upstream's message for a probe that got this status code.
+pub(super) fn status_failure(code: u16) -> String {
+    format!("HTTP probe failed with statuscode: {code}")
 }
 
 /// Runs an HTTP lifecycle hook, for which any response is a success. If the server does not speak TLS, the

@@ -65,8 +65,8 @@ pub(crate) async fn memory_enforcement(config: &Config, runtime: &dyn Runtime) -
     if !tokio::task::spawn_blocking(detect).await.unwrap_or(false) {
         return MemoryEnforcement::Absent;
     }
-    match timeout(RUNTIME_TIMEOUT, runtime.isolation("")).await {
-        Ok(Ok(isolation)) if isolation.cgroups.is_none() => MemoryEnforcement::Absent,
+    match timeout(RUNTIME_TIMEOUT, runtime.capabilities("")).await {
+        Ok(Ok(capabilities)) if capabilities.cgroups.is_none() => MemoryEnforcement::Absent,
         _ => MemoryEnforcement::Cgroup,
     }
 }
@@ -93,8 +93,8 @@ async fn open_cgroup_tree(manager: &ContainerManager) -> Option<CgroupTree> {
         return None;
     }
     loop {
-        match manager.runtime.isolation("").await {
-            Ok(isolation) => return CgroupTree::open(isolation.cgroups?),
+        match manager.runtime.capabilities("").await {
+            Ok(capabilities) => return CgroupTree::open(capabilities.cgroups?),
             Err(error) => tracing::debug!(%error, "waiting for the runtime's cgroup driver"),
         }
         sleep(Duration::from_secs(1)).await;

@@ -20,7 +20,7 @@ use crate::{
         cgroups::{SWAP_MAX, container_protection, pod_settings, swap_limit},
         host_memory::HostMemory,
     },
-    seam::{Isolation, Resources},
+    seam::{Resources, RuntimeCapabilities},
 };
 
 const HUGE_PAGES_PREFIX: &str = "hugepages-";
@@ -130,7 +130,7 @@ impl ContainerManager {
 }
 
 /// Fails if the runtime would run a container without its cpuset or its limit of huge pages.
-pub(crate) fn check_runtime_support(resources: &Resources, supported: Isolation) -> Result<()> {
+pub(crate) fn check_runtime_support(resources: &Resources, supported: &RuntimeCapabilities) -> Result<()> {
     let has_cpuset = !resources.cpuset_cpus.is_empty() || !resources.cpuset_mems.is_empty();
     let missing = if has_cpuset && !supported.cpusets {
         "cpusets, which the static CPU and memory policies need"

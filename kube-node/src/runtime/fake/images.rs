@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use super::state::FakeRuntimeState;
-use crate::seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
+use crate::seam::{FsUsage, ImageRef, ImageService, ImageStatus, ImageUsage, RegistryAuth};
 use crate::{Error, Result};
 
 pub(super) struct FakeImageService {
@@ -71,8 +71,8 @@ impl ImageService for FakeImageService {
         Ok(())
     }
 
-    async fn usage(&self) -> Result<FsUsage> {
-        let images = self.state.lock().images.len() as u64;
-        Ok(FsUsage { used_bytes: images, inodes_used: images })
+    async fn usage(&self) -> Result<ImageUsage> {
+        let count = self.state.lock().images.len() as u64;
+        Ok(ImageUsage { images: FsUsage { used_bytes: count, inodes_used: count }, ..ImageUsage::default() })
     }
 }

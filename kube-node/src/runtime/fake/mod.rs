@@ -24,6 +24,7 @@ mod script_table;
 mod selector;
 mod session;
 mod state;
+mod streams;
 mod terminal;
 
 pub use runtime::FakeRuntime;

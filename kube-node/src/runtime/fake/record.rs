@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::{Script, load::SimulatedUsage};
-use crate::seam::{ContainerState, ContainerStats, ContainerStatus, Resources};
+use crate::seam::{ContainerState, ContainerStats, ContainerStatus, FsUsage, Resources};
 
 #[derive(Debug)]
 pub(super) struct FakeContainer {
@@ -40,7 +40,7 @@ impl FakeContainer {
             cpu_nanos: self.cpu_nanos(now),
             memory_working_set: self.load.memory,
             memory_rss: self.load.memory,
-            fs_used: 0,
+            writable_layer: FsUsage::default(),
             pids: 1,
         }
     }

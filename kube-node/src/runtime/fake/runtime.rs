@@ -15,22 +15,20 @@ use super::{
     Script, Selector,
     images::FakeImageService,
     keyed::{Keyed, LookupKeys},
-    script::SIMULATION_NOTICE,
-    session,
     state::{FakeRuntimeState, reason_for},
 };
 use crate::{
     Clock, Error, Result,
     seam::{
         ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStats,
-        ContainerStatus, DuplexStream, ExecOutput, ExecRequest, ExecSession, ImageService, Isolation,
-        NodeStats, Probe, RegistryAuth, Resources, Runtime, RuntimeEvent, RuntimeEventKind, RuntimeInfo,
-        SandboxConfig, SandboxFilter, SandboxId, SandboxState, SandboxStatus,
+        ContainerStatus, ImageService, NodeStats, Probe, ProbeOutcome, RegistryAuth, Resources, Runtime,
+        RuntimeCapabilities, RuntimeEvent, RuntimeEventKind, RuntimeInfo, RuntimeMetrics, RuntimeResize,
+        RuntimeStreams, SandboxConfig, SandboxFilter, SandboxId, SandboxState, SandboxStatus, StatsScope,
     },
 };
 
 /// The exit code of a process killed by SIGKILL.
-const SIGKILL_EXIT_CODE: i32 = 137;
+pub(super) const SIGKILL_EXIT_CODE: i32 = 137;
 /// How many events a slow subscriber may lag behind before it is told to relist.
 const EVENT_BACKLOG: usize = 1024;
 
@@ -53,7 +51,7 @@ const EVENT_BACKLOG: usize = 1024;
 /// ```
 #[derive(Clone)]
 pub struct FakeRuntime {
-    state: Arc<Mutex<FakeRuntimeState>>,
+    pub(super) state: Arc<Mutex<FakeRuntimeState>>,
     events: broadcast::Sender<RuntimeEvent>,
     clock: Clock,
 }
@@ -78,8 +76,8 @@ impl FakeRuntime {
         Self { state: Arc::new(Mutex::new(state)), events: broadcast::channel(EVENT_BACKLOG).0, clock }
     }
 
-    /// Returns a separate runtime with the same scripts and logins, but without containers or images.
-    #[doc(hidden)]
+    /// Returns the runtime as after a power failure: a separate one with the same scripts and logins, but without
+    /// containers or images.
     #[must_use]
     pub fn rebooted(&self) -> Self {
         Self::with_state(self.state.lock().rebooted(self.clock.now()), self.clock)
@@ -96,8 +94,7 @@ impl FakeRuntime {
         self.state.lock().set_script(selector, script, self.clock.now());
     }
 
-    /// Returns the selector of each script, and whether the script has ever applied.
-    #[doc(hidden)]
+    /// Returns the selector of each script, and whether the script has ever applied, which exposes a misspelt one.
     pub fn applied_scripts(&self) -> Vec<(Selector, bool)> {
         self.state.lock().scripts.applied()
     }
@@ -159,7 +156,7 @@ impl FakeRuntime {
     }
 
     /// Appends lines to the container's log file, and creates the file if it is missing.
-    fn write_logs(&self, status: &ContainerStatus, lines: &[String]) -> Result<()> {
+    pub(super) fn write_logs(&self, status: &ContainerStatus, lines: &[String]) -> Result<()> {
         if status.log_path.as_os_str().is_empty() {
             return Ok(());
         }
@@ -176,28 +173,12 @@ impl FakeRuntime {
     }
 
     /// Waits until the container is no longer running.
-    async fn wait_for_exit(&self, id: &ContainerId) {
+    pub(super) async fn wait_for_exit(&self, id: &ContainerId) {
         let mut events = self.events.subscribe();
         while self.is_running(id) {
             // Check the container again after any event, and also after missed events.
             let _event = events.recv().await;
         }
-    }
-
-    /// Runs an attach session, which echoes stdin until the container exits or the user leaves the terminal.
-    async fn run_attach_session(self, id: ContainerId, mut process: session::FakeProcess) -> i32 {
-        let streams = async {
-            process.explain_terminal().await;
-            process.echo().await;
-            if !process.is_terminal_closed() {
-                std::future::pending::<()>().await;
-            }
-        };
-        tokio::select! {
-            () = streams => {}
-            () = self.wait_for_exit(&id) => {}
-        }
-        self.state.lock().container(&id).map_or(SIGKILL_EXIT_CODE, |container| container.status.exit_code)
     }
 }
 
@@ -220,10 +201,6 @@ impl Runtime for FakeRuntime {
             network_ready: !self.state.lock().needs_cidrs,
             ..RuntimeInfo::default()
         })
-    }
-
-    fn is_simulated(&self) -> bool {
-        true
     }
 
     async fn run_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
@@ -324,17 +301,6 @@ impl Runtime for FakeRuntime {
         Ok(())
     }
 
-    async fn update_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
-        let mut state = self.state.lock();
-        let container = state.running(id)?;
-        container.resources = container.resources.merged_with(resources);
-        Ok(())
-    }
-
-    async fn container_resources(&self, id: &ContainerId) -> Result<Option<Resources>> {
-        Ok(Some(self.state.lock().container(id)?.resources.clone()))
-    }
-
     async fn remove_container(&self, id: &ContainerId) -> Result<()> {
         self.terminate(id, SIGKILL_EXIT_CODE, ContainerReason::Error);
         let removed = self.state.lock().containers.remove(id).map(Keyed::into_inner);
@@ -348,73 +314,14 @@ impl Runtime for FakeRuntime {
         Ok(self.state.lock().matching(filter).map(|container| container.status.clone()).collect())
     }
 
-    async fn reopen_log(&self, id: &ContainerId) -> Result<()> {
-        let (status, script) = {
-            let mut state = self.state.lock();
-            (state.running(id)?.status.clone(), state.script_of(id))
+    async fn probe(&self, id: &ContainerId, probe: &Probe) -> Option<ProbeOutcome> {
+        let started = match self.state.lock().running(id) {
+            Ok(container) => container.status.started_at.unwrap_or_default(),
+            Err(error) => return Some(ProbeOutcome::Failure(error.to_string())),
         };
-        if script.logs.is_empty() { Ok(()) } else { self.write_logs(&status, &[]) }
-    }
-
-    async fn exec(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        let mut state = self.state.lock();
-        state.running(id)?;
-        let script = state.script_of(id);
-        let command = script.has_command(&request.command).then(|| script.command(&request.command));
-        Ok(session::open(&request, |process| process.run(command)))
-    }
-
-    async fn exec_sync(&self, id: &ContainerId, command: &[String], timeout: Duration) -> Result<ExecOutput> {
-        let scripted = {
-            let mut state = self.state.lock();
-            state.running(id)?;
-            state.script_of(id).command(command)
-        };
-        match tokio::time::timeout(timeout, tokio::time::sleep(scripted.takes)).await {
-            Ok(()) => Ok(scripted.output),
-            Err(_) => Err(Error::Deadline(format!("command {command:?} in container {id}"))),
-        }
-    }
-
-    async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
-        self.state.lock().running(id)?;
-        Ok(session::open(&request, |process| self.clone().run_attach_session(id.clone(), process)))
-    }
-
-    /// Every port echoes its input, except port 1, which refuses connections.
-    async fn port_forward(&self, sandbox: &SandboxId, port: u16) -> Result<Box<dyn DuplexStream>> {
-        if !self.state.lock().sandboxes.contains_key(sandbox) {
-            return Err(Error::not_found("sandbox", &sandbox.0));
-        }
-        if port == 1 {
-            return Err(Error::Failed("connection refused".to_owned()));
-        }
-        let (client, server) = tokio::io::duplex(16 * 1024);
-        tokio::spawn(async move {
-            let (mut read, mut write) = tokio::io::split(server);
-            let _ = tokio::io::copy(&mut read, &mut write).await;
-        });
-        Ok(Box::new(client))
-    }
-
-    async fn probe(&self, id: &ContainerId, probe: &Probe) -> Option<Result<()>> {
-        let result = async {
-            let started = self.state.lock().running(id)?.status.started_at.unwrap_or_default();
-            let age = Duration::try_from(self.clock.now().duration_since(started)).unwrap_or_default();
-            let script = self.state.lock().script_of(id);
-            script.probe_result(probe, age).await
-        };
-        Some(result.await)
-    }
-
-    async fn logs(&self, id: &ContainerId) -> Result<Vec<String>> {
-        let mut state = self.state.lock();
-        let Some(at) = state.container(id)?.status.started_at else { return Ok(Vec::new()) };
-        let mut lines = state.script_of(id).logs;
-        if lines.is_empty() {
-            lines.push(SIMULATION_NOTICE.to_owned());
-        }
-        Ok(lines.iter().map(|line| format!("{at:.9} stdout F {line}")).collect())
+        let age = Duration::try_from(self.clock.now().duration_since(started)).unwrap_or_default();
+        let script = self.state.lock().script_of(id);
+        Some(script.probe_outcome(probe, age).await)
     }
 
     fn events(&self) -> BoxStream<'static, RuntimeEvent> {
@@ -424,7 +331,66 @@ impl Runtime for FakeRuntime {
             .boxed()
     }
 
-    async fn stats(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStats>> {
+    fn images(&self) -> Arc<dyn ImageService> {
+        Arc::new(FakeImageService { state: self.state.clone() })
+    }
+
+    fn streams(&self) -> Option<&dyn RuntimeStreams> {
+        Some(self)
+    }
+
+    fn resize(&self) -> Option<&dyn RuntimeResize> {
+        Some(self)
+    }
+
+    fn metrics(&self) -> Option<&dyn RuntimeMetrics> {
+        Some(self)
+    }
+
+    /// Claims every restriction, which is trivially enforced because no process runs.
+    async fn capabilities(&self, _handler: &str) -> Result<RuntimeCapabilities> {
+        Ok(RuntimeCapabilities {
+            seccomp: true,
+            apparmor: true,
+            selinux: true,
+            user_namespaces: true,
+            strict_groups: true,
+            recursive_read_only: true,
+            image_volumes: true,
+            cdi_devices: true,
+            cpusets: true,
+            hugepage_limits: true,
+            handlers: Some(vec![String::new()]),
+            simulated: true,
+            ..RuntimeCapabilities::default()
+        })
+    }
+
+    async fn set_pod_cidrs(&self, cidrs: &[IpNet]) -> Result<()> {
+        let mut state = self.state.lock();
+        state.cidrs = cidrs.to_vec();
+        state.needs_cidrs = false;
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl RuntimeResize for FakeRuntime {
+    async fn update_container(&self, id: &ContainerId, resources: &Resources) -> Result<()> {
+        let mut state = self.state.lock();
+        let container = state.running(id)?;
+        container.resources = container.resources.merged_with(resources);
+        Ok(())
+    }
+
+    async fn container_resources(&self, id: &ContainerId) -> Result<Option<Resources>> {
+        Ok(Some(self.state.lock().container(id)?.resources.clone()))
+    }
+}
+
+#[async_trait]
+impl RuntimeMetrics for FakeRuntime {
+    async fn stats(&self, filter: &ContainerFilter, _: StatsScope) -> Result<Vec<ContainerStats>> {
         let now = self.sample_time();
         let state = self.state.lock();
         let running =
@@ -434,36 +400,5 @@ impl Runtime for FakeRuntime {
 
     async fn node_stats(&self) -> Result<Option<NodeStats>> {
         Ok(Some(self.state.lock().node_stats(self.sample_time())))
-    }
-
-    fn images(&self) -> Arc<dyn ImageService> {
-        Arc::new(FakeImageService { state: self.state.clone() })
-    }
-
-    /// Reports every isolation feature as supported, which is trivially true because no process runs.
-    async fn isolation(&self, _handler: &str) -> Result<Isolation> {
-        let mut isolation = Isolation::default();
-        isolation.seccomp = true;
-        isolation.apparmor = true;
-        isolation.handlers = true;
-        isolation.user_namespaces = true;
-        isolation.strict_groups = true;
-        isolation.selinux = true;
-        isolation.recursive_read_only = true;
-        isolation.image_volumes = true;
-        isolation.cpusets = true;
-        isolation.hugepage_limits = true;
-        Ok(isolation)
-    }
-
-    fn knows_cdi(&self) -> bool {
-        true
-    }
-
-    async fn set_pod_cidrs(&self, cidrs: &[IpNet]) -> Result<()> {
-        let mut state = self.state.lock();
-        state.cidrs = cidrs.to_vec();
-        state.needs_cidrs = false;
-        Ok(())
     }
 }

@@ -2,8 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::seam::{ExecOutput, Probe};
-use crate::{Error, Result};
+use crate::seam::{ExecOutput, Probe, ProbeOutcome};
 
 /// The output of a container or command that has no scripted output.
 pub(super) const SIMULATION_NOTICE: &str = "This container is simulated: it runs no process.";
@@ -60,18 +59,17 @@ pub struct Command {
 }
 
 impl Script {
-    /// Returns the result of probing a container that has run for `age`.
-    pub(super) async fn probe_result(&self, probe: &Probe, age: Duration) -> Result<()> {
+    /// Returns the outcome of probing a container that has run for `age`.
+    pub(super) async fn probe_outcome(&self, probe: &Probe, age: Duration) -> ProbeOutcome {
         if age < self.listens_after {
-            return Err(Error::Failed("connect: connection refused".to_owned()));
+            return ProbeOutcome::Failure("connect: connection refused".to_owned());
         }
         if self.hangs_after.is_some_and(|after| age >= after) {
             std::future::pending::<()>().await;
         }
-        let Probe::Http { path, .. } = probe else { return Ok(()) };
-        match self.http.get(path) {
-            None | Some(200..=399) => Ok(()),
-            Some(code) => Err(Error::Failed(format!("HTTP probe failed with statuscode: {code}"))),
+        match probe {
+            Probe::Http { path, .. } => ProbeOutcome::HttpStatus(self.http.get(path).copied().unwrap_or(200)),
+            _ => ProbeOutcome::Success,
         }
     }
 

@@ -14,8 +14,8 @@ use crate::{
     Error, Result,
     host::{blocking::blocking, rpc::PluginConnection},
     seam::{
-        ExpandVolume, NodeInfo, PublishVolume, StageVolume, StoragePlugin, VolumeOptions, VolumeRef,
-        VolumeStats,
+        ExpandVolume, NodeInfo, PublishVolume, StageVolume, StorageCapabilities, StoragePlugin,
+        VolumeOptions, VolumeRef, VolumeStats,
     },
 };
 
@@ -84,8 +84,10 @@ impl CsiPlugin {
         flags: &[String],
         group: Option<i64>,
     ) -> Option<VolumeCapability> {
-        let volume_mount_group =
-            group.filter(|_| self.applies_group()).map(|id| id.to_string()).unwrap_or_default();
+        let volume_mount_group = group
+            .filter(|_| self.has_capability(m::VOLUME_MOUNT_GROUP))
+            .map(|id| id.to_string())
+            .unwrap_or_default();
         let mount =
             MountVolume { fs_type: fs_type.to_owned(), mount_flags: flags.to_vec(), volume_mount_group };
         Some(capability::encode(options, mount, self.has_capability(m::SINGLE_NODE_MULTI_WRITER)))
@@ -133,6 +135,16 @@ impl CsiPlugin {
 impl StoragePlugin for CsiPlugin {
     fn name(&self) -> &str {
         &self.name
+    }
+
+    fn capabilities(&self) -> StorageCapabilities {
+        StorageCapabilities {
+            fs_group: self.has_capability(m::VOLUME_MOUNT_GROUP),
+            expansion: self.has_capability(m::EXPAND_VOLUME),
+            // CSI has no flags for these: a driver refuses a request that it cannot honour.
+            read_only: true,
+            block: true,
+        }
     }
 
     async fn stage(&self, request: &StageVolume) -> Result<()> {
@@ -186,10 +198,6 @@ impl StoragePlugin for CsiPlugin {
         blocking(move || check_mount_propagated(driver_side.as_ref(), &kubelet_side)).await
     }
 
-    fn applies_group(&self) -> bool {
-        self.has_capability(m::VOLUME_MOUNT_GROUP)
-    }
-
     async fn unpublish(&self, volume: &VolumeRef, target_path: &Path) -> Result<()> {
         self.tear_down("/csi.v1.Node/NodeUnpublishVolume", volume, target_path).await
     }
@@ -206,14 +214,6 @@ impl StoragePlugin for CsiPlugin {
             [usage.total, usage.used].map(|amount| amount.try_into().unwrap_or(0))
         });
         Ok(VolumeStats { capacity_bytes, used_bytes, inodes, inodes_used })
-    }
-
-    fn supports_block(&self) -> bool {
-        true
-    }
-
-    fn supports_expansion(&self) -> bool {
-        self.has_capability(m::EXPAND_VOLUME)
     }
 
     async fn expand(&self, request: &ExpandVolume) -> Result<()> {

@@ -8,6 +8,7 @@
 //!
 //! # Limits
 //! - Calls to a driver time out after two minutes. A driver's capabilities are read once, when it registers.
+//! - The server refuses a read-only publish unless its plugin claims `read_only`.
 //! - The server does not support snapshots, clones, attachments or capacity tracking.
 
 mod capability;

@@ -43,6 +43,9 @@ pub(super) async fn publish(
     req: m::NodePublishVolumeRequest,
 ) -> RpcResult<Empty> {
     let (options, mount) = decode(req.capability, req.publish_context, req.secrets)?;
+    if req.readonly && !plugin.capabilities().read_only {
+        return Err(Status::invalid_argument("read-only volumes are not supported"));
+    }
     let pod_field = |field: &str| req.volume_context.get(&format!("csi.storage.k8s.io/pod.{field}")).cloned();
     let [namespace, name, uid] =
         ["namespace", "name", "uid"].map(|field| pod_field(field).unwrap_or_default());
@@ -102,7 +105,7 @@ pub(super) fn check_supported(
     plugin: &dyn StoragePlugin,
     options: VolumeOptions,
 ) -> RpcResult<VolumeOptions> {
-    match options.block && !plugin.supports_block() {
+    match options.block && !plugin.capabilities().block {
         true => Err(Status::invalid_argument("raw block volumes are not supported")),
         false => Ok(options),
     }

@@ -133,7 +133,7 @@ impl CsiServer {
         let mut all = capabilities(&[(1, self.controller.is_some()), (2, has_topology)]);
         let online =
             m::ServiceCapability { kind: None, volume_expansion: Some(m::EnumWrapperMessage { value: 1 }) };
-        all.capabilities.extend(self.plugin.supports_expansion().then_some(online));
+        all.capabilities.extend(self.plugin.capabilities().expansion.then_some(online));
         Ok(all)
     }
 
@@ -142,8 +142,8 @@ impl CsiServer {
             (m::STAGE_UNSTAGE_VOLUME, true),
             (m::GET_VOLUME_STATS, true),
             (m::SINGLE_NODE_MULTI_WRITER, true),
-            (m::EXPAND_VOLUME, self.plugin.supports_expansion()),
-            (m::VOLUME_MOUNT_GROUP, self.plugin.applies_group()),
+            (m::EXPAND_VOLUME, self.plugin.capabilities().expansion),
+            (m::VOLUME_MOUNT_GROUP, self.plugin.capabilities().fs_group),
         ])
     }
 }

@@ -22,7 +22,7 @@ async fn start_driver(dir: &std::path::Path) -> (CsiPlugin, AbortOnDropHandle<()
 async fn csi_client_and_server_pass_storage_plugin_contract_suite() {
     let dir = tempfile::tempdir().unwrap();
     let (plugin, _server) = start_driver(dir.path()).await;
-    assert_eq!((plugin.name(), plugin.supports_expansion()), ("fake.example", false));
+    assert_eq!((plugin.name(), plugin.capabilities().expansion), ("fake.example", false));
     storage_suite(&StorageHarness::new(Arc::new(plugin), "data", dir.path().join("node"))).await;
 }
 
@@ -44,6 +44,18 @@ async fn csi_errors_distinguish_final_from_transient() {
     server.await.unwrap_err();
     let gone = plugin.publish(&request).await;
     assert!(matches!(gone, Err(Error::Unavailable { .. })), "{gone:?}");
+}
+
+#[tokio::test]
+async fn csi_server_refuses_read_only_unless_plugin_claims_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let (plugin, _server) = start_driver(dir.path()).await;
+    let volume = VolumeRef { id: "v".into(), ..VolumeRef::default() };
+    let target_path = dir.path().join("mount");
+
+    let request = PublishVolume { volume, target_path, read_only: true, ..PublishVolume::default() };
+    let refused = plugin.publish(&request).await.unwrap_err().to_string();
+    assert!(refused.ends_with("read-only volumes are not supported"), "{refused}");
 }
 
 #[tokio::test]

@@ -70,7 +70,7 @@ pub use guard::VolumeGuard;
 pub(crate) use manager::{MountedVolumes, VolumeManager};
 pub(crate) use mounts::{container_devices, container_mounts, image_source};
 pub(crate) use payload::{references, uses_downward_api};
-pub use persistent::VolumeFolders;
+pub use persistent::{VolumeFolders, with_volume_guard};
 pub(crate) use plugins::StoragePlugins;
 pub(crate) use propagation::propagation_warning;
 pub use provisioned::LocalVolumes;

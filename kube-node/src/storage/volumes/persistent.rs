@@ -45,6 +45,12 @@ pub struct VolumeFolders {
     pub(super) guard: Option<Arc<dyn VolumeGuard>>,
 }
 
+/// Has [`LocalVolumes`](crate::LocalVolumes) ask `guard` before it mounts or deletes a volume.
+#[must_use]
+pub fn with_volume_guard(folders: VolumeFolders, guard: Arc<dyn VolumeGuard>) -> VolumeFolders {
+    VolumeFolders { guard: Some(guard), ..folders }
+}
+
 impl VolumeFolders {
     /// Keeps volumes in `dir`, which is created on demand with no access for other users of the host.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
@@ -57,12 +63,6 @@ impl VolumeFolders {
     pub fn with_former_dirs(mut self, dirs: impl IntoIterator<Item = PathBuf>) -> Self {
         self.former_dirs.extend(dirs);
         self
-    }
-
-    /// Has [`LocalVolumes`](crate::LocalVolumes) ask `guard` before it mounts or deletes a volume.
-    #[must_use]
-    pub fn with_guard(self, guard: Arc<dyn VolumeGuard>) -> Self {
-        Self { guard: Some(guard), ..self }
     }
 
     /// Creates an empty, world-writable volume directory and returns its path. An existing directory is left

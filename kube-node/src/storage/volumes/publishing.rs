@@ -135,7 +135,7 @@ impl VolumeManager {
             Some(request) => request,
         };
         let can_grow = bound.is_some()
-            && csi_volume.driver.plugin.supports_expansion()
+            && csi_volume.driver.plugin.capabilities().expansion
             && !csi_volume.pod_volume.read_only;
         if can_grow {
             self.expand(&csi_volume, &request, &mut setup).await;
@@ -167,7 +167,7 @@ impl VolumeManager {
         }
         self.publish(csi_volume, request.clone()).await.map_err(csi_volume.step_error("SetUp"))?;
         let applies_fs_group = !request.options.block
-            && !csi_volume.driver.plugin.applies_group()
+            && !csi_volume.driver.plugin.capabilities().fs_group
             && csi_volume.policy.allows_chown(&request.fs_type, csi_volume.bound);
         if let Some(group) = csi_volume.pod_volume.group().filter(|_| applies_fs_group) {
             let target = request.target_path.clone();
@@ -218,7 +218,7 @@ fn base_publish_request(csi_volume: &CsiPodVolume<'_>, setup: &VolumeSetupResult
     };
     request.options.access_mode = access_mode(*bound);
     request.options.block = bound.is_some_and(BoundClaim::is_block);
-    if request.options.block && !csi_volume.driver.plugin.supports_block() {
+    if request.options.block && !csi_volume.driver.plugin.capabilities().block {
         return Err(Error::Invalid(format!("driver {} does not support raw block volumes", source.driver)));
     }
     Ok(request)

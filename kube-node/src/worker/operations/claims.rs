@@ -5,7 +5,10 @@ use std::time::Duration;
 use super::PodSnapshot;
 use crate::{
     Error, Result,
-    pod::spec::{PodContainer, pod_ref},
+    pod::{
+        names,
+        spec::{PodContainer, pod_ref},
+    },
     seam::ContainerConfig,
 };
 
@@ -54,7 +57,13 @@ pub(super) async fn add_cdi_devices(
             config.cdi_devices.push(name);
         }
     }
-    if config.cdi_devices.is_empty() || context.runtime.knows_cdi() {
+    if config.cdi_devices.is_empty() {
+        return Ok(());
+    }
+
+    let handler =
+        snapshot.sandbox.as_ref().and_then(|sandbox| sandbox.annotations.get(names::RUNTIME_HANDLER));
+    if context.runtime.capabilities(handler.map_or("", String::as_str)).await?.cdi_devices {
         return Ok(());
     }
     let names = config.cdi_devices.join(", ");

@@ -9,7 +9,7 @@ use super::pull;
 use crate::{
     Error, Result,
     pod::{spec::PodContainer, start_failure::ContainerStartError},
-    seam::{ImageRef, Isolation, Mount},
+    seam::{ImageRef, Mount, RuntimeCapabilities},
     storage::volumes::image_source,
 };
 
@@ -43,7 +43,7 @@ pub(super) fn adapt_to_runtime(
     mounts: &mut [Mount],
     container: &Container,
     images: &ImageVolumeRefs,
-    capabilities: Isolation,
+    capabilities: &RuntimeCapabilities,
 ) -> Result<()> {
     let if_possible = |path: &Path| {
         let mut volume_mounts = container.volume_mounts.iter().flatten();
@@ -90,12 +90,11 @@ mod tests {
             .ok()
             .map(|()| mounts[0].clone())
         };
-        let none = Isolation::default();
-        let all = {
-            let mut isolation = Isolation::default();
-            isolation.recursive_read_only = true;
-            isolation.image_volumes = true;
-            isolation
+        let none = &RuntimeCapabilities::default();
+        let all = &RuntimeCapabilities {
+            recursive_read_only: true,
+            image_volumes: true,
+            ..RuntimeCapabilities::default()
         };
         let plain = Mount { container_path: "/a".into(), ..Mount::default() };
         assert_eq!(

@@ -6,7 +6,7 @@ use super::PodSnapshot;
 use crate::{
     Error, Result,
     pod::{resize::ContainerResize, spec::pod_ref},
-    seam::{ContainerFilter, ContainerId, Resources},
+    seam::{ContainerFilter, ContainerId, Resources, StatsScope},
 };
 
 /// Resizes containers one at a time. The pod's cgroup limits are raised before and lowered after them, so
@@ -100,7 +100,8 @@ async fn check_pod_memory(snapshot: &PodSnapshot, before: &Resources, desired: &
 }
 
 async fn memory_usage(snapshot: &PodSnapshot, id: &ContainerId) -> Result<u64> {
-    let stats = snapshot.context.runtime.cpu_and_memory(&ContainerFilter::by_id(id.clone())).await?;
+    let stats =
+        snapshot.context.runtime.stats(&ContainerFilter::by_id(id.clone()), StatsScope::CpuAndMemory).await?;
     Ok(stats.first().map_or(0, |stats| stats.memory_working_set))
 }
 

@@ -84,7 +84,7 @@ async fn create_sandbox(snapshot: &PodSnapshot, attempt: u32) -> Result<SandboxI
     let runtime = &snapshot.context.runtime;
     let config = snapshot.sandbox_config(attempt).await?;
     check_hostname(&config.hostname)?;
-    check_pod(&snapshot.pod, &config.runtime_handler, runtime.isolation(&config.runtime_handler).await?)?;
+    check_pod(&snapshot.pod, &config.runtime_handler, &runtime.capabilities(&config.runtime_handler).await?)?;
     snapshot.context.metrics.instrument_operation("run_podsandbox", runtime.run_sandbox(&config)).await
 }
 

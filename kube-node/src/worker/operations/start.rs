@@ -111,7 +111,7 @@ async fn create(
     let sandbox_config = snapshot.sandbox_config(sandbox.attempt).await?;
 
     let runtime = &snapshot.context.runtime;
-    let capabilities = runtime.isolation(&sandbox_config.runtime_handler).await?;
+    let capabilities = &runtime.capabilities(&sandbox_config.runtime_handler).await?;
     check_container(&snapshot.pod, container, &config.linux.security, capabilities)?;
     check_selinux(&config.linux.security, capabilities, kernel::has_selinux)?;
     check_runtime_support(&config.linux.resources, capabilities)?;

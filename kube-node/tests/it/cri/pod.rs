@@ -69,7 +69,7 @@ async fn wait_for_exit(runtime: &dyn Runtime, id: &ContainerId) -> ContainerStat
 #[tokio::test]
 async fn as_root_cri_runs_full_pod_lifecycle_in_containerd() {
     let Some(containerd) = Containerd::start().await else { return };
-    let runtime = &containerd.runtime;
+    let runtime: &dyn Runtime = &containerd.runtime;
     let config = sandbox_config(&containerd);
     let pod = (runtime.run_sandbox(&config).await.unwrap(), config);
     check_sandbox_is_listed(runtime, &pod.0).await;
@@ -87,7 +87,12 @@ async fn as_root_cri_runs_full_pod_lifecycle_in_containerd() {
     check_exec_stdin_and_exit_code(runtime, &long).await;
     check_dropped_session_kills_exec(runtime, &long).await;
     check_conflict_and_not_found_errors(runtime, &pod, &long).await;
-    assert_eq!(runtime.stats(&ContainerFilter::by_id(long.clone())).await.unwrap()[0].id, long);
+    assert_eq!(
+        runtime.stats(&ContainerFilter::by_id(long.clone()), kube_node::seam::StatsScope::All).await.unwrap()
+            [0]
+        .id,
+        long
+    );
     runtime.reopen_log(&long).await.unwrap();
     runtime.set_pod_cidrs(&["10.214.0.0/24".parse().unwrap()]).await.unwrap();
     let info = runtime.info().await.unwrap();
@@ -177,7 +182,7 @@ async fn check_run_as_group_without_user(runtime: &dyn Runtime, pod: &(SandboxId
 }
 
 async fn check_pod_cgroup_limits(containerd: &Containerd) {
-    let runtime = &containerd.runtime;
+    let runtime: &dyn Runtime = &containerd.runtime;
     let mut config = sandbox_config(containerd);
     let uid = format!("limited-{}", std::process::id());
     config.linux.cgroup_parent = format!("/kubepods/pod{uid}");
@@ -224,7 +229,7 @@ async fn check_exec_sync(runtime: &dyn Runtime, id: &ContainerId) {
 
 fn exec_request(script: &str) -> ExecRequest {
     let command = ["/bin/busybox", "sh", "-c", script].map(String::from).to_vec();
-    ExecRequest { command, tty: false, stdin: true, stdout: true, stderr: true }
+    ExecRequest { command, tty: false, stdin: true, stdout: true, stderr: true, timeout: None }
 }
 
 async fn check_exec_stdin_and_exit_code(runtime: &dyn Runtime, id: &ContainerId) {

@@ -43,7 +43,7 @@ async fn as_root_seccomp_profile_applies_to_main_and_exec_processes() {
         let id = node.run(&pod, config).await;
         node.wait_for_log(&id, "up").await;
         let command = ["sh", "-c", "mkdir /tmp/y; cat /proc/self/status"].map(str::to_owned);
-        let output = node.runtime.exec_sync(&id, &command, Duration::from_secs(20)).await.unwrap();
+        let output = node.seam().exec_sync(&id, &command, Duration::from_secs(20)).await.unwrap();
         let inside = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         let capabilities = if user == 0 { "00000000a80425fb" } else { "0000000000000000" };
         let expected = [

@@ -78,7 +78,7 @@ async fn as_root_pod_cpu_limit_is_lowered_below_that_of_exited_container() {
     let mut config = shell_container("c", "true");
     config.linux.resources = quota(50_000);
     node.wait_for_exit(&node.run(&pod, config).await).await;
-    node.runtime.update_sandbox(&pod.0, &quota(10_000)).await.unwrap();
+    node.seam().update_sandbox(&pod.0, &quota(10_000)).await.unwrap();
     node.finish().await;
 }
 
@@ -182,10 +182,13 @@ async fn as_root_container_stats_report_cpu_pids_and_disk() {
         .run(&pod, shell_container("c", "dd if=/dev/zero of=/big bs=1024 count=512; echo up; sleep 1000"))
         .await;
     node.wait_for_log(&id, "up").await;
-    let stats = node.runtime.stats(&kube_node::seam::ContainerFilter::default()).await.unwrap();
+    let stats = node.seam().stats(&Default::default(), kube_node::seam::StatsScope::All).await.unwrap();
     assert_eq!(stats.len(), 1);
     let stats = &stats[0];
-    assert!(stats.cpu_nanos > 0 && stats.pids >= 1 && stats.fs_used >= 512 << 10, "{stats:?}");
+    assert!(
+        stats.cpu_nanos > 0 && stats.pids >= 1 && stats.writable_layer.used_bytes >= 512 << 10,
+        "{stats:?}"
+    );
     node.finish().await;
 }
 

@@ -28,7 +28,7 @@ fn copy_sandboxes(node: &NodeFixture) -> tempfile::TempDir {
     copy
 }
 
-async fn is_running(runtime: &EmbeddedRuntime, id: &ContainerId) -> bool {
+async fn is_running(runtime: &dyn Runtime, id: &ContainerId) -> bool {
     let output = runtime.exec_sync(id, &["hostname".to_owned()], Duration::from_secs(60)).await;
     output.is_ok_and(|output| output.stdout == b"web\n")
 }
@@ -79,7 +79,7 @@ async fn as_root_logs_are_found_and_rotated_in_moved_data_dir() {
     let text = fs::read_to_string(&log);
 
     let rotated = fs::rename(&log, log.with_extension("log.1"));
-    adopter.reopen_log(&id).await.unwrap();
+    <dyn Runtime>::reopen_log(&adopter, &id).await.unwrap();
     let is_reopened = log.starts_with(&moved) && log.exists();
     let is_former_dir_back = fs::remove_dir_all(node.dir.path()).is_ok();
     fs::rename(&moved, node.dir.path()).unwrap();

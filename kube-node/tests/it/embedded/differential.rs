@@ -123,7 +123,7 @@ fn is_known_difference(fact: &str) -> bool {
 async fn as_root_container_sees_the_same_as_under_containerd() {
     let Some(containerd) = Containerd::start().await else { return };
     let node = NodeFixture::start().await;
-    node.runtime.image_store().import(&containerd.dir.path().join("busybox.tar")).await.unwrap();
+    node.runtime.import_images(&containerd.dir.path().join("busybox.tar")).await.unwrap();
     fs::create_dir_all(node.dir.path().join("card/sub")).unwrap();
     // The numbers of `/dev/zero`, under names that only a search of the directory finds.
     for name in ["card/0", "card/sub/1"] {

@@ -2,7 +2,7 @@
 
 use std::{fs, os::fd::OwnedFd};
 
-use kube_node::seam::Runtime;
+use kube_node::seam::{ContainerFilter, Runtime, StatsScope};
 use rustix::fs::{Mode, OFlags, mkdirat, openat};
 
 use super::node::{IMAGE, NodeFixture, shell_container, skip};
@@ -23,7 +23,9 @@ async fn as_root_deeply_nested_writable_layer_is_measured_and_removed() {
         parent = openat(&parent, "d", OFlags::DIRECTORY, Mode::empty()).unwrap();
     }
     drop(parent);
-    assert!(node.runtime.writable_layer(&id).await.unwrap().unwrap().inodes_used > 1000);
+    let stats =
+        node.seam().stats(&ContainerFilter::by_id(id.clone()), StatsScope::WritableLayer).await.unwrap();
+    assert!(stats[0].writable_layer.inodes_used > 1000);
     node.runtime.remove_container(&id).await.unwrap();
     assert!(!dir.exists());
     node.finish().await;
@@ -37,7 +39,7 @@ async fn as_root_image_prune_frees_layers_after_last_container() {
     let node = NodeFixture::start().await;
     let images = node.runtime.images();
     let pod = node.sandbox("p").await;
-    let layers = images.filesystem().await.unwrap().unwrap();
+    let layers = images.usage().await.unwrap().image_fs.unwrap();
     let id = node.run(&pod, shell_container("c", "echo up")).await;
     images.remove(IMAGE).await.unwrap();
     assert_ne!(fs::read_dir(&layers).unwrap().count(), 0);

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use kube_node::image::{ImageFile, Source};
-use kube_node::seam::{ContainerId, Runtime};
+use kube_node::internal::image::{ImageFile, Source};
+use kube_node::seam::ContainerId;
 
 use super::node::{IMAGE, NodeFixture, build_image_with, shell_container, skip};
 
 async fn exec(node: &NodeFixture, id: &ContainerId, text: &str) -> (Vec<String>, i32) {
     let command = ["sh", "-c", text].map(str::to_owned);
-    let output = node.runtime.exec_sync(id, &command, Duration::from_secs(20)).await.unwrap();
+    let output = node.seam().exec_sync(id, &command, Duration::from_secs(20)).await.unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     (text.lines().map(str::to_owned).collect(), output.exit_code)
 }
@@ -82,7 +82,7 @@ async fn as_root_exec_failure_messages_match_runc() {
     .enumerate()
     {
         let command = [program.to_owned()];
-        let error = node.runtime.exec_sync(&id, &command, Duration::from_secs(20)).await.unwrap_err();
+        let error = node.seam().exec_sync(&id, &command, Duration::from_secs(20)).await.unwrap_err();
         assert!(error.to_string().ends_with(expected), "{error}");
         let mut config = shell_container(&format!("c{number}"), "");
         config.command = command.to_vec();

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kube_node::internal::shim::{self, Request, ShimClient, ShimConfig};
 use kube_node::seam::{ContainerState, Runtime, SandboxId};
-use kube_node::shim::{self, Request, ShimClient, ShimConfig};
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::Deadline;
 

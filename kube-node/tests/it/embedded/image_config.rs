@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use kube_node::image::ImageConfig;
+use kube_node::internal::image::ImageConfig;
 use kube_node::seam::{ContainerConfig, Runtime};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -38,7 +38,7 @@ async fn as_root_image_with_200_layers_starts() {
     fs::write(dir.join("config"), json!({"rootfs": {"diff_ids": layers}}).to_string()).unwrap();
     let manifest = json!([{"Config": "config", "RepoTags": ["localhost/deep:1"], "Layers": layers}]);
     fs::write(dir.join("manifest.json"), manifest.to_string()).unwrap();
-    node.runtime.image_store().import(&dir).await.unwrap();
+    node.runtime.import_images(&dir).await.unwrap();
     let command = ["/busybox", "cat", "/top"].map(String::from).into();
     let config = ContainerConfig { image: "localhost/deep:1".into(), command, ..shell_container("c", "") };
     assert_eq!(node.output(&node.sandbox("web").await, config).await, ["199"]);

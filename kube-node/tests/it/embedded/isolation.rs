@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kube_node::image::{ImageFile, Source};
+use kube_node::internal::image::{ImageFile, Source};
 use kube_node::seam::Mount;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube_api::{ApiServer, User};
-use kube_node::network::mesh::{Mesh, MeshConfig, MeshNode, Mode, Router};
+use kube_node::internal::network::mesh::{Mesh, MeshConfig, MeshNode, Mode, Router};
 use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::seam::{NetworkPlugin, PodNetwork, SandboxId};
 use serde_json::json;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
-use kube_node::image::{ImageConfig, ImageFile, Source, program_files};
+use kube_node::internal::image::{ImageConfig, ImageFile, Source, program_files};
 use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::runtime::embedded::{EmbeddedConfig, EmbeddedRuntime};
 use kube_node::seam::{
@@ -77,6 +77,11 @@ pub(crate) struct NodeFixture {
 }
 
 impl NodeFixture {
+    /// Returns the runtime as the kubelet has it.
+    pub(super) fn seam(&self) -> &dyn Runtime {
+        &self.runtime
+    }
+
     pub(crate) async fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let cleanup = CleanupOnPanic(dir.path().to_owned());
@@ -332,7 +337,7 @@ pub(crate) async fn build_image_as(
     files.push(ImageFile { path: "/etc/passwd".into(), source: Source::Bytes(passwd), mode: 0o644 });
     files.extend(extra_files);
     let config = ImageConfig { env: vec!["PATH=/bin".into()], ..config };
-    runtime.image_store().build(name, files, config).await.unwrap();
+    kube_node::internal::image_store(runtime).build(name, files, config).await.unwrap();
 }
 
 /// Returns the configuration of a container that runs a shell script and writes a log.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use kube_node::image::{ImageFile, Source};
+use kube_node::internal::image::{ImageFile, Source};
 use kube_node::seam::{ContainerFilter, ContainerState, Runtime, SandboxFilter};
 
 use super::node::{IMAGE, NodeFixture, build_image_with, shell_container, skip};

@@ -42,7 +42,7 @@ async fn as_root_restarted_kubelet_adopts_running_pods() {
     assert_eq!((status.state, status.exit_code), (ContainerState::Exited, 6));
     assert_eq!(node.status(&lasting).await, before);
     let output =
-        node.runtime.exec_sync(&lasting, &["hostname".to_owned()], Duration::from_secs(20)).await.unwrap();
+        node.seam().exec_sync(&lasting, &["hostname".to_owned()], Duration::from_secs(20)).await.unwrap();
     assert_eq!(output.stdout, b"web\n");
     let second = node.run(&pod, shell_container("second", "exit 0")).await;
     assert_eq!(node.wait_for_exit(&second).await.exit_code, 0);
@@ -110,13 +110,13 @@ async fn as_root_reopen_log_continues_in_new_file_after_rotation() {
     config.stdin = true;
     let id = node.run(&pod, config).await;
     let request = kube_node::seam::ExecRequest { stdin: true, ..Default::default() };
-    let mut session = node.runtime.attach(&id, request).await.unwrap();
+    let mut session = node.seam().attach(&id, request).await.unwrap();
     let mut stdin = session.stdin.take().unwrap();
     tokio::io::AsyncWriteExt::write_all(&mut stdin, b"one\n").await.unwrap();
     node.wait_for_log(&id, "one").await;
     let path = node.status(&id).await.log_path;
     std::fs::rename(&path, path.with_extension("log.1")).unwrap();
-    node.runtime.reopen_log(&id).await.unwrap();
+    node.seam().reopen_log(&id).await.unwrap();
     tokio::io::AsyncWriteExt::write_all(&mut stdin, b"two\n").await.unwrap();
     node.wait_for_log(&id, "two").await;
     assert!(!node.log(&id).await.iter().any(|line| line.ends_with("one")));

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kube_node::Error;
+use kube_node::internal::shim::{Frame, Request, ShimClient, StartExec, Streams};
 use kube_node::seam::{ExecRequest, ExecSession, Runtime, TerminalSize};
-use kube_node::shim::{Frame, Request, ShimClient, StartExec, Streams};
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::Deadline;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -33,7 +33,7 @@ async fn as_root_exec_streams_stdin_stdout_and_exit_code() {
     let pod = node.sandbox("web").await;
     let id = node.run(&pod, shell_container("c", "sleep 1000")).await;
     let output = node
-        .runtime
+        .seam()
         .exec_sync(
             &id,
             &["sh", "-c", "echo a; echo b >&2; exit 5"].map(str::to_owned),
@@ -42,7 +42,7 @@ async fn as_root_exec_streams_stdin_stdout_and_exit_code() {
         .await;
     let output = output.unwrap();
     assert_eq!((output.stdout, output.stderr, output.exit_code), (b"a\n".to_vec(), b"b\n".to_vec(), 5));
-    let mut session = node.runtime.exec(&id, ExecRequest { stdin: true, ..command(&["cat"]) }).await.unwrap();
+    let mut session = node.seam().exec(&id, ExecRequest { stdin: true, ..command(&["cat"]) }).await.unwrap();
     let mut stdin = session.stdin.take().unwrap();
     let big = "x".repeat(300_000);
     let text = big.clone();
@@ -62,21 +62,21 @@ async fn as_root_exec_fails_on_missing_command_or_timeout() {
     let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
     let id = node.run(&pod, shell_container("c", "sleep 1000")).await;
-    let error = node.runtime.exec(&id, command(&["nothing-like-that"])).await.unwrap_err();
+    let error = node.seam().exec(&id, command(&["nothing-like-that"])).await.unwrap_err();
     assert!(error.to_string().contains("nothing-like-that"), "{error}");
     let slow = ["sh", "-c", "echo $$ > /pid; sleep 1000"].map(str::to_owned);
     let has_started = ["sh", "-c", "test -s /pid"].map(str::to_owned);
     // On a busy machine, the timeout may expire before the process has written its PID.
     let deadline = Deadline::start();
-    while node.runtime.exec_sync(&id, &has_started, Duration::from_secs(60)).await.unwrap().exit_code != 0 {
+    while node.seam().exec_sync(&id, &has_started, Duration::from_secs(60)).await.unwrap().exit_code != 0 {
         deadline.check();
-        let error = node.runtime.exec_sync(&id, &slow, Duration::from_millis(300)).await.unwrap_err();
+        let error = node.seam().exec_sync(&id, &slow, Duration::from_millis(300)).await.unwrap_err();
         assert!(matches!(error, Error::Deadline(_)), "{error}");
     }
     // The process is killed when its session ends.
     let check =
         ["sh", "-c", "read pid < /pid; while test -d /proc/$pid; do sleep 0.02; done"].map(str::to_owned);
-    let output = node.runtime.exec_sync(&id, &check, Duration::from_secs(20)).await.unwrap();
+    let output = node.seam().exec_sync(&id, &check, Duration::from_secs(20)).await.unwrap();
     assert_eq!(output.exit_code, 0);
     node.finish().await;
 }
@@ -92,7 +92,7 @@ async fn as_root_exec_tty_applies_terminal_resize() {
     // The resize and the input arrive on separate channels, in either order.
     let text = r#"read go; test "$TERM" = xterm || exit 5; tty; until test "$(stty size)" = "45 123"; do sleep 0.02; done; stty size; exit 4"#;
     let request = ExecRequest { tty: true, stdin: true, ..command(&["sh", "-c", text]) };
-    let mut session = node.runtime.exec(&id, request).await.unwrap();
+    let mut session = node.seam().exec(&id, request).await.unwrap();
     session.resize.as_ref().unwrap().send(TerminalSize { width: 123, height: 45 }).await.unwrap();
     let mut stdin = session.stdin.take().unwrap();
     stdin.write_all(b"go\n").await.unwrap();
@@ -114,7 +114,7 @@ async fn as_root_attach_connects_to_container_tty() {
     config.stdin = true;
     let id = node.run(&pod, config).await;
     let request = ExecRequest { stdin: true, stdout: true, tty: true, ..ExecRequest::default() };
-    let mut session = node.runtime.attach(&id, request).await.unwrap();
+    let mut session = node.seam().attach(&id, request).await.unwrap();
     let mut stdin = session.stdin.take().unwrap();
     stdin.write_all(b"hello\n").await.unwrap();
     let (text, code) = finish(session).await;
@@ -143,14 +143,14 @@ async fn as_root_port_forward_reaches_pod_loopback() {
         })
     });
     let server = server.join().unwrap();
-    let mut stream = node.runtime.port_forward(&pod.0, 8080).await.unwrap();
+    let mut stream = node.seam().port_forward(&pod.0, 8080).await.unwrap();
     stream.write_all(b"hello").await.unwrap();
     stream.shutdown().await.unwrap();
     let mut text = String::new();
     stream.read_to_string(&mut text).await.unwrap();
     assert_eq!(text, "HELLO");
     server.join().unwrap();
-    assert!(node.runtime.port_forward(&pod.0, 8081).await.is_err());
+    assert!(node.seam().port_forward(&pod.0, 8081).await.is_err());
     node.finish().await;
 }
 
@@ -165,10 +165,10 @@ async fn as_root_port_forward_and_stdin_bypass_shim_and_end_with_it() {
     let netns = node.dir.path().join("run/netns").join(&pod.0.0);
     let listener =
         in_netns(&netns, || std::net::TcpListener::bind("127.0.0.1:8080").unwrap()).join().unwrap();
-    let mut stream = node.runtime.port_forward(&pod.0, 8080).await.unwrap();
+    let mut stream = node.seam().port_forward(&pod.0, 8080).await.unwrap();
     let (mut server, _) = listener.accept().unwrap();
     let request = ExecRequest { stdin: true, ..command(&["dd", "of=/dev/null"]) };
-    let mut session = node.runtime.exec(&id, request).await.unwrap();
+    let mut session = node.seam().exec(&id, request).await.unwrap();
 
     let shim = ShimClient::new(&node.dir.path().join("sandboxes").join(&pod.0.0));
     let shim = Pid::from_raw(shim.report().await.unwrap().pid).unwrap();
@@ -192,7 +192,7 @@ async fn as_root_port_forward_and_stdin_bypass_shim_and_end_with_it() {
 }
 
 #[tokio::test]
-async fn as_root_shim_relays_port_forward_and_stdin_frames_for_older_kubelet() {
+async fn as_root_shim_relays_stdin_frames() {
     if skip() {
         return;
     }
@@ -206,12 +206,5 @@ async fn as_root_shim_relays_port_forward_and_stdin_frames_for_older_kubelet() {
     stream.writer().send(&Frame::Stdin(b"x".to_vec())).await.unwrap();
     stream.writer().send(&Frame::StdinEof).await.unwrap();
     assert_eq!(stream.next().await, Some(Frame::Stdout(b"x".to_vec())));
-
-    let netns = node.dir.path().join("run/netns").join(&pod.0.0);
-    let listener =
-        in_netns(&netns, || std::net::TcpListener::bind("127.0.0.1:8080").unwrap()).join().unwrap();
-    let mut stream = shim.stream(&Request::Forward { port: 8080 }).await.unwrap();
-    std::io::Write::write_all(&mut listener.accept().unwrap().0, b"y").unwrap();
-    assert_eq!(stream.next().await, Some(Frame::Data(b"y".to_vec())));
     node.finish().await;
 }

@@ -12,7 +12,7 @@ const HOST_ID: u32 = 1 << 24;
 
 /// Starts a sandbox with a user namespace, or returns `None` if the kernel does not support them.
 async fn userns_sandbox(node: &NodeFixture) -> Option<(SandboxId, SandboxConfig)> {
-    if !node.runtime.isolation("").await.unwrap().user_namespaces {
+    if !node.runtime.capabilities("").await.unwrap().user_namespaces {
         test_support::skip("needs user namespaces");
         return None;
     }
@@ -24,7 +24,7 @@ async fn userns_sandbox(node: &NodeFixture) -> Option<(SandboxId, SandboxConfig)
 
 async fn exec_output(node: &NodeFixture, id: &ContainerId, text: &str) -> String {
     let command = ["sh", "-c", text].map(str::to_owned);
-    let output = node.runtime.exec_sync(id, &command, Duration::from_secs(20)).await.unwrap();
+    let output = node.seam().exec_sync(id, &command, Duration::from_secs(20)).await.unwrap();
     String::from_utf8([output.stdout, output.stderr].concat())
         .unwrap()
         .split_whitespace()

@@ -1,6 +1,6 @@
 //! Tests of an image's `VOLUME` directives and of image volumes.
 
-use kube_node::image::{ImageConfig, ImageFile, Source};
+use kube_node::internal::image::{ImageConfig, ImageFile, Source};
 use kube_node::seam::{IdRange, ImageMount, Mount, Runtime};
 
 use super::node::{NodeFixture, build_image_as, shell_container, skip};
@@ -26,7 +26,7 @@ async fn as_root_anonymous_volumes_are_writable_and_seeded_from_image() {
     let files = vec![file("/data/inner/seed", "seed\n")];
     build_image_as(&node.runtime, "localhost/db", files, ImageConfig { volumes, ..ImageConfig::default() })
         .await;
-    let has_users = node.runtime.isolation("").await.unwrap().user_namespaces;
+    let has_users = node.runtime.capabilities("").await.unwrap().user_namespaces;
     for (name, users) in [("host", None), ("own", has_users.then(|| IdRange::new(1 << 24, 65_536)))] {
         let mut pod = node.pod(name);
         pod.linux.user_namespace = users;
@@ -47,8 +47,7 @@ async fn as_root_image_volume_mounts_whole_image_or_subpath() {
     }
     let node = NodeFixture::start().await;
     let out = ImageFile { path: "/out".into(), source: Source::Link("/../../a".into()), mode: 0o777 };
-    node.runtime
-        .image_store()
+    kube_node::internal::image_store(&node.runtime)
         .build("localhost/data", vec![file("/a/b", "text\n"), out], ImageConfig::default())
         .await
         .unwrap();

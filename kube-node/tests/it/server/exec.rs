@@ -1,4 +1,4 @@
-use cri_client::streaming::spdy::Headers;
+use cri_client::internal::spdy::Headers;
 use kube_node::runtime::fake::{Command, Script};
 use kube_node::seam::ExecOutput;
 use serde_json::json;

@@ -1,4 +1,4 @@
-use cri_client::streaming::spdy::{Headers, Reader, Session, Stream};
+use cri_client::internal::spdy::{Headers, Reader, Session, Stream};
 use futures::{SinkExt, StreamExt};
 use kube_node::runtime::fake::Script;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -88,7 +88,7 @@ async fn shared_layer_is_pulled_once_and_kept_while_referenced() {
         setup.store.collect_garbage(BTreeSet::new()).await.unwrap();
         assert_eq!(setup.count_entries("layers"), left);
     }
-    assert_eq!(setup.store.usage().await.unwrap().used_bytes, 0);
+    assert_eq!(setup.store.usage().await.unwrap().images.used_bytes, 0);
 }
 
 #[tokio::test]

@@ -18,8 +18,6 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// Configures how an [`ImageStore`](crate::image::ImageStore) connects to registries. By default it connects
 /// directly and trusts the system CAs.
-///
-/// Requires the `embedded` feature when used through `kube-node`.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct RegistryAccess {

@@ -1,25 +1,42 @@
-use super::harness::{RuntimeHarness, TestPod, if_supported, wait_until};
-use crate::Error;
+use super::harness::{RuntimeHarness, TestPod};
+use crate::testing::rule::{Call, is_conflict, is_not_found, wait_until};
 use crate::{
-    ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, Resources, SandboxId,
+    ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, Error, Resources,
+    SandboxId, StatsScope,
 };
 
 pub(super) async fn are_listed_as_made(harness: &RuntimeHarness) {
     let pod = harness.run_pod("made").await;
     let config = ContainerConfig { attempt: 7, ..pod.config("c", &harness.polite).await };
-    let id = harness.runtime.create_container(&pod.id, &config, &pod.config).await.unwrap();
+    let id = harness
+        .runtime
+        .create_container(&pod.id, &config, &pod.config)
+        .succeeds("`create_container` succeeds in a ready sandbox")
+        .await;
     let status = pod.container(&id).await;
-    assert_eq!((&status.id, &status.sandbox), (&id, &pod.id));
-    assert_eq!((status.name.as_str(), status.attempt), ("c", 7));
-    assert_eq!((status.reason, status.finished_at), (ContainerReason::None, None), "it has not ended");
+    assert_eq!((&status.id, &status.sandbox), (&id, &pod.id), "a container has its ID and sandbox");
+    assert_eq!((status.name.as_str(), status.attempt), ("c", 7), "a container has its name and attempt");
+    assert_eq!(
+        (status.reason, status.finished_at),
+        (ContainerReason::None, None),
+        "a new container has not ended"
+    );
     if !pod.starts_on_create().await {
-        assert_eq!((status.state, status.started_at), (ContainerState::Created, None), "it has not run yet");
+        assert_eq!(
+            (status.state, status.started_at),
+            (ContainerState::Created, None),
+            "a new container has not started"
+        );
     }
     assert_eq!(status.labels, config.labels, "labels are returned unchanged");
     assert_eq!(status.annotations, config.annotations, "annotations are returned unchanged");
-    assert_eq!(status.image, config.user_image, "the image is told as the user wrote it");
-    assert!(!status.image_ref.is_empty());
-    assert_eq!(status.log_path, pod.config.log_dir.join("c/0.log"));
+    assert_eq!(status.image, config.user_image, "`image` is the `user_image`");
+    assert!(!status.image_ref.is_empty(), "a container has an `image_ref`");
+    assert_eq!(
+        status.log_path,
+        pod.config.log_dir.join("c/0.log"),
+        "`log_path` is under the sandbox's `log_dir`"
+    );
     pod.remove().await;
 }
 
@@ -53,11 +70,12 @@ pub(super) async fn are_selected(harness: &RuntimeHarness) {
         (ContainerFilter { sandbox: Some(one.id.clone()), ..labelled("running") }, vec![]),
     ];
     for (filter, mut expected) in cases {
-        let listed = harness.runtime.containers(&filter).await.unwrap();
+        let listed =
+            harness.runtime.containers(&filter).succeeds("`containers` succeeds with any filter").await;
         let mut ids: Vec<_> = listed.iter().map(|status| &status.id).collect();
         ids.sort();
         expected.sort();
-        assert_eq!(ids, expected, "{filter:?}");
+        assert_eq!(ids, expected, "`containers` applies the filter {filter:?}");
     }
     one.remove().await;
     two.remove().await;
@@ -66,15 +84,18 @@ pub(super) async fn are_selected(harness: &RuntimeHarness) {
 pub(super) async fn have_one_name_each(harness: &RuntimeHarness) {
     let pod = harness.run_pod("names").await;
     let config = pod.config("c", &harness.polite).await;
-    let create =
-        async |config: &ContainerConfig| harness.runtime.create_container(&pod.id, config, &pod.config).await;
-    let first = create(&config).await.unwrap();
-    let duplicate = create(&config).await;
-    assert!(matches!(duplicate, Err(Error::Conflict(_))), "a second one of name and attempt: {duplicate:?}");
-    let next = create(&ContainerConfig { attempt: 1, ..config.clone() }).await.unwrap();
-    assert_ne!(first, next);
-    harness.runtime.remove_container(&first).await.unwrap();
-    create(&config).await.expect("the name of a removed container is free");
+    let next_attempt = ContainerConfig { attempt: 1, ..config.clone() };
+    let create = |config| harness.runtime.create_container(&pod.id, config, &pod.config);
+    let first = create(&config).succeeds("`create_container` succeeds in a ready sandbox").await;
+    create(&config)
+        .fails("a second container of the same name and attempt is a `Conflict`", is_conflict)
+        .await;
+
+    let next = create(&next_attempt).succeeds("the next attempt is created beside the last one").await;
+    assert_ne!(first, next, "each attempt gets its own ID");
+
+    harness.runtime.remove_container(&first).succeeds("`remove_container` succeeds, and is idempotent").await;
+    create(&config).succeeds("the name of a removed container is free").await;
     pod.remove().await;
 }
 
@@ -82,11 +103,13 @@ pub(super) async fn need_a_ready_sandbox(harness: &RuntimeHarness) {
     let pod = harness.run_pod("late").await;
     let config = pod.config("c", &harness.polite).await;
     let unknown_sandbox = SandboxId("none".into());
-    let without_sandbox = harness.runtime.create_container(&unknown_sandbox, &config, &pod.config).await;
-    assert!(matches!(without_sandbox, Err(Error::NotFound { .. })), "without a sandbox: {without_sandbox:?}");
-    harness.runtime.stop_sandbox(&pod.id).await.unwrap();
-    let after_stop = harness.runtime.create_container(&pod.id, &config, &pod.config).await;
-    assert!(matches!(after_stop, Err(Error::Conflict(_))), "in a stopped sandbox: {after_stop:?}");
+    let create = |sandbox| harness.runtime.create_container(sandbox, &config, &pod.config);
+    create(&unknown_sandbox)
+        .fails("creating a container in an unknown sandbox is `NotFound`", is_not_found)
+        .await;
+
+    harness.runtime.stop_sandbox(&pod.id).succeeds("`stop_sandbox` succeeds, and is idempotent").await;
+    create(&pod.id).fails("creating a container in a stopped sandbox is a `Conflict`", is_conflict).await;
     pod.remove().await;
 }
 
@@ -95,19 +118,27 @@ pub(super) async fn start_once(harness: &RuntimeHarness) {
     let pod = harness.run_pod("start").await;
     let id = pod.run("c", &harness.polite).await;
     let status = pod.container(&id).await;
-    assert_eq!(status.state, ContainerState::Running, "it runs when starting returns");
-    assert!(status.started_at.is_some_and(|at| at >= status.created_at), "{status:?}");
+    assert_eq!(status.state, ContainerState::Running, "a container runs once `start_container` has returned");
+    assert!(
+        status.started_at.is_some_and(|at| at >= status.created_at),
+        "a running container has a start time: {status:?}"
+    );
     if pod.starts_on_create().await {
         return pod.remove().await;
     }
-    let again = runtime.start_container(&id).await;
-    assert!(matches!(again, Err(Error::Conflict(_))), "starting a running container: {again:?}");
-    runtime.stop_container(&id, std::time::Duration::ZERO, None).await.unwrap();
-    let again = runtime.start_container(&id).await;
-    assert!(matches!(again, Err(Error::Conflict(_))), "starting an exited container: {again:?}");
-    assert_eq!(pod.container(&id).await.state, ContainerState::Exited);
-    let missing = runtime.start_container(&ContainerId("none".into())).await;
-    assert!(matches!(missing, Err(Error::NotFound { .. })), "starting none: {missing:?}");
+    runtime.start_container(&id).fails("starting a running container is a `Conflict`", is_conflict).await;
+    runtime
+        .stop_container(&id, std::time::Duration::ZERO, None)
+        .succeeds("`stop_container` succeeds, and is idempotent")
+        .await;
+    runtime.start_container(&id).fails("starting an exited container is a `Conflict`", is_conflict).await;
+    assert_eq!(pod.container(&id).await.state, ContainerState::Exited, "an exited container stays exited");
+
+    let unknown = ContainerId("none".into());
+    runtime
+        .start_container(&unknown)
+        .fails("starting an unknown container is `NotFound`", is_not_found)
+        .await;
     pod.remove().await;
 }
 
@@ -118,20 +149,26 @@ pub(super) async fn print_into_their_log(harness: &RuntimeHarness) {
     let path = pod.container(&id).await.log_path;
     let text = std::fs::read_to_string(&path).unwrap();
     let timestamp = text.split(' ').next().unwrap_or_default();
-    assert!(timestamp.parse::<jiff::Timestamp>().is_ok(), "an entry begins with its time: {text}");
+    assert!(timestamp.parse::<jiff::Timestamp>().is_ok(), "a log line begins with an RFC 3339 time: {text}");
     std::fs::rename(&path, path.with_extension("old")).unwrap();
-    if if_supported(runtime.reopen_log(&id).await).is_some() {
-        wait_until("the log is opened again", || async { path.exists() }).await;
-        let missing = runtime.reopen_log(&ContainerId("none".into())).await;
-        assert!(matches!(missing, Err(Error::NotFound { .. })), "the log of none: {missing:?}");
+    if runtime.reopen_log(&id).if_supported("`reopen_log` succeeds for a running container").await.is_some() {
+        wait_until("`reopen_log` creates the log file again", || async { path.exists() }).await;
+        let unknown = ContainerId("none".into());
+        runtime
+            .reopen_log(&unknown)
+            .fails("the log of an unknown container is `NotFound`", is_not_found)
+            .await;
     }
     let silent = ContainerConfig { log_path: "".into(), ..pod.config("silent", &harness.polite).await };
-    let silent = runtime.create_container(&pod.id, &silent, &pod.config).await.unwrap();
-    runtime.start_container(&silent).await.unwrap();
+    let silent = runtime
+        .create_container(&pod.id, &silent, &pod.config)
+        .succeeds("`create_container` succeeds in a ready sandbox")
+        .await;
+    runtime.start_container(&silent).succeeds("`start_container` starts a created container").await;
     assert_eq!(
         pod.container(&silent).await.log_path.as_os_str(),
         "",
-        "without a log there is no path to one"
+        "a container without a log has an empty `log_path`"
     );
     pod.remove().await;
 }
@@ -147,22 +184,28 @@ pub(super) async fn get_other_resources(harness: &RuntimeHarness) {
         memory_limit: Some(256 << 20),
         ..Resources::default()
     };
-    match runtime.update_container(&id, &resources).await {
-        // In-place resize is optional, but a runtime without it must return `Unsupported`.
-        Err(Error::Unsupported(_)) => return pod.remove().await,
-        result => result.expect("a running container gets other resources"),
+    if runtime
+        .update_container(&id, &resources)
+        .if_supported("a running container is resized")
+        .await
+        .is_none()
+    {
+        return pod.remove().await;
     }
-    if let Some(found) = runtime.container_resources(&id).await.unwrap() {
-        assert_eq!((found.memory_limit, found.cpu_quota), (resources.memory_limit, resources.cpu_quota));
+
+    let raised = Resources { memory_limit: Some(512 << 20), ..Resources::default() };
+    runtime.update_container(&id, &raised).succeeds("a container is resized again").await;
+    if let Some(found) = runtime.container_resources(&id).succeeds("`container_resources` succeeds").await {
+        assert_eq!(found.memory_limit, raised.memory_limit, "`update_container` applies the limits");
+        assert_eq!(found.cpu_quota, resources.cpu_quota, "`update_container` leaves unset limits unchanged");
     }
-    let before_start = runtime.update_container(&created, &resources).await;
+
     // Some runtimes, including containerd, accept a resource update for a container that has not started, and
     // apply it at the start.
-    assert!(
-        matches!(before_start, Ok(()) | Err(Error::Conflict(_))),
-        "a container that does not run: {before_start:?}"
-    );
-    runtime.update_sandbox(&pod.id, &resources).await.unwrap();
+    let rule = "resizing a created container succeeds or is a `Conflict`";
+    let before_start = runtime.update_container(&created, &resources).in_time(rule).await;
+    assert!(matches!(before_start, Ok(()) | Err(Error::Conflict(_))), "{rule}: got {before_start:?}");
+    runtime.update_sandbox(&pod.id, &resources).succeeds("`update_sandbox` succeeds").await;
     pod.remove().await;
 }
 
@@ -170,11 +213,25 @@ pub(super) async fn are_measured_while_they_run(harness: &RuntimeHarness) {
     let pod = harness.run_pod("stats").await;
     let id = pod.run_until_up("c", &harness.polite).await;
     let filter = ContainerFilter { sandbox: Some(pod.id.clone()), ..ContainerFilter::default() };
-    let stats = harness.runtime.stats(&filter).await.unwrap();
-    let measured = Vec::from_iter(stats.iter().map(|stats| &stats.id));
-    // The default reports no metrics.
-    assert!(measured.is_empty() || measured == [&id], "only the running container is measured: {measured:?}");
-    harness.runtime.stop_container(&id, std::time::Duration::ZERO, None).await.unwrap();
-    assert_eq!(harness.runtime.stats(&filter).await.unwrap(), [], "what has ended uses nothing");
+    let measured = async |scope| {
+        let stats = harness.runtime.stats(&filter, scope).succeeds("`stats` succeeds").await;
+        Vec::from_iter(stats.into_iter().map(|stats| stats.id))
+    };
+
+    // A runtime without metrics reports none, and one that samples periodically none yet.
+    for scope in [StatsScope::All, StatsScope::CpuAndMemory] {
+        let ids = measured(scope).await;
+        assert!(
+            ids.is_empty() || ids == [id.clone()],
+            "`stats` has one sample for each running container: {ids:?}"
+        );
+    }
+
+    harness
+        .runtime
+        .stop_container(&id, std::time::Duration::ZERO, None)
+        .succeeds("`stop_container` succeeds, and is idempotent")
+        .await;
+    assert_eq!(measured(StatsScope::All).await, [], "`stats` omits an exited container");
     pod.remove().await;
 }

@@ -2,9 +2,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::harness::{RuntimeHarness, WAIT_TIMEOUT, with_timeout};
-use crate::Error;
-use crate::{ContainerId, ContainerReason, ContainerState};
+use super::harness::RuntimeHarness;
+use crate::testing::rule::{Call, is_failed};
+use crate::{ContainerId, ContainerReason, ContainerState, ContainerStatus};
 
 /// A grace period long enough that it only expires if the runtime is faulty.
 const LONG_GRACE_PERIOD: Duration = Duration::from_secs(600);
@@ -13,44 +13,57 @@ pub(super) async fn an_exit_is_kept(harness: &RuntimeHarness) {
     let pod = harness.run_pod("exit").await;
     let id = pod.run("c", &harness.exits).await;
     let status = pod.wait_for_exit(&id).await;
-    assert_eq!((status.exit_code, status.reason), (3, ContainerReason::Error));
-    assert!(status.started_at.is_some() && status.finished_at >= status.started_at, "{status:?}");
-    let log = std::fs::read_to_string(&status.log_path).unwrap();
-    assert!(log.contains(" stdout F up\n"), "the log is complete when the end is known: {log}");
+    assert_eq!(
+        (status.exit_code, status.reason),
+        (3, ContainerReason::Error),
+        "an exited container has the exit code of its process"
+    );
+    assert!(
+        status.started_at.is_some() && status.finished_at >= status.started_at,
+        "an exited container has its start and finish times: {status:?}"
+    );
+    let log = std::fs::read_to_string(&status.log_path).unwrap_or_default();
+    assert!(
+        log.contains(" stdout F up\n"),
+        "the log is complete once the container is listed as exited: {log}"
+    );
     pod.remove().await;
 }
 
 pub(super) async fn what_cannot_be_executed_is_a_start_error(harness: &RuntimeHarness) {
+    let rule = "a command that cannot be executed is `Failed`";
     let pod = harness.run_pod("broken").await;
     if pod.starts_on_create().await {
         let config = pod.config("c", &harness.broken).await;
-        match harness.runtime.create_container(&pod.id, &config, &pod.config).await {
-            Ok(id) => assert_ne!(pod.wait_for_exit(&id).await.exit_code, 0, "a command that is not there"),
+        match harness.runtime.create_container(&pod.id, &config, &pod.config).in_time(rule).await {
+            Ok(id) => assert_ne!(pod.wait_for_exit(&id).await.exit_code, 0, "{rule}"),
             Err(error) => {
-                assert!(matches!(error, Error::Failed(_)), "a command that is not there: {error:?}")
+                assert!(is_failed(&error), "{rule}: got {error:?}")
             }
         }
         return pod.remove().await;
     }
     let id = pod.create("c", &harness.broken).await;
-    let result = harness.runtime.start_container(&id).await;
-    assert!(matches!(result, Err(Error::Failed(_))), "a command that is not there: {result:?}");
+    harness.runtime.start_container(&id).fails(rule, is_failed).await;
     let status = pod.container(&id).await;
-    assert_eq!((status.state, status.reason), (ContainerState::Exited, ContainerReason::StartError));
-    assert_eq!(status.exit_code, 128);
+    let expected = (ContainerState::Exited, ContainerReason::StartError, 128);
+    assert_eq!(ending(&status), expected, "a container that fails to start has exited with `StartError`");
     pod.remove().await;
 }
 
 pub(super) async fn stopping_asks_first(harness: &RuntimeHarness) {
     let pod = harness.run_pod("polite").await;
     let id = pod.run_until_up("c", &harness.polite).await;
-    with_timeout("a polite container stops", harness.runtime.stop_container(&id, LONG_GRACE_PERIOD, None))
-        .await
-        .unwrap();
+    let stop = harness.runtime.stop_container(&id, LONG_GRACE_PERIOD, None);
+    stop.succeeds("`stop_container` returns as soon as the process has exited").await;
     let status = pod.container(&id).await;
-    assert_eq!((status.state, status.exit_code), (ContainerState::Exited, 0), "{status:?}");
-    assert_eq!(status.reason, ContainerReason::Completed);
-    harness.runtime.stop_container(&id, LONG_GRACE_PERIOD, None).await.unwrap();
+    let expected = (ContainerState::Exited, ContainerReason::Completed, 0);
+    assert_eq!(ending(&status), expected, "`stop_container` sends the stop signal first");
+    harness
+        .runtime
+        .stop_container(&id, LONG_GRACE_PERIOD, None)
+        .succeeds("`stop_container` succeeds, and is idempotent")
+        .await;
     assert_eq!(pod.container(&id).await, status, "stopping again changes nothing");
     pod.remove().await;
 }
@@ -60,11 +73,15 @@ pub(super) async fn stopping_kills_after_the_grace(harness: &RuntimeHarness) {
     for (name, grace) in [("at-once", Duration::ZERO), ("later", Duration::from_secs(1))] {
         let id = pod.run_until_up(name, &harness.deaf).await;
         let started = Instant::now();
-        harness.runtime.stop_container(&id, grace, None).await.unwrap();
-        assert!(started.elapsed() >= grace, "it gets the whole grace time");
+        harness
+            .runtime
+            .stop_container(&id, grace, None)
+            .succeeds("`stop_container` kills after the grace period")
+            .await;
+        assert!(started.elapsed() >= grace, "a container gets its whole grace period");
         let status = pod.container(&id).await;
-        assert_eq!((status.state, status.exit_code), (ContainerState::Exited, 137), "{status:?}");
-        assert_eq!(status.reason, ContainerReason::Error);
+        let expected = (ContainerState::Exited, ContainerReason::Error, 137);
+        assert_eq!(ending(&status), expected, "a killed container has exited with code 137");
     }
     pod.remove().await;
 }
@@ -72,18 +89,16 @@ pub(super) async fn stopping_kills_after_the_grace(harness: &RuntimeHarness) {
 pub(super) async fn a_shorter_grace_shortens(harness: &RuntimeHarness) {
     let pod = harness.run_pod("shorter").await;
     let id = pod.run_until_up("c", &harness.deaf).await;
-    let long_stop = {
-        let runtime = harness.runtime.clone();
-        let id = id.clone();
-        tokio::spawn(async move { runtime.stop_container(&id, LONG_GRACE_PERIOD, None).await })
+    let long_stop = harness.runtime.stop_container(&id, LONG_GRACE_PERIOD, None);
+    let short_stop = async {
+        // The container exits even if the first call takes longer than this to begin.
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        harness.runtime.stop_container(&id, Duration::from_secs(1), None).await
     };
-    // It does not matter whether the first `stop_container` call has started yet: the container exits either way.
-    tokio::task::yield_now().await;
-    let started = Instant::now();
-    harness.runtime.stop_container(&id, Duration::from_secs(1), None).await.unwrap();
-    assert_eq!(pod.container(&id).await.exit_code, 137);
-    long_stop.await.unwrap().unwrap();
-    assert!(started.elapsed() < WAIT_TIMEOUT, "the first call returns when the process has ended");
+
+    let both = async { tokio::try_join!(long_stop, short_stop) };
+    both.succeeds("a second `stop_container` shortens the grace period, and both calls return").await;
+    assert_eq!(pod.container(&id).await.exit_code, 137, "a killed container has exited with code 137");
     pod.remove().await;
 }
 
@@ -93,16 +108,32 @@ pub(super) async fn removing_kills(harness: &RuntimeHarness) {
     let created = pod.create("created", &harness.polite).await;
     let log = pod.container(&running).await.log_path;
     for _ in 0..2 {
-        harness.runtime.remove_container(&running).await.unwrap();
-        harness.runtime.remove_container(&created).await.unwrap();
+        harness
+            .runtime
+            .remove_container(&running)
+            .succeeds("`remove_container` succeeds, and is idempotent")
+            .await;
+        harness
+            .runtime
+            .remove_container(&created)
+            .succeeds("`remove_container` succeeds, and is idempotent")
+            .await;
     }
-    assert_eq!(pod.containers().await, [], "what was removed is not listed");
-    assert!(log.exists(), "the log file stays");
+    assert_eq!(pod.containers().await, [], "a removed container is not listed");
+    assert!(log.exists(), "`remove_container` keeps the log file");
     pod.remove().await;
 }
 
 pub(super) async fn what_is_not_there_is_gone(harness: &RuntimeHarness) {
     let none = ContainerId("none".into());
-    harness.runtime.stop_container(&none, LONG_GRACE_PERIOD, None).await.unwrap();
-    harness.runtime.remove_container(&none).await.unwrap();
+    harness
+        .runtime
+        .stop_container(&none, LONG_GRACE_PERIOD, None)
+        .succeeds("`stop_container` succeeds, and is idempotent")
+        .await;
+    harness.runtime.remove_container(&none).succeeds("`remove_container` succeeds, and is idempotent").await;
+}
+
+fn ending(status: &ContainerStatus) -> (ContainerState, ContainerReason, i32) {
+    (status.state, status.reason, status.exit_code)
 }

@@ -1,14 +1,12 @@
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
+use crate::testing::rule::{Call, wait_until};
 use crate::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerState, ContainerStatus, NamespaceMode, PodRef,
     Runtime, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
 };
-
-/// The timeout for every wait in the suite; only a hung operation should reach it.
-pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 const NAMESPACE: &str = "conformance";
 
@@ -104,22 +102,43 @@ impl RuntimeHarness {
 
     pub(super) async fn run_pod(&self, name: &str) -> TestPod<'_> {
         let config = self.pod_config(name);
-        let id = self.runtime.run_sandbox(&config).await.unwrap();
+        let id = self.runtime.run_sandbox(&config).succeeds("`run_sandbox` succeeds").await;
         TestPod { harness: self, id, config }
     }
 
     /// Removes the sandboxes that a failed check has left behind.
     pub(super) async fn remove_all(&self) {
-        let sandboxes = self.runtime.sandboxes(&SandboxFilter::default()).await.unwrap();
+        let sandboxes = self
+            .runtime
+            .sandboxes(&SandboxFilter::default())
+            .succeeds("`sandboxes` succeeds with any filter")
+            .await;
         for sandbox in sandboxes.iter().filter(|sandbox| sandbox.pod.namespace == NAMESPACE) {
-            with_timeout("a sandbox is removed", self.runtime.remove_sandbox(&sandbox.id)).await.unwrap();
+            self.runtime
+                .remove_sandbox(&sandbox.id)
+                .succeeds("`remove_sandbox` succeeds, and is idempotent")
+                .await;
         }
     }
 
     /// Asserts that the runtime has no sandboxes or containers left.
     pub(super) async fn assert_empty(&self) {
-        assert_eq!(self.runtime.sandboxes(&SandboxFilter::default()).await.unwrap(), []);
-        assert_eq!(self.runtime.containers(&ContainerFilter::default()).await.unwrap(), []);
+        assert_eq!(
+            self.runtime
+                .sandboxes(&SandboxFilter::default())
+                .succeeds("`sandboxes` succeeds with any filter")
+                .await,
+            [],
+            "no sandbox is left behind"
+        );
+        assert_eq!(
+            self.runtime
+                .containers(&ContainerFilter::default())
+                .succeeds("`containers` succeeds with any filter")
+                .await,
+            [],
+            "no container is left behind"
+        );
     }
 }
 
@@ -133,15 +152,25 @@ pub(super) struct TestPod<'a> {
 impl TestPod<'_> {
     pub(super) async fn status(&self) -> Option<SandboxStatus> {
         let filter = SandboxFilter { id: Some(self.id.clone()), ..SandboxFilter::default() };
-        self.harness.runtime.sandboxes(&filter).await.unwrap().pop()
+        self.harness.runtime.sandboxes(&filter).succeeds("`sandboxes` succeeds with any filter").await.pop()
+    }
+
+    pub(super) async fn ips(&self) -> Vec<IpAddr> {
+        self.status().await.expect("a sandbox is listed until it is removed").ips
     }
 
     /// Returns the configuration for a container that runs `workload`.
     pub(super) async fn config(&self, name: &str, workload: &Workload) -> ContainerConfig {
-        let image = self.harness.runtime.images().status(&workload.image).await.unwrap();
+        let image = self
+            .harness
+            .runtime
+            .images()
+            .status(&workload.image)
+            .succeeds("`ImageService::status` succeeds")
+            .await;
         let mut config = ContainerConfig {
             name: name.into(),
-            image: image.unwrap_or_else(|| panic!("the image {} is there", workload.image)).id,
+            image: image.unwrap_or_else(|| panic!("the suite needs the image {}", workload.image)).id,
             user_image: workload.image.clone(),
             command: workload.command.clone(),
             log_path: format!("{name}/0.log").into(),
@@ -155,12 +184,20 @@ impl TestPod<'_> {
 
     pub(super) async fn create(&self, name: &str, workload: &Workload) -> ContainerId {
         let config = self.config(name, workload).await;
-        self.harness.runtime.create_container(&self.id, &config, &self.config).await.unwrap()
+        self.harness
+            .runtime
+            .create_container(&self.id, &config, &self.config)
+            .succeeds("`create_container` succeeds in a ready sandbox")
+            .await
     }
 
     pub(super) async fn run(&self, name: &str, workload: &Workload) -> ContainerId {
         let id = self.create(name, workload).await;
-        self.harness.runtime.start_container(&id).await.unwrap();
+        self.harness
+            .runtime
+            .start_container(&id)
+            .succeeds("`start_container` starts a created container")
+            .await;
         id
     }
 
@@ -169,36 +206,53 @@ impl TestPod<'_> {
         let id = self.run(name, workload).await;
         let log = self.container(&id).await.log_path;
         let is_up = || async { std::fs::read_to_string(&log).unwrap_or_default().contains(" stdout F up\n") };
-        wait_until(&format!("{name} prints up into {}", log.display()), is_up).await;
+        wait_until(&format!("output is logged as `TIME stdout F up` in {}", log.display()), is_up).await;
         id
     }
 
     /// Returns whether `create_container` also starts the container, as in a runtime that keeps the default
     /// `start_container`. Only that default accepts a container that does not exist.
     pub(super) async fn starts_on_create(&self) -> bool {
-        if self.harness.runtime.start_container(&ContainerId("none".into())).await.is_err() {
+        if self
+            .harness
+            .runtime
+            .start_container(&ContainerId("none".into()))
+            .in_time("`start_container` returns")
+            .await
+            .is_err()
+        {
             return false;
         }
         let id = self.create("unstarted", &self.harness.polite).await;
         let state = self.container(&id).await.state;
-        self.harness.runtime.remove_container(&id).await.unwrap();
+        self.harness
+            .runtime
+            .remove_container(&id)
+            .succeeds("`remove_container` succeeds, and is idempotent")
+            .await;
         state == ContainerState::Running
     }
 
     pub(super) async fn containers(&self) -> Vec<ContainerStatus> {
         let filter = ContainerFilter { sandbox: Some(self.id.clone()), ..ContainerFilter::default() };
-        self.harness.runtime.containers(&filter).await.unwrap()
+        self.harness.runtime.containers(&filter).succeeds("`containers` succeeds with any filter").await
     }
 
     pub(super) async fn container(&self, id: &ContainerId) -> ContainerStatus {
         let filter = ContainerFilter::by_id(id.clone());
-        let found = self.harness.runtime.containers(&filter).await.unwrap().pop();
-        found.unwrap_or_else(|| panic!("container {id} is listed"))
+        let found = self
+            .harness
+            .runtime
+            .containers(&filter)
+            .succeeds("`containers` succeeds with any filter")
+            .await
+            .pop();
+        found.unwrap_or_else(|| panic!("a container is listed until it is removed: {id}"))
     }
 
     /// Waits for a container to exit and returns its status.
     pub(super) async fn wait_for_exit(&self, id: &ContainerId) -> ContainerStatus {
-        wait_until("the container ends", || async {
+        wait_until("a container whose process has ended is listed as exited", || async {
             self.container(id).await.state == ContainerState::Exited
         })
         .await;
@@ -206,32 +260,12 @@ impl TestPod<'_> {
     }
 
     pub(super) async fn remove(self) {
-        self.harness.runtime.remove_sandbox(&self.id).await.unwrap();
+        self.harness
+            .runtime
+            .remove_sandbox(&self.id)
+            .succeeds("`remove_sandbox` succeeds, and is idempotent")
+            .await;
         assert_eq!(self.status().await, None, "a removed sandbox is not listed");
-        assert_eq!(self.containers().await, [], "a removed sandbox takes its containers along");
+        assert_eq!(self.containers().await, [], "`remove_sandbox` removes the sandbox's containers");
     }
-}
-
-/// Unwraps the result of an optional operation, or returns `None` if the runtime does not support it.
-pub(super) fn if_supported<T>(result: crate::Result<T>) -> Option<T> {
-    (!matches!(result, Err(crate::Error::Unsupported(_)))).then(|| result.unwrap())
-}
-
-/// Polls until a condition is true; panics on timeout.
-pub(super) async fn wait_until<F: Future<Output = bool>>(description: &str, condition: impl Fn() -> F) {
-    let wait = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(WAIT_TIMEOUT, wait)
-        .await
-        .unwrap_or_else(|_| panic!("within {WAIT_TIMEOUT:?}, {description}"));
-}
-
-/// Awaits a future; panics on timeout.
-pub(super) async fn with_timeout<T>(description: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(WAIT_TIMEOUT, future)
-        .await
-        .unwrap_or_else(|_| panic!("within {WAIT_TIMEOUT:?}, {description}"))
 }

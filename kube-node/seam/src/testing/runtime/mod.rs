@@ -32,6 +32,8 @@ pub fn runtime_checks() -> Suite<RuntimeHarness> {
         sandboxes::are_selected,
         sandboxes::unknown_handlers_are_invalid,
         sandboxes::take_their_containers_along,
+        sandboxes::run_side_by_side,
+        sandboxes::run_with_claimed_handlers,
         containers::are_listed_as_made,
         containers::are_selected,
         containers::have_one_name_each,
@@ -54,6 +56,7 @@ pub fn runtime_checks() -> Suite<RuntimeHarness> {
         streams::need_a_running_container,
         streams::attaching_lasts_as_long_as_the_container,
         events::tell_a_container_s_life,
+        events::tell_an_exit,
     ]
     .with_cleanup(|harness| Box::pin(harness.remove_all()))
 }

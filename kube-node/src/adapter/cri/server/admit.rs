@@ -4,17 +4,17 @@
 use kube_node_host::kernel;
 
 use crate::pod::isolation::check_selinux;
-use crate::seam::{ContainerConfig, Isolation, SandboxConfig, SecurityProfile};
+use crate::seam::{ContainerConfig, RuntimeCapabilities, SandboxConfig, SecurityProfile};
 use crate::{Error, Result};
 
-pub(super) fn sandbox(config: &SandboxConfig, supported: Isolation) -> Result<()> {
+pub(super) fn sandbox(config: &SandboxConfig, supported: &RuntimeCapabilities) -> Result<()> {
     check([
-        ("runtime handlers", !config.runtime_handler.is_empty(), supported.handlers),
+        ("runtime handlers", !config.runtime_handler.is_empty(), supported.handlers.is_some()),
         ("user namespaces", config.linux.user_namespace.is_some(), supported.user_namespaces),
     ])
 }
 
-pub(super) fn container(config: &ContainerConfig, supported: Isolation, knows_cdi: bool) -> Result<()> {
+pub(super) fn container(config: &ContainerConfig, supported: &RuntimeCapabilities) -> Result<()> {
     let security = &config.linux.security;
     let mounts = &config.mounts;
     let is_confined = |profile| profile != &SecurityProfile::Unconfined;
@@ -33,7 +33,7 @@ pub(super) fn container(config: &ContainerConfig, supported: Isolation, knows_cd
             supported.recursive_read_only,
         ),
         ("image volumes", mounts.iter().any(|mount| mount.image.is_some()), supported.image_volumes),
-        ("CDI devices", !config.cdi_devices.is_empty(), knows_cdi),
+        ("CDI devices", !config.cdi_devices.is_empty(), supported.cdi_devices),
     ])
 }
 
@@ -61,14 +61,14 @@ mod tests {
             |config| config.mounts.push(Mount { image: Some(Default::default()), ..Mount::default() }),
             |config| config.cdi_devices.push("example.com/gpu=0".into()),
         ];
-        container(&ContainerConfig::default(), Isolation::default(), false).unwrap();
+        container(&ContainerConfig::default(), &RuntimeCapabilities::default()).unwrap();
         for mutate in mutations {
             let mut config = ContainerConfig::default();
             mutate(&mut config);
-            assert!(container(&config, Isolation::default(), false).is_err(), "{config:?}");
+            assert!(container(&config, &RuntimeCapabilities::default()).is_err(), "{config:?}");
         }
         let mut pod = SandboxConfig::default();
         pod.linux.user_namespace = Some(IdRange::new(65536, 65536));
-        assert!(sandbox(&pod, Isolation::default()).is_err());
+        assert!(sandbox(&pod, &RuntimeCapabilities::default()).is_err());
     }
 }

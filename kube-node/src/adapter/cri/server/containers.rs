@@ -24,11 +24,7 @@ impl CriService {
         let sandbox = self.sandbox(&request.pod_sandbox_id).await?.id;
         let pod = self.sandbox_config(&sandbox, request.sandbox_config).await?;
         let mut config = parse::container(request.config.unwrap_or_default(), &pod)?;
-        admit::container(
-            &config,
-            self.runtime.isolation(&pod.runtime_handler).await?,
-            self.runtime.knows_cdi(),
-        )?;
+        admit::container(&config, &self.runtime.capabilities(&pod.runtime_handler).await?)?;
         self.resolve_references(&mut config).await?;
         let _lock = self.locks.lock(&sandbox.0).await;
         Ok(v1::CreateContainerResponse {
@@ -47,7 +43,7 @@ impl CriService {
             None => parse::sandbox(
                 from_request.unwrap_or_default(),
                 String::new(),
-                self.runtime.isolation("").await?.cgroups,
+                self.runtime.capabilities("").await?.cgroups,
             ),
         }
     }

@@ -49,7 +49,7 @@ impl CriService {
     }
 
     pub(super) async fn image_fs_info(&self, _: v1::ImageFsInfoRequest) -> Result<v1::ImageFsInfoResponse> {
-        let FsUsage { used_bytes, inodes_used } = self.runtime.images().usage().await?;
+        let FsUsage { used_bytes, inodes_used } = self.runtime.images().usage().await?.images;
         let image_filesystems = vec![self.filesystem(used_bytes, inodes_used)];
         Ok(v1::ImageFsInfoResponse { container_filesystems: image_filesystems.clone(), image_filesystems })
     }

@@ -30,16 +30,17 @@ impl CriService {
             condition("RuntimeReady", info.ready, &info),
             condition("NetworkReady", info.network_ready, &info),
         ];
+        let default = self.runtime.capabilities("").await?;
         let mut runtime_handlers = Vec::new();
-        for name in self.runtime.handlers().await? {
-            let isolation = self.runtime.isolation(&name).await?;
+        for name in default.handler_names() {
+            let capabilities = self.runtime.capabilities(&name).await?;
             let features = v1::RuntimeHandlerFeatures {
-                recursive_read_only_mounts: isolation.recursive_read_only,
-                user_namespaces: isolation.user_namespaces,
+                recursive_read_only_mounts: capabilities.recursive_read_only,
+                user_namespaces: capabilities.user_namespaces,
             };
             runtime_handlers.push(v1::RuntimeHandler { name, features: Some(features) });
         }
-        let supplemental_groups_policy = self.runtime.isolation("").await?.strict_groups;
+        let supplemental_groups_policy = default.strict_groups;
         Ok(v1::StatusResponse {
             status: Some(v1::RuntimeStatus { conditions }),
             runtime_handlers,
@@ -52,7 +53,7 @@ impl CriService {
         &self,
         _: v1::RuntimeConfigRequest,
     ) -> Result<v1::RuntimeConfigResponse> {
-        let driver = match self.runtime.isolation("").await?.cgroups {
+        let driver = match self.runtime.capabilities("").await?.cgroups {
             Some(CgroupDriver::Systemd) => v1::CgroupDriver::Systemd,
             _ => v1::CgroupDriver::Cgroupfs,
         };

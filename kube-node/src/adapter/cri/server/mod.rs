@@ -36,7 +36,7 @@ use crate::{Clock, Error, Result, api::server::StreamingServer, seam::Runtime};
 ///
 /// - Any process that can connect to the socket can run privileged containers, so keep the socket in a
 ///   directory that only root can access.
-/// - A request for an isolation feature that [`Runtime::isolation`] does not report is rejected with
+/// - A request for a feature that [`Runtime::capabilities`] does not report is rejected with
 ///   `InvalidArgument`.
 /// - An RPC that modifies a sandbox or container runs to completion even if the client cancels it. Image
 ///   pulls and `ExecSync` can be cancelled.

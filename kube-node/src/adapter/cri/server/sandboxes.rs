@@ -12,10 +12,13 @@ impl CriService {
         &self,
         request: v1::RunPodSandboxRequest,
     ) -> Result<v1::RunPodSandboxResponse> {
-        let isolation = self.runtime.isolation(&request.runtime_handler).await?;
-        let config =
-            parse::sandbox(request.config.unwrap_or_default(), request.runtime_handler, isolation.cgroups)?;
-        admit::sandbox(&config, isolation)?;
+        let capabilities = self.runtime.capabilities(&request.runtime_handler).await?;
+        let config = parse::sandbox(
+            request.config.unwrap_or_default(),
+            request.runtime_handler,
+            capabilities.cgroups,
+        )?;
+        admit::sandbox(&config, &capabilities)?;
         let _lock = self.locks.lock(&config.pod.uid).await;
         // A kubelet retries after a timeout, and the retry must not create a second sandbox.
         let others = self.runtime.sandboxes(&SandboxFilter::of_pod(&config.pod.uid)).await?;

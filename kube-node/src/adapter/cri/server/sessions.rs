@@ -3,18 +3,17 @@
 use std::time::Duration;
 
 use cri_client::v1;
-use tokio::io::AsyncReadExt;
 
 use super::CriService;
 use crate::{
     Error, Result,
     api::server::PendingStreamingSession,
-    seam::{ContainerId, ContainerState, ExecOutput, ExecRequest, OutputStream, SandboxState},
+    seam::{ContainerId, ContainerState, ExecOutput, ExecRequest, SandboxState},
 };
 
 /// The maximum bytes kept of each of stdout and stderr in `ExecSync`, so that both fit in the 16 MiB message
 /// that clients accept.
-const MAX_OUTPUT_BYTES: u64 = (8 << 20) - 1024;
+const MAX_OUTPUT_BYTES: usize = (8 << 20) - 1024;
 /// The timeout applied to a command that specifies none.
 const MAX_EXEC_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -24,40 +23,28 @@ impl CriService {
         let command = validate_command(request.cmd)?;
         let seconds = u64::try_from(request.timeout).ok().filter(|seconds| *seconds > 0);
         let timeout = seconds.map_or(MAX_EXEC_TIMEOUT, Duration::from_secs).min(MAX_EXEC_TIMEOUT);
-        let output = tokio::time::timeout(timeout, self.run_and_capture(&id, &command, timeout)).await;
-        let timed_out = |_| Error::Deadline(format!("command {command:?} after {timeout:?}"));
-        let ExecOutput { stdout, stderr, exit_code } = output.map_err(timed_out)??;
-        Ok(v1::ExecSyncResponse { stdout, stderr, exit_code })
-    }
 
-    /// Runs a command and collects its output. Prefers the runtime's `exec`, because `exec_sync` truncates
-    /// output to what a probe needs.
-    async fn run_and_capture(
-        &self,
-        id: &ContainerId,
-        command: &[String],
-        timeout: Duration,
-    ) -> Result<ExecOutput> {
-        let request =
-            ExecRequest { command: command.to_vec(), stdout: true, stderr: true, ..ExecRequest::default() };
-        let session = match self.runtime.exec(id, request).await {
-            Err(Error::Unsupported(_)) => return self.runtime.exec_sync(id, command, timeout).await,
-            session => session?,
+        // `exec_sync` would truncate the output to what a probe needs.
+        let run = async {
+            let session = self.runtime.exec(&id, ExecRequest::captured(&command, timeout)).await?;
+            session.output(MAX_OUTPUT_BYTES).await
         };
-        let (stdout, stderr, exit_code) =
-            tokio::try_join!(read_truncated(session.stdout), read_truncated(session.stderr), session.exit)?;
-        Ok(ExecOutput { stdout, stderr, exit_code })
+        let timed_out = |_| Error::Deadline(format!("command {command:?} after {timeout:?}"));
+        let ExecOutput { stdout, stderr, exit_code } =
+            tokio::time::timeout(timeout, run).await.map_err(timed_out)??;
+        Ok(v1::ExecSyncResponse { stdout, stderr, exit_code })
     }
 
     pub(super) async fn exec(&self, request: v1::ExecRequest) -> Result<v1::ExecResponse> {
         let v1::ExecRequest { container_id, cmd, tty, stdin, stdout, stderr } = request;
-        let request = ExecRequest { command: validate_command(cmd)?, tty, stdin, stdout, stderr };
+        let request =
+            ExecRequest { command: validate_command(cmd)?, tty, stdin, stdout, stderr, timeout: None };
         Ok(v1::ExecResponse { url: self.prepare_exec_url(&container_id, request).await? })
     }
 
     pub(super) async fn attach(&self, request: v1::AttachRequest) -> Result<v1::AttachResponse> {
         let v1::AttachRequest { container_id, tty, stdin, stdout, stderr } = request;
-        let request = ExecRequest { command: Vec::new(), tty, stdin, stdout, stderr };
+        let request = ExecRequest { command: Vec::new(), tty, stdin, stdout, stderr, timeout: None };
         Ok(v1::AttachResponse { url: self.prepare_exec_url(&container_id, request).await? })
     }
 
@@ -101,15 +88,4 @@ impl CriService {
 
 fn validate_command(args: Vec<String>) -> Result<Vec<String>> {
     if args.is_empty() { Err(Error::Invalid("no command to execute".into())) } else { Ok(args) }
-}
-
-/// Reads up to `MAX_OUTPUT_BYTES` from a stream, and drains the rest so that the process does not block.
-async fn read_truncated(stream: Option<OutputStream>) -> Result<Vec<u8>> {
-    let (Some(mut stream), mut output) = (stream, Vec::new()) else { return Ok(Vec::new()) };
-    let read = async {
-        (&mut stream).take(MAX_OUTPUT_BYTES).read_to_end(&mut output).await?;
-        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
-    };
-    read.await.map_err(Error::io("read the output of exec"))?;
-    Ok(output)
 }

@@ -5,7 +5,9 @@ use cri_client::v1;
 use super::CriService;
 use super::report::{self, uint64_value, unix_nanos};
 use crate::Result;
-use crate::seam::{ContainerFilter, ContainerStats, ContainerStatus, SandboxState, SandboxStatus};
+use crate::seam::{
+    ContainerFilter, ContainerStats, ContainerStatus, SandboxState, SandboxStatus, StatsScope,
+};
 
 impl CriService {
     pub(super) async fn container_stats(
@@ -13,7 +15,8 @@ impl CriService {
         request: v1::ContainerStatsRequest,
     ) -> Result<v1::ContainerStatsResponse> {
         let container = self.container(&request.container_id).await?;
-        let usage = self.runtime.stats(&ContainerFilter::by_id(container.id.clone())).await?;
+        let usage =
+            self.runtime.stats(&ContainerFilter::by_id(container.id.clone()), StatsScope::All).await?;
         Ok(v1::ContainerStatsResponse { stats: Some(self.build_container_stats(container, &usage)) })
     }
 
@@ -25,7 +28,7 @@ impl CriService {
             request.filter.unwrap_or_default();
         let filter = v1::ContainerFilter { id, pod_sandbox_id, label_selector, state: None };
         let selected = self.select_containers(&filter).await?;
-        let usage = self.runtime.stats(&covering_filter(&selected)).await?;
+        let usage = self.runtime.stats(&covering_filter(&selected), StatsScope::All).await?;
         Ok(v1::ListContainerStatsResponse {
             stats: selected.into_iter().map(|item| self.build_container_stats(item, &usage)).collect(),
         })
@@ -57,7 +60,7 @@ impl CriService {
     async fn sum_sandbox_stats(&self, sandbox: SandboxStatus) -> Result<v1::PodSandboxStats> {
         let filter = ContainerFilter { sandbox: Some(sandbox.id.clone()), ..ContainerFilter::default() };
         let containers = self.runtime.containers(&filter).await?;
-        let usage = self.runtime.stats(&filter).await?;
+        let usage = self.runtime.stats(&filter, StatsScope::All).await?;
         let sum = |part: fn(&ContainerStats) -> u64| usage.iter().map(part).fold(0, u64::saturating_add);
         let total = ContainerStats {
             at: self.clock.now(),
@@ -94,7 +97,9 @@ impl CriService {
             attributes: Some(v1::ContainerAttributes { id, metadata, labels, annotations }),
             cpu: usage.map(cpu),
             memory: usage.map(memory),
-            writable_layer: usage.map(|usage| self.filesystem(usage.fs_used, 0)),
+            writable_layer: usage.map(|usage| {
+                self.filesystem(usage.writable_layer.used_bytes, usage.writable_layer.inodes_used)
+            }),
             ..Default::default()
         }
     }

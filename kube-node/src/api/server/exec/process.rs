@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt};
+use kube_node_seam::{InputStream, OutputStream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -19,7 +20,7 @@ use crate::{
         channel::{self, ChannelProtocol, ExecClientMessage, STDERR, STDOUT},
         upgrade::INPUT_DRAIN_TIMEOUT,
     },
-    seam::{ExecSession, InputStream, OutputStream, TerminalSize},
+    seam::{ExecSession, TerminalSize},
 };
 
 /// The maximum number of output bytes in one message.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cri_client::streaming::spdy::{Reader, Session, Writer};
+use cri_client::internal::spdy::{Reader, Session, Writer};
 use futures::{Stream, StreamExt, stream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;

@@ -8,7 +8,7 @@ mod websocket;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use cri_client::streaming::spdy::Session;
+use cri_client::internal::spdy::Session;
 use futures::FutureExt;
 use http::Response;
 use http::request::Parts;

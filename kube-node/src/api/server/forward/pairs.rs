@@ -1,6 +1,6 @@
 use std::collections::VecDeque;
 
-use cri_client::streaming::spdy::Headers;
+use cri_client::internal::spdy::Headers;
 use tokio::time::Instant;
 
 /// The type of a port-forward stream. A client opens one data stream and one error stream per connection.

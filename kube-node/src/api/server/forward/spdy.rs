@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cri_client::streaming::spdy::{Session, Stream};
+use cri_client::internal::spdy::{Session, Stream};
 use tokio::time::{Instant, sleep_until};
 
 use super::PortForwardTarget;

@@ -106,7 +106,7 @@ impl LocalVolumes {
     }
 
     /// Returns the path that pods get for a volume whose PersistentVolume has the path `recorded`. An image is
-    /// always found by its name. For a directory, the [guard](VolumeFolders::with_guard) decides.
+    /// always found by its name. For a directory, the program's guard decides, if it has one.
     ///
     /// # Errors
     /// Fails if the guard refuses the volume.

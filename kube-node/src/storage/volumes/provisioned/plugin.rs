@@ -9,7 +9,10 @@ use super::{LocalVolumeBacking, LocalVolumes, image};
 use crate::{
     Error, Result,
     host::{availability::disk_availability, blocking::blocking},
-    seam::{ExpandVolume, NodeInfo, PublishVolume, StageVolume, StoragePlugin, VolumeRef, VolumeStats},
+    seam::{
+        ExpandVolume, NodeInfo, PublishVolume, StageVolume, StorageCapabilities, StoragePlugin, VolumeRef,
+        VolumeStats,
+    },
     storage::volumes::{
         filesystem::{is_mounted, mount, unmount, with_option},
         manager::io,
@@ -20,6 +23,10 @@ use crate::{
 impl StoragePlugin for LocalVolumes {
     fn name(&self) -> &str {
         &self.name
+    }
+
+    fn capabilities(&self) -> StorageCapabilities {
+        StorageCapabilities { fs_group: false, read_only: true, block: true, expansion: true }
     }
 
     async fn stage(&self, request: &StageVolume) -> Result<()> {
@@ -72,10 +79,6 @@ impl StoragePlugin for LocalVolumes {
         .await
     }
 
-    fn applies_group(&self) -> bool {
-        false
-    }
-
     async fn unpublish(&self, volume: &VolumeRef, target_path: &Path) -> Result<()> {
         let _guard = self.locks.lock(&volume.id).await;
         unmount(target_path).await?;
@@ -93,14 +96,6 @@ impl StoragePlugin for LocalVolumes {
         let stored = self.find_published(volume, path).await?;
         let path = path.to_owned();
         blocking(move || usage(&stored, &path)).await
-    }
-
-    fn supports_block(&self) -> bool {
-        true
-    }
-
-    fn supports_expansion(&self) -> bool {
-        true
     }
 
     async fn expand(&self, request: &ExpandVolume) -> Result<()> {

@@ -76,12 +76,8 @@ impl StoragePlugin for RecordingPlugin {
         Ok(VolumeStats::default())
     }
 
-    fn supports_block(&self) -> bool {
-        true
-    }
-
-    fn supports_expansion(&self) -> bool {
-        true
+    fn capabilities(&self) -> crate::seam::StorageCapabilities {
+        crate::seam::StorageCapabilities { fs_group: true, read_only: true, block: true, expansion: true }
     }
 
     async fn expand(&self, request: &ExpandVolume) -> Result<()> {

@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use super::*;
 use crate::{
     Error,
-    seam::{FsUsage, RegistryAuth},
+    seam::{ImageUsage, RegistryAuth},
 };
 
 /// A fake registry that accepts only one user and records every pull attempt.
@@ -31,8 +31,8 @@ impl ImageService for PrivateRegistry {
         Ok(())
     }
 
-    async fn usage(&self) -> crate::Result<FsUsage> {
-        Ok(FsUsage::default())
+    async fn usage(&self) -> crate::Result<ImageUsage> {
+        Ok(ImageUsage::default())
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests of two nodes that probe each other across a switch that can drop packets.
 
 use futures::FutureExt;
-use kube_node::network::mesh::DEGRADED_CONDITION;
+use kube_node::internal::network::mesh::DEGRADED_CONDITION;
 use test_support::Deadline;
 use tokio_util::task::AbortOnDropHandle;
 

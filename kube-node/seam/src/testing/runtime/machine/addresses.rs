@@ -2,6 +2,8 @@ use std::net::IpAddr;
 
 use super::MachineHarness;
 use crate::NamespaceMode;
+use crate::testing::network::{MORE_THAN_SMALL_RANGE, small_range};
+use crate::testing::rule::Call;
 use crate::testing::runtime::harness::TestPod;
 
 pub(super) async fn are_valid_for_endpoints(machine: &MachineHarness) {
@@ -27,7 +29,7 @@ pub(super) async fn are_absent_with_host_network(machine: &MachineHarness) {
         config.hostname.clear();
         config.linux.namespaces.network = NamespaceMode::Node;
 
-        let id = harness.runtime.run_sandbox(&config).await.unwrap();
+        let id = harness.runtime.run_sandbox(&config).succeeds("`run_sandbox` succeeds").await;
         remove_and_return_ips(TestPod { harness, id, config }).await
     });
 
@@ -50,14 +52,31 @@ pub(super) async fn stay_reserved_after_reopening(machine: &MachineHarness) {
     check.await;
 }
 
+pub(super) async fn are_released(machine: &MachineHarness) {
+    let cidrs = Vec::from_iter(machine.pod_cidrs.iter().copied().map(small_range));
+    let check = machine.with_instance(async move |harness| {
+        harness.runtime.set_pod_cidrs(&cidrs).succeeds("`set_pod_cidrs` succeeds").await;
+
+        // The kubelet keeps a finished pod's stopped sandbox for as long as the pod exists.
+        for number in 0..MORE_THAN_SMALL_RANGE {
+            let config = harness.pod_config(&format!("finished-{number}"));
+            let id =
+                harness.runtime.run_sandbox(&config).succeeds("`stop_sandbox` releases the addresses").await;
+            harness.runtime.stop_sandbox(&id).succeeds("`stop_sandbox` succeeds, and is idempotent").await;
+        }
+        harness.remove_all().await;
+    });
+    check.await;
+}
+
 async fn ips_of_new_pod(machine: &MachineHarness) -> Vec<IpAddr> {
     machine.with_node(async |harness| remove_and_return_ips(harness.run_pod("address").await).await).await
 }
 
 async fn remove_and_return_ips(pod: TestPod<'_>) -> Vec<IpAddr> {
-    let status = pod.status().await.expect("a new sandbox is listed");
+    let ips = pod.ips().await;
     pod.remove().await;
-    status.ips
+    ips
 }
 
 fn is_valid_for_endpoint(ip: IpAddr) -> bool {

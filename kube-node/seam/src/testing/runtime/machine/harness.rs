@@ -8,7 +8,8 @@ use tokio::runtime::Builder;
 use tokio::time::timeout;
 
 use crate::SandboxId;
-use crate::testing::runtime::harness::{RuntimeHarness, TestPod, WAIT_TIMEOUT, Workload};
+use crate::testing::rule::{Call, WAIT_TIMEOUT};
+use crate::testing::runtime::harness::{RuntimeHarness, TestPod, Workload};
 
 /// Opens the runtime under test repeatedly, for [`machine_checks`](super::machine_checks).
 ///
@@ -45,7 +46,7 @@ impl MachineHarness {
     ) -> T {
         let cidrs = self.pod_cidrs.clone();
         self.with_instance(async move |harness| {
-            harness.runtime.set_pod_cidrs(&cidrs).await.unwrap();
+            harness.runtime.set_pod_cidrs(&cidrs).succeeds("`set_pod_cidrs` succeeds").await;
             work(harness).await
         })
         .await
@@ -60,7 +61,11 @@ impl MachineHarness {
         let run = move || {
             let executor = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
             let instance = async { work(&open().await).await };
-            let bounded = async { timeout(2 * WAIT_TIMEOUT, instance).await.expect("the runtime answers") };
+            let bounded = async {
+                timeout(2 * WAIT_TIMEOUT, instance)
+                    .await
+                    .expect("opening the runtime and calling it take no minutes")
+            };
 
             let outcome = catch_unwind(AssertUnwindSafe(|| executor.block_on(bounded)));
             executor.shutdown_timeout(WAIT_TIMEOUT);

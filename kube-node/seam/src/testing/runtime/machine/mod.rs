@@ -14,7 +14,7 @@ pub use harness::MachineHarness;
 ///
 /// | group | checks that | or else |
 /// |---|---|---|
-/// | `addresses` | pods get valid and unique IPs from the node's CIDRs | Services have no endpoints, or other nodes no route |
+/// | `addresses` | pods get valid and unique IPs from the node's CIDRs, and stopped ones release them | Services have no endpoints, or other nodes no route |
 /// | `reopening` | a new instance takes over the pods of an earlier one | a restart runs pods twice, and `clean` leaves them |
 /// | `processes` | containers get their environment and mounts, and keep their log and exit code | pods lack their ConfigMaps, Secrets and token |
 ///
@@ -25,6 +25,7 @@ pub fn machine_checks() -> Suite<MachineHarness> {
         addresses::come_from_pod_cidrs,
         addresses::are_absent_with_host_network,
         addresses::stay_reserved_after_reopening,
+        addresses::are_released,
         reopening::keeps_name,
         reopening::lists_pods_unchanged,
         reopening::stops_containers_gracefully,

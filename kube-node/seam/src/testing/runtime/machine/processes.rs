@@ -1,7 +1,8 @@
 use std::fs;
 
 use super::MachineHarness;
-use crate::testing::runtime::harness::{RuntimeHarness, WAIT_TIMEOUT, Workload};
+use crate::testing::rule::{Call, WAIT_TIMEOUT};
+use crate::testing::runtime::harness::{RuntimeHarness, Workload};
 use crate::{ContainerConfig, Mount};
 
 pub(super) async fn get_environment(machine: &MachineHarness) {
@@ -45,12 +46,16 @@ pub(super) async fn are_supervised_after_reopening(machine: &MachineHarness) {
 
     let check = machine.with_node(async move |harness| {
         let pod = harness.adopt_pod("logs", sandbox).await;
-        harness.runtime.stop_container(&container, WAIT_TIMEOUT, None).await.unwrap();
+        harness
+            .runtime
+            .stop_container(&container, WAIT_TIMEOUT / 2, None)
+            .succeeds("`stop_container` succeeds, and is idempotent")
+            .await;
 
         let status = pod.container(&container).await;
         assert_eq!(status.exit_code, 3, "a new instance learns the exit code");
 
-        let log = fs::read_to_string(status.log_path).unwrap();
+        let log = fs::read_to_string(status.log_path).unwrap_or_default();
         assert!(log.contains(" stdout F down\n"), "output is logged after the instance has ended: {log}");
         pod.remove().await;
     });
@@ -67,8 +72,12 @@ async fn run_to_end(
     let mut config = pod.config("c", workload).await;
     change(&mut config);
 
-    let id = harness.runtime.create_container(&pod.id, &config, &pod.config).await.unwrap();
-    harness.runtime.start_container(&id).await.unwrap();
+    let id = harness
+        .runtime
+        .create_container(&pod.id, &config, &pod.config)
+        .succeeds("`create_container` succeeds in a ready sandbox")
+        .await;
+    harness.runtime.start_container(&id).succeeds("`start_container` starts a created container").await;
     let path = pod.wait_for_exit(&id).await.log_path;
     let log = fs::read_to_string(&path).unwrap_or_default();
 

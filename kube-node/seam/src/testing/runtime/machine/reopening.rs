@@ -2,11 +2,12 @@ use std::time::Duration;
 
 use super::MachineHarness;
 use crate::ContainerState;
-use crate::testing::runtime::harness::{RuntimeHarness, WAIT_TIMEOUT};
+use crate::testing::rule::{Call, WAIT_TIMEOUT};
+use crate::testing::runtime::harness::RuntimeHarness;
 
 /// A data directory records the name, and refuses a runtime with another one.
 pub(super) async fn keeps_name(machine: &MachineHarness) {
-    let name = async |harness: &RuntimeHarness| harness.runtime.info().await.unwrap().name;
+    let name = async |harness: &RuntimeHarness| harness.runtime.info().succeeds("`info` succeeds").await.name;
 
     let earlier = machine.with_instance(name).await;
     assert_eq!(machine.with_instance(name).await, earlier, "every instance has the same name");
@@ -19,7 +20,7 @@ pub(super) async fn lists_pods_unchanged(machine: &MachineHarness) {
         let exited = pod.run("exited", &harness.exits).await;
 
         let containers = [pod.container(&running).await, pod.wait_for_exit(&exited).await];
-        (pod.status().await.unwrap(), containers)
+        (pod.status().await.expect("a new sandbox is listed"), containers)
     });
     let (sandbox, containers) = start.await;
 
@@ -44,7 +45,11 @@ pub(super) async fn stops_containers_gracefully(machine: &MachineHarness) {
 
     let check = machine.with_node(async move |harness| {
         let pod = harness.adopt_pod("stopped", sandbox).await;
-        harness.runtime.stop_container(&polite, WAIT_TIMEOUT, None).await.unwrap();
+        harness
+            .runtime
+            .stop_container(&polite, WAIT_TIMEOUT / 2, None)
+            .succeeds("`stop_container` succeeds, and is idempotent")
+            .await;
         let status = pod.container(&polite).await;
         assert_eq!(
             (status.state, status.exit_code),
@@ -67,12 +72,24 @@ pub(super) async fn removes_pods(machine: &MachineHarness) {
 
     let clean = machine.with_instance(async move |harness| {
         let pod = harness.adopt_pod("cleaned", sandbox).await;
-        harness.runtime.stop_container(&container, Duration::ZERO, None).await.unwrap();
+        harness
+            .runtime
+            .stop_container(&container, Duration::ZERO, None)
+            .succeeds("`stop_container` succeeds, and is idempotent")
+            .await;
         let status = pod.container(&container).await;
-        assert_eq!((status.state, status.exit_code), (ContainerState::Exited, 137), "it is killed");
+        assert_eq!(
+            (status.state, status.exit_code),
+            (ContainerState::Exited, 137),
+            "a new instance kills a container"
+        );
 
-        harness.runtime.remove_container(&container).await.unwrap();
-        harness.runtime.stop_sandbox(&pod.id).await.unwrap();
+        harness
+            .runtime
+            .remove_container(&container)
+            .succeeds("`remove_container` succeeds, and is idempotent")
+            .await;
+        harness.runtime.stop_sandbox(&pod.id).succeeds("`stop_sandbox` succeeds, and is idempotent").await;
         pod.remove().await;
     });
     clean.await;
