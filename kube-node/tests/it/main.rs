@@ -4,5 +4,6 @@ mod cni;
 mod cri;
 mod embedded;
 mod fake;
+mod flaws;
 mod kubectl;
 mod server;
