@@ -45,8 +45,8 @@
 //! crate and tokio.
 //!
 //! # Add-ons
-//! [`Builder::dns`], `Builder::ingress`, [`Builder::network_policies`] and [`Builder::metrics_api`] each
-//! start an add-on, with its RBAC roles and other API objects.
+//! [`Builder::dns`], `Builder::ingress` and [`Builder::metrics_api`] each start an add-on, with its RBAC roles and
+//! other API objects. A [`Node`] with real containers enforces NetworkPolicies, or refuses the pods that they select.
 //!
 //! # Features
 //! | Cargo feature | Enables |
@@ -94,10 +94,10 @@ pub mod plan;
 pub use kube_cluster_backup as backup;
 pub use kube_cluster_compose::{
     Builder, Cluster, ClusterDnsServer, ComponentAssembler, Error, Failure, NetworkPolicyEnforcer, Node,
-    Result, RunningNode, StartingCluster, TaskSupervisor, certificates, kubelets, volumes, wrap,
+    Result, RunningNode, StartingCluster, TaskSupervisor, wrap,
 };
 #[cfg(feature = "ingress")]
-pub use kube_cluster_compose::{IngressController, ingress};
+pub use kube_cluster_compose::IngressController;
 #[cfg(feature = "testing")]
 pub use kube_cluster_compose::{testing, testing::TestCluster};
 #[cfg(feature = "machine")]
@@ -105,6 +105,13 @@ pub use kube_cluster_machine as machine;
 // Dependencies whose types appear in the API.
 pub use kube_api::{async_trait, bytes, futures, http, ipnet, jiff, rustls, serde_json, tokio_util, tower};
 pub use {k8s_openapi, kube, kube_api, kube_ctrl, kube_netproxy, kube_node, kube_sched, kube_store};
+
+/// The types that configure an [`IngressController`].
+#[cfg(feature = "ingress")]
+pub mod ingress {
+    pub use kube_cluster_compose::cores::PerCoreRuntimes;
+    pub use kube_cluster_compose::ingress::{Config, Identity, IngressProxy};
+}
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

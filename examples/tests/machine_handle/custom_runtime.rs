@@ -30,8 +30,8 @@ impl RuntimeWrapper for RecordingRuntime {
         &self.inner
     }
 
-    fn is_simulated(&self) -> bool {
-        false
+    async fn capabilities(&self, handler: &str) -> kube_node::Result<kube_node::seam::RuntimeCapabilities> {
+        Ok(kube_node::seam::RuntimeCapabilities { simulated: false, ..self.inner().capabilities(handler).await? })
     }
 
     async fn info(&self) -> Result<RuntimeInfo> {

@@ -30,8 +30,8 @@ impl StoreWrapper for LimitedStore {
         &self.inner
     }
 
-    async fn raise_revision(&self, _: Revision) -> kube_store::Result<bool> {
-        Ok(false)
+    fn maintenance(&self) -> Option<&dyn kube_store::Maintenance> {
+        None
     }
 
     async fn compact(&self, revision: Revision) -> kube_store::Result<()> {

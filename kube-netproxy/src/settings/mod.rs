@@ -220,7 +220,7 @@ impl ValidationErrors {
     }
 
     fn parse_duration(&mut self, field: &str, value: &str) -> Duration {
-        let parsed = kube_api_values::duration::parse_setting(value);
+        let parsed = kube_api_values::duration::parse(value);
         let parsed =
             parsed.inspect_err(|_| self.invalid(field, value, "invalid duration")).unwrap_or_default();
         if parsed.is_negative() {

@@ -34,7 +34,7 @@ const MAX_MESSAGE_BYTES: usize = usize::MAX;
 const STATUS_PATH: &str = "/etcdserverpb.Maintenance/Status";
 
 /// A store backed by an etcd v3 cluster. Limits, retention and durability are the cluster's, so something has to
-/// compact it, for example [`EtcdStore::compact_every`]. Each watch has its own stream on a shared connection; only the
+/// compact it, as an API server does. Each watch has its own stream on a shared connection; only the
 /// connection buffers events, and etcd holds back what has not been read.
 ///
 /// The client uses one member at a time and fails over when it stops responding or has no leader. Reads are retried

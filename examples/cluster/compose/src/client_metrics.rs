@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use futures::future::{FutureExt, Join, Map, Ready, join, ready};
 use http::{Method, Request, Response};
-use kube_api::serve::ClientRequestRecorder;
+use kube_api::internal::ClientRequestRecorder;
 use tokio::time::Instant;
 use tower::Service;
 

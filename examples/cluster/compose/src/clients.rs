@@ -38,9 +38,15 @@ pub(crate) enum ClientFactory {
     Node(Client),
 }
 
+/// Marks a request that is subject to the API server's request limits.
+#[derive(Clone, Copy)]
+struct Limited;
+
 pub(crate) fn direct_transport(api: ApiServer) -> InProcessTransport {
     Arc::new(move |user, request| {
-        let response = api.as_user(user).oneshot(request);
+        let is_limited = request.extensions().get::<Limited>().is_some();
+        let service = if is_limited { api.as_user(user) } else { api.as_component(user) };
+        let response = service.oneshot(request);
         Box::pin(async move { response.await.unwrap_or_else(|never| match never {}) })
     })
 }
@@ -118,6 +124,16 @@ pub(crate) fn service_account(namespace: &str, name: &str) -> User {
     User::new(format!("system:serviceaccount:{namespace}:{name}"), groups)
 }
 
+/// Returns a client for one of the caller's users, whose requests are limited like those from the network.
+pub(crate) fn for_user(next: InProcessTransport, user: User, manager: &str) -> Client {
+    let transport: InProcessTransport = Arc::new(move |user, mut request| {
+        request.extensions_mut().insert(Limited);
+        next(user, request)
+    });
+    in_process(transport, user, manager)
+}
+
+/// Returns a client that bypasses the request limits, as the cluster's own components may.
 pub(crate) fn in_process(transport: InProcessTransport, user: User, manager: &str) -> Client {
     let user_agent = HeaderValue::from_str(&format!("{manager}/{}", env!("CARGO_PKG_VERSION"))).ok();
     let send = move |mut request: Request<Body>| {

@@ -63,14 +63,14 @@ impl Cluster {
         self.assembly.clock
     }
 
-    /// Returns a client with cluster-admin permissions.
+    /// Returns a client with cluster-admin permissions, which no request limit applies to.
     pub fn admin(&self) -> Client {
-        self.client_as(User::admin())
+        clients::in_process(self.transport.clone(), User::admin(), "kube-cluster")
     }
 
-    /// Returns a client that authenticates as `user` and is subject to RBAC.
+    /// Returns a client that authenticates as `user` and is subject to RBAC and to the request limits.
     pub fn client_as(&self, user: User) -> Client {
-        clients::in_process(self.transport.clone(), user, "kube-cluster")
+        clients::for_user(self.transport.clone(), user, "kube-cluster")
     }
 
     /// Returns a client that authenticates as a ServiceAccount. The ServiceAccount does not have to exist.
@@ -162,7 +162,7 @@ impl Cluster {
         node.config.seed ^= self.seed.unwrap_or_default();
         self.defaults.configure_node(&mut node);
         if self.serves("networking.k8s.io", "networkpolicies") {
-            self.defaults.configure_policies(&mut node);
+            self.defaults.configure_policies(&mut node).await;
         }
         if node.policies.needs_roles() || node.dns.is_some() {
             self.grant_addon_roles().await;

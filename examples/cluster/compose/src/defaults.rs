@@ -29,7 +29,6 @@ impl ClusterDefaults {
             config.cluster_dns.extend(self.dns_ip);
         }
         self.set_domain(&mut config.cluster_domain, &unchanged.cluster_domain);
-        config.reports_server_version |= config.version == unchanged.version;
 
         if let Some(dns) = &mut node.dns {
             self.configure_dns(dns);
@@ -37,10 +36,13 @@ impl ClusterDefaults {
     }
 
     /// Decides how a node treats NetworkPolicies, unless the caller has.
-    pub(crate) fn configure_policies(&self, node: &mut Node) {
+    pub(crate) async fn configure_policies(&self, node: &mut Node) {
+        // A runtime that does not answer counts as real.
+        let is_simulated = node.is_simulated || node.runtime.capabilities("").await.is_ok_and(|it| it.simulated);
+
         if matches!(node.policies, PolicyEnforcement::Unset) {
             let dataplane = node.proxy.as_ref().map(|(dataplane, _)| dataplane);
-            if !node.is_simulated {
+            if !is_simulated {
                 node.policies = PolicyEnforcement::by(dataplane).unwrap_or(PolicyEnforcement::FailClosed);
             } else if self.has_simulated_policies {
                 node.policies = PolicyEnforcement::by(dataplane).unwrap_or_default();
@@ -48,7 +50,7 @@ impl ClusterDefaults {
         }
 
         #[cfg(target_os = "linux")]
-        if !node.is_simulated && matches!(node.policies, PolicyEnforcement::Enforcer(_)) {
+        if !is_simulated && matches!(node.policies, PolicyEnforcement::Enforcer(_)) {
             let checked = crate::BridgeCheck(node.runtime.clone());
             node.runtime = std::sync::Arc::new(crate::wrap::WrapperAdapter(checked));
         }

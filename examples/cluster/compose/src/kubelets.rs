@@ -79,7 +79,7 @@ pub async fn serve_metrics(
         api.add_fallback("metrics.k8s.io", "v1", measurements(&metrics)).await;
     }
     api.add_fallback("metrics.k8s.io", "v1beta1", measurements(&metrics)).await;
-    let scraper = api.as_user(User::new(rbac::METRICS_ACCOUNT, ["system:authenticated"]));
+    let scraper = api.as_component(User::new(rbac::METRICS_ACCOUNT, ["system:authenticated"]));
     metrics.run(Client::new(scraper, "default"), shutdown)
 }
 

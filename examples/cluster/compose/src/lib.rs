@@ -19,7 +19,7 @@
 //! |---|---|
 //! | `error`, `objects`, `clients`, `client_metrics`, `rbac`, `certificates`, `wrap` | Errors, API access, and the components' identities and permissions |
 //! | `blocking_pool`, `cores`, `background_runtime`, `supervisor`, `assembly`, `built_in` | Threads and tasks; the [`TaskSupervisor`] stops all components when one fails |
-//! | `store`, `compaction`, `component_status`, `kubelets`, `volumes` | Services of the control plane: the store's limits and compaction, the path to kubelets, and local volumes |
+//! | `store`, `component_status`, `kubelets`, `volumes` | Services of the control plane: the store's limits, the path to kubelets, and local volumes |
 //! | `endpoint_address`, `policies`, `dns`, `node`, `ingress`, `defaults` | A node, its add-ons, and what they take from their cluster |
 //! | `cluster`, `serve`, `builder` | The running cluster, its TLS listener, and its startup |
 //! | `testing` | The test cluster |
@@ -33,7 +33,6 @@ pub mod certificates;
 mod client_metrics;
 mod clients;
 mod cluster;
-mod compaction;
 mod component_status;
 pub mod cores;
 mod defaults;

@@ -1,8 +1,7 @@
 //! Helpers for decorating a [`Store`] or a [`Runtime`] by overriding only some methods: implement
 //! [`StoreWrapper`] or [`RuntimeWrapper`], and put it in a [`WrapperAdapter`].
 //!
-//! Methods that are not overridden delegate directly to the inner value. This includes provided methods that
-//! the trait defines in terms of an overridden one, such as `exec_sync` in terms of `exec`.
+//! Methods that are not overridden delegate directly to the inner value.
 
 pub use async_trait::async_trait;
 #[cfg(doc)]

@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use kube_api::decode::{MediaType, decode};
+use kube_api_schema::decode::{MediaType, decode};
 use kube_api_values::yaml::{self, AliasBudget};
 use serde::de::IgnoredAny;
 use serde_json::Value;

@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube_ctrl::workload::Dependent;
-use kube_sched::simulation::{Changes, ControlPlane, Objects, Replica};
+use kube_sched::internal::SimulationExt;
+use kube_sched::simulation::{Objects};
+use kube_sched::internal::{Changes, ControlPlane, Replica};
 use kube_sched::{PodInfo, Simulation};
 use serde_json::Value;
 
@@ -100,7 +102,7 @@ impl Controllers {
             waiting: None,
         };
 
-        let mut simulation = Simulation::load_with(&objects, Box::new(controllers))?;
+        let mut simulation = Simulation::load_with(&objects, Box::new(controllers))?.with_live_sampling();
         for (cause, subject) in warnings {
             simulation.warn(cause, &subject);
         }
@@ -110,8 +112,8 @@ impl Controllers {
     /// Creates a PVC of a StatefulSet, unless it exists.
     fn create_claim(&mut self, cluster: &mut Simulation, claim: &Dependent) -> Result<(), String> {
         let key = format!("{}/{}", namespace(&claim.object), name(&claim.object));
-        if let Some(existing) = cluster.snapshot().storage().claim(&key) {
-            if existing.object.metadata.deletion_timestamp.is_some() {
+        if let Some(existing) = cluster.snapshot().storage().persistent_volume_claim(&key) {
+            if existing.metadata.deletion_timestamp.is_some() {
                 cluster.warn("PersistentVolumeClaims that are being deleted are not created again", &key);
             }
             return Ok(());

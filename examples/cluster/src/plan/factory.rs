@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube_api::User;
+use kube_sched::internal::SimulationExt;
 use kube_sched::simulation::Objects;
 use kube_sched::{PodInfo, Simulation};
 use serde_json::Value;

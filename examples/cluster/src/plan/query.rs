@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use kube_sched::internal::SimulationExt;
 use kube_sched::Simulation;
 use kube_sched::simulation::{Consolidation, Drain, Fit, WorkloadTemplate};
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kube_api::admission::QuotaLedger;
+use kube_api::internal::QuotaLedger;
+use kube_sched::internal::SimulationExt;
 use kube_sched::simulation::Objects;
 use kube_sched::{PodInfo, Simulation};
 use serde_json::Value;

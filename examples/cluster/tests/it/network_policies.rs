@@ -77,8 +77,8 @@ impl RuntimeWrapper for RealRuntime {
         &self.0
     }
 
-    fn is_simulated(&self) -> bool {
-        false
+    async fn capabilities(&self, handler: &str) -> kube_node::Result<kube_node::seam::RuntimeCapabilities> {
+        Ok(kube_node::seam::RuntimeCapabilities { simulated: false, ..self.inner().capabilities(handler).await? })
     }
 }
 

@@ -12,7 +12,7 @@ use std::path::Path;
 
 use kube_cluster::cli::Allocator as Inner;
 use kube_sched::framework::Profile;
-use kube_sched::testing::{BenchWorkload, Replay, SHAPES};
+use kube_sched::internal::{BenchWorkload, Replay, SHAPES};
 use tokio::time::Instant;
 
 use super::{Measurement, per_second};

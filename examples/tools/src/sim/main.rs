@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use kube_cluster::Failure;
-use kube_store::testing::simulation::Settings;
+use kube_store::internal::simulation::Settings;
 
 /// Runs deterministic simulations and reports the seeds that fail.
 #[derive(Parser)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kube_cluster::Failure;
 use kube_store::MemoryStore;
-use kube_store::testing::simulation::{Settings, SingleStoreEnvironment, exercise, run};
+use kube_store::internal::simulation::{Settings, SingleStoreEnvironment, exercise, run};
 
 /// Runs random writes, reads, watches and compactions against a store, and checks the results against the history.
 ///

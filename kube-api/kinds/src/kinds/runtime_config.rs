@@ -29,7 +29,7 @@ impl Kinds {
     /// this server does not have.
     pub fn configured<'s>(level: Level, settings: impl IntoIterator<Item = &'s str>) -> Result<Self> {
         let settings = settings.into_iter().map(str::trim).filter(|text| !text.is_empty());
-        let settings: Vec<_> = settings.map(parse_setting).collect::<Result<_>>()?;
+        let settings: Vec<_> = settings.map(parse).collect::<Result<_>>()?;
         let by_default = Self::at(level).iter().map(|kind| (Arc::clone(kind), true));
         let all: Vec<_> =
             by_default.chain(builtin_kinds::optional(level).map(|kind| (Arc::new(kind), false))).collect();
@@ -49,7 +49,7 @@ impl Kinds {
     }
 }
 
-fn parse_setting(text: &str) -> Result<(&str, bool)> {
+fn parse(text: &str) -> Result<(&str, bool)> {
     let (name, value) = text.split_once('=').unwrap_or((text, "true"));
     let wrong =
         |_| Error::bad_request(format!("runtime-config: invalid value {value:?} of {name}: true or false"));

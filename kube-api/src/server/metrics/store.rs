@@ -185,12 +185,8 @@ impl Store for InstrumentedStore {
         self.inner.lease(request).await
     }
 
-    async fn raise_revision(&self, revision: Revision) -> Result<bool> {
-        self.inner.raise_revision(revision).await
-    }
-
-    async fn defragment(&self) -> Result<()> {
-        self.inner.defragment().await
+    fn maintenance(&self) -> Option<&dyn kube_store::Maintenance> {
+        self.inner.maintenance()
     }
 
     async fn head(&self) -> Result<Revision> {

@@ -118,12 +118,8 @@ impl<T: StoreTranslation> Store for TranslatedStore<T> {
         self.inner.lease(request).await
     }
 
-    async fn raise_revision(&self, revision: Revision) -> Result<bool> {
-        self.inner.raise_revision(revision).await
-    }
-
-    async fn defragment(&self) -> Result<()> {
-        self.inner.defragment().await
+    fn maintenance(&self) -> Option<&dyn kube_store::Maintenance> {
+        self.inner.maintenance()
     }
 
     async fn head(&self) -> Result<Revision> {

@@ -124,7 +124,6 @@ fn cel_environment(
     params: Option<&Type>,
 ) -> Environment {
     let mut environment = Environment::new()
-        .with_strict_checks()
         .with("object", object_type.clone())
         .with("oldObject", object_type.clone())
         .with("request", Type::admission_request())

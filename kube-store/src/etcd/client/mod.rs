@@ -1,10 +1,9 @@
 //! Building blocks of the etcd client: member failover, verified progress notifications, coordinated
-//! compaction and read batching.
+//! and read batching.
 
 mod batch;
 mod channel;
 mod coalescer;
-mod compaction;
 mod config;
 mod connection;
 mod dialer;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use kube_api::ApiServer;
-use kube_api::auth::AuthorizationMode;
+use kube_api::internal::BuilderExt;
 use kube_api::kinds::Kinds;
 use kube_ctrl::ControllerManager;
 use kube_store::{MemoryStore, Store};
@@ -18,7 +18,7 @@ use crate::clients::{self, ADMIN_ACCOUNT, ClientFactory};
 use crate::component_status::ComponentStatuses;
 use crate::defaults::ClusterDefaults;
 use crate::kubelets::{KubeletConnector, RemoteKubeletConnector};
-use crate::{Cluster, ClusterDnsServer, ComponentAssembler, Error, Node, Result, compaction, node, volumes};
+use crate::{Cluster, ClusterDnsServer, ComponentAssembler, Error, Node, Result, node, volumes};
 
 /// A partially started cluster whose API server is running. Each method starts a component as configured on
 /// the [`Builder`], at most once, and waits until it is ready. Dropping the future does not cancel the start.
@@ -82,13 +82,8 @@ impl StartingCluster {
         let failure = supervisor.shutdown().run_until_cancelled_owned(cluster.api.failure());
         supervisor.spawn("kube-apiserver", async { failure.await.map_or(Ok(()), Err) });
 
-        let interval = builder.compaction_interval.unwrap_or(compaction::DEFAULT_INTERVAL);
-        if let Some(store) = builder.store.clone() {
+        if let Some(store) = builder.store.take() {
             crate::store::supervise(store, &cluster.assembly.supervisor);
-        }
-        // The default store compacts itself.
-        if let Some(store) = builder.store.take().filter(|_| !interval.is_zero()) {
-            cluster.assembly.supervisor.spawn_until_shutdown("compaction", compaction::run(store, interval));
         }
         Ok(Self::resume(cluster, builder))
     }
@@ -207,7 +202,7 @@ async fn api_builder(builder: &mut Builder, store: Arc<dyn Store>) -> Result<kub
             Ok(Arc::new(Kinds::new(Kinds::at(level).iter().chain(&custom_kinds).cloned())))
         });
     }
-    api = api.authorization([AuthorizationMode::Node, AuthorizationMode::Rbac]);
+    api = api.rbac_if_served();
     for change in take(&mut builder.api_server) {
         api = change(api).await.map_err(Error::for_component("kube-apiserver"))?;
     }
@@ -215,6 +210,7 @@ async fn api_builder(builder: &mut Builder, store: Arc<dyn Store>) -> Result<kub
     let config = api.config_mut();
     config.clock = builder.clock.unwrap_or(config.clock);
     config.seed = config.seed.or(builder.seed);
+    config.compaction_interval = builder.compaction_interval.unwrap_or(config.compaction_interval);
     for (host, webhook) in take(&mut builder.webhooks) {
         config.webhooks.insert(host, webhook);
     }

@@ -76,10 +76,11 @@ pub struct Node {
     pub(crate) storage: Vec<Arc<dyn StoragePlugin>>,
     pub(crate) proxy: Option<(Arc<dyn Dataplane>, kube_netproxy::Config)>,
     pub(crate) policies: PolicyEnforcement,
+    /// Whether the node is simulated, whatever its runtime says.
     pub(crate) is_simulated: bool,
     pub(crate) dns: Option<ClusterDnsServer>,
     #[cfg(feature = "embedded")]
-    routes: Option<kube_node::network::mesh::Mesh>,
+    routes: Option<kube_node::internal::network::mesh::Mesh>,
     listener: Option<(TcpListener, Arc<rustls::ServerConfig>)>,
     /// The mutex exists only to keep `Node` `Sync`.
     hooks: parking_lot::Mutex<NodeStartupHooks>,
@@ -91,7 +92,7 @@ struct NodeStartupHooks {
     kubelet: Vec<KubeletCustomizer>,
     kubelet_client: Vec<CustomizeFn<kube::Client>>,
     api_server_ready: Option<BoxFuture<'static, ()>>,
-    host_pages: kube_node::server::HostPages,
+    host_pages: kube_node::internal::HostPages,
     serve_config: ServeConfig,
 }
 
@@ -107,7 +108,7 @@ impl Node {
     /// Creates a node from a complete kubelet configuration.
     pub fn with_config(runtime: Arc<dyn Runtime>, config: Config) -> Self {
         Self {
-            is_simulated: runtime.is_simulated(),
+            is_simulated: false,
             runtime,
             config,
             storage: Vec::new(),
@@ -223,7 +224,7 @@ impl Node {
     ///
     /// Requires the `embedded` feature.
     #[cfg(feature = "embedded")]
-    pub fn routes(self, mesh: kube_node::network::mesh::Mesh) -> Self {
+    pub fn routes(self, mesh: kube_node::internal::network::mesh::Mesh) -> Self {
         Self { routes: Some(mesh), ..self }
     }
 
@@ -240,7 +241,7 @@ impl Node {
 
     /// Adds the surrounding program's content to the kubelet API.
     #[doc(hidden)]
-    pub fn host_pages(mut self, pages: kube_node::server::HostPages) -> Self {
+    pub fn host_pages(mut self, pages: kube_node::internal::HostPages) -> Self {
         self.hooks.get_mut().host_pages = pages;
         self
     }

@@ -72,7 +72,7 @@ impl TestCluster {
             request.extensions_mut().insert(UnderTest);
             next(user, request)
         });
-        clients::in_process(transport, user, "test")
+        clients::for_user(transport, user, "test")
     }
 
     /// Returns a client for the code under test that authenticates as a ServiceAccount. Use it to find rules

@@ -1,5 +1,6 @@
 //! The service account key and the root CA of a test cluster.
 
+use kube_api::internal::BuilderExt;
 use crate::{Builder, Failure};
 
 /// The content of `kube-root-ca.crt`. Its private key was discarded, so it signs nothing.
@@ -32,6 +33,7 @@ pub(super) fn with_defaults(builder: Builder, key: fn() -> Result<String, Failur
         }
         api.config_mut().service_account_key = Some(key()?);
         // A test applies a namespace and its pods at once, and may have disabled the controllers.
-        Ok(api.optional_default_service_account())
+        api.config_mut().optional_default_service_account = true;
+        Ok(api)
     })
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kube_api::quantity::Quantity;
+use kube_api_values::quantity::Quantity;
 use serde_json::{Value, json};
 
 use crate::{Error, Result};

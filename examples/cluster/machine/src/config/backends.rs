@@ -88,7 +88,7 @@ impl CustomBackends {
     /// Uses the container runtime that `open` returns for the data directory. It is called at every start and restart,
     /// and to remove the pods. Tasks that it spawns end when the machine stops or restarts.
     ///
-    /// Unless the runtime [is simulated](Runtime::is_simulated), pods get their files and volumes, as
+    /// Unless the runtime [is simulated](kube_node::seam::RuntimeCapabilities::simulated), pods get their files and volumes, as
     /// `ContainerConfig::mounts`, and the machine runs no demo. The runtime connects pods to the network itself, with
     /// addresses from [`Runtime::set_pod_cidrs`]. Only as root does the machine add routes to other nodes,
     /// masquerading, Services and NetworkPolicy. [`run_helper`](crate::run_helper) is optional; without it, cluster
@@ -108,7 +108,7 @@ impl CustomBackends {
     /// Wraps the container runtime in a decorator. To replace it, use [`runtime`](Self::runtime).
     ///
     /// A runtime that replaces the fake one this way gets files and volumes, but no routes, and the data directory does
-    /// not record it. A decorator that implements [`Runtime`] itself should forward [`Runtime::is_simulated`].
+    /// not record it. A decorator that implements [`Runtime`] itself should forward [`Runtime::capabilities`].
     pub fn wrap_runtime(
         mut self,
         wrap: impl Fn(Arc<dyn Runtime>) -> Arc<dyn Runtime> + Send + Sync + 'static,

@@ -1,7 +1,7 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use kube_node::identity::{BootstrapToken, KeyHash};
+use kube_node::internal::{BootstrapToken, KeyHash};
 
 use super::CertificateKey;
 

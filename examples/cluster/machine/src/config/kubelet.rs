@@ -139,7 +139,6 @@ impl ResolvedSettings {
             },
             system_log_dir: read.system_log_dir.clone().and(previous.system_log_dir),
             node_name: previous.node_name,
-            reports_server_version: previous.reports_server_version,
             node_ips: previous.node_ips,
             labels: previous.labels,
             cluster_domain: previous.cluster_domain,

@@ -1,7 +1,7 @@
 //! Validates node labels and taints, and applies them to the kubelet's configuration.
 
 use k8s_openapi::api::core::v1::Taint;
-use kube_api_schema::names::{label_key, label_value};
+use kube_api_values::names::{label_key, label_value};
 use kube_cluster_programs::binaries::kubelet;
 
 use super::ComponentOptions;

@@ -3,7 +3,7 @@
 /// Validates a node name and returns it in lowercase.
 pub fn parse(text: &str) -> Result<String, String> {
     let name = text.to_lowercase();
-    kube_api_schema::names::dns1123_subdomain(&name).into_iter().next().map_or(Ok(name), Err)
+    kube_api_values::names::dns1123_subdomain(&name).into_iter().next().map_or(Ok(name), Err)
 }
 
 /// Returns the name that earlier releases derived from an unquoted name in the config file, if YAML parses it

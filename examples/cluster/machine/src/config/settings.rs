@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use jiff::SignedDuration;
-use kube_node::network::mesh::Mode;
+use kube_node::internal::network::mesh::Mode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
-use kube_node::network::host::{HostNetwork, LoopbackFallbacks, Network};
-use kube_node::network::mesh::Mode;
+use kube_node::internal::network::host::{HostNetwork, LoopbackFallbacks, Network};
+use kube_node::internal::network::mesh::Mode;
 
 use super::local_node::LocalNode;
 use super::rootless;

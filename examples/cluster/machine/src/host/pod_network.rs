@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kube_cluster_programs::node_role::CniOptions;
-use kube_node::network::mesh::Mode;
+use kube_node::internal::network::mesh::Mode;
 use kube_node::seam::NetworkPlugin;
 use kube_shared_transport::host_network;
 

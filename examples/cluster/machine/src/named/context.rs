@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kube_api::pki::{KubeconfigContext, kubeconfig_yaml};
+use kube_api_pki::pki::{KubeconfigContext, kubeconfig_yaml};
 use kube_api_values::yaml;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::{Error, ErrorKind};

@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
-use kube_node::image::SharedLayers;
+use kube_node::internal::image::SharedLayers;
 use ring::digest::{SHA256, digest};
 use rustix::process::geteuid;
 use serde::Serialize;

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 use ipnet::{IpNet, Ipv4Net};
-use kube_api_schema::names::{dns1123_subdomain, label_key, label_value};
+use kube_api_values::names::{dns1123_subdomain, label_key, label_value};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::{Error, ErrorKind};
 

@@ -12,7 +12,7 @@ use kube_cluster_programs::host;
 use kube_cluster_programs::node_role::{open_cri, pod_network, reopen_embedded};
 use kube_cluster_programs::state_dir::StateDir;
 use kube_netproxy::{Dataplane, Nftables};
-use kube_node::network::mesh::Router;
+use kube_node::internal::network::mesh::Router;
 use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter, SandboxStatus};
 use kube_node::{LocalVolumes, VolumeFolders};
 use kube_shared_transport::host_network;

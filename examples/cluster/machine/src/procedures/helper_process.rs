@@ -5,7 +5,7 @@ use std::process::{Command, ExitCode};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::{host, roles};
-use kube_node::shim::node;
+use kube_node::internal::shim::node;
 use kube_node_host::safe_dir::SafeDir;
 use kube_shared_transport::host_network;
 

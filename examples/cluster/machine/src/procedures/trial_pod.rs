@@ -35,7 +35,7 @@ async fn open_runtime(dir: &Path) -> Result<EmbeddedRuntime, Failure> {
 
     let runtime = EmbeddedRuntime::open(config).await?;
     runtime.set_pod_cidrs(&cidrs).await?;
-    demo_image::build(runtime.image_store()).await?;
+    demo_image::build(kube_node::internal::image_store(&runtime)).await?;
     Ok(runtime)
 }
 

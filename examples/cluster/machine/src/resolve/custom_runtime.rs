@@ -29,7 +29,7 @@ pub(crate) async fn open(config: &MachineConfig) -> Result<Option<OpenedRuntime>
         None => return Ok(None),
     };
 
-    let is_simulated = runtime.is_simulated();
+    let is_simulated = runtime.capabilities("").await?.simulated;
     Ok(Some(OpenedRuntime { runtime, name, is_simulated }))
 }
 

@@ -6,7 +6,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::ErrorKind;
 use kube_cluster_programs::json_file;
 use kube_cluster_programs::logging::LogFlags;
-use kube_node::identity::ClusterInfo;
+use kube_node::internal::ClusterInfo;
 use serde::{Deserialize, Serialize};
 
 use super::fence::RecoveryEpoch;

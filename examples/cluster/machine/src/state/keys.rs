@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use kube_api::pki::RotationStep;
+use kube_api_pki::pki::RotationStep;
 use kube_cluster_compose::Failure;
-use kube_node::identity::KeyHash;
+use kube_node::internal::KeyHash;
 use ring::digest::{SHA256, digest as hash};
 
 pub(crate) const TRUSTED_CAS: &str = "cluster.local/trusted-cas";

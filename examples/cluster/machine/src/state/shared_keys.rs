@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kube_api::pki::Rotation;
+use kube_api_pki::pki::Rotation;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::kubeconfig;
 use kube_cluster_programs::state_dir::make_private;

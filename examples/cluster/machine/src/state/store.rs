@@ -8,7 +8,8 @@ use kube_cluster_programs::corruption;
 use kube_cluster_programs::data_dir::generated_names;
 use kube_cluster_programs::etcd_member::MemberRemovedError;
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
-use kube_store::engine::{Format, LogEngine};
+use kube_store::engine::{LogEngine};
+use kube_store::internal::{Format};
 use kube_store::{RangeRequest, Store};
 use serde_json::Value;
 
@@ -31,7 +32,7 @@ pub(crate) fn refuse_removed(dir: &Path) -> Result<(), Failure> {
 /// Reads the object at `GROUP/PLURAL/[NAMESPACE/]NAME` directly from a store that no API server has opened.
 /// Returns null if it is missing or encrypted.
 pub(crate) async fn peek(store: &dyn Store, path: &str) -> Result<Value, Failure> {
-    let found = kube_api::peek(store, format!("/registry/{path}")).await?;
+    let found = kube_api_storage::stock::peek(store, format!("/registry/{path}")).await?;
     Ok(found.and_then(|found| serde_json::from_slice(&found).ok()).unwrap_or_default())
 }
 

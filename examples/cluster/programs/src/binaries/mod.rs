@@ -36,7 +36,7 @@ const PROGRAMS: [(&str, Program); 6] = [
 
 /// Calls [`kube_node::shim::maybe_run`], with shims that release the allocator's free memory.
 pub fn maybe_run_shim() {
-    kube_node::shim::maybe_run_with(crate::system::allocator::collect_free_memory);
+    kube_node::internal::shim::maybe_run_with(crate::system::allocator::collect_free_memory);
 }
 
 /// Returns the names under which the executable is installed.

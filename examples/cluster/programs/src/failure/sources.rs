@@ -57,6 +57,7 @@ fn store_kind(error: &kube_store::Error) -> Option<ErrorKind> {
         Store::Unavailable { .. } | Store::NotLeader { .. } => Some(ErrorKind::Unreachable),
         Store::NoSpace { .. } => Some(ErrorKind::StorageFull),
         Store::Corrupt { .. } => Some(ErrorKind::DataLoss),
+        Store::ForeignData { .. } => Some(ErrorKind::WrongStore),
         Store::Storage(source) => io_kind(source),
         _ => None,
     }

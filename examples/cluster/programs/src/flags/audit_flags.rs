@@ -5,10 +5,8 @@ use std::sync::Arc;
 
 use clap::Args;
 use jiff::SignedDuration;
-use kube_api::audit::{
-    AuditDeliveryConfig, AuditSink, DeliveryMode, LogConfig, LogFormat, Policy, Throttle, Truncation,
-    VersionedLogDefaults, WebhookConfig, log, webhook,
-};
+use kube_api::audit::{AuditDeliveryConfig, AuditSink, DeliveryMode, LogConfig, LogFormat, Policy, Throttle, Truncation, WebhookConfig, log, webhook};
+use kube_api::internal::{VersionedLogDefaults};
 use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 
@@ -49,7 +47,7 @@ pub struct AuditFlags {
         long,
         alias = "audit-webhook-batch-initial-backoff",
         default_value = "10s",
-        value_parser = duration::parse_setting, value_name = "DURATION"
+        value_parser = duration::parse, value_name = "DURATION"
     )]
     audit_webhook_initial_backoff: SignedDuration,
     #[command(flatten)]
@@ -73,7 +71,7 @@ macro_rules! delivery {
             #[arg(id = concat!("audit-", $kind, "-batch-max-size"), long = concat!("audit-", $kind, "-batch-max-size"), value_name = "NUMBER")]
             batch: Option<usize>,
             /// How long a batch waits for more events.
-            #[arg(id = concat!("audit-", $kind, "-batch-max-wait"), long = concat!("audit-", $kind, "-batch-max-wait"), value_parser = duration::parse_setting, value_name = "DURATION")]
+            #[arg(id = concat!("audit-", $kind, "-batch-max-wait"), long = concat!("audit-", $kind, "-batch-max-wait"), value_parser = duration::parse, value_name = "DURATION")]
             wait: Option<SignedDuration>,
             /// Whether batches are throttled.
             #[arg(id = concat!("audit-", $kind, "-batch-throttle-enable"), long = concat!("audit-", $kind, "-batch-throttle-enable"), value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]

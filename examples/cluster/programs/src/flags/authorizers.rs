@@ -32,10 +32,10 @@ pub struct AuthorizationFlags {
     #[arg(long, default_value = "v1beta1", value_name = "VERSION")]
     authorization_webhook_version: ReviewVersion,
     /// How long the webhook's authorized responses are cached.
-    #[arg(long, default_value = "5m", value_parser = duration::parse_setting, value_name = "DURATION")]
+    #[arg(long, default_value = "5m", value_parser = duration::parse, value_name = "DURATION")]
     authorization_webhook_cache_authorized_ttl: SignedDuration,
     /// How long the webhook's unauthorized responses are cached.
-    #[arg(long, default_value = "30s", value_parser = duration::parse_setting, value_name = "DURATION")]
+    #[arg(long, default_value = "30s", value_parser = duration::parse, value_name = "DURATION")]
     authorization_webhook_cache_unauthorized_ttl: SignedDuration,
 }
 

@@ -1,5 +1,6 @@
 //! The kube-apiserver flags for encryption at rest.
 
+use kube_api::internal::BuilderExt;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -18,7 +19,7 @@ pub struct EncryptionFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     encryption_provider_config_automatic_reload: Option<bool>,
     /// Reload the EncryptionConfiguration at this interval instead of every minute.
-    #[arg(long, hide = true, value_parser = duration::parse_setting, value_name = "DURATION")]
+    #[arg(long, hide = true, value_parser = duration::parse, value_name = "DURATION")]
     encryption_provider_config_reload_interval: Option<jiff::SignedDuration>,
     /// Start even if some objects cannot be decrypted, so that they can be deleted after their key is lost.
     #[arg(long)]
@@ -44,8 +45,8 @@ impl EncryptionFlags {
     ///
     /// # Errors
     /// Fails if the `EncryptionConfiguration` is invalid.
-    pub async fn apply(&self, builder: Builder) -> Result<Builder, Failure> {
-        let builder = if self.allow_undecryptable_objects { builder } else { builder.require_decryptable() };
+    pub async fn apply(&self, mut builder: Builder) -> Result<Builder, Failure> {
+        builder.config_mut().require_decryptable = !self.allow_undecryptable_objects;
         let Some(path) = &self.encryption_provider_config else { return Ok(builder) };
         let encryption = Encryption::open(path).await?;
         Ok(builder.encryption(match self.encryption_provider_config_reload_interval {

@@ -26,7 +26,7 @@ pub struct EtcdFlags {
     #[arg(long, default_value = DEFAULT_PREFIX, value_name = "PREFIX")]
     etcd_prefix: String,
     /// The interval between etcd compactions; 0s disables compaction by this server.
-    #[arg(long, default_value = "5m", value_parser = DefaultedParser(duration::parse_setting), value_name = "DURATION")]
+    #[arg(long, default_value = "5m", value_parser = DefaultedParser(duration::parse), value_name = "DURATION")]
     etcd_compaction_interval: Defaulted<SignedDuration>,
 }
 

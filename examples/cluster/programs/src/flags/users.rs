@@ -33,7 +33,7 @@ pub struct UserFlags {
     #[arg(long, value_name = "URL")]
     service_account_jwks_uri: Option<String>,
     /// The maximum lifetime of a service account token, at least 1h.
-    #[arg(long, value_parser = duration::parse_setting, value_name = "DURATION")]
+    #[arg(long, value_parser = duration::parse, value_name = "DURATION")]
     service_account_max_token_expiration: Option<SignedDuration>,
     /// Whether the expiration of automatically mounted service account tokens is extended to a year.
     #[arg(long, default_value_t = true, num_args = 0..=1, require_equals = true, default_missing_value = "true", action = clap::ArgAction::Set, value_name = "BOOL")]
@@ -60,7 +60,7 @@ pub struct UserFlags {
     #[arg(long, default_value = "v1beta1", value_name = "VERSION")]
     authentication_token_webhook_version: ReviewVersion,
     /// How long the webhook's responses are cached.
-    #[arg(long, default_value = "2m", value_parser = duration::parse_setting, value_name = "DURATION")]
+    #[arg(long, default_value = "2m", value_parser = duration::parse, value_name = "DURATION")]
     authentication_token_webhook_cache_ttl: SignedDuration,
     #[command(flatten)]
     oidc: OidcFlags,

@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
-use kube_node::image::{ImageFile, Source};
+use kube_node::internal::image::{ImageFile, Source};
 use kube_node::seam::ImageService;
 use ring::digest::{Context, SHA256, digest};
 use serde_json::json;

@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use kube_cluster_compose::Failure;
-use kube_node::image::{ImageConfig, ImageFile, ImageStore, Source, program_files};
+use kube_node::internal::image::{ImageConfig, ImageFile, ImageStore, Source, program_files};
 use parking_lot::Mutex;
 
 /// The name of the demo image.

@@ -49,7 +49,7 @@ pub async fn open_embedded(dir: &Path, network: Arc<dyn NetworkPlugin>) -> Resul
     config.netns_dir = cni::netns_dir(dir)?;
 
     let runtime = EmbeddedRuntime::open(config).await?;
-    demo_image::build(runtime.image_store()).await?;
+    demo_image::build(kube_node::internal::image_store(&runtime)).await?;
     Ok(runtime)
 }
 
@@ -108,11 +108,11 @@ pub async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
 }
 
 /// Returns what a process adds to the API of its kubelet.
-pub(crate) fn kubelet_pages() -> kube_node::server::HostPages {
+pub(crate) fn kubelet_pages() -> kube_node::internal::HostPages {
     let zpages = crate::network::health::zpages::of_component("kubelet");
-    kube_node::server::HostPages {
+    kube_node::internal::HostPages {
         health: None,
-        metrics: Some(kube_api::serve::write_process_metrics),
+        metrics: Some(kube_api::internal::write_process_metrics),
         zpages,
     }
 }

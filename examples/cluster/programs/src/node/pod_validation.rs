@@ -4,13 +4,13 @@ use k8s_openapi::api::core::v1::Pod;
 use kube_api::Level;
 use kube_api::kinds::Kinds;
 
-/// A [`kube_node::PodValidator`] that rejects a pod only if API validation, without admission, fails at both
+/// A [`kube_node::Config::static_pod_validator`] that rejects a pod only if API validation, without admission, fails at both
 /// the oldest and the newest supported version. The cluster's version is unknown when static pods start.
 ///
 /// # Errors
 /// Returns the field errors as the API server would report them.
 pub fn validate(pod: &Pod) -> Result<(), String> {
-    validate_at(Level::default(), pod).or_else(|_| validate_at(Level::LATEST, pod))
+    validate_at(Level::V1_35, pod).or_else(|_| validate_at(Level::LATEST, pod))
 }
 
 fn validate_at(level: Level, pod: &Pod) -> Result<(), String> {

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
-use kube_store::engine::Format;
+use kube_store::internal::Format;
 
 use crate::failure::ErrorKind;
 

@@ -20,8 +20,6 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout of each read while waiting for etcd to have quorum.
 const QUORUM_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-const DEFAULT_COMPACTION_INTERVAL: SignedDuration = SignedDuration::from_mins(5);
-
 /// The default key prefix.
 pub(crate) const DEFAULT_PREFIX: &str = "/registry";
 
@@ -48,6 +46,17 @@ pub struct EtcdOptions {
     /// The interval between compactions. Zero disables compaction by this server. Default: 5 minutes.
     #[serde(rename = "etcdCompactionInterval", skip_serializing_if = "Option::is_none")]
     pub compaction_interval: Option<SignedDuration>,
+}
+
+impl EtcdOptions {
+    /// Returns the [interval](kube_api::Config::compaction_interval) for an API server over this etcd.
+    pub fn compaction_interval(&self) -> Duration {
+        match self.compaction_interval {
+            // A negative interval disables compaction too.
+            Some(interval) => interval.try_into().unwrap_or_default(),
+            None => kube_api::Config::default().compaction_interval,
+        }
+    }
 }
 
 impl Default for EtcdOptions {
@@ -98,7 +107,7 @@ impl EtcdConnector {
         self.config(urls).map(drop)
     }
 
-    /// Connects to etcd at `urls`, retrying while it starts up, and begins periodic compaction. Must be
+    /// Connects to etcd at `urls`, retrying while it starts up. Must be
     /// called within a tokio runtime.
     ///
     /// # Errors
@@ -132,11 +141,6 @@ impl EtcdConnector {
                 opened => break opened?,
             }
         };
-        let interval = self.options.compaction_interval.unwrap_or(DEFAULT_COMPACTION_INTERVAL);
-        if interval.is_positive() {
-            let compacted = store.clone();
-            tokio::spawn(async move { compacted.compact_every(interval.unsigned_abs()).await });
-        }
         let store: Arc<dyn Store> = Arc::new(store);
         let prefix = format!("/{}", self.options.prefix.trim_matches('/'));
         Ok(match prefix.as_str() {

@@ -4,7 +4,9 @@ use std::fmt::Display;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kube_api::egress::{Dialer, EgressSelector, EgressType};
+use kube_api::egress::{EgressSelector};
+use kube_shared_transport::{Dialer};
+use kube_api::internal::{EgressType};
 use kube_cluster_compose::Failure;
 
 static IS_FROM_FILE: AtomicBool = AtomicBool::new(false);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use kube_ctrl_informer::next_poll;
-use kube_node::network::host::{HostNetwork, LoopbackFallbacks};
+use kube_node::internal::network::host::{HostNetwork, LoopbackFallbacks};
 use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::watch;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kube_api::User;
 use kube_ctrl::workload::Dependent;
+use kube_sched::internal::SimulationExt;
 use kube_sched::{Phase, PodInfo, Simulation};
 use serde_json::Value;
 

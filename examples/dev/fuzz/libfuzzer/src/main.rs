@@ -29,7 +29,7 @@ fn initialize() {
 fn targets() -> impl Iterator<Item = Target> {
     let targets = fuzz::targets::ALL.into_iter();
     #[cfg(feature = "store")]
-    let targets = targets.chain(kube_store::testing::decoders::Decoder::ALL.map(|decoder| Target {
+    let targets = targets.chain(kube_store::internal::decoders::Decoder::ALL.map(|decoder| Target {
         name: decoder.name,
         check: decoder.feed,
         seeds: decoder.valid,

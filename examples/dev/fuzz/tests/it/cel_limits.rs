@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 fn evaluate_with(text: &str, schema: &Json, data: &Json) -> Result<Json, String> {
     let ty = Type::of_schema(schema, false).unwrap();
     let environment =
-        Environment::new().with("self", ty.clone()).with("authorizer", Type::authorizer()).with_patches();
+        Environment::new().lenient().with("self", ty.clone()).with("authorizer", Type::authorizer()).with_patches();
     let program = environment.compile(text).map_err(|error| error.message().to_owned())?;
 
     let mut scope = Scope::new(&environment, vec![Value::typed(data, &ty), Value::authorizer()]);
@@ -45,7 +45,7 @@ fn cel_values_do_not_nest_without_limit() {
     assert!(evaluate(&format!("[1]{}", wrap.repeat(4))).is_ok());
     assert!(fails_with(evaluate(&format!("[1]{}", wrap.repeat(100))), "recursion limit"));
 
-    let mut environment = Environment::new();
+    let mut environment = Environment::new().lenient();
     environment.define("v", "[1]").unwrap();
     assert!((0..300).all(|_| environment.define("v", "variables.v.map(a, a)").is_ok()));
     assert!((0..300).any(|_| environment.define("v", "optional.of(variables.v)").is_err()));

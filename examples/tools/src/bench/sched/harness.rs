@@ -10,7 +10,7 @@ use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::core::Request;
 use kube::{Api, Client, ResourceExt};
 use kube_api::{ApiServer, User};
-use kube_sched::testing::{BenchWorkload, HIGH_PRIORITY};
+use kube_sched::internal::{BenchWorkload, HIGH_PRIORITY};
 use kube_store::MemoryStore;
 use serde_json::{from_value, json};
 use tokio::task::JoinSet;

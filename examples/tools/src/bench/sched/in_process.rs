@@ -1,6 +1,6 @@
 //! Benchmarks our scheduler in the same process as our API server.
 
-use kube_sched::testing::BenchWorkload;
+use kube_sched::internal::BenchWorkload;
 use kube_sched::{Config, Scheduler};
 use tokio_util::sync::CancellationToken;
 

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use kube_cluster_programs::served;
-use kube_sched::testing::BenchWorkload;
+use kube_sched::internal::BenchWorkload;
 use tokio_util::sync::CancellationToken;
 
 use super::harness::SchedulerHarness;

@@ -8,7 +8,8 @@ use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube_cluster::Failure;
 use kube_sched::framework::{Cycle, Profile, Registry};
-use kube_sched::snapshot::{DisruptionBudget, SelectingKind};
+use kube_sched::snapshot::{DisruptionBudget};
+use kube_sched::internal::{SelectingKind};
 use kube_sched::{NodeInfo, PodInfo, Settings, Snapshot, schedule};
 use serde_json::{Value, from_value, json};
 

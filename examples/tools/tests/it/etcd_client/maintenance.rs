@@ -95,6 +95,6 @@ async fn snapshot_streams_database_in_etcd_format() {
     }
     let file = server.dir.path().join("snapshot.db");
     std::fs::write(&file, bytes).unwrap();
-    let entries = kube_store::testing::snapshot_entries(&file).unwrap();
+    let entries = kube_store::internal::snapshot_entries(&file).unwrap();
     assert_eq!(entries[&b"key"[..]].len(), 100);
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use kube_store::Revision;
-use kube_store::testing::simulation::{History, InvariantViolation, RecordedWatch};
+use kube_store::internal::simulation::{History, InvariantViolation, RecordedWatch};
 
 /// The start and end time of an operation, in arbitrary units.
 #[derive(Debug, Clone, Copy)]
@@ -162,7 +162,7 @@ fn common_history(members: &[History]) -> Result<&History, ConsistencyViolation>
 
 #[cfg(test)]
 mod tests {
-    use kube_store::testing::simulation::RecordedWatchResponse;
+    use kube_store::internal::simulation::RecordedWatchResponse;
     use kube_store::{Event, EventKind, KeyRange, KeyValue, WatchRequest};
 
     use super::*;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kube_store::testing::simulation::{FaultyStore, StoreFault};
+use kube_store::internal::simulation::{FaultyStore, StoreFault};
 use kube_store::{EtcdServer, EtcdStore, Member};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;

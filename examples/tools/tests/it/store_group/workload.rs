@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use kube_store::testing::simulation::{History, RecordedWatch, RecordedWatchResponse};
+use kube_store::internal::simulation::{History, RecordedWatch, RecordedWatchResponse};
 use kube_store::{EtcdStore, KeyRange, RangeRequest, Revision, Store, StoreExt, WatchRequest};
 use parking_lot::Mutex;
 use tokio::sync::watch;

@@ -28,7 +28,7 @@ impl WatchCache {
         // Without a change at or after `through`, only a progress notification marks the end.
         let last_change = self.0.state.lock().history.last_revision();
         let progress = last_change.is_none_or(|last| last < through).then(|| stream.progress());
-        if progress.as_ref().is_some_and(|progress| !progress.is_exact()) {
+        if progress.as_ref().is_some_and(|progress| !progress.is_exact) {
             return Err(expired("the store's progress notifications are not exact"));
         }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Client;
-use kube_api::pki::is_signed_by;
+use kube_api_pki::pki::is_signed_by;
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::json_file;
 use kube_node::identity::ClientIdentity;

@@ -14,9 +14,8 @@ use kube::{Client, Config};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::{client, json_file, kubeconfig, node_identity, reach};
-use kube_node::identity::{
-    BootstrapToken, ClientIdentity, ClusterInfo, DiscoveryError, IdentityConfig, KeyHash,
-};
+use kube_node::identity::{ClientIdentity, IdentityConfig};
+use kube_node::internal::{BootstrapToken, ClusterInfo, DiscoveryError, KeyHash};
 use serde_json::{Value, json};
 
 use super::failover::ApiServerFailover;

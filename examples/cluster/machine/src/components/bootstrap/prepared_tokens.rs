@@ -12,7 +12,7 @@ use kube::api::{Patch, PatchParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::{ComponentAssembler, Failure, objects};
 use kube_cluster_programs::json_file;
-use kube_node::identity::{BootstrapToken, KeyHash};
+use kube_node::internal::{BootstrapToken, KeyHash};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

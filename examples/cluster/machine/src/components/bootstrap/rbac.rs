@@ -5,7 +5,7 @@ use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding, Role, RoleBind
 use kube::Client;
 use kube_cluster_compose::Failure;
 use kube_cluster_compose::objects::{self, apply};
-use kube_node::identity::ClusterInfo;
+use kube_node::internal::ClusterInfo;
 use serde_json::{Value, json};
 
 use crate::components::control_plane::{ControlPlaneHandle, api_server_names};

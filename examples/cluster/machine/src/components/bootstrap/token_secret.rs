@@ -1,7 +1,7 @@
 //! Builds the Secret of a bootstrap token. Does no I/O.
 
 use jiff::Timestamp;
-use kube_node::identity::BootstrapToken;
+use kube_node::internal::BootstrapToken;
 use serde_json::{Value, json};
 
 use super::rbac::BOOTSTRAPPERS;

@@ -11,7 +11,7 @@ use kube_cluster_compose::{ComponentAssembler, Failure, objects};
 use kube_cluster_programs::reach;
 use kube_ctrl::ControllerManager;
 use kube_ctrl_informer::leader::{self, ElectionConfig};
-use kube_node::identity::ClusterInfo;
+use kube_node::internal::ClusterInfo;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 

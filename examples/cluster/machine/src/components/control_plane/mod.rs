@@ -27,6 +27,7 @@ use rustix::process::{getpriority_process, setpriority_process};
 
 use super::store::{OpenedStore, quota, server};
 use super::{bootstrap, certificates, storage};
+use crate::config::store_spec::StoreSpec;
 use crate::resolve::specs::{ControlPlaneSpec, ControllersSpec, StorageSpec};
 use crate::state::pki;
 use controllers::InProcessControllers;
@@ -70,12 +71,6 @@ pub(crate) async fn start(
     let builder = controllers.configure(builder).await.with_kind(ErrorKind::InvalidConfig)?;
     let builder = if spec.arguments.has_metrics_api { builder.metrics_api() } else { builder };
 
-    // The built-in stores and an external etcd have their own compaction settings.
-    let builder = if spec.store.custom.is_some() {
-        builder
-    } else {
-        builder.compaction_interval(std::time::Duration::ZERO)
-    };
     let builder = spec.customize.apply(builder).supervisor(with_controller_threads(supervisor)?);
 
     let mut startup = builder.start_api_server().await?;
@@ -118,6 +113,17 @@ fn with_controller_threads(supervisor: &TaskSupervisor) -> std::io::Result<TaskS
     Ok(supervisor.with_background_runtime(runtime))
 }
 
+fn compaction_interval(store: &StoreSpec) -> std::time::Duration {
+    if store.custom.is_some() {
+        kube_api::Config::default().compaction_interval
+    } else if store.is_external {
+        store.etcd.compaction_interval()
+    } else {
+        // The built-in stores compact themselves.
+        std::time::Duration::ZERO
+    }
+}
+
 fn with_api_server(
     builder: Builder,
     spec: &ControlPlaneSpec,
@@ -132,7 +138,7 @@ fn with_api_server(
     let config = kube_api::Config {
         service_cidr: spec.node.ranges.services,
         secondary_service_cidr: spec.node.ranges.second_services,
-        pack_objects: true,
+        compaction_interval: compaction_interval(&spec.store),
         advertise_address: spec.endpoint.address.ip(),
         advertise_port: spec.endpoint.address.port(),
         service_account_key: Some(pki.service_account_key().into()),

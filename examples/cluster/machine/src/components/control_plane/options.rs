@@ -1,5 +1,6 @@
 //! Builds and checks the arguments of the API server and the controller manager.
 
+use kube_api::internal::BuilderExt;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::binaries::{kube_apiserver, kube_controller_manager};
 use kube_cluster_programs::role_arguments as role;
@@ -65,9 +66,11 @@ impl ControlPlaneArguments {
 
         let latest = builder().await?;
         if !self.roles.kube_apiserver_arg.is_empty() && latest.build().await.is_err() {
-            // Retries at the default Kubernetes version: the cluster's version is in a store that is not
+            // Retries at the oldest Kubernetes version: the cluster's version is in a store that is not
             // running yet, and the options may be meant for that version.
-            builder().await?.initial_level(kube_api::Level::default()).build().await?;
+            let mut oldest = builder().await?;
+ oldest.config_mut().initial_level = kube_api::Level::V1_35;
+ oldest.build().await?;
         }
 
         self.controller_options()?.settings.config()?.validate()?;

@@ -10,7 +10,7 @@ use futures::future::{join_all, select_ok};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::etcd_member;
 use kube_cluster_programs::etcdctl::EndpointClient;
-use kube_node::network::host::HostNetwork;
+use kube_node::internal::network::host::HostNetwork;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;

@@ -9,7 +9,7 @@ use kube_cluster_programs::failure::ErrorKind;
 use kube_cluster_programs::host::{self, POLL};
 use kube_cluster_programs::progress::Progress;
 use kube_ctrl_informer::next_poll;
-use kube_node::network::host::{HostNetwork, LoopbackFallbacks};
+use kube_node::internal::network::host::{HostNetwork, LoopbackFallbacks};
 use kube_shared_transport::host_network;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};

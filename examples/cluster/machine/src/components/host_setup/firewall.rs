@@ -7,7 +7,7 @@ use kube_cluster_compose::{ComponentAssembler, TaskSupervisor};
 use kube_cluster_programs::progress::Progress;
 use kube_ctrl_informer::next_poll;
 use kube_ctrl_informer::outage::{self, Outage};
-use kube_node::network::firewall::{Firewall, FirewallConfig, FirewallState, PortRange};
+use kube_node::internal::network::firewall::{Firewall, FirewallConfig, FirewallState, PortRange};
 use kube_node::seam::{self, Protocol};
 
 use crate::components::dns;

@@ -102,7 +102,7 @@ pub(super) fn with_graceful_shutdown(agent: Kubelet, node: &LocalNode) -> Kubele
 
 /// Reverts the changes to the host that all of its clusters share.
 pub(crate) async fn clean(data_dir: &Path) -> Result<(), Failure> {
-    kube_node::network::host::LoopbackFallbacks::default().apply()?;
+    kube_node::internal::network::host::LoopbackFallbacks::default().apply()?;
     Logind::default().remove_settings()?;
     firewall::clean().await?;
     pod_network::clean(data_dir).await

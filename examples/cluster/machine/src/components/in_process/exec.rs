@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 use futures::FutureExt;
 use kube_cluster_programs::{binaries, etcd_member, etcdctl, process_state};
-use kube_node::seam::{ExecRequest, ExecSession, OutputStream};
+use kube_node::seam::{ExecRequest, ExecSession};
 use kube_node::{Error, Result};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe::Receiver;
@@ -15,6 +15,8 @@ use tokio::process::Command;
 
 use crate::components::store::server;
 use crate::host::helper_hook;
+
+type OutputStream = Box<dyn AsyncRead + Send + Unpin>;
 
 /// The only arguments allowed for a component's binary, because the component is already running.
 const INFO_FLAGS: [&str; 3] = ["-h", "--help", "--version"];

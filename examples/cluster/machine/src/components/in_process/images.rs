@@ -1,11 +1,10 @@
 //! The placeholder image of in-process containers.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use kube_node::Result;
-use kube_node::seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
+use kube_node::seam::{ImageUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
 
 /// The name of the placeholder image that stands for the running process. No container can be started from it.
 pub(super) const NAME: &str = "localhost/this-process";
@@ -35,12 +34,8 @@ impl ImageService for PlaceholderImageService {
         self.0.remove(image).await
     }
 
-    async fn usage(&self) -> Result<FsUsage> {
+    async fn usage(&self) -> Result<ImageUsage> {
         self.0.usage().await
-    }
-
-    async fn filesystem(&self) -> Result<Option<PathBuf>> {
-        self.0.filesystem().await
     }
 
     async fn prune(&self) -> Result<()> {

@@ -10,7 +10,7 @@ use kube_cluster_compose::wrap::RuntimeWrapper;
 use kube_cluster_programs::role_logs;
 use kube_node::seam::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerState, ContainerStatus, ContainerUser,
-    DuplexStream, ExecOutput, ExecRequest, ExecSession, FsUsage, ImageService, Resources, Runtime,
+    DuplexStream, ExecRequest, ExecSession, ImageService, ProbeOutcome, Resources, Runtime,
     SandboxConfig, SandboxFilter, SandboxId, SandboxState, SandboxStatus,
 };
 use kube_node::{Error, Result};
@@ -217,13 +217,6 @@ impl RuntimeWrapper for InProcessRuntime {
         }
     }
 
-    async fn exec_sync(&self, id: &ContainerId, command: &[String], timeout: Duration) -> Result<ExecOutput> {
-        match self.component_name(id) {
-            Some(_) => in_process_conflict(),
-            None => self.inner.exec_sync(id, command, timeout).await,
-        }
-    }
-
     async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
         match self.component_name(id) {
             Some(_) => Err(Error::Unsupported("attaching to a part of the program `cluster`")),
@@ -239,12 +232,8 @@ impl RuntimeWrapper for InProcessRuntime {
         Ok(Box::new(stream.map_err(Error::io(format!("connect to port {port}")))?))
     }
 
-    async fn probe(&self, id: &ContainerId, probe: &kube_node::seam::Probe) -> Option<Result<()>> {
+    async fn probe(&self, id: &ContainerId, probe: &kube_node::seam::Probe) -> Option<ProbeOutcome> {
         if self.component_name(id).is_some() { None } else { self.inner.probe(id, probe).await }
-    }
-
-    async fn writable_layer(&self, id: &ContainerId) -> Result<Option<FsUsage>> {
-        if self.component_name(id).is_some() { Ok(None) } else { self.inner.writable_layer(id).await }
     }
 
     fn images(&self) -> Arc<dyn ImageService> {

@@ -1,6 +1,6 @@
 //! Checks an API server certificate that the operator has provided, since the cluster never replaces it.
 
-use kube_api::pki::{Certificate, is_signed_by};
+use kube_api_pki::pki::{Certificate, is_signed_by};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;

@@ -7,7 +7,7 @@ use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use kube_cluster_compose::{ComponentAssembler, objects};
 use kube_ctrl_informer::outage::{self, Outage};
-use kube_node::network::mesh::EXTERNAL_IPS_ANNOTATION;
+use kube_node::internal::network::mesh::EXTERNAL_IPS_ANNOTATION;
 use serde_json::{Value, json};
 
 use crate::resolve::specs::KubeletSpec;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use kube_cluster_compose::{ComponentAssembler, Failure, Node};
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::reach;
-use kube_node::network::mesh::{Mesh, MeshConfig, Router};
+use kube_node::internal::network::mesh::{Mesh, MeshConfig, Router};
 use tokio::sync::watch;
 
 use crate::config::RuntimeKind;

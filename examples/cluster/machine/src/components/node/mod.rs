@@ -15,7 +15,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use kube_api::pki::Pki;
-use kube_api::serve::{TlsLimits, write_process_metrics};
+use kube_api::serve::{TlsLimits};
+use kube_api::internal::{write_process_metrics};
 use kube_cluster_compose::{ComponentAssembler, Failure, Node, RunningNode, volumes};
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::node_role::images;
@@ -24,7 +25,7 @@ use kube_cluster_programs::pod_validation;
 use kube_cluster_programs::progress::Progress;
 use kube_node::PodFilesMode;
 use kube_node::identity::{IdentityConfig, ServingIdentity};
-use kube_node::server::HostPages;
+use kube_node::internal::HostPages;
 
 use super::gateway_forwarding::GatewayForwarding;
 use super::health::{HealthBoard, Reason};
@@ -229,7 +230,6 @@ fn base_config(
         log_dir: data_dir.join("logs"),
         node_ips,
         cluster_domain: cluster_domain.to_owned(),
-        reports_server_version: true,
         static_pod_validator: Some(pod_validation::validate),
         ..kube_node::Config::default()
     }

@@ -78,7 +78,7 @@ async fn open_built_in(
             let (runtime, images) = images::open_embedded(&spec.images, &node.data_dir, network).await?;
             supervisor.spawn_until_shutdown("images", images);
             if spec.needs_own_image {
-                demo_image::build_roles(runtime.image_store()).await?;
+                demo_image::build_roles(kube_node::internal::image_store(&runtime)).await?;
             }
 
             let adopted = runtime.sandboxes(&SandboxFilter::default()).await?.len();

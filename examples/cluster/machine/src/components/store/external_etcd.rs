@@ -7,7 +7,7 @@ use http::Uri;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::binaries::kube_apiserver::install_egress_selector;
 use kube_cluster_programs::etcd::EtcdConnector;
-use kube_node::network::host::HostNetwork;
+use kube_node::internal::network::host::HostNetwork;
 use kube_store::Store;
 
 use crate::config::store_spec::StoreSpec;

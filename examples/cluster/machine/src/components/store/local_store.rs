@@ -10,7 +10,8 @@ use kube_cluster_compose::Failure;
 #[cfg(feature = "rocksdb")]
 use kube_cluster_programs::corruption;
 use kube_cluster_programs::etcdctl::EndpointClient;
-use kube_store::engine::{Engine, Format, LogEngine};
+use kube_store::engine::{Engine, LogEngine};
+use kube_store::internal::{Format};
 use kube_store::{EtcdConfig, snapshot};
 use serde_json::{Value, json};
 use tokio::time::timeout;

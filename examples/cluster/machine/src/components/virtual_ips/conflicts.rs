@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ipnet::{IpAddrRange, Ipv4AddrRange, Ipv6AddrRange};
 use kube_netproxy::internal::announce::probe;
-use kube_node::network::host::HostNetwork;
+use kube_node::internal::network::host::HostNetwork;
 use tokio::sync::watch;
 use tokio::time::sleep;
 

@@ -15,7 +15,7 @@ use kube_cluster_compose::{ComponentAssembler, Failure};
 use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
 use kube_ctrl_informer::{Field, Source, WatchedMap, seed_for};
-use kube_node::network::host::HostNetwork;
+use kube_node::internal::network::host::HostNetwork;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use kube_cluster_programs::host;
-use kube_node::network::mesh::Mode;
+use kube_node::internal::network::mesh::Mode;
 use kube_node_host::cgroup::{CgroupHierarchies, LIMIT_CONTROLLERS};
 use kube_node_host::kernel::KernelVersion;
 use kube_node_host::user_namespace;

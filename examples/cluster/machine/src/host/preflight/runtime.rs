@@ -5,7 +5,7 @@ use std::path::Path;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::ErrorKind;
-use kube_node::shim::node;
+use kube_node::internal::shim::node;
 use rustix::io::Errno;
 use rustix::thread::{CapabilitySet, capabilities};
 

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 use kube_cluster_compose::Failure;
-use kube_node::network::host::{HostNetwork, Network};
+use kube_node::internal::network::host::{HostNetwork, Network};
 use kube_shared_transport::host_network;
 use rustix::thread::{ThreadNameSpaceType as Namespace, move_into_thread_name_spaces};
 

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
 use kube_netproxy::{Dataplane, Nftables, Ruleset};
-use kube_node::shim::node;
+use kube_node::internal::shim::node;
 
 use super::cgroup;
 use crate::host::preflight::runtime;

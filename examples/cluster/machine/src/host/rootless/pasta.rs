@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use kube_cluster_compose::TaskSupervisor;
-use kube_node::network::host::LoopbackFallbacks;
+use kube_node::internal::network::host::LoopbackFallbacks;
 use kube_node_host::daemon::close_inherited_files;
 use kube_shared_transport::host_network;
 use rustix::mount::{UnmountFlags, mount_bind, unmount};

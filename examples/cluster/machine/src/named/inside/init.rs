@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode, ExitStatus, Stdio};
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
-use kube_node::shim::node::unshare_mounts_and_cgroups;
+use kube_node::internal::shim::node::unshare_mounts_and_cgroups;
 use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::user_namespace;
 use rustix::fs::Mode;

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::state_dir::make_private;
-use kube_node::image::SharedLayers;
-use kube_node::shim::node::make_read_only;
+use kube_node::internal::image::SharedLayers;
+use kube_node::internal::shim::node::make_read_only;
 use kube_node_host::resolv;
 use kube_node_host::safe_dir::proc_fd_path;
 use rustix::mount::{

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use kube_cluster_compose::Failure;
-use kube_node::network::Lan;
-use kube_node::shim::node::{unshare_net_ipc_uts, unshare_pids};
+use kube_node::internal::network::Lan;
+use kube_node::internal::shim::node::{unshare_net_ipc_uts, unshare_pids};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kube_cluster_compose::Failure;
-use kube_node::network::Lan;
+use kube_node::internal::network::Lan;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use tokio::task::JoinSet;

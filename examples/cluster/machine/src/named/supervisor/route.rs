@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kube_node::network::Lan;
+use kube_node::internal::network::Lan;
 use kube_node_host::resolv;
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 

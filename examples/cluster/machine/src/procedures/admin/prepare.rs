@@ -9,7 +9,7 @@ use kube_cluster_programs::data_dir::record_prepared_ca;
 use kube_cluster_programs::failure::{Error, ErrorKind};
 use kube_cluster_programs::state_dir::make_private;
 use kube_cluster_programs::{json_file, kubeconfig};
-use kube_node::identity::{BootstrapToken, KeyHash};
+use kube_node::internal::{BootstrapToken, KeyHash};
 
 use super::token::format_token;
 use crate::components::bootstrap::discover;

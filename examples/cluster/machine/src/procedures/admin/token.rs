@@ -12,7 +12,7 @@ use kube::api::{DeleteParams, DynamicObject, ListParams};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::client;
 use kube_cluster_programs::failure::Error;
-use kube_node::identity::{BootstrapToken, ClusterInfo, KeyHash};
+use kube_node::internal::{BootstrapToken, ClusterInfo, KeyHash};
 use serde_json::Value;
 
 use crate::components::bootstrap::rbac;

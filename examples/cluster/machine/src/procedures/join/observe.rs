@@ -8,7 +8,7 @@ use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::etcd::EtcdConnector;
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::{reach, state_dir};
-use kube_node::identity::KeyHash;
+use kube_node::internal::KeyHash;
 
 use super::executor::{ControlPlaneJoinData, DiscoveredJoinData};
 use super::plan::{

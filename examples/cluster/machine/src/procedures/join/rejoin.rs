@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use kube_api::pki::is_signed_by;
+use kube_api_pki::pki::is_signed_by;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::reach;
-use kube_node::identity::KeyHash;
+use kube_node::internal::KeyHash;
 
 use super::executor::DiscoveredJoinData;
 use super::observe::run_discovery;

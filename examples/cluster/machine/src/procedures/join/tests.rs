@@ -2,7 +2,7 @@ use std::path::Path;
 
 use kube_cluster_programs::failure::ErrorKind;
 use kube_cluster_programs::progress::Progress;
-use kube_node::identity::KeyHash;
+use kube_node::internal::KeyHash;
 
 use super::JoinOutcome;
 use super::executor::{ControlPlaneJoinData, DiscoveredJoinData, JoinExecutor};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt;
-use kube_api::pki::{Rotation, RotationStep};
+use kube_api_pki::pki::{Rotation, RotationStep};
 use kube_cluster_compose::certificates::AUTHORITIES;
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::failure::{Error, Refusal};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kube_api::pki::{Rotation, RotationStep};
+use kube_api_pki::pki::{Rotation, RotationStep};
 use kube_cluster_programs::failure::Refusal;
 
 #[derive(Clone, Debug, PartialEq)]

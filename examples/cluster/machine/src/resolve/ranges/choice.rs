@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv6Addr};
 
 use ipnet::IpNet;
-use kube_node::network::host::{HostNetwork, Network};
+use kube_node::internal::network::host::{HostNetwork, Network};
 
 use crate::config::cidrs::{CidrFlagSpec, KINDS, PrimaryCidrs, net};
 use crate::state::stored_cidrs::StoredCidrs;

@@ -10,7 +10,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::json_file;
 use kube_cluster_programs::progress::Progress;
-use kube_node::network::host::Network;
+use kube_node::internal::network::host::Network;
 use kube_store::Store;
 
 use crate::config::cidrs::{KINDS, PrimaryCidrs};

@@ -1,7 +1,7 @@
 //! Validates the CIDRs of a dual-stack cluster's secondary IP family. Does no I/O.
 
 use ipnet::IpNet;
-use kube_node::network::host::HostNetwork;
+use kube_node::internal::network::host::HostNetwork;
 
 use super::choice::overlap;
 use crate::config::MachineConfig;

@@ -1,4 +1,4 @@
-use kube_node::network::host::HostNetwork;
+use kube_node::internal::network::host::HostNetwork;
 use kube_store::{MemoryStore, StoreExt};
 
 use super::choice::{conflicts, refuse_overlap};

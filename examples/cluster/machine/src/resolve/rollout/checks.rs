@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use kube_api::quantity::parse_nanos;
+use kube_api_values::quantity::parse_nanos;
 
 use crate::config::ResolvedSettings;
 use crate::host::headroom::Headroom;

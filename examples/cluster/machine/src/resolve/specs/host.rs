@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use kube_node::network::mesh::Mode;
+use kube_node::internal::network::mesh::Mode;
 
 use super::cluster::DisabledSpec;
 use super::{FirewallSpec, NodeKind};

@@ -40,7 +40,7 @@ pub(super) struct EtcdctlFlags {
     #[arg(long, short, global = true, value_enum, default_value = "simple", value_name = "FORMAT")]
     pub(super) write_out: OutputFormat,
     /// The timeout of each request.
-    #[arg(long, global = true, default_value = "5s", value_parser = duration::parse_setting, value_name = "DURATION")]
+    #[arg(long, global = true, default_value = "5s", value_parser = duration::parse, value_name = "DURATION")]
     pub(super) command_timeout: SignedDuration,
     #[command(subcommand)]
     pub(super) command: EtcdctlCommand,

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgAction, Args};
 use kube_api::admission::{AdmissionConfig, PodSecurityConfig};
-use kube_api::decode::{MediaType, decode};
+use kube_api_schema::decode::{MediaType, decode};
 use kube_cluster_compose::Failure;
 use serde::Deserialize;
 use serde_json::Value;

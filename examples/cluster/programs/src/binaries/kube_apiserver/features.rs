@@ -1,5 +1,6 @@
 //! The flags for the emulated version, runtime config and feature gates.
 
+use kube_api::internal::BuilderExt;
 use std::sync::Arc;
 
 use clap::Args;
@@ -31,10 +32,10 @@ impl ApiEnablementFlags {
     pub(crate) fn apply(&self, builder: Builder) -> Builder {
         let settings = self.runtime_config.clone();
         let kinds =
-            move |level| Kinds::configured_at(level, settings.iter().map(String::as_str)).map(Arc::new);
+            move |level| Kinds::configured(level, settings.iter().map(String::as_str)).map(Arc::new);
         self.emulated_version
             .into_iter()
-            .fold(builder.initial_level(Level::LATEST), Builder::level)
+            .fold(builder, Builder::level)
             .kinds_at(kinds)
     }
 

@@ -22,7 +22,7 @@ use crate::flags::etcd_flags::EtcdFlags;
 use crate::flags::stock_defaults::StockDefaults;
 use crate::flags::stock_flags;
 use crate::flags::tls_flags::TlsFlags;
-use crate::storage::etcd::EtcdConnector;
+use crate::storage::etcd::{EtcdConnector, EtcdOptions};
 use crate::storage::etcd::{DEFAULT_PREFIX, has_stock_cluster};
 use crate::system::host;
 
@@ -68,7 +68,7 @@ pub(crate) struct ApiServerFlags {
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     http2_max_streams_per_connection: u32,
     /// How long requests are still served after the termination signal, while /readyz already fails.
-    #[arg(long, default_value = "0s", value_parser = duration::parse_setting, value_name = "DURATION")]
+    #[arg(long, default_value = "0s", value_parser = duration::parse, value_name = "DURATION")]
     pub(crate) shutdown_delay_duration: SignedDuration,
     /// The client certificate for connections to kubelets, PEM.
     #[arg(long, requires = "kubelet_client_key", value_name = "FILE")]
@@ -152,6 +152,8 @@ impl ApiServerFlags {
             advertise_address: self.advertise_address(),
             advertise_port: self.secure_port,
             service_account_key: needs_key.then(|| self.signing_key()).transpose()?,
+            endpoint_reconciler: self.endpoints.reconciler(),
+            compaction_interval: EtcdOptions::from(self.etcd.clone()).compaction_interval(),
             ..self.options.config()?
         })
     }
@@ -195,9 +197,7 @@ impl ApiServerFlags {
             );
         }
 
-        Ok(stock_prefix
-            .into_iter()
-            .fold(kube_api::ApiServer::builder(store), kube_api::Builder::stock_prefix))
+        Ok(kube_api::ApiServer::builder(store).config(Config { stock_prefix, ..self.config()? }))
     }
 
     /// Returns the serving config and the initial TLS config.

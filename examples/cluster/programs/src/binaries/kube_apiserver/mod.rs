@@ -50,7 +50,7 @@ fn drain_on_shutdown(
 /// Replaces the role with all controllers' permissions, which earlier releases granted to the controller manager,
 /// by the one Lease that its default role lacks.
 async fn narrow_controller_manager_role(api: &ApiServer) -> Result<(), Failure> {
-    let admin = Client::new(api.as_user(User::admin()), "default");
+    let admin = Client::new(api.as_component(User::admin()), "default");
     rbac::grant_cloud_controller_lease(&admin).await?;
     rbac::revoke_controllers(&admin).await
 }
@@ -65,10 +65,10 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(flags: ApiServerFlags, shutdown: CancellationToken) -> Result<(), Failure> {
-    let builder = flags.builder().await?.config(flags.config()?);
+    let builder = flags.builder().await?;
     let AppliedOptions { builder, authorization_steps, audit } = flags.options.apply(builder).await?;
     let (config, tls) = flags.serving()?;
-    let builder = flags.aggregation(builder, &config)?.endpoint_reconciler(flags.endpoints.reconciler());
+    let builder = flags.aggregation(builder, &config)?;
     let (api, _cluster) = flags.simulation.start(builder, flags.kubelet_connector()?).await?;
     // A stock cluster has no such grant, and would keep it after a hand-back.
     if !flags.stock_defaults.is_enabled && authorizers::has(&authorization_steps, AuthorizationMode::Rbac) {

@@ -1,5 +1,6 @@
 //! The API server flags that are independent of listeners and storage. `cluster` passes them through.
 
+use kube_api::internal::BuilderExt;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -34,7 +35,7 @@ pub struct ApiServerOptions {
     #[arg(long, default_value = "30000-32767", value_parser = parse_port_range, value_name = "FIRST-LAST")]
     service_node_port_range: RangeInclusive<u16>,
     /// How long events are kept.
-    #[arg(long, default_value = "1h", value_parser = duration::parse_setting, value_name = "DURATION")]
+    #[arg(long, default_value = "1h", value_parser = duration::parse, value_name = "DURATION")]
     event_ttl: SignedDuration,
     #[command(flatten)]
     pub(super) users: UserFlags,
@@ -53,7 +54,7 @@ pub struct ApiServerOptions {
     #[arg(long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     enable_priority_and_fairness: bool,
     /// The timeout of requests other than watches and streams. Shutdown waits as long for requests in flight.
-    #[arg(long, default_value = "1m", value_parser = duration::parse_setting, value_name = "DURATION")]
+    #[arg(long, default_value = "1m", value_parser = duration::parse, value_name = "DURATION")]
     pub(super) request_timeout: SignedDuration,
     /// The minimum timeout in seconds of a watch whose client sets none.
     #[arg(long, default_value_t = 1800, value_name = "SECONDS")]
@@ -97,7 +98,7 @@ impl ApiServerOptions {
     /// Returns the default config with these flags applied.
     pub fn config(&self) -> Result<Config, Failure> {
         Ok(Config {
-            omit_list_item_kinds: true,
+            priority_and_fairness: self.enable_priority_and_fairness,
             dial_endpoints: self.enable_aggregator_routing,
             issuer: self.users.issuer(),
             audiences: self.users.audiences(),
@@ -122,9 +123,6 @@ impl ApiServerOptions {
             builder = builder.tracing(config.map_err(|error| format!("{}: {error}", file.display()))?);
         }
         let mut builder = self.encryption.apply(self.features.apply(builder)).await?;
-        if self.enable_priority_and_fairness {
-            builder = builder.priority_and_fairness();
-        }
         let log_defaults = self.audit.versioned_defaults();
         let audit = self.audit.open_with(&log_defaults)?;
         builder = builder.on_level(move |level| log_defaults.set_level(level));

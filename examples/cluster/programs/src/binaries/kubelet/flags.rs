@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Taint;
 use kube_cluster_compose::Failure;
 use kube_cluster_compose::volumes;
-use kube_node::network::mesh::Mode;
+use kube_node::internal::network::mesh::Mode;
 use kube_node::{PodFilesMode, Settings};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

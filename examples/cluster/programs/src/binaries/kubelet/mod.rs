@@ -57,7 +57,8 @@ async fn run(flags: &KubeletFlags, settings: Settings, shutdown: CancellationTok
     let supervisor = TaskSupervisor::new(&shutdown);
     supervisor.spawn_until_shutdown("systemd watchdog", crate::system::systemd::feed_watchdog());
     let client = identity::client(flags, &settings, &supervisor).await?;
-    let node = Node::with_config(runtime::open(flags, &settings, &supervisor).await?, settings.agent.clone());
+    let config = kube_node::Config { node_ips_detected: flags.node_ip.is_empty(), ..settings.agent.clone() };
+    let node = Node::with_config(runtime::open(flags, &settings, &supervisor).await?, config);
     let node = network::mesh(flags, &settings, &client).await?.into_iter().fold(node, Node::routes);
     let volumes = flags.local_volumes.clone().map(|dir| LocalVolumes::new(VolumeFolders::new(dir)));
     let node = node.hosts_api_server(async {}).configure_agent(|agent| {
@@ -65,10 +66,6 @@ async fn run(flags: &KubeletFlags, settings: Settings, shutdown: CancellationTok
         let agent = agent.with_shutdown_source(Arc::new(Logind::default()));
         Ok(volumes.into_iter().fold(agent, Kubelet::with_local_volumes))
     });
-    let node = match flags.node_ip.is_empty() {
-        true => node.configure_agent(|agent| Ok(agent.with_detected_node_ips())),
-        false => node,
-    };
     let node = identity::listen(flags, &settings, node, client.clone(), &supervisor).await?;
     ComponentAssembler::as_node(client, supervisor.clone()).start_node(node)?;
     Ok(supervisor.wait().await?)

@@ -53,13 +53,13 @@ struct LeaderElectionFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     leader_elect: Option<bool>,
     /// How long candidates wait after the last observed renewal before they take over the lease [default: 15s].
-    #[arg(long, value_parser = duration::parse_setting, value_name = "DURATION", allow_hyphen_values = true)]
+    #[arg(long, value_parser = duration::parse, value_name = "DURATION", allow_hyphen_values = true)]
     leader_elect_lease_duration: Option<SignedDuration>,
     /// How long the leader tries to renew before it gives up [default: 10s].
-    #[arg(long, value_parser = duration::parse_setting, value_name = "DURATION", allow_hyphen_values = true)]
+    #[arg(long, value_parser = duration::parse, value_name = "DURATION", allow_hyphen_values = true)]
     leader_elect_renew_deadline: Option<SignedDuration>,
     /// The interval between attempts to acquire or renew the lease [default: 2s].
-    #[arg(long, value_parser = duration::parse_setting, value_name = "DURATION", allow_hyphen_values = true)]
+    #[arg(long, value_parser = duration::parse, value_name = "DURATION", allow_hyphen_values = true)]
     leader_elect_retry_period: Option<SignedDuration>,
     /// The lease's name [default: kube-scheduler].
     #[arg(long, value_name = "NAME")]
@@ -86,7 +86,7 @@ struct DeprecatedFlags {
     #[arg(long, value_name = "NUMBER")]
     kube_api_burst: Option<i32>,
     /// How long a pod may stay unschedulable before it is tried again anyway.
-    #[arg(long, value_parser = duration::parse_setting, value_name = "DURATION", default_value = "5m")]
+    #[arg(long, value_parser = duration::parse, value_name = "DURATION", default_value = "5m")]
     pod_max_in_unschedulable_pods_duration: SignedDuration,
 }
 

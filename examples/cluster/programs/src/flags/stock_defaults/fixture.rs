@@ -66,7 +66,7 @@ fn is_reviewed(program: &str, entry: &str) -> bool {
 }
 
 fn is_equal(ours: &str, theirs: &str) -> bool {
-    let as_duration = |text| duration::parse_setting(text).ok();
+    let as_duration = |text| duration::parse(text).ok();
     ours == theirs || as_duration(ours).is_some_and(|ours| as_duration(theirs) == Some(ours))
 }
 

@@ -1,7 +1,7 @@
 //! A component's `/metrics` page.
 
 use http::Request;
-use kube_api::serve::write_process_metrics;
+use kube_api::internal::write_process_metrics;
 use kube_shared_telemetry::prometheus::MetricsPage;
 use kube_shared_telemetry::zpages::ZPages;
 use prometheus_client::registry::Registry;

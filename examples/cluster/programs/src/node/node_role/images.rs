@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt, join, join3};
 use kube_cluster_compose::Failure;
-use kube_node::image::{CredentialProviders, ImportFolder, RegistryAccess};
+use kube_node::image::{CredentialProviders};
+use kube_node::internal::image::{ImportFolder, RegistryAccess};
 use kube_node::runtime::embedded::EmbeddedRuntime;
 use kube_node::seam::{ImageService, NetworkPlugin, Runtime};
 use serde::{Deserialize, Serialize};
@@ -78,11 +79,11 @@ pub async fn open_without_cri(
     let access = registry_access(options, dir)?;
     let import_dir = ImportFolder::claim(dir)?;
     let runtime = super::open_embedded(dir, network).await?;
-    runtime.image_store().set_registry_access(access);
-    let serving = server::listen(dir, runtime.images(), Some(runtime.image_store().clone()))?;
-    queue::drain(dir, runtime.image_store()).await?;
+    kube_node::internal::image_store(&runtime).set_registry_access(access);
+    let serving = server::listen(dir, runtime.images(), Some(kube_node::internal::image_store(&runtime).clone()))?;
+    queue::drain(dir, kube_node::internal::image_store(&runtime)).await?;
     let pruning = prune_periodically(dir.to_owned(), runtime.images());
-    let work = join3(import_dir.watch(runtime.image_store()), serving, pruning).map(drop).boxed();
+    let work = join3(import_dir.watch(kube_node::internal::image_store(&runtime)), serving, pruning).map(drop).boxed();
     Ok((runtime, work))
 }
 

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
-use kube_store::engine::Format;
+use kube_store::internal::Format;
 
 use super::listing::{Listing, generated_names, lockout_error, names};
 use super::{DataDirRecord, Origin, PathHistory, layout};

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
-use kube_store::engine::Format;
+use kube_store::internal::Format;
 
 use super::DataDir;
 use super::layout::{self, compile};

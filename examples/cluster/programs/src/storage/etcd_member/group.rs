@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_store::engine::Engine;
-use kube_store::raft::{
-    MemberChange, MemberInfo, PeerConfig, PeerNetwork, PeerServer, PeerTls, RaftConfig, RaftStore,
-    was_removed,
-};
+use kube_store::raft::{MemberChange, MemberInfo, RaftConfig, RaftStore};
+use kube_store::internal::{PeerConfig, PeerNetwork, PeerServer, PeerTls, was_removed};
 use kube_store::{EtcdServer, Member, ServerConfig, Store};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -151,7 +149,7 @@ async fn transfer_leadership(store: &RaftStore) {
 
 #[cfg(test)]
 mod tests {
-    use kube_store::engine::MemoryEngine;
+    use kube_store::internal::MemoryEngine;
     use kube_store::raft::LocalNetwork;
 
     use super::*;

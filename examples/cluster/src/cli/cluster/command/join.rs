@@ -15,7 +15,7 @@ use kube_cluster_programs::host;
 use kube_cluster_programs::logging::{LogFlags, LogSetup};
 use kube_cluster_programs::node_role::{CniFlags, ImageFlags};
 use kube_node::adapter::cri::CgroupDriver;
-use kube_node::identity::{BootstrapToken, KeyHash};
+use kube_node::internal::{BootstrapToken, KeyHash};
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::cluster::flags::families::{self, PerFamily};

@@ -60,7 +60,7 @@ pub(super) struct AdminFlags {
 }
 
 fn parse_ttl(text: &str) -> Result<Duration, String> {
-    kube_api_values::duration::parse_setting(text)
+    kube_api_values::duration::parse(text)
         .ok()
         .filter(|time| !time.is_negative())
         .map(SignedDuration::unsigned_abs)

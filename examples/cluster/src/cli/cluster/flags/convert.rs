@@ -11,7 +11,7 @@ use kube_cluster_machine::{ClusterCidrs, ClusterSettings, ControlPlaneConfig, Ma
 use kube_cluster_programs::defaulted::{Defaulted, DefaultedParser};
 use kube_cluster_programs::role_arguments::API_SERVER;
 use kube_node::EvictionHard;
-use kube_node::network::mesh::Mode;
+use kube_node::internal::network::mesh::Mode;
 
 use super::{Features, Flags, KubeletFlags};
 

@@ -72,6 +72,6 @@ impl From<BackupFlags> for BackupTarget {
 }
 
 fn parse_interval(text: &str) -> Result<SignedDuration, String> {
-    let interval = kube_api_values::duration::parse_setting(text).unwrap_or(SignedDuration::MIN);
+    let interval = kube_api_values::duration::parse(text).unwrap_or(SignedDuration::MIN);
     parse::check_backup_interval(interval).map(|()| interval)
 }

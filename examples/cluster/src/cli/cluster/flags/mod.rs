@@ -23,7 +23,7 @@ use kube_cluster_programs::host;
 use kube_cluster_programs::logging::LogFlags;
 use kube_cluster_programs::node_role::{CniFlags, ImageFlags};
 use kube_node::adapter::cri::CgroupDriver;
-use kube_node::network::mesh::Mode;
+use kube_node::internal::network::mesh::Mode;
 
 pub(super) use convert::ClusterFlags;
 use families::PerFamily;

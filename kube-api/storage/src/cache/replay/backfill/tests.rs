@@ -181,7 +181,7 @@ async fn watch_from_revision_lost_in_restore_expires() {
     for raised_to in [0, 1000] {
         let store = store();
         put_pod(&store, 0, 0).await;
-        store.inner.raise_revision(raised_to).await.unwrap();
+        store.inner.maintenance().unwrap().raise_revision(raised_to).await.unwrap();
         let cache = start_cache(&store, LARGE_HISTORY).await;
         assert_eq!(resume(&cache, 0, 100).await, None);
 

@@ -11,7 +11,7 @@ use crate::snapshot::{DeviceAttributeMap, DeviceAttributeValue, DeviceFacts};
 const ATTRIBUTES: u8 = 1;
 const CAPACITY: u8 = 2;
 
-static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(Environment::for_device_selectors);
+static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| Environment::for_device_selectors().lenient());
 
 /// A compiled CEL selector expression.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use std::time::Duration;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::host::POLL;
 use kube_cluster_programs::progress::Progress;
-use kube_node::network::host::HostNetwork;
+use kube_node::internal::network::host::HostNetwork;
 use tokio::time::{Instant, sleep};
 
 use super::etcd_members::PeerUrlUpdate;

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use kube_cluster_compose::certificates::CertificateFile;
-use kube_node::VOLUMES_FILL_DISK;
-use kube_node::network::mesh::DEGRADED_CONDITION;
+use kube_node::internal::VOLUMES_FILL_DISK;
+use kube_node::internal::network::mesh::DEGRADED_CONDITION;
 use serde_json::Value;
 
 use super::facts::{

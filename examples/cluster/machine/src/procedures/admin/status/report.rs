@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use kube::Client;
-use kube_api::pki::Rotation;
+use kube_api_pki::pki::Rotation;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::Error;
 use kube_cluster_programs::{reach, state_dir};

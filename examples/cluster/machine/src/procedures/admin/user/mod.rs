@@ -14,11 +14,12 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::rbac::v1::{ClusterRoleBinding, RoleBinding};
 use kube::api::{DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::{Client, ResourceExt};
-use kube_api::pki::{Certificate, Identity};
+use kube_api::pki::{Identity};
+use kube_api_pki::pki::{Certificate};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::activity::Activity;
 use kube_cluster_programs::progress::Progress;
-use kube_node::identity::ClusterInfo;
+use kube_node::internal::ClusterInfo;
 use serde_json::{Value, json};
 
 use super::ClusterAdminAccess;
@@ -82,7 +83,7 @@ impl UserKubeconfig {
         if let Some(namespace) = &self.namespace {
             config["contexts"][0]["context"]["namespace"] = json!(namespace);
         }
-        write_new(&file, &kube_api::pki::kubeconfig_yaml(&config)?)
+        write_new(&file, &kube_api_pki::pki::kubeconfig_yaml(&config)?)
             .map_err(|error| format!("{}: {error}", file.display()))?;
 
         let file = file.display();

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use kube_api::quantity::Quantity;
+use kube_api_values::quantity::Quantity;
 use kube_cluster_programs::failure::Refusal;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kube_cluster_backup::PartialFile;
+use kube_cluster_backup::internal::PartialFile;
 use kube_cluster_compose::Failure;
 use kube_store::{MemoryStore, RangeRequest, Store, StoreExt, snapshot};
 use serde_json::Value;

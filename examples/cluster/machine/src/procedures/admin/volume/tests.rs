@@ -1,4 +1,4 @@
-use kube_cluster_backup::PartialFile;
+use kube_cluster_backup::internal::PartialFile;
 use kube_cluster_programs::failure::Refusal;
 use kube_ctrl::localpath::{DRIVER, PROVISIONER};
 use kube_store::{MemoryStore, StoreExt, snapshot};

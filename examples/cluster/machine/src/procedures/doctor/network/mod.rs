@@ -10,8 +10,8 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener};
 
 use kube_cluster_programs::host;
-use kube_node::network::firewall::{Firewall, FirewallState};
-use kube_node::network::host::HostNetwork;
+use kube_node::internal::network::firewall::{Firewall, FirewallState};
+use kube_node::internal::network::host::HostNetwork;
 
 use super::{DoctorOptions, PreflightCheckContext};
 use crate::components::{dns, host_setup};

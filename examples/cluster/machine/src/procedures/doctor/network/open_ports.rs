@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use ipnet::IpNet;
-use kube_node::network::mesh::Mode;
+use kube_node::internal::network::mesh::Mode;
 
 use super::sources::Sources;
 use crate::components::gateway_forwarding::GATEWAY_PORTS;

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use kube_node::network::host::{HostNetwork, Network};
+use kube_node::internal::network::host::{HostNetwork, Network};
 
 use crate::procedures::doctor::DoctorOptions;
 

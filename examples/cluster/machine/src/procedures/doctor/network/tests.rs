@@ -1,6 +1,6 @@
 use ipnet::IpNet;
-use kube_node::network::host::Network;
-use kube_node::network::mesh::Mode;
+use kube_node::internal::network::host::Network;
+use kube_node::internal::network::mesh::Mode;
 
 use super::*;
 use crate::config::MachineConfig;

@@ -11,7 +11,7 @@ use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
-use kube_node::image::{ImageStore, Progress};
+use kube_node::internal::image::{ImageStore, Progress};
 
 use crate::storage::json_file;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use kube_cluster_compose::Failure;
-use kube_node::image::{Image, ImageStore, Progress};
+use kube_node::internal::image::{Image, ImageStore, Progress};
 use kube_node::seam::{ImageService, ImageStatus};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
