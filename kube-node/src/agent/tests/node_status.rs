@@ -81,8 +81,11 @@ async fn kubelet_version_follows_api_server_unless_configured() {
     {
         let mut cluster = KubeletFixture::new();
         cluster.api.starts_at_1_35 = is_1_35;
-        let version = version.map(str::to_owned);
-        cluster.start_with(Config { files: PodFilesMode::Skip, version, ..Config::default() }, Vec::new());
+        let mut config = Config { files: PodFilesMode::Skip, ..Config::default() };
+        if let Some(version) = version {
+            config.version = Some(version.to_owned());
+        }
+        cluster.start_with(config, Vec::new());
         sleep(Duration::from_secs(1)).await;
 
         assert_eq!(cluster.node()["status"]["nodeInfo"]["kubeletVersion"], expected);
