@@ -92,12 +92,12 @@ pub mod plan;
 
 #[cfg(feature = "backup")]
 pub use kube_cluster_backup as backup;
+#[cfg(feature = "ingress")]
+pub use kube_cluster_compose::IngressController;
 pub use kube_cluster_compose::{
     Builder, Cluster, ClusterDnsServer, ComponentAssembler, Error, Failure, NetworkPolicyEnforcer, Node,
     Result, RunningNode, StartingCluster, TaskSupervisor, wrap,
 };
-#[cfg(feature = "ingress")]
-pub use kube_cluster_compose::IngressController;
 #[cfg(feature = "testing")]
 pub use kube_cluster_compose::{testing, testing::TestCluster};
 #[cfg(feature = "machine")]

@@ -8,7 +8,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use kube::api::{Api, PostParams};
 use kube::{Client, Resource};
-use kube_api::node::{Connection, NodeAddress, NodeConnector};
+use kube_api::node::{Connection, NodeConnector, Target};
 use kube_api::{ApiServer, User};
 use kube_cluster_compose::kubelets::{KubeletConnector, measurements};
 use kube_ctrl::ControllerManager;
@@ -24,8 +24,8 @@ struct FailingNodeConnector;
 
 #[async_trait]
 impl NodeConnector for FailingNodeConnector {
-    async fn connect(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
-        Err(std::io::Error::other(format!("there is no {node}")))
+    async fn connect(&self, _: Target) -> std::io::Result<Box<dyn Connection>> {
+        Err(std::io::Error::other("there is no such node"))
     }
 }
 

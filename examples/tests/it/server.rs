@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{Node, Pod, ServiceAccount};
 use kube::Client;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::runtime::wait::await_condition;
-use kube_api::auth::{Attributes, Authorizer, Decision, SystemAuthorizer};
+use kube_api::auth::{Authorizer, Decision, SystemAuthorizer};
 use kube_api::pki::{Identity, Pki, Subject, kubeconfig};
 use kube_api::serve::{ServeConfig, serve, tls_config};
 use kube_api::{ApiServer, User};
@@ -29,10 +29,12 @@ struct MetricsReaderAuthorizer;
 
 #[async_trait]
 impl Authorizer for MetricsReaderAuthorizer {
-    async fn authorize(&self, attributes: &Attributes) -> Decision {
-        match attributes.user.name.as_str() {
-            "system:serviceaccount:kube-system:metrics-controller" => Decision::Allow,
-            _ => SystemAuthorizer.authorize(attributes).await,
+    async fn authorize(&self, request: &kube_api::auth::Request) -> Decision {
+        match request.user.name.as_str() {
+            "system:serviceaccount:kube-system:metrics-controller" => {
+                Decision::Allow("the metrics reader".into())
+            }
+            _ => SystemAuthorizer.authorize(request).await,
         }
     }
 }

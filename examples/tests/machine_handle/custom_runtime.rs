@@ -31,7 +31,10 @@ impl RuntimeWrapper for RecordingRuntime {
     }
 
     async fn capabilities(&self, handler: &str) -> kube_node::Result<kube_node::seam::RuntimeCapabilities> {
-        Ok(kube_node::seam::RuntimeCapabilities { simulated: false, ..self.inner().capabilities(handler).await? })
+        Ok(kube_node::seam::RuntimeCapabilities {
+            simulated: false,
+            ..self.inner().capabilities(handler).await?
+        })
     }
 
     async fn info(&self) -> Result<RuntimeInfo> {

@@ -73,6 +73,8 @@ pub struct Builder {
     authentication: Authentication,
     authorizer: Option<Arc<dyn Authorizer>>,
     authorization_steps: Vec<AuthorizationStep>,
+    /// Whether the steps are a cluster's default, which a server without the RBAC kinds drops.
+    is_rbac_optional: bool,
     authorization_config_file: Option<WatchedConfigFile>,
     admission: AdmissionChainBuilder,
     nodes: Option<Arc<dyn NodeConnector>>,
@@ -97,6 +99,7 @@ impl Builder {
             authentication: Authentication::default(),
             authorizer: None,
             authorization_steps: Vec::new(),
+            is_rbac_optional: false,
             authorization_config_file: None,
             admission: AdmissionChainBuilder::default(),
             nodes: None,
@@ -180,6 +183,7 @@ impl Builder {
     #[must_use]
     pub fn authorizers(mut self, steps: impl IntoIterator<Item = AuthorizationStep>) -> Self {
         self.authorization_steps = steps.into_iter().collect();
+        self.is_rbac_optional = false;
         self
     }
 
@@ -187,7 +191,7 @@ impl Builder {
     #[doc(alias = "authorization_config")]
     #[must_use]
     pub fn authorization_file(mut self, file: AuthorizationFile) -> Self {
-        self.authorization_steps.clone_from(&file.authorizers);
+        self = self.authorizers(file.authorizers.clone());
         self.authorization_config_file = Some(file.watched());
         self
     }

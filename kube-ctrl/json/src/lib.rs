@@ -18,10 +18,19 @@
 //! | module | purpose |
 //! |---|---|
 //! | `codec` | the generic functions |
-//! | `instances` | the kinds for which they are instantiated |
+//! | `instances` | the kinds for which they are instantiated (feature `instances`) |
 
 mod codec;
-mod instances;
 
 pub use codec::{from_str, from_value, to_string};
-pub use instances::INSTANCES;
+
+#[cfg(feature = "instances")]
+k8s_openapi::k8s_if_ge_1_35! {
+    mod instances;
+    pub use instances::INSTANCES;
+}
+
+// Every crate that uses these types builds after this one, so this is the only error that a user sees.
+k8s_openapi::k8s_if_le_1_34! {
+    compile_error!("this version of the Kubernetes types is not supported: enable `v1_35`, `v1_36` or `v1_37` of k8s-openapi");
+}

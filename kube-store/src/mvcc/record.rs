@@ -112,7 +112,9 @@ impl MvccChange {
             decode(key, value)
         });
         change.ok_or_else(|| match key.first() {
-            Some(b'r') => Error::ForeignData { owner: "a member of a Raft group: start it as that member".into() },
+            Some(b'r') => {
+                Error::ForeignData { owner: "a member of a Raft group: start it as that member".into() }
+            }
             _ => Error::corrupt(format!("malformed entry {}", key.escape_ascii())),
         })?
     }

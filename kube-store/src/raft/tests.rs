@@ -209,7 +209,7 @@ fn load_rejects_every_corrupted_raft_record() {
 fn load_rejects_missing_entry_and_wrong_cluster_id() {
     let (engine, config) = populated_member();
     let other = RaftConfig { cluster: 2, ..config.clone() };
-    assert!(matches!(RaftCore::load(&engine, other, 2, Instant::now()), Err(Error::Corrupt { .. })));
+    assert!(matches!(RaftCore::load(&engine, other, 2, Instant::now()), Err(Error::ForeignData { .. })));
     let mut key = b"re".to_vec();
     key.extend_from_slice(&3_u64.to_be_bytes());
     let mut batch = Batch::default();

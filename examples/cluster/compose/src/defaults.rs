@@ -38,7 +38,8 @@ impl ClusterDefaults {
     /// Decides how a node treats NetworkPolicies, unless the caller has.
     pub(crate) async fn configure_policies(&self, node: &mut Node) {
         // A runtime that does not answer counts as real.
-        let is_simulated = node.is_simulated || node.runtime.capabilities("").await.is_ok_and(|it| it.simulated);
+        let is_simulated =
+            node.is_simulated || node.runtime.capabilities("").await.is_ok_and(|it| it.simulated);
 
         if matches!(node.policies, PolicyEnforcement::Unset) {
             let dataplane = node.proxy.as_ref().map(|(dataplane, _)| dataplane);

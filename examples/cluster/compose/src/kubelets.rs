@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::io::Result;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -12,8 +12,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use kube::Client;
-use kube_api::node::reverse::TunnelStream;
-use kube_api::node::{Connection, NodeAddress, NodeConnector};
+use kube_api::node::{Connection, NodeConnector, Target};
 use kube_api::serve::{ClientCertificate, ServeConfig, serve};
 use kube_api::{ApiServer, Body, User};
 use kube_ctrl_metrics::MetricsServer;
@@ -117,12 +116,13 @@ fn api_server_identity() -> Peer {
 
 #[async_trait]
 impl<C: NodeConnector> NodeConnector for KubeletConnector<C> {
-    async fn connect(&self, node: &NodeAddress) -> Result<Box<dyn Connection>> {
+    async fn connect(&self, target: Target) -> Result<Box<dyn Connection>> {
+        let Target::Kubelet { node, .. } = &target else { return self.fallback.connect(target).await };
         if self.unreachable.lock().contains(&node.name) {
             return Err(std::io::ErrorKind::HostUnreachable.into());
         }
         let Some(server) = self.in_process.read().await.get(&node.name).cloned() else {
-            return self.fallback.connect(node).await;
+            return self.fallback.connect(target).await;
         };
         let (client_io, server_io) = tokio::io::duplex(BUFFER_SIZE);
         let service = service_fn(move |mut request: Request<Incoming>| {
@@ -133,22 +133,6 @@ impl<C: NodeConnector> NodeConnector for KubeletConnector<C> {
             hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(server_io), service);
         tokio::spawn(connection.with_upgrades());
         Ok(Box::new(client_io))
-    }
-
-    async fn connect_unverified(&self, node: &NodeAddress) -> Result<Box<dyn Connection>> {
-        let is_in_process = self.in_process.read().await.contains_key(&node.name);
-        if is_in_process || self.unreachable.lock().contains(&node.name) {
-            return self.connect(node).await;
-        }
-        self.fallback.connect_unverified(node).await
-    }
-
-    async fn connect_over(&self, stream: TunnelStream) -> Result<Box<dyn Connection>> {
-        self.fallback.connect_over(stream).await
-    }
-
-    async fn dial(&self, address: SocketAddr, tls: bool) -> Result<Box<dyn Connection>> {
-        self.fallback.dial(address, tls).await
     }
 
     async fn resolve(&self, host: &str) -> Result<Vec<IpAddr>> {
@@ -170,20 +154,8 @@ impl RemoteKubeletConnector {
 
 #[async_trait]
 impl NodeConnector for RemoteKubeletConnector {
-    async fn connect(&self, node: &NodeAddress) -> Result<Box<dyn Connection>> {
-        self.connector()?.connect(node).await
-    }
-
-    async fn connect_unverified(&self, node: &NodeAddress) -> Result<Box<dyn Connection>> {
-        self.connector()?.connect_unverified(node).await
-    }
-
-    async fn connect_over(&self, stream: TunnelStream) -> Result<Box<dyn Connection>> {
-        self.connector()?.connect_over(stream).await
-    }
-
-    async fn dial(&self, address: SocketAddr, tls: bool) -> Result<Box<dyn Connection>> {
-        self.connector()?.dial(address, tls).await
+    async fn connect(&self, target: Target) -> Result<Box<dyn Connection>> {
+        self.connector()?.connect(target).await
     }
 
     async fn resolve(&self, host: &str) -> Result<Vec<IpAddr>> {

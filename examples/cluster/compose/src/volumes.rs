@@ -24,7 +24,10 @@ impl VolumeDirectories for LocalFolders {
     async fn provision(&self, request: &ProvisionRequest) -> Result<String, String> {
         let Some(bytes) = request.bytes else {
             let path = self.0.make(&request.volume).await.map_err(|error| error.to_string())?;
-            return path.into_os_string().into_string().map_err(|path| format!("{} is no text", path.display()));
+            return path
+                .into_os_string()
+                .into_string()
+                .map_err(|path| format!("{} is no text", path.display()));
         };
         let mut volume = NewVolume::new(&request.volume, bytes);
         volume.block = request.block;

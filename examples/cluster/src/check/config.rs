@@ -33,7 +33,7 @@ impl Config {
         if self.service_cidrs.len() > 2 {
             return Err(kube_api::Error::bad_request("there is at most one Service CIDR of each IP family"));
         }
-        self.api_config().validate()
+        self.api_config().validate().map_err(kube_api::Error::bad_request)
     }
 
     pub(super) fn api_config(&self) -> kube_api::Config {
@@ -43,6 +43,9 @@ impl Config {
             secondary_service_cidr: self.service_cidrs.get(1).copied(),
             // Generated names appear in messages, and the same input should give the same report.
             seed: Some(0),
+            // The server has one client, and lives for one check.
+            priority_and_fairness: false,
+            pack_objects: false,
             ..defaults
         }
     }

@@ -143,7 +143,7 @@ impl AdmissionServer {
     async fn send(&self, write: &Write<'_>, method: &Method, validation: &str) -> Verdict {
         let response = async {
             let request = self.request(write, method, validation)?;
-            let Ok(response) = self.api.as_user(write.user.clone()).call(request).await;
+            let Ok(response) = self.api.as_component(write.user.clone()).call(request).await;
             Ok::<_, Error>(collect(response).await)
         };
 
@@ -181,6 +181,7 @@ async fn start_api(store: &Arc<MemoryStore>, config: &Config) -> Result<ApiServe
         .admission_config(admission)
         .build()
         .await
+        .map_err(Error::internal)
 }
 
 /// Returns what stays unchecked, if an object registers a server that the API server would call.

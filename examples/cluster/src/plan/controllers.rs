@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube_ctrl::workload::Dependent;
 use kube_sched::internal::SimulationExt;
-use kube_sched::simulation::{Objects};
 use kube_sched::internal::{Changes, ControlPlane, Replica};
+use kube_sched::simulation::Objects;
 use kube_sched::{PodInfo, Simulation};
 use serde_json::Value;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use kube_sched::internal::SimulationExt;
 use kube_sched::Simulation;
+use kube_sched::internal::SimulationExt;
 use kube_sched::simulation::{Consolidation, Drain, Fit, WorkloadTemplate};
 
 use super::caveats::Caveats;

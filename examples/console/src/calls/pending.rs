@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::{Client, Resource, ResourceExt};
 use kube_sched::framework::Profile;
-use kube_sched::snapshot::{Devices, DisruptionBudget, Storage};
+use kube_sched::snapshot::{Devices, Storage};
 use kube_sched::{Decision, NodeInfo, PodInfo, Snapshot, schedule};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -83,7 +83,7 @@ async fn load_snapshot(client: &Client) -> Result<Snapshot> {
         .await?;
     list_each(client, |it: Namespace| all.upsert_namespace(&it.name_any(), it.labels().clone())).await?;
     list_each(client, |it: PodDisruptionBudget| {
-        all.upsert_budget(&it.namespace().unwrap_or_default(), &it.name_any(), DisruptionBudget::parse(&it));
+        all.upsert_budget(&it.namespace().unwrap_or_default(), &it.name_any(), &it);
     })
     .await?;
     Ok(all)

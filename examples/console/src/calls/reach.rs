@@ -8,7 +8,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::api::ObjectMeta;
 use kube::{Client, ResourceExt};
 use kube_netproxy::Protocol;
-use kube_netproxy::policy::{PolicyDecision, Flow, Policies};
+use kube_netproxy::policy::{Flow, Policies, PolicyDecision};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -61,7 +61,7 @@ struct PolicyLoader<'a> {
 
 impl<'a> PolicyLoader<'a> {
     fn new(client: &'a Client, endpoints: [&'a str; 2]) -> Self {
-        let mut policies = Policies::default();
+        let policies = Policies::default();
         Self {
             client,
             namespaces: endpoints.map(|endpoint| split_pod_name(client, endpoint).0).into(),
@@ -183,7 +183,12 @@ fn unreadable(what: &str, namespace: &str) -> ConsoleError {
     ConsoleError::Rejected { code: 403, message }
 }
 
-fn describe_decision(direction: &str, pod: Option<&str>, address: IpAddr, decision: &PolicyDecision) -> Value {
+fn describe_decision(
+    direction: &str,
+    pod: Option<&str>,
+    address: IpAddr,
+    decision: &PolicyDecision,
+) -> Value {
     let (text, policies) = match decision {
         PolicyDecision::Allowed { policy, rule } => {
             (format!("is allowed by spec.{direction}[{rule}] of"), vec![&**policy])
@@ -192,7 +197,9 @@ fn describe_decision(direction: &str, pod: Option<&str>, address: IpAddr, decisi
             ("is denied: it matches no rule of".into(), policies.iter().map(|it| &**it).collect())
         }
         PolicyDecision::Open => ("is allowed: no NetworkPolicy selects the pod for it".into(), Vec::new()),
-        PolicyDecision::Near => ("is allowed: a pod's own traffic and its node's are exempt".into(), Vec::new()),
+        PolicyDecision::Near => {
+            ("is allowed: a pod's own traffic and its node's are exempt".into(), Vec::new())
+        }
         _ => ("is not subject to NetworkPolicies".into(), Vec::new()),
     };
     let subject = pod.map_or_else(|| address.to_string(), Into::into);

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use kube_netproxy::Protocol;
-use kube_netproxy::policy::{PolicyDecision, Flow, Policies};
+use kube_netproxy::policy::{Flow, Policies, PolicyDecision};
 use serde_json::{Value, json};
 
 use super::kind::{NAMESPACE, NETWORK_POLICY, NODE, POD};
@@ -119,7 +119,7 @@ struct PolicyModel<'a> {
 
 impl<'a> PolicyModel<'a> {
     fn new(observed: &'a Observed) -> Self {
-        let mut policies = Policies::default();
+        let policies = Policies::default();
         Self { policies, observed, knows_labels: true }
     }
 
@@ -151,7 +151,9 @@ impl<'a> PolicyModel<'a> {
 
     fn for_built_in_proxy(&self, backend: &Backend<'_>) -> Finding {
         let protocol = Protocol::parse(Some(backend.protocol)).unwrap_or(Protocol::Tcp);
-        let denial_at = |ip| kube_netproxy::internal::ingress_proxy_denial(&self.policies, (ip, backend.port).into(), protocol);
+        let denial_at = |ip| {
+            kube_netproxy::internal::ingress_proxy_denial(&self.policies, (ip, backend.port).into(), protocol)
+        };
         let Some(denial) = pod_ips(backend.pod).into_iter().find_map(denial_at) else {
             return Finding::ok(format!(
                 "NetworkPolicies allow the ingress proxy to reach port {}",
@@ -224,7 +226,8 @@ impl<'a> PolicyModel<'a> {
         let Some(&to) = pod_ips(backend.pod).first() else { return open };
         let anywhere: IpAddr =
             if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        let PolicyDecision::Denied { policies } = self.policies.decide(&flow(anywhere, to, backend)).ingress else {
+        let PolicyDecision::Denied { policies } = self.policies.decide(&flow(anywhere, to, backend)).ingress
+        else {
             return open;
         };
         if matches!(client, Source::Proxy(addresses) if addresses.len() == 1 && *node == addresses[0]) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
 use kube::api::PostParams;
-use kube_node::shim;
+use kube_node::internal::shim;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 

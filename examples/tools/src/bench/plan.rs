@@ -15,7 +15,7 @@ pub(crate) fn run(nodes: usize) -> Result<Vec<Measurement>, Failure> {
     let mut objects = Objects::default();
     (0..nodes).try_for_each(|index| objects.insert(node(index)))?;
     (0..nodes).try_for_each(|index| objects.insert(deployment(index)))?;
-    let mut full = Simulation::load(&objects)?;
+    let mut full = Simulation::load(&objects)?.with_live_sampling();
 
     progress::step("scheduling by workload");
     let start = Instant::now();

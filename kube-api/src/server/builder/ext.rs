@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::Builder;
 use crate::net::serve::IdentityFiles;
+use crate::policy::auth::AuthorizationMode;
 
 /// The settings of a [`Builder`] that are not part of the API.
 pub trait BuilderExt {
@@ -20,6 +21,10 @@ pub trait BuilderExt {
     /// Like [`Builder::kinds`], but chooses the kinds by the Kubernetes minor version recorded in the store.
     #[must_use]
     fn kinds_at(self, kinds: impl Fn(Level) -> Result<Arc<Kinds>> + Send + Sync + 'static) -> Self;
+
+    /// Authorizes with `Node` and `Rbac` if the RBAC kinds are served, and otherwise allows only `system:masters`.
+    #[must_use]
+    fn rbac_if_served(self) -> Self;
 
     /// Tells `observer` the Kubernetes version before the first request is served.
     #[must_use]
@@ -41,6 +46,13 @@ pub trait BuilderExt {
 impl BuilderExt for Builder {
     fn config_mut(&mut self) -> &mut Config {
         &mut self.config
+    }
+
+    fn rbac_if_served(self) -> Self {
+        Self {
+            is_rbac_optional: true,
+            ..self.authorization([AuthorizationMode::Node, AuthorizationMode::Rbac])
+        }
     }
 
     fn kinds_at(mut self, kinds: impl Fn(Level) -> Result<Arc<Kinds>> + Send + Sync + 'static) -> Self {

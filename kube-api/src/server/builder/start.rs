@@ -89,10 +89,14 @@ impl Builder {
     }
 
     /// Fails if RBAC is to authorize requests although no role or binding could ever exist.
-    fn check_rbac_kinds(&self, kinds: &Kinds) -> Result<(), BuildError> {
+    fn check_rbac_kinds(&mut self, kinds: &Kinds) -> Result<(), BuildError> {
         let missing =
             auth::rbac::KINDS.iter().find(|(group, plural)| kinds.find(group, "v1", plural).is_none());
         match missing {
+            Some(_) if self.is_rbac_optional => {
+                self.authorization_steps.clear();
+                Ok(())
+            }
             Some((_, plural)) if self.has_rbac() => Err(BuildError::MissingRbacKind(plural)),
             _ => Ok(()),
         }

@@ -9,7 +9,7 @@ use kube_api_schema::chunked::ChunkedListItem;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object;
 use kube_api_schema::versioned_object::VersionedObject;
-use kube_store::{Revision};
+use kube_store::Revision;
 use kube_store::internal::{CompressedValue, ValueCompressor};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::versioned_object::VersionedObject;
+use kube_store::internal::ValueCompressor;
 use kube_store::{KeyValue, Revision};
-use kube_store::internal::{ValueCompressor};
 use tokio::time::Instant;
 
 use super::broadcast_queue::WatchQueueLimits;

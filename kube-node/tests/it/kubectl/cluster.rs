@@ -7,7 +7,7 @@ use http::Request;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
-use kube_api::node::{Connection, NodeAddress, NodeConnector};
+use kube_api::node::{Connection, NodeConnector, Target};
 use kube_api::pki::{Pki, Subject, kubeconfig};
 use kube_api::serve::{ServeConfig, serve, tls_config};
 use kube_api::{ApiServer, User};
@@ -40,7 +40,7 @@ impl std::fmt::Debug for KubeletConnector {
 
 #[async_trait]
 impl NodeConnector for KubeletConnector {
-    async fn connect(&self, _: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
+    async fn connect(&self, _: Target) -> std::io::Result<Box<dyn Connection>> {
         let (client_io, server_io) = tokio::io::duplex(64 << 10);
         let mut server = self.0.get().cloned().ok_or(std::io::ErrorKind::ConnectionRefused)?;
         let service = tower::service_fn(move |mut request: Request<Incoming>| {

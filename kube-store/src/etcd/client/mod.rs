@@ -1,5 +1,4 @@
-//! Building blocks of the etcd client: member failover, verified progress notifications, coordinated
-//! and read batching.
+//! Building blocks of the etcd client: member failover, verified progress notifications and read batching.
 
 mod batch;
 mod channel;

@@ -83,12 +83,7 @@ pub struct IngressController {
 impl IngressController {
     /// Creates an ingress controller that serves on the given listeners.
     pub fn new(http: Option<TcpListener>, https: Option<TcpListener>) -> Self {
-        let config = Config {
-            classless: true,
-            gateways: true,
-            announce: true,
-            ..Config::default()
-        };
+        let config = Config { classless: true, gateways: true, announce: true, ..Config::default() };
         let classes = Vec::new();
         let changes = Vec::new();
         Self {
@@ -194,7 +189,10 @@ impl ComponentAssembler {
             .spawn_until_shutdown("ingress", publish_node(self.admin(), node.to_owned(), true, confirmed));
         if !is_worker {
             ingress.install(self).await;
-            proxy = kube_netproxy_ingress::internal::with_policy_check(proxy, Arc::new(EnforcedPolicies(self.policies.sender.subscribe())));
+            proxy = kube_netproxy_ingress::internal::with_policy_check(
+                proxy,
+                Arc::new(EnforcedPolicies(self.policies.sender.subscribe())),
+            );
         }
         let proxy = ingress.track_peers(self, proxy, node, addresses);
         let IngressController { http, https, threads, customizers: changes, .. } = ingress;

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use futures::stream::{self, BoxStream, StreamExt};
 use kube_netproxy::Protocol;
-use kube_netproxy::policy::Policies;
 use kube_netproxy::internal::ingress_proxy_denial;
+use kube_netproxy::policy::Policies;
 use kube_netproxy_ingress::internal::PolicyCheck;
 use tokio::sync::watch;
 

@@ -60,7 +60,10 @@ impl ComponentAssembler {
             network,
             ready: kubelet.ready(),
             stop: stop.clone(),
-            server: kube_node::internal::with_host_pages(kubelet.server(AllowedClients::default()), hooks.host_pages),
+            server: kube_node::internal::with_host_pages(
+                kubelet.server(AllowedClients::default()),
+                hooks.host_pages,
+            ),
         };
 
         let (before_network, before_kubelet) = match hooks.api_server_ready {

@@ -1,7 +1,7 @@
 //! The service account key and the root CA of a test cluster.
 
-use kube_api::internal::BuilderExt;
 use crate::{Builder, Failure};
+use kube_api::internal::BuilderExt;
 
 /// The content of `kube-root-ca.crt`. Its private key was discarded, so it signs nothing.
 const ROOT_CA: &str = include_str!("root_ca.pem");

@@ -1,8 +1,8 @@
 use std::fmt::Debug;
 
 use kube_store::{
-    LeaseRequest, LeaseResponse, Maintenance, Metadata, RangeRequest, RangeResponse, Result, Revision, Store, StoreStatus,
-    TxnRequest, TxnResponse, WatchRequest, WatchStream,
+    LeaseRequest, LeaseResponse, Maintenance, Metadata, RangeRequest, RangeResponse, Result, Revision, Store,
+    StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
 };
 
 wrapper! {

@@ -9,6 +9,7 @@ use kube_cluster_compose::ingress::remove_classes;
 use kube_cluster_compose::{ComponentAssembler, Failure, objects};
 use kube_cluster_programs::json_file;
 use kube_ctrl::cloud::ON_NODES_CONDITION;
+use kube_netproxy::policy::PolicyDataplane;
 use kube_netproxy::{Dataplane, Nftables};
 use serde_json::json;
 

@@ -72,7 +72,10 @@ impl GatewayForwarding {
 
 fn forwarded_port(ruleset: &Ruleset, key: &FrontendKey) -> Option<ForwardedPort> {
     let Destination::Address(ip) = key.destination else { return None };
-    let frontend = ruleset.guarded(key).map(|guarded| &guarded.frontend).or_else(|| ruleset.frontend(key))?;
+    let frontend = ruleset
+        .source_range_filter(key)
+        .map(|guarded| &guarded.frontend)
+        .or_else(|| ruleset.frontend(key))?;
     let backend =
         frontend.target.backends().first().filter(|backend| GATEWAY_PORTS.contains(&backend.port))?;
 

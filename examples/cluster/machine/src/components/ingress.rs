@@ -56,7 +56,8 @@ pub(crate) async fn start(
 
     if spec.has_proxy {
         let forwarded = forwarding.watch(spec.load_balancers, assembly.supervisor());
-        ingress = ingress.configure(|proxy| kube_cluster_compose::ingress::with_forwarded_ports(proxy, forwarded));
+        ingress =
+            ingress.configure(|proxy| kube_cluster_compose::ingress::with_forwarded_ports(proxy, forwarded));
     }
 
     let Some(ready) = assembly.start_ingress(ingress, &node, spec.node.ips()).await? else {

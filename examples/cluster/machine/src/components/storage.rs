@@ -82,11 +82,11 @@ pub(super) fn with_local_provisioners(spec: &StorageSpec, manager: ControllerMan
     let simulated_nodes: Vec<String> = (0..spec.simulated_nodes).map(|n| format!("fake-{n}")).collect();
 
     let manager = with_built_in(manager, rbac::PROVISIONER, move |informers| {
-            LocalPathProvisioner::new(informers, [node_name], dirs)
-        });
-        with_built_in(manager, rbac::PROVISIONER, move |informers| {
-            LocalPathProvisioner::new(informers, simulated_nodes, simulated)
-        })
+        LocalPathProvisioner::new(informers, [node_name], dirs)
+    });
+    with_built_in(manager, rbac::PROVISIONER, move |informers| {
+        LocalPathProvisioner::new(informers, simulated_nodes, simulated)
+    })
 }
 
 /// Adds the provisioner for all worker nodes.

@@ -6,8 +6,10 @@ const EXPECTED: &str = "expected a size of at least 4Mi, such as 512Mi or 16Gi";
 
 /// Parses `--store-quota`.
 pub fn parse(text: &str) -> Result<u64, &'static str> {
-    let bytes =
-        text.parse::<kube_api_values::quantity::Quantity>().ok().and_then(|size| u64::try_from(size.value()).ok());
+    let bytes = text
+        .parse::<kube_api_values::quantity::Quantity>()
+        .ok()
+        .and_then(|size| u64::try_from(size.value()).ok());
     bytes.filter(|bytes| check(*bytes).is_ok()).ok_or(EXPECTED)
 }
 

@@ -13,7 +13,7 @@ use kube_cluster_programs::node_role::{CniOptions, pod_network};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{json_file, kubeconfig, shell};
 use kube_node::adapter::cni::{conflist, run_plugin};
-use kube_node::internal::{RuntimeDirs};
+use kube_node::internal::RuntimeDirs;
 use kube_node::internal::network::mesh::Mode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -16,7 +16,6 @@ use kube_cluster_programs::data_dir::{DataDir, DataDirRecord, generated_names};
 use kube_cluster_programs::failure::Refusal;
 use kube_cluster_programs::shell;
 use kube_cluster_programs::state_dir::{holder, is_other_file_for};
-use kube_node::shim;
 use kube_shared_transport::host_network;
 
 use super::rootless::processes::processes;
@@ -235,7 +234,7 @@ fn used_dirs() -> Vec<(PathBuf, Usage)> {
         let agent = Usage { has_pods: false, shares_network };
 
         match &command_line(&process)[..] {
-            [program, .., config] if program == shim::PROGRAM_NAME => {
+            [program, .., config] if program == kube_node::internal::shim::PROGRAM_NAME => {
                 used.extend(shim_usage(&process, config.as_ref(), &interfaces));
             }
             [_, role, dir] if role == rootless::HOLDER_ARGUMENT => {

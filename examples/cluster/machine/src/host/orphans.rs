@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::Refusal;
-use kube_node::shim;
 use kube_node_host::cgroup::CgroupHierarchies;
 
 use super::neighbors::{command_line, has_veth, is_same_dir, open_files, processes_of_this_user};
@@ -130,7 +129,7 @@ fn sees_same_dir(process: &Path, dir: &Path) -> bool {
 
 /// Returns the sandbox of a shim, if its files have been deleted from `dir`.
 fn deleted_sandbox(process: &Path, dir: &Path) -> Option<PathBuf> {
-    command_line(process).first().filter(|program| *program == shim::PROGRAM_NAME)?;
+    command_line(process).first().filter(|program| *program == kube_node::internal::shim::PROGRAM_NAME)?;
     let log = fs::read_link(process.join("fd/2")).ok()?;
     let sandbox = log.parent()?;
 

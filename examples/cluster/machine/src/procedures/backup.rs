@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
+use kube_cluster_backup::internal::PartialFile;
 use kube_cluster_backup::{BackupFileName, BackupReason};
-use kube_cluster_backup::internal::{PartialFile};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::Error;
 use kube_cluster_programs::progress::Progress;

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use kube_api::pki::{Identity};
-use kube_api_pki::pki::{is_signed_by};
+use kube_api::pki::Identity;
+use kube_api_pki::pki::is_signed_by;
 use kube_cluster_compose::Failure;
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256};
 

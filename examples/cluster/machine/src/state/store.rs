@@ -8,8 +8,8 @@ use kube_cluster_programs::corruption;
 use kube_cluster_programs::data_dir::generated_names;
 use kube_cluster_programs::etcd_member::MemberRemovedError;
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
-use kube_store::engine::{LogEngine};
-use kube_store::internal::{Format};
+use kube_store::engine::LogEngine;
+use kube_store::internal::Format;
 use kube_store::{RangeRequest, Store};
 use serde_json::Value;
 

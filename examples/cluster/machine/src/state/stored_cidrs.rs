@@ -56,7 +56,9 @@ impl StoredCidrs {
     ) -> Result<Option<Self>, Failure> {
         let dir = &machine.data_dir;
         let is_new = match store {
-            Some(store) => kube_api_storage::stock::peek(store, "/registry/core/namespaces/default".into()).await?.is_none(),
+            Some(store) => kube_api_storage::stock::peek(store, "/registry/core/namespaces/default".into())
+                .await?
+                .is_none(),
             None => dir.join("store").read_dir().map_or(true, |mut entries| entries.next().is_none()),
         };
 

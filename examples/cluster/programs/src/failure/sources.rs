@@ -4,7 +4,7 @@ use std::error::Error;
 use std::io;
 
 use kube_api::audit::AuditError;
-use kube_api::auth::{ConfigurationError, UnknownMode};
+use kube_api::auth::ConfigurationError;
 use kube_api::pki::PkiError;
 
 use super::{ErrorKind, Refusal, UnreachableError};
@@ -99,11 +99,12 @@ fn proxy_kind(error: &kube_netproxy::Error) -> Option<ErrorKind> {
 
 /// Whether a control plane component has rejected its configuration as it started.
 fn is_rejected_config(error: &(dyn Error + 'static)) -> bool {
+    use kube_api::BuildError::{InvalidConfig, MissingRbacKind};
     use kube_sched::Error::{Config, Decode, PluginArgs, UnknownPlugin};
 
     matches!(error.downcast_ref(), Some(kube_api::Error::BadRequest(_) | kube_api::Error::Invalid { .. }))
+        || matches!(error.downcast_ref(), Some(InvalidConfig { .. } | MissingRbacKind(_)))
         || error.is::<ConfigurationError>()
-        || error.is::<UnknownMode>()
         || error.is::<AuditError>()
         || matches!(error.downcast_ref(), Some(kube_ctrl::Error::Config(_)))
         || matches!(error.downcast_ref(), Some(Config(_) | Decode(_) | PluginArgs { .. } | UnknownPlugin(_)))

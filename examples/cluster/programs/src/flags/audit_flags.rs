@@ -5,8 +5,11 @@ use std::sync::Arc;
 
 use clap::Args;
 use jiff::SignedDuration;
-use kube_api::audit::{AuditDeliveryConfig, AuditSink, DeliveryMode, LogConfig, LogFormat, Policy, Throttle, Truncation, WebhookConfig, log, webhook};
-use kube_api::internal::{VersionedLogDefaults};
+use kube_api::audit::{
+    AuditDeliveryConfig, AuditSink, DeliveryMode, LogConfig, LogFormat, Policy, Throttle, Truncation,
+    WebhookConfig, log, webhook,
+};
+use kube_api::internal::VersionedLogDefaults;
 use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tower::Service;
 
 /// Serves `api` over TLS on a free loopback port until `stop`. Writes certificates and a kubeconfig for
-/// `user` to `dir`, and returns the kubeconfig's path.
+/// `user`, who may do everything, to `dir`, and returns the kubeconfig's path.
 ///
 /// # Errors
 /// Fails if the port cannot be bound or `dir` is not writable.
@@ -52,7 +52,7 @@ where
     let identity = pki.server("apiserver", "kube-apiserver", &["localhost"], &[address.ip()])?;
     let tls = tls_config(&identity, pki.ca_pem())?;
     tokio::spawn(serve(listener, tls, service, ServeConfig::default(), stop));
-    let client = pki.client("user", &Subject::new(user))?;
+    let client = pki.client("user", &Subject::new(user).organization("system:masters"))?;
     let path = dir.join("kubeconfig");
     std::fs::write(&path, kubeconfig(&format!("https://{address}"), pki.ca_pem(), &client, user))?;
     Ok(path)

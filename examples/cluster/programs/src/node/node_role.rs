@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use kube_api::pki::Identity;
-use kube_api::serve::{tls_config, tls_config_with};
+use kube_api::serve::tls_config;
 use kube_cluster_compose::Failure;
 use kube_node::adapter::cri::{CgroupDriver, CriConfig, CriRuntime};
 use kube_node::identity::ServingIdentity;
@@ -97,7 +97,9 @@ pub async fn kubelet_listener(
 ) -> Result<(TcpListener, Arc<rustls::ServerConfig>), Failure> {
     let tls = match cert_source {
         ServingCertSource::Always(identity) => tls_config(identity, ca_pem)?,
-        ServingCertSource::Newest(identity) => tls_config_with(identity.resolver(), ca_pem)?,
+        ServingCertSource::Newest(identity) => {
+            kube_api::serve::TlsLimits::default().config_with(identity.resolver(), ca_pem)?
+        }
     };
     Ok((bind(address).await?, tls))
 }

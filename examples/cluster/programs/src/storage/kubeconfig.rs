@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kube_api::pki::{Identity};
+use kube_api::pki::Identity;
 use kube_api_pki::pki::{kubeconfig_yaml, merge_kubeconfig, renew_kubeconfig};
 use kube_cluster_compose::Failure;
 use serde_json::Value;

@@ -4,10 +4,10 @@ use std::fmt::Display;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kube_api::egress::{EgressSelector};
-use kube_shared_transport::{Dialer};
-use kube_api::internal::{EgressType};
+use kube_api::egress::EgressSelector;
+use kube_api::internal::EgressType;
 use kube_cluster_compose::Failure;
+use kube_shared_transport::Dialer;
 
 static IS_FROM_FILE: AtomicBool = AtomicBool::new(false);
 

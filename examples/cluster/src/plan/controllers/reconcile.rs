@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use kube_ctrl::internal::{Deletion, Member, MemberState, Step, Workload};
-use kube_sched::internal::SimulationExt;
 use kube_sched::internal::Changes;
+use kube_sched::internal::SimulationExt;
 use kube_sched::{Phase, PodInfo, Simulation};
 
 use super::super::factory::lock;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use kube_api::User;
 use kube_ctrl::workload::{Dependent, dependents};
-use kube_sched::internal::SimulationExt;
 use kube_sched::Simulation;
 use kube_sched::internal::Replica;
+use kube_sched::internal::SimulationExt;
 use serde_json::Value;
 
 use super::super::admission::{Refusal, operator};

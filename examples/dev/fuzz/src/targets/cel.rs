@@ -39,7 +39,8 @@ fn check(input: &[u8]) -> bool {
 }
 
 fn evaluate(text: &str, data: &Json) -> Result<Json, String> {
-    let environment = Environment::new().lenient()
+    let environment = Environment::new()
+        .lenient()
         .with("self", TYPE.clone())
         .with("data", Type::dynamic())
         .with("authorizer", Type::authorizer())

@@ -7,8 +7,11 @@ use serde_json::{Value as Json, json};
 /// Evaluates an expression, with `data` of the type `schema` as `self`.
 fn evaluate_with(text: &str, schema: &Json, data: &Json) -> Result<Json, String> {
     let ty = Type::of_schema(schema, false).unwrap();
-    let environment =
-        Environment::new().lenient().with("self", ty.clone()).with("authorizer", Type::authorizer()).with_patches();
+    let environment = Environment::new()
+        .lenient()
+        .with("self", ty.clone())
+        .with("authorizer", Type::authorizer())
+        .with_patches();
     let program = environment.compile(text).map_err(|error| error.message().to_owned())?;
 
     let mut scope = Scope::new(&environment, vec![Value::typed(data, &ty), Value::authorizer()]);

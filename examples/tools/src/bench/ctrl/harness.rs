@@ -60,7 +60,7 @@ pub(super) struct ControllerHarness {
 impl ControllerHarness {
     pub(super) async fn new() -> Result<Self, Failure> {
         let server = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
-        let client = Client::new(server.as_user(User::admin()), "default");
+        let client = Client::new(server.as_component(User::admin()), "default");
         let dir = tempfile::tempdir()?;
         let stop = CancellationToken::new();
         let calls = Arc::<WriteCounters>::default();

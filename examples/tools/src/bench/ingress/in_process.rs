@@ -112,7 +112,7 @@ fn listen() -> std::io::Result<TcpListener> {
 /// Starts an API server with one Ingress that routes to `server`.
 pub(super) async fn cluster(server: SocketAddr, certificate: &ServerCertificate) -> Result<Client, Failure> {
     let api = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
-    let client = Client::new(api.as_user(User::admin()), "default");
+    let client = Client::new(api.as_component(User::admin()), "default");
     let secret: Secret = from_value(json!({"metadata": {"name": "web"}, "type": "kubernetes.io/tls",
         "stringData": {"tls.crt": certificate.cert_pem, "tls.key": certificate.key_pem}}))?;
     Api::default_namespaced(client.clone()).create(&PostParams::default(), &secret).await?;

@@ -30,7 +30,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn run() -> Result<Vec<Measurement>, Failure> {
     progress::step("DNS queries");
     let server = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
-    let client = Client::new(server.as_user(User::admin()), "default");
+    let client = Client::new(server.as_component(User::admin()), "default");
     let services = Api::<Service>::default_namespaced(client.clone());
     for n in 0..SERVICES {
         let service = json!({"metadata": {"name": format!("s{n}")}, "spec": {"ports": [{"port": 80}]}});

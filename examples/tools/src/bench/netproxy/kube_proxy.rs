@@ -86,7 +86,7 @@ struct KubeProxyFixture {
 impl KubeProxyFixture {
     async fn new(shape: GeneratedServices) -> Result<Self, Failure> {
         let api = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
-        let client = Client::new(api.as_user(User::admin()), "default");
+        let client = Client::new(api.as_component(User::admin()), "default");
         let node: Node = from_value(json!({"metadata": {"name": NODE}}))?;
         let nodes = Api::<Node>::all(client.clone());
         nodes.create(&PostParams::default(), &node).await?;

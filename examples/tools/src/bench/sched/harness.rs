@@ -52,7 +52,7 @@ impl<'a> SchedulerHarness<'a> {
     /// `default` and in each of the workload's namespaces.
     pub(super) async fn new(shape: &'a BenchWorkload) -> Result<Self, Failure> {
         let api = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
-        let client = Client::new(api.as_user(User::admin()), "default");
+        let client = Client::new(api.as_component(User::admin()), "default");
         let (name, value) = HIGH_PRIORITY;
         let class: PriorityClass = from_value(json!({"metadata": {"name": name}, "value": value}))?;
         Api::all(client.clone()).create(&PostParams::default(), &class).await?;

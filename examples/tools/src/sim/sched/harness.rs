@@ -174,7 +174,7 @@ impl SchedulerHarness {
         let dir = tempfile::tempdir()?;
         let stop = CancellationToken::new();
         let server = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
-        let api = RawApiClient(Client::new(server.as_user(User::admin()), "default"));
+        let api = RawApiClient(Client::new(server.as_component(User::admin()), "default"));
         for item in &cluster.items {
             api.create_item(item).await?;
         }

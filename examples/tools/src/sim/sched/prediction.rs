@@ -8,8 +8,7 @@ use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube_cluster::Failure;
 use kube_sched::framework::{Cycle, Profile, Registry};
-use kube_sched::snapshot::{DisruptionBudget};
-use kube_sched::internal::{SelectingKind};
+use kube_sched::internal::SelectingKind;
 use kube_sched::{NodeInfo, PodInfo, Settings, Snapshot, schedule};
 use serde_json::{Value, from_value, json};
 
@@ -102,7 +101,7 @@ pub(super) async fn snapshot(api: &RawApiClient) -> Result<Snapshot, Failure> {
     load_devices(api, &mut snapshot).await?;
     for object in api.list("/apis/policy/v1/poddisruptionbudgets").await? {
         let (namespace, name) = key(&object);
-        snapshot.upsert_budget(&namespace, &name, DisruptionBudget::parse(&from_value(object)?));
+        snapshot.upsert_budget(&namespace, &name, &from_value(object)?);
     }
     for (kind, path) in [
         (SelectingKind::Service, "/api/v1/services"),
@@ -115,7 +114,7 @@ pub(super) async fn snapshot(api: &RawApiClient) -> Result<Snapshot, Failure> {
             let selector =
                 if kind == SelectingKind::Service { json!({"matchLabels": selector}) } else { selector };
             let selector: LabelSelector = from_value(selector)?;
-            snapshot.upsert_selecting(kind, &namespace, &name, Some(&selector));
+            kube_sched::internal::upsert_selecting(&mut snapshot, kind, &namespace, &name, Some(&selector));
         }
     }
     Ok(snapshot)

@@ -11,7 +11,7 @@ use futures::{FutureExt, StreamExt};
 use http::header::{ACCEPT, AUTHORIZATION, HeaderValue};
 use http::{Request, Response, Uri};
 use kube_api::Body;
-use kube_api::request::QueryParams;
+use kube_api_http::request::QueryParams;
 use kube_store::Revision;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};

@@ -68,9 +68,7 @@ impl InProcessControllers {
         let signer = pki::signer(&pki)?;
         let metrics = self.controller_metrics.clone();
         Ok(builder.controller_config(|controllers| *controllers = config).controller_manager(
-            move |manager| {
-                signer.into_iter().fold(manager.counting(metrics), ControllerManager::signing)
-            },
+            move |manager| signer.into_iter().fold(manager.counting(metrics), ControllerManager::signing),
         ))
     }
 

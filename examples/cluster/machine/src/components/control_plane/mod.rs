@@ -12,6 +12,7 @@ pub(crate) mod version;
 use std::sync::Arc;
 
 use kube_api::auth::RequestHeaders;
+use kube_api::internal::BuilderExt;
 use kube_api::pki::Pki;
 use kube_api::serve::{FrontProxies, ServeConfig, serve};
 use kube_cluster_compose::{
@@ -21,8 +22,8 @@ use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::node_role::{bind, wildcard_address};
 use kube_cluster_programs::progress::Progress;
 use kube_ctrl::ControllerManager;
-use kube_ctrl::internal::with_built_in;
 use kube_ctrl::cloud::{CloudConfig, LocalBalancers, ServiceController};
+use kube_ctrl::internal::with_built_in;
 use rustix::process::{getpriority_process, setpriority_process};
 
 use super::store::{OpenedStore, quota, server};

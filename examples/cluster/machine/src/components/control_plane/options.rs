@@ -69,8 +69,8 @@ impl ControlPlaneArguments {
             // Retries at the oldest Kubernetes version: the cluster's version is in a store that is not
             // running yet, and the options may be meant for that version.
             let mut oldest = builder().await?;
- oldest.config_mut().initial_level = kube_api::Level::V1_35;
- oldest.build().await?;
+            oldest.config_mut().initial_level = kube_api::Level::V1_35;
+            oldest.build().await?;
         }
 
         self.controller_options()?.settings.config()?.validate()?;

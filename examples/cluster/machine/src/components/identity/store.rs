@@ -54,7 +54,9 @@ pub(crate) async fn admit(store: &dyn Store, spec: &StoreSpec) -> Result<bool, F
 }
 
 async fn read(store: &dyn Store) -> Result<StoredCluster, Failure> {
-    let Some(stored) = kube_api_storage::stock::peek(store, format!("/registry/core/namespaces/{NAMESPACE}")).await? else {
+    let Some(stored) =
+        kube_api_storage::stock::peek(store, format!("/registry/core/namespaces/{NAMESPACE}")).await?
+    else {
         return Ok(StoredCluster::Empty);
     };
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kube_node::Result;
-use kube_node::seam::{ImageUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
+use kube_node::seam::{ImageRef, ImageService, ImageStatus, ImageUsage, RegistryAuth};
 
 /// The name of the placeholder image that stands for the running process. No container can be started from it.
 pub(super) const NAME: &str = "localhost/this-process";

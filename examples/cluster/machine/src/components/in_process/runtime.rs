@@ -10,8 +10,8 @@ use kube_cluster_compose::wrap::RuntimeWrapper;
 use kube_cluster_programs::role_logs;
 use kube_node::seam::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerState, ContainerStatus, ContainerUser,
-    DuplexStream, ExecRequest, ExecSession, ImageService, ProbeOutcome, Resources, Runtime,
-    SandboxConfig, SandboxFilter, SandboxId, SandboxState, SandboxStatus,
+    DuplexStream, ExecRequest, ExecSession, ImageService, ProbeOutcome, Resources, Runtime, SandboxConfig,
+    SandboxFilter, SandboxId, SandboxState, SandboxStatus,
 };
 use kube_node::{Error, Result};
 use parking_lot::Mutex;

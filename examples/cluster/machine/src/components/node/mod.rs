@@ -14,9 +14,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use kube_api::internal::write_process_metrics;
 use kube_api::pki::Pki;
-use kube_api::serve::{TlsLimits};
-use kube_api::internal::{write_process_metrics};
+use kube_api::serve::TlsLimits;
 use kube_cluster_compose::{ComponentAssembler, Failure, Node, RunningNode, volumes};
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::node_role::images;

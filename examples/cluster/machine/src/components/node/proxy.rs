@@ -51,7 +51,10 @@ pub(crate) fn add(
         supervisor.spawn_until_shutdown("kube-proxy", serving.run(supervisor.shutdown()).map(drop));
 
         let proxy = host_ports.into_iter().fold(proxy, Proxy::with_node_load_balancers);
-        proxy.with_excluded_networks(spared).with_health_checks(health_addresses, settings.sync_period * 2).on_sync(sync_handler)
+        proxy
+            .with_excluded_networks(spared)
+            .with_health_checks(health_addresses, settings.sync_period * 2)
+            .on_sync(sync_handler)
     }))
 }
 

@@ -11,7 +11,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::corruption;
 use kube_cluster_programs::etcdctl::EndpointClient;
 use kube_store::engine::{Engine, LogEngine};
-use kube_store::internal::{Format};
+use kube_store::internal::Format;
 use kube_store::{EtcdConfig, snapshot};
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -111,7 +111,9 @@ pub(crate) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
             let explain = |error: Failure| corruption::explain(error, &path, corruption::RESTORE);
             let engine =
                 kube_store::engine::RocksDbEngine::open(&path).map_err(|error| explain(error.into()))?;
-            snapshot::save(engine, file, snapshot::History::Omitted).await.map_err(|error| explain(error.into()))?
+            snapshot::save(engine, file, snapshot::History::Omitted)
+                .await
+                .map_err(|error| explain(error.into()))?
         }
         #[cfg(not(feature = "rocksdb"))]
         true => return Err("the store is damaged, or of RocksDB, which this build lacks".into()),

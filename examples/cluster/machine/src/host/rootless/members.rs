@@ -7,7 +7,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
-use kube_node::shim;
 
 use super::process::Process;
 use super::processes;
@@ -40,7 +39,9 @@ pub(super) fn find_survivor(inode: u64, data_dir: &Path) -> Option<Process> {
 
 fn is_node_process(command_line: &[u8], data_dir: &Path) -> bool {
     let mut words = command_line.split(|byte| *byte == 0).map(OsStr::from_bytes);
-    words.next().is_some_and(|name| name == shim::PROGRAM_NAME || name == dns_standby::PROGRAM)
+    words
+        .next()
+        .is_some_and(|name| name == kube_node::internal::shim::PROGRAM_NAME || name == dns_standby::PROGRAM)
         && words.any(|word| Path::new(word).starts_with(data_dir))
 }
 

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use jiff::Timestamp;
-use kube_cluster_backup::{BackupReason};
-use kube_cluster_backup::internal::{revision_bump};
+use kube_cluster_backup::BackupReason;
+use kube_cluster_backup::internal::revision_bump;
 use kube_cluster_compose::Failure;
 use kube_store::raft::force_new_cluster;
 

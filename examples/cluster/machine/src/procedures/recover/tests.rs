@@ -130,6 +130,7 @@ async fn assert_recovered(dir: &Path) {
     let saved = kube_store::snapshot::save(
         ha::retry(|| store::open(dir)).await.unwrap(),
         tempfile::tempfile().unwrap(),
+        kube_store::snapshot::History::Included,
     );
     let revision = saved.await.unwrap();
     let now = jiff::Timestamp::now().as_microsecond();

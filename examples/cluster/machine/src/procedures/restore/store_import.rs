@@ -44,9 +44,11 @@ impl StoreImport {
     pub(super) async fn copy_from(&mut self, source: &dyn Store) -> Result<(), Failure> {
         self.clear().await?;
         let revision = source.revision().await?;
-        if let Some(maintenance) = self.store.maintenance() && maintenance.can_raise_revision() {
- maintenance.raise_revision(revision).await?;
-}
+        if let Some(maintenance) = self.store.maintenance()
+            && maintenance.can_raise_revision()
+        {
+            maintenance.raise_revision(revision).await?;
+        }
 
         let mut after = None;
         loop {

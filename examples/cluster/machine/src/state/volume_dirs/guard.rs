@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use kube_cluster_programs::data_dir::DataDirRecord;
-use kube_node::{Error};
-use kube_node::internal::{VolumeGuard};
+use kube_node::Error;
+use kube_node::internal::VolumeGuard;
 
 use super::choice::{Choice, RecordedPath, VolumeFacts, choose};
 use super::owner::{is_marked, is_same_file, other_owner};

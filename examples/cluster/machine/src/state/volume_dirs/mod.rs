@@ -94,9 +94,8 @@ impl VolumeDirs {
     }
 
     pub(crate) fn folders(&self) -> VolumeFolders {
-        VolumeFolders::new(&self.current)
-            .with_former_dirs(self.former.clone())
-            .with_guard(Arc::new(self.clone()))
+        let folders = VolumeFolders::new(&self.current).with_former_dirs(self.former.clone());
+        kube_node::internal::with_volume_guard(folders, Arc::new(self.clone()))
     }
 
     /// Creates and records the current directory at its first use, which must precede its first volume. Refuses one

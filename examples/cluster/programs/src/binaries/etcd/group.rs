@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_store::ServerConfig;
-use kube_store::engine::{Engine};
-use kube_store::internal::{InstrumentedEngine};
+use kube_store::engine::Engine;
+use kube_store::internal::InstrumentedEngine;
 use kube_store::raft::RaftConfig;
 use tokio_util::sync::CancellationToken;
 

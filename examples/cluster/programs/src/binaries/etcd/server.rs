@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_store::engine::{Engine, LogEngine};
-use kube_store::internal::{InstrumentedEngine};
-use kube_store::raft::{RaftStore, force_new_cluster};
-use kube_store::{AutoCompaction, Config, EmbeddedStore, EtcdServer, Member, MemoryStore, ServerConfig, Store};
+use kube_store::internal::InstrumentedEngine;
 use kube_store::internal::{JsonWebTokens, Keepalive};
+use kube_store::raft::{RaftStore, force_new_cluster};
+use kube_store::{
+    AutoCompaction, Config, EmbeddedStore, EtcdServer, Member, MemoryStore, ServerConfig, Store,
+};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 

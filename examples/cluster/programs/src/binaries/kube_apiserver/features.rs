@@ -31,12 +31,8 @@ impl ApiEnablementFlags {
     /// Sets the emulated version and the enabled APIs on the builder.
     pub(crate) fn apply(&self, builder: Builder) -> Builder {
         let settings = self.runtime_config.clone();
-        let kinds =
-            move |level| Kinds::configured(level, settings.iter().map(String::as_str)).map(Arc::new);
-        self.emulated_version
-            .into_iter()
-            .fold(builder, Builder::level)
-            .kinds_at(kinds)
+        let kinds = move |level| Kinds::configured(level, settings.iter().map(String::as_str)).map(Arc::new);
+        self.emulated_version.into_iter().fold(builder, Builder::level).kinds_at(kinds)
     }
 
     /// Returns the default config with the feature gates applied.

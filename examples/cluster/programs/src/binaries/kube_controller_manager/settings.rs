@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::ArgAction;
 use kube_api_values::duration;
 use kube_cluster_compose::Failure;
-use kube_ctrl::Config;
 use kube_ctrl::AutoscalingConfig;
+use kube_ctrl::Config;
 use kube_ctrl::EvictionRates;
 
 use super::volumes::VolumeFlags;

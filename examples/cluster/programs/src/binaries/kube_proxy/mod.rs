@@ -11,9 +11,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use kube_cluster_compose::Failure;
-use kube_netproxy::{
-    Config, Dataplane, Nftables, Proxy, Settings, Userspace, UserspaceConfig,
-};
+use kube_netproxy::{Config, Dataplane, Nftables, Proxy, Settings, Userspace, UserspaceConfig};
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use kube::Client;
 use kube_cluster_compose::Failure;
 use kube_node::Settings;
-use kube_node::network::NetworkConfig;
 use kube_node::internal::network::mesh::{Mesh, MeshConfig, Router};
+use kube_node::network::NetworkConfig;
 use kube_node::seam::NetworkPlugin;
 
 use super::flags::KubeletFlags;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use kube_cluster_compose::Failure;
 use kube_node::adapter::cni::{CniConfig, CniNetwork};
-use kube_node::internal::{ChainedNetwork};
+use kube_node::internal::ChainedNetwork;
 use kube_node::network::RoutedNetwork;
 use kube_node::seam::NetworkPlugin;
 use serde::{Deserialize, Serialize};

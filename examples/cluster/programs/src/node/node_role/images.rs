@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt, join, join3};
 use kube_cluster_compose::Failure;
-use kube_node::image::{CredentialProviders};
+use kube_node::image::CredentialProviders;
 use kube_node::internal::image::{ImportFolder, RegistryAccess};
 use kube_node::runtime::embedded::EmbeddedRuntime;
 use kube_node::seam::{ImageService, NetworkPlugin, Runtime};
@@ -80,10 +80,13 @@ pub async fn open_without_cri(
     let import_dir = ImportFolder::claim(dir)?;
     let runtime = super::open_embedded(dir, network).await?;
     kube_node::internal::image_store(&runtime).set_registry_access(access);
-    let serving = server::listen(dir, runtime.images(), Some(kube_node::internal::image_store(&runtime).clone()))?;
+    let serving =
+        server::listen(dir, runtime.images(), Some(kube_node::internal::image_store(&runtime).clone()))?;
     queue::drain(dir, kube_node::internal::image_store(&runtime)).await?;
     let pruning = prune_periodically(dir.to_owned(), runtime.images());
-    let work = join3(import_dir.watch(kube_node::internal::image_store(&runtime)), serving, pruning).map(drop).boxed();
+    let work = join3(import_dir.watch(kube_node::internal::image_store(&runtime)), serving, pruning)
+        .map(drop)
+        .boxed();
     Ok((runtime, work))
 }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_store::engine::Engine;
-use kube_store::raft::{MemberChange, MemberInfo, RaftConfig, RaftStore};
 use kube_store::internal::{PeerConfig, PeerNetwork, PeerServer, PeerTls, was_removed};
+use kube_store::raft::{MemberChange, MemberInfo, RaftConfig, RaftStore};
 use kube_store::{EtcdServer, Member, ServerConfig, Store};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -44,7 +44,7 @@ impl GroupMember {
         }
         tracing::info!(cluster = %format_args!("{cluster:x}"), member = %format_args!("{id:x}"), "starting the Raft member");
         let network = PeerNetwork::new(PeerConfig { tls, ..PeerConfig::new(cluster, id, known) });
-        let config = RaftConfig { id, cluster, start, ..config };
+        let config = RaftConfig { id, cluster, bootstrap: start, ..config };
         let store = Arc::new(RaftStore::open(engine, config, Arc::new(network.clone())).await?);
         network.attach(store.inbox());
         Ok(Self { store, network })

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kube_cluster_compose::Failure;
 use kube_store::engine::Engine;
-use kube_store::raft::{BootstrapMode, MemberInfo, RaftStore};
 use kube_store::internal::{PeerTls, ask_for_members, derive_cluster_ids};
+use kube_store::raft::{BootstrapMode, MemberInfo, RaftStore};
 
 /// The values of etcd's `--initial-*` flags. They are ignored once the data directory holds a member.
 #[derive(Clone, Debug, Default)]

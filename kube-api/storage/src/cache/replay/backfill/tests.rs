@@ -218,9 +218,14 @@ async fn backfill_repeats_progress_requests_that_etcd_ignores() {
     assert_eq!(resume(&cache, 0, seen).await, Some(vec![WatchEventType::Deleted]));
 }
 
+fn inexact(mut progress: WatchProgress) -> WatchProgress {
+    progress.is_exact = false;
+    progress
+}
+
 #[tokio::test(start_paused = true)]
 async fn backfill_does_not_rely_on_inexact_progress() {
-    let store = store_with(WatchProgress::inexact);
+    let store = store_with(inexact);
     let seen = put_pod(&store, 0, 0).await;
     let idle = start_cache(&store, LARGE_HISTORY).await;
     assert_eq!(resume(&idle, 0, seen).await, None);
@@ -232,7 +237,7 @@ async fn backfill_does_not_rely_on_inexact_progress() {
 
 #[tokio::test(start_paused = true)]
 async fn failed_backfill_reports_its_cause() {
-    let store = store_with(WatchProgress::inexact);
+    let store = store_with(inexact);
     let seen = put_pod(&store, 0, 0).await;
     let cache = start_cache(&store, LARGE_HISTORY).await;
 

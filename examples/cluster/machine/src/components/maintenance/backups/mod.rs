@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kube_cluster_backup::{Backup, BackupFileName, BackupReason};
 use kube_cluster_backup::internal::{PartialFile, is_backup};
+use kube_cluster_backup::{Backup, BackupFileName, BackupReason};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::make_private;
