@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_kinds::kinds::{self, Kind, Kinds};
 use kube_api_schema::Level;
 
 use super::ApiServer;
@@ -45,11 +45,11 @@ impl ApiServer {
     /// # }
     /// ```
     pub fn add_kinds(&self, kinds: impl IntoIterator<Item = Kind>) {
-        let new: Vec<Arc<Kind>> = kinds.into_iter().map(Arc::new).collect();
+        let new = kinds::adapt(Arc::new(Kinds::new(kinds)), self.0.registry.config.feature_gates.behavior());
         self.0
             .registry
             .shared_catalog
-            .update_kinds(|current| Some(Kinds::new(current.iter().cloned().chain(new))));
+            .update_kinds(|current| Some(Kinds::new(current.iter().cloned().chain(new.iter().cloned()))));
     }
 
     /// Stops serving a kind and returns whether it was served. Its watches end. Its objects stay in the store

@@ -18,7 +18,7 @@ pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     sync_parent(path)
 }
 
-/// Writes a JSON document atomically with [`write`].
+/// Writes a JSON document atomically with [`write()`].
 pub fn write_json(path: &Path, document: &impl Serialize) -> io::Result<()> {
     write(path, &serde_json::to_vec(document)?)
 }

@@ -31,6 +31,7 @@ const MAX_DISK_RESERVE_BYTES: u64 = 128 << 20;
 pub fn config(quota: Option<u64>) -> Config {
     let defaults = Config { quota_bytes: quota.unwrap_or(0), ..Config::default() };
     Config {
+        quota_reserve_bytes: RESERVE_BYTES,
         quota_reserve_prefixes: RESERVE_PREFIXES.map(String::from).into(),
         is_marked_for_deletion: has_deletion_timestamp,
         // A history that is smaller than the quota does not count against it, so rewrites cannot fill the store.

@@ -90,13 +90,12 @@ impl Builder {
 
     /// Fails if RBAC is to authorize requests although no role or binding could ever exist.
     fn check_rbac_kinds(&mut self, kinds: &Kinds) -> Result<(), BuildError> {
-        let missing =
-            auth::rbac::KINDS.iter().find(|(group, plural)| kinds.find(group, "v1", plural).is_none());
-        match missing {
-            Some(_) if self.is_rbac_optional => {
-                self.authorization_steps.clear();
-                Ok(())
-            }
+        let is_missing = |(group, plural): &&(&str, &str)| kinds.find(group, "v1", plural).is_none();
+        if self.is_rbac_optional && auth::rbac::KINDS.iter().all(|kind| is_missing(&kind)) {
+            self.authorization_steps = vec![auth::AuthorizationStep::Own(Arc::new(auth::SystemAuthorizer))];
+        }
+
+        match auth::rbac::KINDS.iter().find(is_missing) {
             Some((_, plural)) if self.has_rbac() => Err(BuildError::MissingRbacKind(plural)),
             _ => Ok(()),
         }

@@ -67,6 +67,9 @@ struct FirstNodeSettings {
     etcd: EtcdOptions,
 }
 
+/// The fields of [`FirstNodeSettings`] that the stored list `explicit` never names.
+const NOT_CLUSTER_WIDE: [&str; 5] = [SECURE_PORT, "static-pods", "addons-dir", "nodes", "etcd"];
+
 impl TryFrom<MachineConfig> for MachineSettings {
     type Error = Error;
 
@@ -81,7 +84,8 @@ impl TryFrom<MachineConfig> for MachineSettings {
         first_node.retain(|name, value| defaults.get(name) != Some(value));
 
         let MachineConfig { node, roles, maintenance, .. } = config;
-        let explicit = first_node.keys().filter(|name| *name != SECURE_PORT).cloned().collect();
+        let explicit =
+            first_node.keys().filter(|name| !NOT_CLUSTER_WIDE.contains(&name.as_str())).cloned().collect();
         Ok(Self { node, roles, maintenance, first_node, explicit })
     }
 }

@@ -32,6 +32,8 @@ async fn open_runtime(dir: &Path) -> Result<EmbeddedRuntime, Failure> {
     let mut config = EmbeddedConfig::new(dir.to_owned(), Arc::new(pod_network(dir, &cidrs, None)?));
     // `/proc/self/exe` is on a mount of the namespace that this process has left, which cannot be cloned.
     config.shim_program = std::env::current_exe()?;
+    // The trial leaves nothing in the host's /run.
+    config.netns_dir = None;
 
     let runtime = EmbeddedRuntime::open(config).await?;
     runtime.set_pod_cidrs(&cidrs).await?;

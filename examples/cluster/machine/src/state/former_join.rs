@@ -10,7 +10,7 @@ use kube_cluster_programs::json_file;
 use serde::{Deserialize, Serialize};
 
 use super::joined::has_joined;
-use crate::config::{ComponentOptions, MachineConfig, NodeConfig};
+use crate::config::{ComponentOptions, ControlPlaneConfig, MachineConfig, NodeConfig};
 
 pub(crate) const FORMER_JOIN_FILE: &str = "former-join.json";
 
@@ -58,11 +58,16 @@ pub(crate) fn with_former_settings(mut machine: MachineConfig) -> Result<Machine
     machine.roles = machine.roles.or(former.roles);
     machine.maintenance = machine.maintenance.or_stored(&machine.data_dir)?;
 
+    // The record has a value even where none was set, and a default must not come back as if it had been.
+    let defaults = ControlPlaneConfig::default();
     let config = &mut machine.control_plane;
-    config.secure_port.get_or_insert(former.secure_port);
-    if config.authorization_modes.is_empty() {
-        config.authorization_modes =
-            former.authorization_modes.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
+    if former.secure_port != defaults.secure_port() {
+        config.secure_port.get_or_insert(former.secure_port);
+    }
+    let modes: Vec<_> =
+        former.authorization_modes.iter().map(|mode| mode.parse()).collect::<Result<_, _>>()?;
+    if config.authorization_modes.is_empty() && modes != defaults.authorization_modes() {
+        config.authorization_modes = modes;
     }
     Ok(machine)
 }
@@ -102,6 +107,15 @@ mod tests {
             assert_eq!(machine.kubelet_port() == 10250, flag == "kubelet-port");
             assert_eq!(machine.cgroup_driver() == CgroupDriver::Cgroupfs, flag == "cgroup-driver");
         }
+    }
+
+    #[test]
+    fn restore_leaves_default_settings_unset() {
+        let dir = tempfile::tempdir().unwrap();
+        save_former_settings(&MachineConfig::new(dir.path())).unwrap();
+
+        let restored = with_former_settings(MachineConfig::new(dir.path())).unwrap().control_plane;
+        assert_eq!((restored.secure_port, restored.authorization_modes), (None, Vec::new()));
     }
 
     #[test]

@@ -25,7 +25,10 @@ impl Error {
             (_, ErrorKind::Other) => false,
             (ErrorKind::Other, _) | (_, ErrorKind::StorageFull) => true,
             (ErrorKind::DataLoss, ErrorKind::PermissionDenied) => true,
-            (_, own) => !error.cause.is::<io::Error>() || own != ErrorKind::of(&*error.cause),
+            (_, own) => {
+                let is_plain_io_error = error.cause.is::<io::Error>() && own == ErrorKind::of(&*error.cause);
+                !is_plain_io_error
+            }
         };
 
         if keeps_kind { error } else { Self { kind, ..error } }

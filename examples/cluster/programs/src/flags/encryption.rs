@@ -1,11 +1,11 @@
 //! The kube-apiserver flags for encryption at rest.
 
-use kube_api::internal::BuilderExt;
 use std::path::PathBuf;
 
 use clap::Args;
 use kube_api::Builder;
 use kube_api::encrypt::Encryption;
+use kube_api::internal::BuilderExt;
 use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 
@@ -19,7 +19,8 @@ pub struct EncryptionFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     encryption_provider_config_automatic_reload: Option<bool>,
     /// Reload the EncryptionConfiguration at this interval instead of every minute.
-    #[arg(long, hide = true, value_parser = duration::parse, value_name = "DURATION")]
+    // Stored arguments of earlier releases have it in ISO 8601.
+    #[arg(long, hide = true, value_parser = duration::parse_stored, value_name = "DURATION")]
     encryption_provider_config_reload_interval: Option<jiff::SignedDuration>,
     /// Start even if some objects cannot be decrypted, so that they can be deleted after their key is lost.
     #[arg(long)]
@@ -35,7 +36,7 @@ impl EncryptionFlags {
             self.encryption_provider_config_automatic_reload
                 .map(|is_on| format!("{name}-automatic-reload={is_on}")),
             self.encryption_provider_config_reload_interval
-                .map(|time| format!("{name}-reload-interval={time}")),
+                .map(|time| format!("{name}-reload-interval={}", duration::format(time))),
             self.allow_undecryptable_objects.then(|| "allow-undecryptable-objects".to_owned()),
         ];
         all.into_iter().flatten()

@@ -37,7 +37,10 @@ pub fn last_pod_network(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<Arc<dyn N
 /// Calico's fails without the API server.
 pub async fn reopen_embedded(dir: &Path, cluster_cidrs: &[IpNet]) -> Result<EmbeddedRuntime, Failure> {
     let network = cni::last_used(dir, cluster_cidrs, |config| config.ignores_del_errors = true)?;
-    Ok(EmbeddedRuntime::open(EmbeddedConfig::new(dir.to_owned(), network)).await?)
+    let mut config = EmbeddedConfig::new(dir.to_owned(), network);
+    // It starts no pod, and the record of each has its namespace's path.
+    config.netns_dir = None;
+    Ok(EmbeddedRuntime::open(config).await?)
 }
 
 /// Opens the embedded runtime in `dir`, and builds the demo image.

@@ -207,11 +207,7 @@ impl VersionUpgradeProcedure {
         let obstacle = checked.err().map(|error| explained(&*error));
 
         let servers = list_api_servers(dir, state.server).await?;
-        Ok(VersionUpgradePlanInput::Running {
-            stored: record.level().unwrap_or(Level::V1_35),
-            obstacle,
-            servers,
-        })
+        Ok(VersionUpgradePlanInput::Running { stored: record.level().unwrap_or_default(), obstacle, servers })
     }
 }
 

@@ -67,18 +67,19 @@ pub(crate) struct IngressSpec {
 
 impl IngressSpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
+        let settings = config.settings();
         Self {
             node: node.clone(),
-            is_enabled: config.settings().has(BuiltinComponent::Ingress),
-            runs_on_workers: config.settings().has(BuiltinComponent::IngressOnWorkers),
-            http_port: config.settings().ingress_http_port,
-            https_port: config.settings().ingress_https_port,
-            classes: config.settings().ingress_class,
-            trusted_proxies: config.settings().ingress_trusted_proxies,
-            gateway_api: config.settings().gateway_api,
-            has_proxy: config.settings().has(BuiltinComponent::KubeProxy),
+            is_enabled: settings.has(BuiltinComponent::Ingress),
+            runs_on_workers: settings.has(BuiltinComponent::IngressOnWorkers),
+            http_port: settings.ingress_http_port,
+            https_port: settings.ingress_https_port,
+            classes: settings.ingress_class,
+            trusted_proxies: settings.ingress_trusted_proxies,
+            gateway_api: settings.gateway_api,
+            has_proxy: settings.has(BuiltinComponent::KubeProxy),
             load_balancers: LoadBalancerSpec::new(config),
-            cluster_domain: config.settings().cluster_domain,
+            cluster_domain: settings.cluster_domain,
         }
     }
 }

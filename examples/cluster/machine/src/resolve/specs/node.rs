@@ -165,12 +165,13 @@ pub(crate) struct DnsSpec {
 
 impl DnsSpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
+        let settings = config.settings();
         Self {
             node: node.clone(),
             metrics_address: MetricsSpec::new(&config.roles).dns,
-            is_enabled: config.settings().has(BuiltinComponent::Dns),
-            has_pods: config.settings().has_dns_pods(),
-            cluster_domain: config.settings().cluster_domain,
+            is_enabled: settings.has(BuiltinComponent::Dns),
+            has_pods: settings.has_dns_pods(),
+            cluster_domain: settings.cluster_domain,
         }
     }
 }

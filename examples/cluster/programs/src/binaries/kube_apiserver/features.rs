@@ -1,9 +1,9 @@
 //! The flags for the emulated version, runtime config and feature gates.
 
-use kube_api::internal::BuilderExt;
 use std::sync::Arc;
 
 use clap::Args;
+use kube_api::internal::BuilderExt;
 use kube_api::kinds::Kinds;
 use kube_api::{Builder, Config, FeatureGates, Level};
 use kube_cluster_compose::Failure;

@@ -1,6 +1,5 @@
 //! The API server flags that are independent of listeners and storage. `cluster` passes them through.
 
-use kube_api::internal::BuilderExt;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,6 +9,7 @@ use clap::{ArgAction, Parser};
 use jiff::SignedDuration;
 use kube_api::audit::AuditSink;
 use kube_api::auth::AuthorizationStep;
+use kube_api::internal::BuilderExt;
 use kube_api::{ApiServer, Builder, Config};
 use kube_api_values::duration;
 use kube_cluster_compose::Failure;

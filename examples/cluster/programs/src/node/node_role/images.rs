@@ -79,14 +79,12 @@ pub async fn open_without_cri(
     let access = registry_access(options, dir)?;
     let import_dir = ImportFolder::claim(dir)?;
     let runtime = super::open_embedded(dir, network).await?;
-    kube_node::internal::image_store(&runtime).set_registry_access(access);
-    let serving =
-        server::listen(dir, runtime.images(), Some(kube_node::internal::image_store(&runtime).clone()))?;
-    queue::drain(dir, kube_node::internal::image_store(&runtime)).await?;
+    let store = kube_node::internal::image_store(&runtime);
+    store.set_registry_access(access);
+    let serving = server::listen(dir, runtime.images(), Some(store.clone()))?;
+    queue::drain(dir, store).await?;
     let pruning = prune_periodically(dir.to_owned(), runtime.images());
-    let work = join3(import_dir.watch(kube_node::internal::image_store(&runtime)), serving, pruning)
-        .map(drop)
-        .boxed();
+    let work = join3(import_dir.watch(store), serving, pruning).map(drop).boxed();
     Ok((runtime, work))
 }
 
