@@ -19,7 +19,8 @@ use std::sync::Arc;
 /// compile time.
 ///
 /// There is nothing to implement. It covers the kinds of `k8s-openapi` and every type that derives kube's
-/// `CustomResource`. Watching a `PartialObjectMeta<K>` caches only the metadata of the kind `K`.
+/// `CustomResource`. Watching a `PartialObjectMeta<K>` caches only the metadata of the kind `K`, and such an
+/// object can be patched, but not written whole.
 pub trait TypedResource:
     Resource<DynamicType = ()> + Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static
 {
@@ -48,6 +49,10 @@ impl<K: TypedResource> DynObject for K {
     }
 
     fn json(&self) -> serde_json::Result<Vec<u8>> {
+        // The server would take the missing fields for removed ones.
+        if K::metadata_api() {
+            return Err(serde::ser::Error::custom("it has only the metadata, so change it with a patch"));
+        }
         request_body::to_json(self)
     }
 }
@@ -204,4 +209,16 @@ pub fn owned_metadata<K: TypedResource>(owner: &K) -> ObjectMeta {
 /// Returns the object's controller ownerReference, if any.
 pub fn controller_of<K: Resource>(object: &K) -> Option<&OwnerReference> {
     object.meta().owner_references.as_ref()?.iter().find(|owner| owner.controller == Some(true))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metadata_only_object_is_never_a_request_body() {
+        let object =
+            Object::from(kube::api::PartialObjectMeta::<k8s_openapi::api::core::v1::ConfigMap>::default());
+        assert!(object.json().is_err_and(|error| error.to_string().contains("only the metadata")));
+    }
 }

@@ -56,12 +56,11 @@ impl AllowedClients {
         let is_allowed = self.fixed.iter().any(|network| network.contains(&client))
             || self.extra.as_ref().is_some_and(|extra| extra.borrow().contains(&client))
             || self.is_on_node(client);
-        if !is_allowed && self.follows_nodes {
+        if !is_allowed {
             self.first_refusal.call_once(|| {
                 tracing::warn!(
                     %client,
-                    "refusing DNS queries from outside the addresses and pod CIDRs of the known Nodes; \
-                     set `clients` to allow others"
+                    "refusing DNS queries from outside the cluster's known networks; `clients` allows others"
                 );
             });
         }

@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use async_trait::async_trait;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::{
     ContainerId, DuplexStream, Error, ExecOutput, ExecRequest, ExecSession, Result, Runtime, SandboxId,
@@ -106,9 +106,12 @@ impl dyn Runtime + '_ {
         let request = ExecRequest::captured(command, limit);
         let timed_out = |_| Error::Deadline(format!("command {command:?} in container {id}"));
 
+        let start = Instant::now();
         let session = timeout(limit.saturating_add(REQUEST_TIMEOUT), self.exec(id, request)).await;
         let session = session.map_err(timed_out)??;
-        timeout(limit, session.output(ExecOutput::LIMIT)).await.map_err(timed_out)?
+        timeout(limit.saturating_sub(start.elapsed()), session.output(ExecOutput::LIMIT))
+            .await
+            .map_err(timed_out)?
     }
 
     /// Calls [`RuntimeStreams::exec`].

@@ -209,3 +209,20 @@ fn add_node_keeps_the_pending_pods_that_name_it() {
     cluster.add_node(NodeInfo::builder("a").build().unwrap());
     assert_eq!(cluster.place_pending().len(), 1);
 }
+
+#[test]
+fn pod_that_requests_exabytes_fails_no_other_cycle() {
+    let mut fleet = Simulation::default();
+    for name in ["a", "b"] {
+        fleet.add_node(NodeInfo::builder(name).cpu(4).memory("4Gi").build().expect("valid"));
+    }
+    for (name, memory) in [("ordinary", "3Gi"), ("huge", "8Ei")] {
+        let bound = PodInfo::builder(name).memory(memory).build().expect("valid");
+        fleet.snapshot_mut().assume(&bound, &"a".into());
+    }
+    assert!(fleet.place(&pod("beside", 0)).node.is_some());
+
+    fleet.snapshot_mut().remove_pod("default/huge");
+    fleet.snapshot_mut().remove_pod("default/ordinary");
+    assert!(fleet.place(&pod("after", 0)).node.is_some());
+}

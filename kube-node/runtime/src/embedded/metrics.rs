@@ -38,7 +38,8 @@ impl RuntimeMetrics for EmbeddedRuntime {
 impl EmbeddedRuntimeInner {
     /// Samples a container. Blocks.
     fn container_stats(&self, record: &ContainerRecord, scope: StatsScope) -> ContainerStats {
-        let usage = self.hierarchies.usage(&record.cgroup);
+        let reads_cgroup = scope != StatsScope::WritableLayer;
+        let usage = if reads_cgroup { self.hierarchies.usage(&record.cgroup) } else { Default::default() };
         let mut stats = ContainerStats {
             id: ContainerId(record.id.clone()),
             at: self.config.clock.now(),

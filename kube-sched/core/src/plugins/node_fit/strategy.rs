@@ -127,18 +127,22 @@ impl<'a> ScoredResource<'a> {
     pub(crate) fn usage_on(&self, node: NodeView<'_>, use_nonzero: bool) -> (i64, i64) {
         let used = if use_nonzero { node.nonzero_requested() } else { node.requested() };
         let total = node.allocatable();
-        match *self {
-            Self::Cpu(amount) => (used.milli_cpu + amount, total.milli_cpu),
-            Self::Memory(amount) => (used.memory + amount, total.memory),
-            Self::Ephemeral(amount) => (node.requested().ephemeral_storage + amount, total.ephemeral_storage),
-            Self::Extended(name, amount, ref devices) => {
+        let (used, total) = match *self {
+            Self::Cpu(_) => (used.milli_cpu, total.milli_cpu),
+            Self::Memory(_) => (used.memory, total.memory),
+            Self::Ephemeral(_) => (node.requested().ephemeral_storage, total.ephemeral_storage),
+            Self::Extended(name, _, ref devices) => {
                 let advertised = node.extended(name);
                 let devices = devices.as_ref().filter(|_| advertised.0 == 0);
                 let (total, used) =
                     devices.and_then(|devices| devices.count_on(node.info()?)).unwrap_or(advertised);
-                (used + amount, total)
+                (used, total)
             }
-        }
+        };
+
+        // A pod that requests exabytes saturates the node's sum, which is too low once that pod has gone. A score out
+        // of range would fail the cycles of other pods.
+        (used.max(0).saturating_add(self.pod_request()), total)
     }
 
     /// Returns what a score over these resources depends on. Devices are allocated without a change to any node.

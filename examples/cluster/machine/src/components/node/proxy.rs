@@ -79,6 +79,8 @@ fn proxy_config(spec: &ProxySpec) -> Result<(Config, Settings), Failure> {
         node_ips: spec.node.ips(),
         cluster_cidrs: spec.node.ranges.cluster_cidrs(),
         service_cidrs: spec.node.ranges.proxied_cidrs(),
+        // The host's networks are spared only within the ranges above.
+        watch_service_cidrs: false,
         ..spec.rules_config()?
     };
     Ok((config, settings))
