@@ -1,4 +1,4 @@
-//! An embeddable Kubernetes cluster: the API server, controllers, scheduler and nodes in one process, with
+//! Public crate: an embeddable Kubernetes cluster, with the API server, controllers, scheduler and nodes in one process, and
 //! pluggable backends.
 //!
 //! [`Cluster::builder`] composes the components. [`TestCluster`] is a cluster for tests, with simulated

@@ -1,4 +1,4 @@
-//! A live web view of any Kubernetes cluster: [`Console`] is a [`tower::Service`] over a [`kube::Client`].
+//! Public crate: a live web view of any Kubernetes cluster. [`Console`] is a [`tower::Service`] over a [`kube::Client`].
 //!
 //! It explains why an object is not healthy and why a Service does not answer. It does not open a listener, keep
 //! state or create objects.
