@@ -72,12 +72,12 @@ impl IngressSpec {
             node: node.clone(),
             is_enabled: settings.has(BuiltinComponent::Ingress),
             runs_on_workers: settings.has(BuiltinComponent::IngressOnWorkers),
+            has_proxy: settings.has(BuiltinComponent::KubeProxy),
             http_port: settings.ingress_http_port,
             https_port: settings.ingress_https_port,
             classes: settings.ingress_class,
             trusted_proxies: settings.ingress_trusted_proxies,
             gateway_api: settings.gateway_api,
-            has_proxy: settings.has(BuiltinComponent::KubeProxy),
             load_balancers: LoadBalancerSpec::new(config),
             cluster_domain: settings.cluster_domain,
         }
