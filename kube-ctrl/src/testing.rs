@@ -43,6 +43,8 @@ pub fn cloud_checks() -> Suite<CloudHarness> {
         load_balancers::an_unknown_one_can_be_removed,
         routes::are_created_and_deleted_idempotently,
     ]
+    // Each call has the timeout of the harness, which must pass first to state its rule.
+    .with_timeout(Duration::from_hours(2))
 }
 
 /// The cloud provider under test and the settings for the contract suite.

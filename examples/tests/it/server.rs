@@ -23,16 +23,16 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-/// Delegates to `SystemAuthorizer`, but also allows the service account that scrapes component metrics.
+/// Delegates to `SystemAuthorizer`, but also allows the scheduler, and the service account that scrapes its metrics.
 #[derive(Debug)]
-struct MetricsReaderAuthorizer;
+struct ComponentAuthorizer;
 
 #[async_trait]
-impl Authorizer for MetricsReaderAuthorizer {
+impl Authorizer for ComponentAuthorizer {
     async fn authorize(&self, request: &kube_api::auth::Request) -> Decision {
         match request.user.name.as_str() {
-            "system:serviceaccount:kube-system:metrics-controller" => {
-                Decision::Allow("the metrics reader".into())
+            "system:kube-scheduler" | "system:serviceaccount:kube-system:metrics-controller" => {
+                Decision::Allow("a component".into())
             }
             _ => SystemAuthorizer.authorize(request).await,
         }
@@ -61,7 +61,7 @@ impl TestApiServer {
             ..kube_api::Config::default()
         };
         let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(config);
-        let api = builder.authorizer(Arc::new(MetricsReaderAuthorizer)).build().await.unwrap();
+        let api = builder.authorizer(Arc::new(ComponentAuthorizer)).build().await.unwrap();
         let client = Client::new(api.as_user(User::admin()), "default");
         let identity = pki.server("apiserver", "kube-apiserver", &["localhost"], &[LOOPBACK]).unwrap();
         let tls = tls_config(&identity, pki.ca_pem()).unwrap();

@@ -68,7 +68,7 @@ impl ApiServerVariant {
                 (fake.client(), None)
             }
             Self::Real | Self::Recent => {
-                let config = kube_api::Config {
+                let mut config = kube_api::Config {
                     clock: kube_api::Clock::starting_at(clock.now()),
                     seed: Some(1),
                     advertise_address: [192, 0, 2, 1].into(),
@@ -77,6 +77,8 @@ impl ApiServerVariant {
                     ),
                     ..kube_api::Config::default()
                 };
+                // The renewals of that Lease would count as writes of the controllers.
+                config.feature_gates.set("APIServerIdentity", false).unwrap();
                 let store = Arc::new(kube_store::MemoryStore::new());
                 for object in stored {
                     store.put(object.key(), object.object.to_string()).await.unwrap();

@@ -18,9 +18,6 @@ mod probe;
 pub mod progress;
 mod resources;
 mod runtime;
-mod runtime_metrics;
-mod runtime_resize;
-mod runtime_streams;
 mod sandbox;
 mod shutdown;
 mod storage;
@@ -44,10 +41,10 @@ pub use isolation::{ContainerUser, IdRange, SeLinuxLabel};
 pub use network::{Bandwidth, NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork};
 pub use probe::{Probe, ProbeOutcome};
 pub use resources::Resources;
-pub use runtime::{Runtime, RuntimeInfo};
-pub use runtime_metrics::{ContainerStats, NodeStats, RuntimeMetrics, StatsScope};
-pub use runtime_resize::RuntimeResize;
-pub use runtime_streams::RuntimeStreams;
+pub use runtime::{
+    ContainerStats, NodeStats, Runtime, RuntimeInfo, RuntimeMetrics, RuntimeResize, RuntimeStreams,
+    StatsScope,
+};
 pub use sandbox::{
     DnsConfig, NamespaceMode, Namespaces, PodRef, PortMapping, Protocol, SandboxConfig, SandboxFilter,
     SandboxId, SandboxLinux, SandboxState, SandboxStatus, SecurityProfile,

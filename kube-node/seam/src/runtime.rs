@@ -1,5 +1,9 @@
 //! The container runtime interface.
 
+mod metrics;
+mod resize;
+mod streams;
+
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
@@ -7,9 +11,13 @@ use futures::stream::BoxStream;
 
 use crate::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerStatus, ContainerUser, ImageService, Probe,
-    ProbeOutcome, Result, RuntimeCapabilities, RuntimeEvent, RuntimeMetrics, RuntimeResize, RuntimeStreams,
-    SandboxConfig, SandboxFilter, SandboxId, SandboxStatus, defaults,
+    ProbeOutcome, Result, RuntimeCapabilities, RuntimeEvent, SandboxConfig, SandboxFilter, SandboxId,
+    SandboxStatus, defaults,
 };
+
+pub use metrics::{ContainerStats, NodeStats, RuntimeMetrics, StatsScope};
+pub use resize::RuntimeResize;
+pub use streams::RuntimeStreams;
 
 /// Runs sandboxes and containers, with the semantics of CRI v1's `RuntimeService`. A sandbox is what the
 /// containers of one pod share: above all, its IP addresses.

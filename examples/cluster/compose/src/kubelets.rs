@@ -49,6 +49,11 @@ impl<C: NodeConnector> KubeletConnector<C> {
         self.unreachable.lock().remove(node);
         self.in_process.write().await.insert(node.to_owned(), server);
     }
+
+    /// Drops the in-process kubelets. Their clients would keep the API server alive, which holds this connector.
+    pub(crate) async fn clear(&self) {
+        self.in_process.write().await.clear();
+    }
 }
 
 /// Adapts `metrics` to a service that an API server can use for the `metrics.k8s.io` group.

@@ -43,11 +43,11 @@ pub mod perform {
     use kube_cluster_compose::Failure;
 
     use super::Reporter;
-    use crate::procedure::{
+    pub use crate::procedures::clean::{force_clean, perform_clean as clean};
+    use crate::procedures::{
         Backup, CaRotationPhase, CaRotationProcedure, LeaveProcedure, QuorumRecoveryProcedure, Restore,
         UninstallProcedure, UpgradeProcedure, VersionUpgradeProcedure,
     };
-    pub use crate::procedures::clean::{force_clean, perform_clean as clean};
 
     pub async fn backup(procedure: Backup, reporter: &Reporter) -> Result<(), Failure> {
         procedure.perform(&reporter.progress).await.map(drop)

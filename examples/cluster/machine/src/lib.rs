@@ -1,5 +1,5 @@
-//! Runs one machine of a Kubernetes cluster from a typed [`MachineConfig`], as an internal crate that you use as
-//! `kube_cluster::machine`, with the feature of that name. This is the library behind the `cluster` binary, without its
+//! Internal crate, which `kube-cluster` re-exports as `machine` (feature `machine`): runs one machine of a Kubernetes
+//! cluster from a typed [`MachineConfig`]. This is the library behind the `cluster` binary, without its
 //! command line.
 //!
 //! [`Machine::start`] creates or resumes a cluster, and [`Machine::join`] joins an existing one as a node. Both

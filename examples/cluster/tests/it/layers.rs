@@ -11,7 +11,10 @@ type Edges = BTreeSet<(String, String)>;
 
 /// The layers that a crate's front page lists, lowest first. Each module may use only earlier ones.
 const LAYERS: [(&str, &str); 6] = [
-    ("examples/cluster/machine", "config state host resolve components procedures machine named entry parse"),
+    (
+        "examples/cluster/machine",
+        "config state host resolve components procedures machine named entry parse internal",
+    ),
     ("examples/cluster/programs", "failure output system storage network flags node roles binaries"),
     ("kube-api/cel", "type_system scalars error values program interpreter compiler"),
     (
@@ -108,6 +111,8 @@ impl Imports {
             let mut consumed = 1;
             match (module, tokens) {
                 (_, ["#", "[", "cfg", "(", "test", ")", ..]) => consumed = first_item(tokens).len(),
+                // A macro's paths are resolved where it is called.
+                (_, ["$", "crate", ..]) => consumed = 2,
                 (_, ["mod", name, body @ ..]) => {
                     self.scan_child(src, &[module, &[name]].concat(), first_item(body));
                     consumed = first_item(tokens).len();

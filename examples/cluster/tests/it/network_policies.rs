@@ -68,6 +68,20 @@ async fn container_waits_for_network_policies_without_a_guarded_network() -> Res
     Ok(())
 }
 
+#[derive(Debug)]
+struct ServicesOnlyDataplane;
+
+#[async_trait]
+impl Dataplane for ServicesOnlyDataplane {
+    async fn apply(&self, _: &Ruleset) -> kube_netproxy::Result<SyncStats> {
+        Ok(SyncStats::default())
+    }
+
+    async fn cleanup(&self) -> kube_netproxy::Result<()> {
+        Ok(())
+    }
+}
+
 /// A fake runtime that passes for a real one.
 struct RealRuntime(FakeRuntime);
 
@@ -135,7 +149,7 @@ async fn real_node_enforces_network_policies_with_its_dataplane() -> Result<()> 
 #[tokio::test(start_paused = true)]
 async fn real_node_that_cannot_enforce_network_policies_refuses_selected_pods() -> Result<()> {
     let without_dataplane = start_real_node(|node| node).await?;
-    let services_only = Arc::new(kube_netproxy::testing::FakeDataplane::default());
+    let services_only = Arc::new(ServicesOnlyDataplane);
     let with_dataplane = start_real_node(|node| node.dataplane(services_only, Default::default())).await?;
 
     for (cluster, runtime) in [without_dataplane, with_dataplane] {

@@ -81,6 +81,12 @@ impl StartingCluster {
         let supervisor = &cluster.assembly.supervisor;
         let failure = supervisor.shutdown().run_until_cancelled_owned(cluster.api.failure());
         supervisor.spawn("kube-apiserver", async { failure.await.map_or(Ok(()), Err) });
+        let shutdown = supervisor.shutdown();
+        let kubelets = cluster.kubelets.clone();
+        supervisor.spawn_infallible("kubelet connections", async move {
+            shutdown.cancelled().await;
+            kubelets.clear().await;
+        });
 
         if let Some(store) = builder.store.take() {
             crate::store::supervise(store, &cluster.assembly.supervisor);

@@ -14,7 +14,7 @@ use super::{
     ClusterSpec, Mount, NamedCluster, NamedNode, NodeRole, NodeSpec, helper, host_paths, mounts, readiness,
     removal,
 };
-use crate::admin::VolumeInfo;
+use crate::procedures::admin::VolumeInfo;
 use crate::procedures::drain::check_pods;
 use crate::{Error, has_joined};
 
