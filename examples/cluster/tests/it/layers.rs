@@ -24,11 +24,12 @@ const LAYERS: [(&str, &str); 6] = [
     ),
     (
         "kube-netproxy/ingress",
-        "config error metrics protocol resources backends forwarding annotations routing server controller",
+        "config error metrics protocol resources backends forwarding annotations routing server controller internal",
     ),
     (
         "kube-node",
-        "pod host config state resources storage container node identity api worker agent adapter runtime",
+        "seam pod host config state resources storage container node identity api worker agent adapter runtime \
+         image internal",
     ),
 ];
 

@@ -17,12 +17,12 @@ use rustix::process::{Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Builder;
 
-use crate::admin::{ClusterAdminAccess, IssuedToken, JoinRole};
 use crate::config::MachineConfig;
 use crate::named::NodeRole;
 use crate::named::layout::NODE_DATA_DIR;
 use crate::named::protocol::JoinCredentials;
 use crate::procedures::LeaveProcedure;
+use crate::procedures::admin::{ClusterAdminAccess, IssuedToken, JoinRole};
 use crate::procedures::leave::wait_for_lock;
 use crate::procedures::termination::terminate;
 
