@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kube_api::internal::QuotaLedger;
+use kube_api_values::quantity::Quantity;
 use kube_sched::internal::SimulationExt;
 use kube_sched::simulation::Objects;
 use kube_sched::{PodInfo, Simulation};
@@ -24,7 +25,10 @@ impl Quotas {
     /// Charges the PVCs from manifests too. Their pods are charged when the simulation creates them.
     pub(super) fn load(objects: &Objects, warnings: &mut Vec<Warning>) -> Self {
         let mut ledgers = BTreeMap::<String, QuotaLedger>::new();
-        for quota in objects.of_kind("ResourceQuota", "") {
+        for mut quota in objects.of_kind("ResourceQuota", "") {
+            if !normalize_limits(&mut quota) {
+                warnings.push(("the malformed limits of quotas are not enforced", title(&quota)));
+            }
             ledgers.entry(namespace(&quota).to_owned()).or_default().insert(quota);
         }
 
@@ -85,4 +89,15 @@ impl Quotas {
             .get_mut(namespace(object))
             .map_or(Ok(()), |ledger| Arc::make_mut(ledger).create(resource, object))
     }
+}
+
+/// Turns a manifest's unquoted amounts into text, as an API server does. Returns whether all are quantities.
+fn normalize_limits(quota: &mut Value) -> bool {
+    let Some(limits) = quota.pointer_mut("/spec/hard").and_then(Value::as_object_mut) else { return true };
+    for amount in limits.values_mut() {
+        if amount.is_number() {
+            *amount = amount.to_string().into();
+        }
+    }
+    limits.values().all(|amount| text(amount).parse::<Quantity>().is_ok())
 }

@@ -64,3 +64,23 @@ async fn plan_leaves_a_live_cluster_unchanged() {
     assert_eq!(nodes.items.len(), 2);
     cluster.stop().await.unwrap();
 }
+
+#[tokio::test]
+async fn plan_enforces_quota_however_its_amount_is_written() {
+    let pod = "{apiVersion: v1, kind: Pod, metadata: {name: p},
+        spec: {containers: [{name: c, image: i, resources: {requests: {cpu: 500m}}}]}}";
+
+    for (amount, count, is_malformed) in
+        [("3", 2, false), ("'3'", 2, false), ("2.5", 1, false), ("three", 6, true)]
+    {
+        let quota = format!(
+            "{{apiVersion: v1, kind: ResourceQuota, metadata: {{name: q}}, spec: {{hard: {{requests.cpu: {amount}}}}}}}"
+        );
+        let planner = Planner::from_dumps([Source::text("dump", CLUSTER), Source::text("quota", quota)]);
+
+        let report = planner.fit(Source::text("pod", pod), 100).await.unwrap();
+        assert_eq!(report.answer[0].1.count, count, "{amount}");
+        let has_warning = report.caveats.warnings.iter().any(|warning| warning.contains("malformed limits"));
+        assert_eq!(has_warning, is_malformed, "{amount}");
+    }
+}
