@@ -46,7 +46,7 @@ pub use error::{Error, Result};
 pub use r#gen::runtime_v1 as v1;
 pub use observer::{CallObserver, ObserveCall};
 
-/// What `kube-node` needs of this crate. It is not API, and changes in any release.
+/// Items for `kube-node`. They are not API, and may change in any release.
 #[doc(hidden)]
 pub mod internal {
     /// SPDY, which the kubelet also serves.

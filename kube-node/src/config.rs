@@ -14,7 +14,7 @@ use crate::{
     pod::sysctl::check_pattern,
 };
 
-/// The configuration of the kubelet, an [`Kubelet`](crate::Kubelet).
+/// The configuration of a [`Kubelet`](crate::Kubelet).
 #[derive(Debug, Clone)]
 pub struct Config {
     /// The name of the Node object. Default: `localhost`.

@@ -1,4 +1,4 @@
-//! What the other crates of this project need of this one. It is not API, and changes in any release.
+//! Items for this project's other crates. They are not API, and may change in any release.
 
 #[cfg(feature = "embedded")]
 pub use kube_node_runtime::{embedded::image_store, image, network, shim};

@@ -44,7 +44,7 @@ impl Compactor {
     async fn run_round(&mut self, store: &dyn Store) -> kube_store::Result<()> {
         let Some(target) = self.previous.replace(store.head().await?) else { return Ok(()) };
 
-        // This server has compacted up to `oldest` at most, so if that is gone, somebody else is compacting.
+        // This server has compacted up to `oldest` at most, so if that is gone, another server is compacting.
         if let Some(oldest) = self.before_previous.replace(target)
             && is_compacted(store, oldest).await?
         {

@@ -27,7 +27,7 @@ pub struct Config {
     pub search_domains: Vec<String>,
     /// CIDRs of the allowed clients; queries from others are refused. Default: empty, the clients are the server's own
     /// host and the addresses and `podCIDRs` of the cluster's Nodes, which the API client must be allowed to list and watch.
-    /// Set it if the network plugin gives pods other addresses; `0.0.0.0/0` and `::/0` allow everybody.
+    /// Set it if the network plugin gives pods other addresses; `0.0.0.0/0` and `::/0` allow all clients.
     pub clients: Vec<IpNet>,
     /// TTL of cluster records, in seconds. Default: 30.
     pub ttl: u32,

@@ -22,7 +22,7 @@ const MAX_NAMESPACE_ENTRIES: usize = 32_768;
 
 /// A dataplane that proxies Services through listeners on the loopback interface. Dropping it closes the listeners.
 ///
-/// SCTP and `loadBalancerSourceRanges` are not supported: such frontends serve nobody.
+/// SCTP and `loadBalancerSourceRanges` are not supported: such frontends accept no traffic.
 #[derive(Debug)]
 pub struct Userspace {
     config: UserspaceConfig,

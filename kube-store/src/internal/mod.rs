@@ -1,4 +1,4 @@
-//! What this project's other crates, tools and tests need. It is not API, and may change in any release.
+//! Items for this project's other crates, tools and tests. They are not API, and may change in any release.
 
 #[cfg(any(test, feature = "testing"))]
 pub mod decoders;

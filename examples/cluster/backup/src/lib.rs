@@ -48,7 +48,7 @@ pub use s3::Bucket;
 pub use schedule::{BackupFileName, BackupReason, Schedule};
 pub use write::Backup;
 
-/// What this project's other crates need. It is not API, and may change in any release.
+/// Items for this project's other crates. They are not API, and may change in any release.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::archive::is_backup;

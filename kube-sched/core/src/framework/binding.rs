@@ -20,9 +20,9 @@ pub struct Binding<'a> {
     pub pod: &'a PodInfo,
     /// The name of the chosen node.
     pub node: &'a str,
-    /// What Reserve has planned for the `VolumeBinding` plugin; of no use to other plugins.
+    /// The volumes that Reserve has chosen. Only the `VolumeBinding` plugin reads them.
     pub volumes: Option<&'a PodVolumeBindings>,
-    /// What Reserve has planned for the `DynamicResources` plugin; of no use to other plugins.
+    /// The devices that Reserve has allocated. Only the `DynamicResources` plugin reads them.
     pub devices: Option<&'a DevicePlan>,
 }
 

@@ -53,7 +53,7 @@ impl RaftStore {
     /// ```
     ///
     /// # Errors
-    /// Those of [`RaftStore::open`].
+    /// Fails like [`RaftStore::open`].
     pub async fn open_with_peers(
         engine: impl Engine,
         config: RaftConfig,
