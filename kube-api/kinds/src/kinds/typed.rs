@@ -32,9 +32,9 @@ struct TypedValidation<T>(Box<Validate<T>>);
 
 impl<T: DeserializeOwned> Strategy for TypedValidation<T> {
     fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-        let new = match T::deserialize(new) {
+        let new = match serde_path_to_error::deserialize(new) {
             Ok(new) => new,
-            Err(error) => return vec![decode_error::<T>(new, &error)],
+            Err(error) => return vec![decode_error(&error)],
         };
         let old = old.and_then(|old| T::deserialize(old).ok());
         (self.0)(&new, old.as_ref())
@@ -47,42 +47,15 @@ impl<T> fmt::Debug for TypedValidation<T> {
     }
 }
 
-fn decode_error<T: DeserializeOwned>(object: &Value, error: &serde_json::Error) -> FieldError {
-    // Only an error in text has a position.
-    let in_text = serde_json::from_str::<T>(&object.to_string()).err();
-    let path = in_text.map(|error| path_at(object, error.column())).unwrap_or_default();
-    let path = path.strip_prefix('.').unwrap_or("<root>");
+fn decode_error(error: &serde_path_to_error::Error<serde_json::Error>) -> FieldError {
+    let is_root = error.path().iter().next().is_none();
+    let path = if is_root { "<root>".to_owned() } else { error.path().to_string() };
 
-    let mut invalid = FieldError::invalid(path, Value::Null, format!("cannot be decoded: {error}"));
+    let mut invalid =
+        FieldError::invalid(&path, Value::Null, format!("cannot be decoded: {}", error.inner()));
     // The decoder's message names a wrong scalar, and the parent of a missing field may be large.
     invalid.value = None;
     invalid
-}
-
-/// Returns the path, such as `.spec.ports[1]`, of the innermost value at `offset` in the compact JSON of `value`.
-fn path_at(value: &Value, offset: usize) -> String {
-    // Each child with its step in the path, and the length of its key and colon.
-    let children: Vec<(String, usize, &Value)> = match value {
-        Value::Object(fields) => fields
-            .iter()
-            .map(|(key, child)| (format!(".{key}"), Value::from(key.as_str()).to_string().len() + 1, child))
-            .collect(),
-        Value::Array(items) => {
-            items.iter().enumerate().map(|(at, item)| (format!("[{at}]"), 0, item)).collect()
-        }
-        _ => Vec::new(),
-    };
-
-    let mut end = 0;
-    for (step, key_length, child) in children {
-        // A bracket or a comma comes first.
-        let start = end + 1 + key_length;
-        end = start + child.to_string().len();
-        if (start..=end).contains(&offset) {
-            return step + &path_at(child, offset - start);
-        }
-    }
-    String::new()
 }
 
 #[cfg(test)]
