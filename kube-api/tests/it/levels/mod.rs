@@ -126,6 +126,18 @@ async fn field_newer_than_emulated_version_is_dropped_with_warning() {
 }
 
 #[tokio::test]
+async fn built_in_kind_added_later_follows_emulated_version() {
+    let server = server(V1_36).await;
+    let newer_pods = Kinds::at(V1_37).find("", "v1", "pods").unwrap();
+    server.add_kinds([kube_api::kinds::Kind::clone(newer_pods)]);
+
+    let volumes = json!([{"name": "v", "emptyDir": {"mode": 448}}]);
+    let pod = object_with_spec("p", json!({"containers": [{"name": "c", "image": "i"}], "volumes": volumes}));
+    let response = admin(&server).send("POST", PODS, pod).await;
+    assert!(warnings(&response).contains("unknown field"), "{response:?}");
+}
+
+#[tokio::test]
 async fn storage_version_migration_is_validated_and_served_as_v1() {
     let server = server(V1_37).await;
     let admin = admin(&server);
