@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube_sched::framework::{Binding, Permit, PermitDecision, Plugin, Profile, Reason, Status};
 use kube_sched::{Error, NodeInfo, PodInfo, Simulation, Snapshot, takes_part, testing};
 use serde_json::json;
@@ -25,10 +23,7 @@ pub(crate) fn pod(name: &str, cpu: u32) -> PodInfo {
 
 /// A pod that a controller replaces.
 pub(crate) fn replica(name: &str, cpu: u32) -> PodInfo {
-    let owner =
-        OwnerReference { kind: "ReplicaSet".to_owned(), controller: Some(true), ..Default::default() };
-    let own = |pod: &mut Pod| pod.metadata.owner_references = Some(vec![owner]);
-    PodInfo::builder(name).cpu(cpu).with(own).build().expect("valid")
+    PodInfo::builder(name).cpu(cpu).owner("ReplicaSet", "web").build().expect("valid")
 }
 
 fn urgent(name: &str, cpu: u32) -> PodInfo {

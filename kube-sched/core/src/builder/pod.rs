@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, Toleration};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 
 use crate::{Error, PodInfo};
 
@@ -42,6 +43,30 @@ impl PodBuilder {
     /// Sets a label.
     pub fn label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.0.metadata.labels.get_or_insert_default().insert(key.into(), value.into());
+        self
+    }
+
+    /// Sets the pod's controller, such as the `ReplicaSet` named `web`. A simulation replaces a drained or preempted pod
+    /// only if it has one. The reference has an `apiVersion` only for the built-in kinds that control pods.
+    pub fn owner(mut self, kind: impl Into<String>, name: impl Into<String>) -> Self {
+        let kind = kind.into();
+        let name = name.into();
+        let api_version = match kind.as_str() {
+            "DaemonSet" | "ReplicaSet" | "StatefulSet" => "apps/v1",
+            "Job" => "batch/v1",
+            "Node" | "ReplicationController" => "v1",
+            _ => "",
+        };
+
+        let owner = OwnerReference {
+            api_version: api_version.to_owned(),
+            uid: format!("{kind}/{name}"),
+            kind,
+            name,
+            controller: Some(true),
+            block_owner_deletion: None,
+        };
+        self.0.metadata.owner_references = Some(vec![owner]);
         self
     }
 
