@@ -13,6 +13,7 @@ mod metrics;
 mod permit;
 mod placing;
 mod plugins;
+mod pool;
 mod preemption;
 mod related_objects;
 mod sim;

@@ -26,50 +26,109 @@ pub struct Binding<'a> {
     pub devices: Option<&'a DevicePlan>,
 }
 
-/// The Reserve extension point: bookkeeping for the chosen node, inside the scheduling cycle. State that
-/// affects later scheduling cycles belongs in the snapshot, so that each cycle remains a pure function of the
-/// snapshot.
+/// The Reserve extension point: claims something on the chosen node until the pod is bound, inside the scheduling cycle.
 ///
-/// This plugin tracks the pods that have been given a node, for a report that does not affect scheduling. A fork of a
-/// simulation runs it on the copy that [`Plugin::fork`](super::Plugin::fork) returns:
+/// As upstream, [`unreserve`](Self::unreserve) only rolls back an attempt that fails. No plugin is called when a placed
+/// pod finishes, or is deleted, drained or preempted, nor for the pods that were bound before the scheduler started. So
+/// a plugin must not keep its own record of placed pods: it reads them from the [`Snapshot`].
+///
+/// # Counting a cluster-wide pool
+/// A pool, such as licences, needs no Reserve and no state. Count its holders among [`Snapshot::pods`], which has each
+/// pod from the moment its node is chosen until it is gone, in a live scheduler, a simulation and a fork alike. Count in
+/// a [`Filter`](super::Filter): preemption runs it again without the victims, so an urgent pod can take a licence.
 /// ```
 /// # use kube_sched_core as kube_sched;
-/// # use std::collections::BTreeSet;
-/// # use std::sync::{Arc, Mutex};
-/// # use serde_json::json;
+/// # use std::sync::Arc;
+/// use kube_sched::framework::{Cycle, Filter, NodeFilter, Plugin, Profile, Reason, Status};
+/// use kube_sched::snapshot::NodeView;
+/// use kube_sched::{NodeInfo, PodInfo, Simulation};
+///
+/// #[derive(Debug)]
+/// struct LicencePool {
+///     size: usize,
+/// }
+///
+/// impl Plugin for LicencePool {
+///     fn name(&self) -> &'static str { "LicencePool" }
+///     kube_sched::takes_part!(Filter);
+/// }
+///
+/// impl Filter for LicencePool {
+///     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
+///         if !needs_licence(cycle.pod) {
+///             return None;
+///         }
+///         let in_use = cycle.snapshot.pods().filter(|pod| needs_licence(pod)).count();
+///         Some(Box::new(FreeLicences(self.size.saturating_sub(in_use))))
+///     }
+/// }
+///
+/// struct FreeLicences(usize);
+///
+/// impl NodeFilter for FreeLicences {
+///     fn check(&mut self, _: NodeView<'_>) -> Result<(), Status> {
+///         if self.0 == 0 {
+///             return Err(Status::unschedulable(Reason::insufficient("licence")));
+///         }
+///         Ok(())
+///     }
+/// }
+///
+/// fn needs_licence(pod: &PodInfo) -> bool {
+///     pod.labels().is_some_and(|labels| labels.contains_key("licence"))
+/// }
+///
+/// let profile = Profile::default().with(Arc::new(LicencePool { size: 1 }), 0);
+/// let mut cluster = Simulation::default().with_profiles(&[profile]);
+/// cluster.add_node(NodeInfo::builder("a").cpu(4).build()?);
+/// let render = |name: &str| PodInfo::builder(name).label("licence", "renderer").build();
+///
+/// assert!(cluster.place(&render("first")?).node.is_some());
+/// assert_eq!(cluster.place(&render("second")?).reasons_on("a"), [Reason::insufficient("licence")]);
+///
+/// cluster.remove("default/first");
+/// assert!(cluster.place(&render("second")?).node.is_some());
+/// # Ok::<(), kube_sched::Error>(())
+/// ```
+///
+/// # A plugin with state
+/// State suits what stays true after a pod is gone, such as this count of attempts. A fork of a simulation runs Reserve on
+/// the copy that [`Plugin::fork`](super::Plugin::fork) returns:
+/// ```
+/// # use kube_sched_core as kube_sched;
+/// # use std::sync::Arc;
+/// # use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// use kube_sched::framework::{Binding, Plugin, Profile, Reserve, Status};
-/// use kube_sched::testing::{node, pod};
-/// use kube_sched::{Simulation, Snapshot};
+/// use kube_sched::{NodeInfo, PodInfo, Simulation, Snapshot};
 ///
 /// #[derive(Debug, Default)]
-/// struct Ledger(Mutex<BTreeSet<Arc<str>>>);
+/// struct Attempts(AtomicU64);
 ///
-/// impl Plugin for Ledger {
-///     fn name(&self) -> &'static str { "Ledger" }
+/// impl Plugin for Attempts {
+///     fn name(&self) -> &'static str { "Attempts" }
 ///     kube_sched::takes_part!(Reserve);
 ///
 ///     fn fork(self: Arc<Self>) -> Option<Arc<dyn Plugin>> {
-///         Some(Arc::new(Self(Mutex::new(self.0.lock().unwrap().clone()))))
+///         Some(Arc::new(Self(AtomicU64::new(self.0.load(Relaxed)))))
 ///     }
 /// }
 ///
-/// impl Reserve for Ledger {
-///     fn reserve(&self, _: &mut Snapshot, binding: &Binding<'_>) -> Result<(), Status> {
-///         self.0.lock().unwrap().insert(binding.pod.key.clone());
+/// impl Reserve for Attempts {
+///     fn reserve(&self, _: &mut Snapshot, _: &Binding<'_>) -> Result<(), Status> {
+///         self.0.fetch_add(1, Relaxed);
 ///         Ok(())
 ///     }
 ///
-///     fn unreserve(&self, _: &mut Snapshot, binding: &Binding<'_>) {
-///         self.0.lock().unwrap().remove(&binding.pod.key);
-///     }
+///     fn unreserve(&self, _: &mut Snapshot, _: &Binding<'_>) {}
 /// }
 ///
-/// let ledger = Arc::new(Ledger::default());
-/// let mut cluster = Simulation::default().with_profiles(&[Profile::default().with(ledger.clone(), 0)]);
-/// cluster.add_node(node("a", json!({})));
-/// cluster.place(&pod("web", json!({})));
-/// assert!(cluster.fork().place(&pod("trial", json!({}))).node.is_some());
-/// assert_eq!(*ledger.0.lock().unwrap(), BTreeSet::from(["ns/web".into()]));
+/// let attempts = Arc::new(Attempts::default());
+/// let mut cluster = Simulation::default().with_profiles(&[Profile::default().with(attempts.clone(), 0)]);
+/// cluster.add_node(NodeInfo::builder("a").cpu(4).build()?);
+/// cluster.place(&PodInfo::builder("web").build()?);
+/// assert!(cluster.fork().place(&PodInfo::builder("trial").build()?).node.is_some());
+/// assert_eq!(attempts.0.load(Relaxed), 1);
+/// # Ok::<(), kube_sched::Error>(())
 /// ```
 #[doc(alias = "ReservePlugin")]
 pub trait Reserve {
@@ -79,8 +138,8 @@ pub trait Reserve {
     /// Returns a [`Status`] if reserving fails; `unreserve` is then called on every plugin.
     fn reserve(&self, snapshot: &mut Snapshot, binding: &Binding<'_>) -> Result<(), Status>;
 
-    /// Releases the resources that `reserve` claimed. Idempotent; also called for plugins whose `reserve` was
-    /// never called.
+    /// Rolls `reserve` back when the attempt fails at Reserve, Permit, PreBind or Bind. Never called when a placed pod
+    /// is removed. Must be idempotent, and is also called for plugins whose `reserve` was never called.
     fn unreserve(&self, snapshot: &mut Snapshot, binding: &Binding<'_>);
 }
 

@@ -15,7 +15,8 @@ macro_rules! points {
         /// Write [`takes_part!`](crate::takes_part) in the `impl`, and the plugin runs at every extension point that
         /// the type implements. A plugin without any is refused: by [`Profile::validate`](super::Profile::validate),
         /// and by each scheduling cycle. Plugins are shared between threads and called from the scheduling loop, so
-        /// they must not block. One with state also implements [`fork`](Self::fork).
+        /// they must not block. One with state also implements [`fork`](Self::fork). To count what placed pods hold, such
+        /// as licences, read the snapshot and keep no state, as [`Reserve`] shows.
         ///
         /// A plugin runs once it is in a [`Profile`](super::Profile). To let a configuration file enable it, add it
         /// to a [`Registry`](super::Registry). This one stops all scheduling:

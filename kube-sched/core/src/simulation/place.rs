@@ -88,7 +88,7 @@ impl Simulation {
     }
 
     /// Deletes the placed or pending pod `namespace/name`, and returns it. Its devices are freed and its ephemeral
-    /// PVCs deleted; other PVCs stay bound.
+    /// PVCs deleted; other PVCs stay bound. No plugin is called: see [`Reserve`](crate::framework::Reserve).
     pub fn remove(&mut self, key: &str) -> Option<Arc<PodInfo>> {
         self.remove_placed(key).or_else(|| self.remove_pending(key))
     }

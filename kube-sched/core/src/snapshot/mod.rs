@@ -259,6 +259,14 @@ impl Snapshot {
         self.pods_by_key.get(key).map(|assigned| &assigned.pod)
     }
 
+    /// The assigned pods, in no particular order. This includes those that are only assumed, those that are terminating
+    /// and those whose Node object is gone, but no finished pod.
+    pub fn pods(&self) -> impl Iterator<Item = &Arc<PodInfo>> {
+        // A preemption dry run takes its victims off their node, but leaves them in `pods_by_key`.
+        let slots = (0..).take(self.slot_bound()).map(|slot| self.view(NodeId(slot)));
+        slots.flat_map(|node| node.pods())
+    }
+
     /// Returns the number of assigned pods, and how many of those are only assumed.
     pub fn pod_counts(&self) -> (usize, usize) {
         (self.assigned, self.assumed)
