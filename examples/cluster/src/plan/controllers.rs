@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube_ctrl::workload::Dependent;
+use kube_sched::framework::Reason;
 use kube_sched::internal::SimulationExt;
 use kube_sched::internal::{Changes, ControlPlane, Replica};
 use kube_sched::simulation::Objects;
@@ -110,7 +111,7 @@ impl Controllers {
     }
 
     /// Creates a PVC of a StatefulSet, unless it exists.
-    fn create_claim(&mut self, cluster: &mut Simulation, claim: &Dependent) -> Result<(), String> {
+    fn create_claim(&mut self, cluster: &mut Simulation, claim: &Dependent) -> Result<(), Reason> {
         let key = format!("{}/{}", namespace(&claim.object), name(&claim.object));
         if let Some(existing) = cluster.snapshot().storage().persistent_volume_claim(&key) {
             if existing.metadata.deletion_timestamp.is_some() {
@@ -119,13 +120,13 @@ impl Controllers {
             return Ok(());
         }
 
-        let mut admitted =
-            self.input.factory.admit(cluster, claim.object.clone(), &controller_user(claim))?;
+        let verdict = self.input.factory.admit(cluster, claim.object.clone(), &controller_user(claim));
+        let mut admitted = verdict.map_err(admission_reason)?;
         remove_server_fields(&mut admitted);
-        self.quotas.charge_claim(&admitted)?;
+        self.quotas.charge_claim(&admitted).map_err(quota_reason)?;
 
         let claim: PersistentVolumeClaim =
-            serde_json::from_value(admitted).map_err(|error| error.to_string())?;
+            serde_json::from_value(admitted).map_err(|error| admission_reason(error.to_string()))?;
         cluster.snapshot_mut().storage_mut().upsert_claim(claim);
         Ok(())
     }
@@ -158,9 +159,9 @@ impl ControlPlane for Controllers {
         Box::new(self.clone())
     }
 
-    fn create_replica(&mut self, cluster: &mut Simulation, replica: &Replica<'_>) -> Result<PodInfo, String> {
+    fn create_replica(&mut self, cluster: &mut Simulation, replica: &Replica<'_>) -> Result<PodInfo, Reason> {
         let pod = self.admit_replica(cluster, replica)?;
-        self.quotas.charge_pod(cluster, &pod.object)?;
+        self.quotas.charge_pod(cluster, &pod.object).map_err(quota_reason)?;
         Ok(pod.info.clone())
     }
 
@@ -192,4 +193,12 @@ impl ControlPlane for Controllers {
             _ => format!("{owner} wants no further pod"),
         }))
     }
+}
+
+fn quota_reason(message: String) -> Reason {
+    Reason::ResourceQuota(message.into())
+}
+
+fn admission_reason(message: String) -> Reason {
+    Reason::Admission(message.into())
 }

@@ -1,5 +1,6 @@
 use k8s_openapi::api::core::v1::Node;
 use kube::Api;
+use kube_sched::framework::Reason;
 
 use super::*;
 use crate::Cluster;
@@ -83,4 +84,55 @@ async fn plan_enforces_quota_however_its_amount_is_written() {
         let has_warning = report.caveats.warnings.iter().any(|warning| warning.contains("malformed limits"));
         assert_eq!(has_warning, is_malformed, "{amount}");
     }
+}
+
+/// Returns how many more pods of a StatefulSet fit beside `policy`, and the plugin and reason that stop the next.
+async fn fit_beside(policy: &str) -> (usize, &'static str, Reason) {
+    let set = "{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}, spec: {serviceName: db,
+        selector: {matchLabels: {app: db}},
+        template: {metadata: {labels: {app: db}},
+          spec: {containers: [{name: c, image: i, resources: {requests: {cpu: 500m}}}]}},
+        volumeClaimTemplates: [{metadata: {name: data},
+          spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]}}";
+    let planner =
+        Planner::from_dumps([Source::text("dump", CLUSTER), Source::text("policy", policy.to_owned())]);
+
+    let report = planner.fit(Source::text("set", set), 100).await.unwrap();
+    let fit = &report.answer[0].1;
+    let unplaced = fit.unplaced.as_ref().unwrap();
+    let [rejection] = &*unplaced.rejections else { panic!("expected one rejection: {unplaced:?}") };
+    assert_eq!(rejection.reason.to_string(), unplaced.message);
+    (fit.count, rejection.plugin, rejection.reason.clone())
+}
+
+#[tokio::test]
+async fn plan_fit_gives_typed_reason_for_quota() {
+    for limit in ["requests.cpu: 2100m", "persistentvolumeclaims: '0'"] {
+        let quota = format!(
+            "{{apiVersion: v1, kind: ResourceQuota, metadata: {{name: q}}, spec: {{hard: {{{limit}}}}}}}"
+        );
+        let (count, plugin, reason) = fit_beside(&quota).await;
+        assert_eq!((count, plugin), (0, "ResourceQuota"), "{limit}");
+        assert!(
+            matches!(&reason, Reason::ResourceQuota(text) if text.contains("exceeded quota: q")),
+            "{reason:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn plan_fit_gives_typed_reason_for_other_admission() {
+    let limits = "{apiVersion: v1, kind: LimitRange, metadata: {name: l},
+        spec: {limits: [{type: Container, min: {cpu: '1'}}]}}";
+    let (count, plugin, reason) = fit_beside(limits).await;
+    assert_eq!((count, plugin), (0, "Admission"));
+    assert!(matches!(&reason, Reason::Admission(text) if text.contains("minimum cpu usage")), "{reason:?}");
+}
+
+#[tokio::test]
+async fn plan_caveats_name_no_command_line_flag() {
+    let report = Planner::from_dumps([Source::text("dump", CLUSTER)]).consolidate().await.unwrap();
+    let caveats = [report.caveats.assumptions, report.caveats.warnings].concat().join("\n");
+    assert!(caveats.contains("no emulated version is set"), "{caveats}");
+    assert!(!caveats.contains("--emulated-version"), "{caveats}");
 }

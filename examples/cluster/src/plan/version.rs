@@ -36,8 +36,6 @@ pub enum VersionSource {
 impl Version {
     /// Finds the version of a cluster, and says what that assumes.
     pub(super) fn find(configured: Option<u32>, objects: &Objects, caveats: &mut Caveats) -> Self {
-        const HINT: &str = "--emulated-version sets another";
-
         let kubelets = objects.kubelet_minor_versions();
         let candidates = [
             (configured, VersionSource::Configured),
@@ -47,8 +45,11 @@ impl Version {
         let known = candidates.into_iter().find_map(|(minor, source)| Some((minor?, source)));
         let (minor, source) = known.unwrap_or((*MODELLED.end(), VersionSource::Default));
 
-        let newest = format!("the version is 1.{minor}, that of the newest kubelet; {HINT}");
-        let latest = format!("the input has no version, so it is taken to be 1.{minor}; {HINT}");
+        let newest =
+            format!("no emulated version is set, so the version is 1.{minor}, that of the newest kubelet");
+        let latest = format!(
+            "the input has no version and no emulated version is set, so it is taken to be 1.{minor}"
+        );
         match source {
             VersionSource::Configured | VersionSource::Server => {}
             VersionSource::Kubelets if kubelets.len() > 1 => caveats.warnings.push(newest),

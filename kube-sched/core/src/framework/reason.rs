@@ -42,6 +42,12 @@ pub enum Reason {
     Device(Text),
     /// The pod has these scheduling gates, separated by spaces.
     SchedulingGates(Text),
+    /// A ResourceQuota refuses the pod or one of its PVCs, with this message, which names the quota and the resources.
+    /// Only `kube_cluster::plan` enforces quotas.
+    ResourceQuota(Text),
+    /// Admission refuses the pod, one of its PVCs or its workload for another cause than a quota, with this message.
+    /// Only `kube_cluster::plan` gives this reason.
+    Admission(Text),
     /// A plugin's or an extender's own reason.
     Plugin(Text),
 }
@@ -91,7 +97,11 @@ impl fmt::Display for Reason {
                 "node(s) didn't match pod topology spread constraints (missing required label)"
             }
             Self::SchedulingGates(names) => return write!(f, "waiting for scheduling gates: [{names}]"),
-            Self::Volume(text) | Self::Device(text) | Self::Plugin(text) => text,
+            Self::Volume(text)
+            | Self::Device(text)
+            | Self::ResourceQuota(text)
+            | Self::Admission(text)
+            | Self::Plugin(text) => text,
         };
         f.write_str(text)
     }

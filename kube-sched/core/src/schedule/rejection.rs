@@ -13,7 +13,7 @@ use crate::snapshot::Snapshot;
 pub struct Rejection {
     /// The reason.
     pub reason: Reason,
-    /// The plugin that gave it.
+    /// The plugin that gave it; `ResourceQuota` or `Admission` for the reasons of those names.
     pub plugin: &'static str,
     /// The names of the nodes; empty if the pod itself was rejected, before any node was tried.
     pub nodes: Vec<Arc<str>>,

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::place::Moves;
 use super::workloads::{controller, replacement};
 use super::{Objects, Placement, Simulation, WorkloadTemplate};
+use crate::framework::Reason;
 use crate::{Error, PodInfo};
 
 /// The workload controllers and the admission of a simulated cluster.
@@ -21,8 +22,8 @@ pub trait ControlPlane: Debug + Send + Sync {
     /// Builds and admits a further pod of a workload, after adding its PVCs to `cluster`.
     ///
     /// # Errors
-    /// The message of admission, if it rejects the pod or one of its PVCs.
-    fn create_replica(&mut self, cluster: &mut Simulation, replica: &Replica<'_>) -> Result<PodInfo, String>;
+    /// [`Reason::ResourceQuota`] or [`Reason::Admission`], if admission rejects the pod or one of its PVCs.
+    fn create_replica(&mut self, cluster: &mut Simulation, replica: &Replica<'_>) -> Result<PodInfo, Reason>;
 
     /// Records that a pod was evicted or preempted, and is gone.
     fn disrupt(&mut self, pod: &Arc<PodInfo>);
@@ -111,7 +112,7 @@ impl Simulation {
         {
             None => Ok(draft),
             Some(Ok(pod)) => Ok(PodInfo { key: draft.key, node_name: draft.node_name, ..pod }),
-            Some(Err(message)) => Err(Box::new(Placement::refused(draft, message))),
+            Some(Err(reason)) => Err(Box::new(Placement::not_admitted(draft, reason))),
         }
     }
 

@@ -54,6 +54,14 @@ impl Placement {
         Self { message, ..Self::new(Arc::new(pod)) }
     }
 
+    /// The result for a pod that admission refuses.
+    pub(super) fn not_admitted(pod: PodInfo, reason: Reason) -> Self {
+        let plugin = if matches!(reason, Reason::ResourceQuota(_)) { "ResourceQuota" } else { "Admission" };
+        let mut placement = Self::refused(pod, reason.to_string());
+        placement.rejections = Arc::from([Rejection { reason, plugin, nodes: Vec::new() }]);
+        placement
+    }
+
     /// Replaces the pod's earlier result, and marks the results of its victims as preempted.
     pub(super) fn merge_into(mut self, results: &mut BTreeMap<Arc<str>, Self>) {
         for victim in &self.victims {

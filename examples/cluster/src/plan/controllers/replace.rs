@@ -32,7 +32,7 @@ impl Controllers {
         for (position, dependent) in objects.iter().enumerate() {
             let result = match dependent.object["kind"] == "Pod" {
                 true => self.create_pod(round, key, &dependent.object, &controller_user(dependent)),
-                false => self.create_claim(round.cluster, dependent),
+                false => self.create_claim(round.cluster, dependent).map_err(|reason| reason.to_string()),
             };
 
             let revision =

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kube_api::User;
 use kube_ctrl::workload::{Dependent, dependents};
 use kube_sched::Simulation;
+use kube_sched::framework::Reason;
 use kube_sched::internal::Replica;
 use kube_sched::internal::SimulationExt;
 use serde_json::Value;
@@ -13,7 +14,7 @@ use super::super::admission::{Refusal, operator};
 use super::super::factory::AdmittedPod;
 use super::super::object::{is_stored, name, remove};
 use super::super::owner::OwnerKey;
-use super::Controllers;
+use super::{Controllers, admission_reason};
 use crate::check::controller_user;
 
 /// A workload whose replicas are being created.
@@ -32,11 +33,11 @@ impl Controllers {
         &mut self,
         cluster: &mut Simulation,
         replica: &Replica<'_>,
-    ) -> Result<Arc<AdmittedPod>, String> {
+    ) -> Result<Arc<AdmittedPod>, Reason> {
         let mut source = match self.source.take() {
             Some(source) if Arc::ptr_eq(&source.workload, replica.workload) => source,
             _ => {
-                let owner = Arc::new(self.create_owner(cluster, replica.workload)?);
+                let owner = Arc::new(self.create_owner(cluster, replica.workload).map_err(admission_reason)?);
                 ReplicaSource { workload: Arc::clone(replica.workload), owner, pod: None }
             }
         };
@@ -86,13 +87,13 @@ impl Controllers {
         cluster: &mut Simulation,
         owner: &Value,
         index: usize,
-    ) -> Result<Arc<AdmittedPod>, String> {
+    ) -> Result<Arc<AdmittedPod>, Reason> {
         if owner["kind"] == "Pod" {
             return self.admit_new_pod(cluster, owner, &operator());
         }
 
-        let mut claims = build(owner, index)?;
-        let mut pod = claims.pop().ok_or("the workload has no spec")?;
+        let mut claims = build(owner, index).map_err(admission_reason)?;
+        let mut pod = claims.pop().ok_or(Reason::Admission("the workload has no spec".into()))?;
         claims.iter().try_for_each(|claim| self.create_claim(cluster, claim))?;
 
         // The simulation restricts the pod to its node.
@@ -107,12 +108,12 @@ impl Controllers {
         cluster: &mut Simulation,
         pod: &Value,
         user: &User,
-    ) -> Result<Arc<AdmittedPod>, String> {
+    ) -> Result<Arc<AdmittedPod>, Reason> {
         if let Some(account) = self.missing_account(pod) {
             cluster.warn("ServiceAccounts that are missing from the input are assumed to be added", &account);
         }
         let verdict = self.input.factory.admit_pod(cluster, pod, user);
-        verdict.map_err(|(Refusal::Rejected(message) | Refusal::Invalid(message))| message)
+        verdict.map_err(|(Refusal::Rejected(message) | Refusal::Invalid(message))| admission_reason(message))
     }
 }
 

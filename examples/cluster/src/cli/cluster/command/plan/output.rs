@@ -125,6 +125,9 @@ impl Output {
     fn with_caveats(mut self, version: Version, caveats: &Caveats) -> Self {
         self.section("Assumed", &caveats.assumptions);
         self.section("Not modelled", &caveats.warnings);
+        if matches!(version.source, VersionSource::Kubelets | VersionSource::Default) {
+            self.paragraph(format!("If the cluster is not at 1.{}, pass --emulated-version.", version.minor));
+        }
 
         self.json["version"] = format!("1.{}", version.minor).into();
         self.json["versionSource"] = match version.source {

@@ -52,6 +52,19 @@ fn plan_add_names_rejected_pods() {
 }
 
 #[test]
+fn plan_suggests_version_flag_only_if_version_is_guessed() {
+    let node = stored("v1", "Node", "a", json!({})).to_string();
+    for (command, is_suggested) in [("drain a", true), ("drain a --emulated-version 1.36", false)] {
+        let lines = plan_with(command, &node, "").unwrap().lines;
+        assert_eq!(
+            lines.iter().any(|line| line.contains("pass --emulated-version")),
+            is_suggested,
+            "{command}"
+        );
+    }
+}
+
+#[test]
 fn plan_names_version_and_missing_kinds_of_dump() {
     let answer = ask("drain b", &bystander(), &[]);
     assert_eq!([&answer["version"], &answer["versionSource"]], ["1.35", "kubelets"]);
