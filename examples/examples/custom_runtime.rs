@@ -1,5 +1,6 @@
 //! A custom `Runtime` whose containers are plain host processes, without images, mounts or isolation. Its state is in
-//! files, and a shell script supervises each process, so that pods outlive the program.
+//! files, and a shell script supervises each process, so that pods outlive the program. It claims no
+//! `RuntimeCapabilities`, so the kubelet refuses pods that ask for a user, a restriction, or a CPU or memory limit.
 //!
 //! | `cargo run --example custom_runtime --` | does |
 //! |---|---|
@@ -93,6 +94,9 @@ impl Runtime for ProcessRuntime {
         let SandboxConfig { pod, attempt, labels, annotations, runtime_handler, linux, .. } = config.clone();
         if !runtime_handler.is_empty() {
             return Err(Error::Invalid(format!("unknown handler {runtime_handler}")));
+        }
+        if !linux.sysctls.is_empty() {
+            return Err(Error::Invalid("host processes have no sysctls of their own".into()));
         }
 
         let mut records = self.records.lock().await;

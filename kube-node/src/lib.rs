@@ -64,25 +64,27 @@
 //! - [`Error`] is the error of every operation.
 //!
 //! # Layers
-//! Each layer uses only those above it in this table, and the traits in [`seam`]. To follow one pod, start with
+//! Each layer uses only those above it in this table. To follow one pod, start with
 //! the documentation of `worker`.
 //!
 //! | layer | holds |
 //! |---|---|
+//! | [`seam`] | The traits between the kubelet and its backends, and their values. |
 //! | `pod` | Decisions about one pod, without I/O: when its containers start, restart and stop (`plan`), its phase, conditions and `status`, the state that its worker keeps, backoffs, and the runtime's configuration for its spec. |
 //! | `host` | The machine: free memory, disk and PIDs, CPU topology, blocking file access, gRPC over Unix sockets, plugin discovery and credential provider programs. |
 //! | `config` | [`Config`] with its eviction thresholds and resource policies, and the fields of a `KubeletConfiguration` (`settings`). |
 //! | `state` | What all components share: the pod table, cached ConfigMaps and Secrets, the event recorder and the kubelet's own metrics. |
 //! | `resources` | Cgroups, the CPU, memory and topology managers, device plugins and ResourceClaims. |
 //! | `storage` | Mounting each kind of volume (`volumes`), and the [`csi`] client and server. |
-//! | `container` | A container's [`image`] credentials, environment, DNS, probe handlers, logs and files. |
+//! | `container` | A container's image credentials, environment, DNS, probe handlers, logs and files. |
 //! | `node` | The Node object: its registration, status, conditions and Lease. |
+//! | [`identity`] | Bootstrapping and rotating the node's certificates. |
 //! | `api` | The HTTP [`server`], usage `stats`, and the PodResources and Pods APIs. |
 //! | `worker` | One task for each pod: admission, the sync loop, and the operations that pull images and start, stop and resize containers. |
 //! | `agent` | [`Kubelet`] and the loops for the whole node: dispatching pods, static pods, eviction, image garbage collection, log rotation and node shutdown. |
-//!
-//! Beside these, [`adapter`] implements the traits over CRI, CNI and logind, and [`runtime`] has our own runtimes, with
-//! their [`shim`] and [`network`]. [`identity`] bootstraps and rotates the node's certificates.
+//! | [`adapter`] | The traits, implemented over CRI, CNI and logind. |
+//! | [`runtime`] | The embedded and the fake runtime. The embedded one comes with its [`shim`] and [`network`]. |
+//! | [`image`] | The settings for image pulls: credential providers, and which pods may use an image that is present. |
 
 pub mod adapter;
 mod agent;

@@ -4,8 +4,31 @@ use crate::CgroupDriver;
 
 /// The optional features of a runtime, which [`Runtime::capabilities`](crate::Runtime::capabilities) states.
 ///
-/// The default claims nothing. The kubelet does not run a pod that needs a missing feature, and the pod's events
-/// or status give the reason, so a runtime that is unaware of a restriction never runs a pod without it.
+/// The default claims nothing. The kubelet does not start a container whose pod asks for a missing feature, and the
+/// pod's events or status give the reason. A runtime thus never gets one of these fields without having claimed it:
+///
+/// | capability | guards |
+/// |---|---|
+/// | `users` | `runAsUser`, `runAsGroup`, `runAsNonRoot: true`, `supplementalGroups` and `fsGroup` |
+/// | `restrictions` | `readOnlyRootFilesystem: true`, `capabilities.drop` and `allowPrivilegeEscalation: false` |
+/// | `resource_limits` | `cpu` and `memory` in the `resources.limits` of the container or the pod |
+/// | `seccomp` | a `seccompProfile` other than `Unconfined`, also by the kubelet's default, unless the container is privileged |
+/// | `apparmor` | an `appArmorProfile` other than `Unconfined` |
+/// | `selinux` | `seLinuxOptions`, if the host has SELinux; elsewhere they are ignored, as upstream does |
+/// | `user_namespaces` | `hostUsers: false` |
+/// | `strict_groups` | `supplementalGroupsPolicy: Strict` |
+/// | `recursive_read_only` | `recursiveReadOnly: Enabled` |
+/// | `image_volumes` | volumes of the type `image` |
+/// | `cdi_devices` | claims and extended resources whose driver or device plugin names CDI devices |
+/// | `cpusets` | the CPUs and memory nodes that the kubelet's static policies assign |
+/// | `hugepage_limits` | `hugepages-*` in `resources.limits` |
+/// | `handlers` | `runtimeClassName` |
+///
+/// No capability guards the rest of a configuration. The runtime applies it, or refuses it with
+/// [`Error::Invalid`](crate::Error::Invalid): mounts and their `read_only`, devices, sysctls, host ports, `privileged`
+/// and added Linux capabilities. Every pod also gets defaults that it has not asked for: the image's user, its own
+/// namespaces, masked and read-only paths, a CPU weight and an OOM score. A runtime that omits those does not isolate
+/// pods from each other or from the host.
 ///
 /// ```
 /// # mod kube_node { pub use kube_node_seam as seam; }
@@ -15,6 +38,14 @@ use crate::CgroupDriver;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RuntimeCapabilities {
+    /// The process runs with the user and groups of [`ContainerSecurity`](crate::ContainerSecurity), or else as the
+    /// image's user; the container fails if it cannot.
+    pub users: bool,
+    /// [`ContainerSecurity::readonly_rootfs`](crate::ContainerSecurity::readonly_rootfs), `no_new_privs` and
+    /// `capabilities.drop` are applied.
+    pub restrictions: bool,
+    /// [`Resources::cpu_quota`](crate::Resources::cpu_quota) and `memory_limit` are applied where the kernel can.
+    pub resource_limits: bool,
     /// [`ContainerSecurity::seccomp`](crate::ContainerSecurity::seccomp) is supported; the container fails if
     /// its profile cannot be applied.
     pub seccomp: bool,
@@ -50,7 +81,8 @@ pub struct RuntimeCapabilities {
     pub cgroups: Option<CgroupDriver>,
     /// The runtime may list sandboxes of other kubelets, so the kubelet removes only those that it created.
     pub shared: bool,
-    /// Containers are only simulated, so they need no files, volumes or routes on the host. This never changes.
+    /// Containers are only simulated, so they need no files, volumes or routes on the host, nor `users`,
+    /// `restrictions` or `resource_limits`. This never changes.
     pub simulated: bool,
 }
 

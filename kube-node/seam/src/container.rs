@@ -51,8 +51,9 @@ pub struct ContainerConfig {
     pub cdi_devices: Vec<String>,
     /// The log file path relative to the sandbox's `log_dir`, e.g. `web/0.log`; the runtime creates its
     /// parent directory. Each output line is written in the CRI log format:
-    /// `2006-01-02T15:04:05.999999999Z stdout F text` (`P` for a partial line). If the path is empty, output
-    /// is discarded.
+    /// `2006-01-02T15:04:05.999999999Z stdout F text` (`P` for a partial line). The path is empty if the
+    /// sandbox has no `log_dir`. The runtime then writes no file, and may keep the output for
+    /// [`RuntimeStreams::logs`](crate::RuntimeStreams::logs).
     pub log_path: PathBuf,
     /// Whether standard input stays open for `attach`.
     pub stdin: bool,

@@ -28,14 +28,15 @@ pub use streams::RuntimeStreams;
 /// | running pods | the eight required methods, and [`start_container`](Self::start_container) |
 /// | a name in `kubectl get nodes -o wide` | [`info`](Self::info) |
 /// | pod IPs from the node's ranges | [`set_pod_cidrs`](Self::set_pod_cidrs) |
-/// | pods that ask for seccomp, a RuntimeClass, devices and the like | [`capabilities`](Self::capabilities) |
+/// | pods that ask for a user, CPU or memory limits, seccomp, a RuntimeClass and the like | [`capabilities`](Self::capabilities) |
 /// | `kubectl exec`, exec probes and hooks, `port-forward`, log rotation | [`streams`](Self::streams) |
 /// | `kubectl top`, autoscaling and eviction by usage | [`metrics`](Self::metrics) |
 /// | in-place resize | [`resize`](Self::resize) |
 /// | pulling images | [`images`](Self::images) |
 /// | noticing an exit in less than a second | [`events`](Self::events) |
 ///
-/// `kubectl logs` needs no method: the kubelet reads the file that [`ContainerConfig::log_path`] describes.
+/// `kubectl logs` needs no method: the kubelet reads the file that [`ContainerConfig::log_path`] describes. A kubelet
+/// without a log directory, such as that of a simulated node, sends an empty path and calls [`RuntimeStreams::logs`].
 ///
 /// # The life of a pod
 /// The kubelet calls `run_sandbox`, and then `create_container` and `start_container` for each container. It
@@ -52,6 +53,8 @@ pub use streams::RuntimeStreams;
 ///
 /// # Rules
 /// - **Labels and annotations** come back unchanged. They are the kubelet's only record of its pods.
+/// - **A configuration is applied or refused**, never ignored. [`RuntimeCapabilities`] lists the fields that the
+///   kubelet refuses on the runtime's behalf, and those that are left to the runtime.
 /// - **Stopping and removing are idempotent**, and succeed for an unknown ID. Any other method fails with
 ///   [`Error::NotFound`](crate::Error::NotFound) for one. The variants of [`Error`](crate::Error) say how the
 ///   kubelet reacts; the message appears in the pod's events.
@@ -62,7 +65,8 @@ pub use streams::RuntimeStreams;
 /// - **State outlives the kubelet.** A new instance on the same state lists the same sandboxes and containers,
 ///   still running. A runtime for tests may keep its state in memory.
 ///
-/// `kube_node::testing::runtime_checks` tests these rules, and `machine_checks` the last one.
+/// `kube_node::testing::runtime_checks` tests these rules, and `machine_checks` the last one. Neither tests that a
+/// security context or a limit is enforced.
 ///
 /// # Example
 /// The sandbox methods of an in-memory runtime, whose pods are all in the host's network:

@@ -44,7 +44,8 @@ pub struct SandboxConfig {
     pub attempt: u32,
     /// The pod's hostname; empty for `hostNetwork` pods.
     pub hostname: String,
-    /// The directory for container log files; the runtime creates it if it is missing.
+    /// The directory for container log files; the runtime creates it if it is missing. Empty if the kubelet
+    /// keeps no log files.
     pub log_dir: PathBuf,
     /// The contents of the pod's `/etc/resolv.conf`.
     pub dns: DnsConfig,

@@ -160,6 +160,8 @@ pub(crate) struct ContainerConfigInputs {
     /// The node's memory capacity in bytes.
     pub(crate) memory_capacity: i64,
     pub(crate) seccomp: SeccompSettings,
+    /// Whether the kubelet has a log directory. Without one, a log path would be relative to the working directory.
+    pub(crate) has_log_dir: bool,
 }
 
 /// Builds the runtime configuration for one of a pod's containers. Its command and arguments count towards
@@ -177,6 +179,7 @@ pub(crate) fn container_config(
     let args = expand_words(spec.args.as_deref().unwrap_or_default(), &variables, budget)?;
     let mut labels = pod_labels(&pod_ref(pod));
     labels.insert(names::CONTAINER_NAME.to_owned(), spec.name.clone());
+    let log_file = PathBuf::from(&spec.name).join(format!("{}.log", inputs.attempt));
     Ok(ContainerConfig {
         name: spec.name.clone(),
         attempt: inputs.attempt,
@@ -184,7 +187,7 @@ pub(crate) fn container_config(
         command,
         args,
         working_dir: spec.working_dir.clone().unwrap_or_default(),
-        log_path: PathBuf::from(&spec.name).join(format!("{}.log", inputs.attempt)),
+        log_path: if inputs.has_log_dir { log_file } else { PathBuf::new() },
         stdin: spec.stdin.unwrap_or_default(),
         stdin_once: spec.stdin_once.unwrap_or_default(),
         tty: spec.tty.unwrap_or_default(),

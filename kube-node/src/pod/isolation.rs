@@ -6,12 +6,12 @@ use k8s_openapi::api::core::v1::Pod;
 use super::termination::PodRejection;
 use super::{
     apparmor,
-    security::{has_strict_groups, has_user_namespace},
+    security::{has_strict_groups, has_user_namespace, pod_security_context},
     spec::PodContainer,
 };
 use crate::{
     Error, Result,
-    seam::{ContainerSecurity, RuntimeCapabilities, SeLinuxLabel, SecurityProfile},
+    seam::{ContainerLinux, ContainerSecurity, RuntimeCapabilities, SeLinuxLabel, SecurityProfile},
 };
 
 /// Returns upstream's rejection reason and message if the pod is for another operating system.
@@ -72,6 +72,61 @@ pub(crate) fn check_container(
     groups_policy_rejection(pod, supported).map_or(Ok(()), |rejection| Err(Error::Invalid(rejection.message)))
 }
 
+/// Checks that the runtime applies a container's user, restrictions and limits. `user_field` is the field that
+/// asks for a user or a group. `linux` cannot tell, because it also has those that come from images and volumes.
+pub(crate) fn check_restrictions(
+    linux: &ContainerLinux,
+    user_field: Option<&str>,
+    supported: &RuntimeCapabilities,
+) -> Result<()> {
+    if supported.simulated {
+        return Ok(());
+    }
+
+    let ContainerLinux { resources, security } = linux;
+    let restriction_field = first_set(&[
+        ("readOnlyRootFilesystem", security.readonly_rootfs),
+        ("capabilities.drop", !security.capabilities.drop.is_empty()),
+        ("allowPrivilegeEscalation: false", security.no_new_privs),
+    ]);
+    let limit_field = first_set(&[
+        ("resources.limits.memory", resources.memory_limit.is_some_and(|bytes| bytes > 0)),
+        ("resources.limits.cpu", resources.cpu_quota.is_some_and(|quota| quota > 0)),
+    ]);
+
+    require_capability("users", supported.users, user_field)?;
+    require_capability("restrictions", supported.restrictions, restriction_field)?;
+    require_capability("resource_limits", supported.resource_limits, limit_field)
+}
+
+/// Returns the first field of the pod's spec that asks for a user or a group for this container.
+pub(crate) fn user_field(pod: &Pod, container: &PodContainer) -> Option<&'static str> {
+    let of_pod = pod_security_context(pod);
+    let own = container.spec.security_context.clone().unwrap_or_default();
+    first_set(&[
+        ("runAsUser", own.run_as_user.or(of_pod.run_as_user).is_some()),
+        ("runAsGroup", own.run_as_group.or(of_pod.run_as_group).is_some()),
+        ("runAsNonRoot", own.run_as_non_root.or(of_pod.run_as_non_root) == Some(true)),
+        ("supplementalGroups", of_pod.supplemental_groups.is_some_and(|groups| !groups.is_empty())),
+        ("fsGroup", of_pod.fs_group.is_some()),
+    ])
+}
+
+/// Returns the name of the first field that is set.
+pub(crate) fn first_set(fields: &[(&'static str, bool)]) -> Option<&'static str> {
+    fields.iter().find(|(_, is_set)| *is_set).map(|(name, _)| *name)
+}
+
+/// Fails if `field` asks for a capability that the runtime does not claim.
+fn require_capability(capability: &str, is_claimed: bool, field: Option<&str>) -> Result<()> {
+    match field {
+        Some(field) if !is_claimed => Err(Error::Invalid(format!(
+            "the runtime does not support `{field}`: it does not claim the capability `{capability}`"
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// Checks that the runtime can apply a container's SELinux label. The label is ignored on a host without SELinux.
 pub(crate) fn check_selinux(
     security: &ContainerSecurity,
@@ -123,6 +178,30 @@ mod tests {
             let found =
                 check_pod(&pod(&json!({"containers": [], "hostUsers": host_users})), handler, &supported);
             assert_eq!(found.err().map(|e| e.to_string()).unwrap_or_default(), expected);
+        }
+    }
+
+    #[test]
+    fn security_restriction_needs_its_own_capability_or_a_simulated_runtime() {
+        let none = RuntimeCapabilities::default;
+        let mut restricted = ContainerLinux::default();
+        restricted.security.no_new_privs = true;
+        let mut limited = ContainerLinux::default();
+        limited.resources.memory_limit = Some(1 << 20);
+        let claims = [
+            RuntimeCapabilities { users: true, ..none() },
+            RuntimeCapabilities { restrictions: true, ..none() },
+            RuntimeCapabilities { resource_limits: true, ..none() },
+            RuntimeCapabilities { simulated: true, ..none() },
+        ];
+
+        for (linux, field, expected) in [
+            (ContainerLinux::default(), Some("runAsUser"), [true, false, false, true]),
+            (restricted, None, [false, true, false, true]),
+            (limited, None, [false, false, true, true]),
+        ] {
+            let found = claims.each_ref().map(|claim| check_restrictions(&linux, field, claim).is_ok());
+            assert_eq!(found, expected, "{linux:?}");
         }
     }
 

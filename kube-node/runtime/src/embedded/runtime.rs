@@ -332,6 +332,9 @@ impl Runtime for EmbeddedRuntime {
 
     async fn capabilities(&self, _handler: &str) -> Result<RuntimeCapabilities> {
         Ok(RuntimeCapabilities {
+            users: true,
+            restrictions: true,
+            resource_limits: true,
             seccomp: true,
             apparmor: self.inner.apparmor,
             user_namespaces: kernel::has_user_namespaces() && !user_namespace::is_nested(),

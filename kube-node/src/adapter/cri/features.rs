@@ -50,6 +50,9 @@ impl RuntimeFeatures {
         names.sort();
 
         RuntimeCapabilities {
+            users: true,
+            restrictions: true,
+            resource_limits: true,
             seccomp: true,
             apparmor: true,
             selinux: true,

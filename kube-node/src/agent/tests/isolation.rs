@@ -9,13 +9,14 @@ use super::*;
 use crate::{
     Result,
     seam::{
-        ContainerConfig, ContainerId, ExecRequest, ExecSession, ImageService, RuntimeEvent, RuntimeInfo,
-        RuntimeStreams, SandboxConfig, SandboxId, SandboxStatus,
+        ContainerConfig, ContainerId, ExecOutput, ExecRequest, ExecSession, ImageService, RuntimeEvent,
+        RuntimeInfo, RuntimeStreams, SandboxConfig, SandboxId, SandboxStatus,
     },
 };
 
 /// A runtime that claims no capabilities. The counter is the number of upcoming filtered
 /// sandbox listings that panic, for fault injection. While it is not 0, the command `panic` panics and resets it.
+/// The command `slow` takes 2 s to start, and 2 s more to succeed.
 pub(super) struct MinimalRuntime(pub(super) FakeRuntime, pub(super) Arc<AtomicU32>);
 
 #[async_trait]
@@ -44,6 +45,11 @@ impl Runtime for MinimalRuntime {
         config: &ContainerConfig,
         pod: &SandboxConfig,
     ) -> Result<ContainerId> {
+        let has_log_dir = !pod.log_dir.as_os_str().is_empty();
+        let has_log_path = !config.log_path.as_os_str().is_empty();
+        if has_log_path != has_log_dir {
+            return Err(crate::Error::Invalid(format!("log {:?} in {:?}", config.log_path, pod.log_dir)));
+        }
         self.0.create_container(sandbox, config, pod).await
     }
     async fn start_container(&self, id: &ContainerId) -> Result<()> {
@@ -76,7 +82,26 @@ impl Runtime for MinimalRuntime {
 impl RuntimeStreams for MinimalRuntime {
     async fn exec(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
         assert!(request.command != ["panic"] || self.1.swap(0, SeqCst) == 0, "an injected panic");
+        if request.command == ["slow"] {
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            let mut session = ExecSession::from(ExecOutput::default());
+            session.exit = Box::pin(async {
+                tokio::time::sleep(Duration::from_secs(2)).await;
+                Ok::<i32, crate::Error>(0)
+            });
+            return Ok(session);
+        }
         self.0.exec(id, request).await
+    }
+}
+
+impl KubeletFixture {
+    /// Starts a kubelet without pod files on a [`MinimalRuntime`].
+    pub(super) fn start_minimal(&self, config: Config) {
+        let config = Config { node_name: "n1".to_owned(), files: PodFilesMode::Skip, ..config };
+        let runtime = Arc::new(MinimalRuntime(self.runtime.clone(), Arc::default()));
+        let agent = Kubelet::new(self.api.client(), runtime, Vec::new(), self.clock, config);
+        tokio::spawn(agent.expect("a valid configuration").run(self.shutdown.child_token()));
     }
 }
 
@@ -160,10 +185,7 @@ async fn runtime_class_selects_runtime_handler() {
 #[tokio::test(start_paused = true)]
 async fn security_runtime_without_isolation_rejects_pods_requesting_it() {
     let cluster = KubeletFixture::new();
-    let config = Config { node_name: "n1".to_owned(), files: PodFilesMode::Skip, ..Config::default() };
-    let runtime = Arc::new(MinimalRuntime(cluster.runtime.clone(), Arc::default()));
-    let agent = Kubelet::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config);
-    tokio::spawn(agent.expect("a valid configuration").run(cluster.shutdown.child_token()));
+    cluster.start_minimal(Config::default());
     cluster.api.put("runtimeclasses", json!({"metadata": {"name": "gvisor"}, "handler": "runsc"}));
     for (name, extra_spec) in [
         ("plain", json!({})),
@@ -191,6 +213,53 @@ async fn security_runtime_without_isolation_rejects_pods_requesting_it() {
         assert!(messages.iter().any(|message| message.ends_with(reason)), "{reason} is in {messages:?}");
     }
     assert_eq!(cluster.containers().await.len(), 1, "only the plain one runs");
+}
+
+#[tokio::test(start_paused = true)]
+async fn security_runtime_without_capabilities_gets_no_users_restrictions_or_limits() {
+    let cluster = KubeletFixture::new();
+    cluster.start_minimal(Config::default());
+    let of_pod = |context: Value| json!({"securityContext": context});
+    let container =
+        |field: &str, value: Value| json!({"containers": [{"name": "c", "image": "web", field: value}]});
+    let own = |context: Value| container("securityContext", context);
+    let limits = |limits: Value| container("resources", json!({"limits": limits}));
+    let cases = [
+        (of_pod(json!({"runAsUser": 1000})), "runAsUser", "users"),
+        (own(json!({"runAsUser": 1000})), "runAsUser", "users"),
+        (own(json!({"runAsGroup": 1000})), "runAsGroup", "users"),
+        (of_pod(json!({"supplementalGroups": [1000]})), "supplementalGroups", "users"),
+        (of_pod(json!({"fsGroup": 1000})), "fsGroup", "users"),
+        (own(json!({"readOnlyRootFilesystem": true})), "readOnlyRootFilesystem", "restrictions"),
+        (own(json!({"capabilities": {"drop": ["ALL"]}})), "capabilities.drop", "restrictions"),
+        (own(json!({"allowPrivilegeEscalation": false})), "allowPrivilegeEscalation: false", "restrictions"),
+        (limits(json!({"cpu": "10m"})), "resources.limits.cpu", "resource_limits"),
+        (limits(json!({"memory": "10Mi"})), "resources.limits.memory", "resource_limits"),
+        (json!({"resources": {"limits": {"memory": "10Mi"}}}), "resources.limits.memory", "resource_limits"),
+    ];
+
+    let waiting = |p: &Value| p["status"]["containerStatuses"][0]["state"]["waiting"].clone();
+    for (index, (extra_spec, field, capability)) in cases.into_iter().enumerate() {
+        let name = format!("refused-{index}");
+        cluster.api.put("pods", pod_with(&name, extra_spec));
+        let pod =
+            cluster.wait_for_pod(&name, field, |p| waiting(p)["reason"] == "CreateContainerError").await;
+        let expected = format!(
+            "the runtime does not support `{field}`: it does not claim the capability `{capability}`"
+        );
+        assert_eq!(waiting(&pod)["message"], expected);
+    }
+
+    let unrestricted =
+        json!({"runAsNonRoot": false, "readOnlyRootFilesystem": false, "allowPrivilegeEscalation": true});
+    let requests = json!({"requests": {"cpu": "10m", "memory": "10Mi"}});
+    for (name, extra_spec) in
+        [("unrestricted", own(unrestricted)), ("requests", container("resources", requests))]
+    {
+        cluster.api.put("pods", pod_with(name, extra_spec));
+        cluster.wait_for_pod(name, "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    }
+    assert_eq!(cluster.containers().await.len(), 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -59,3 +59,18 @@ async fn logs_are_removed_with_their_pod() {
     assert_eq!(names(), ["default_job_uid-job", "default_web_uid-web", "somebody-elses"]);
     assert!(log_dir.join("default_job_uid-job/c/0.log").exists(), "a pod that is done is still there");
 }
+
+#[tokio::test(start_paused = true)]
+async fn kubelet_without_log_dir_sends_no_log_path() {
+    let cluster = KubeletFixture::new();
+    cluster.runtime.script("web", Script { logs: vec!["hello".to_owned()], ..Script::default() });
+    // This runtime refuses a log path without a log directory.
+    cluster.start_minimal(Config { log_dir: std::path::PathBuf::new(), ..Config::default() });
+    cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "web"}])));
+    cluster.wait_for_pod("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+
+    let id = cluster.containers().await[0].id.clone();
+    let runtime: &dyn Runtime = &cluster.runtime;
+    let lines = runtime.logs(&id).await.expect("a log");
+    assert!(lines.iter().any(|line| line.contains("stdout F hello")), "{lines:?}");
+}

@@ -153,3 +153,22 @@ async fn pre_stop_hook_uses_up_grace_period_after_failed_post_start() {
     assert_eq!(pod["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"], 137);
     assert_eq!(cluster.api.event_count("FailedPreStopHook"), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn exec_probe_has_one_deadline_for_starting_and_running() {
+    let cluster = KubeletFixture::new();
+    cluster.start_minimal(Config::default());
+    // The command takes 2 s to start and 2 s to run, so each part alone fits into either timeout.
+    for (name, timeout) in [("short", 3), ("long", 5)] {
+        let probe = json!({"exec": {"command": ["slow"]}, "timeoutSeconds": timeout});
+        let containers = json!([{"name": "c", "image": "web", "readinessProbe": probe}]);
+        cluster.api.put("pods", pod(name, "Always", containers));
+    }
+    cluster.wait_for_pod("long", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+
+    let short = cluster.api.get("pods", "default", "short").expect("the pod");
+    assert_eq!(condition(&short, "Ready")["status"], "False");
+    let messages = cluster.api.event_messages("Unhealthy");
+    assert!(messages.iter().any(|message| message.contains("timed out after 3s")), "{messages:?}");
+}

@@ -350,6 +350,9 @@ impl Runtime for FakeRuntime {
     /// Claims every restriction, which is trivially enforced because no process runs.
     async fn capabilities(&self, _handler: &str) -> Result<RuntimeCapabilities> {
         Ok(RuntimeCapabilities {
+            users: true,
+            restrictions: true,
+            resource_limits: true,
             seccomp: true,
             apparmor: true,
             selinux: true,

@@ -39,6 +39,7 @@ pub(super) async fn pull_images(
 }
 
 /// Adapts mounts to the runtime's capabilities: resolves image volumes and `recursiveReadOnly: IfPossible`.
+/// Fails if a mount needs a feature that the runtime lacks.
 pub(super) fn adapt_to_runtime(
     mounts: &mut [Mount],
     container: &Container,
@@ -58,6 +59,12 @@ pub(super) fn adapt_to_runtime(
                 return Err(Error::Invalid("the runtime does not support image volumes".to_owned()));
             }
             Some(image) => image.image = images.get(&image.user_image).cloned().unwrap_or_default(),
+            None if mount.recursive_read_only && !capabilities.recursive_read_only => {
+                return Err(Error::Invalid(format!(
+                    "{}: the runtime does not support recursive read-only mounts",
+                    mount.container_path.display()
+                )));
+            }
             None => {
                 mount.recursive_read_only |=
                     capabilities.recursive_read_only && if_possible(&mount.container_path)
@@ -101,6 +108,9 @@ mod tests {
             [none, all].map(|capabilities| adapted(&plain, capabilities).unwrap().recursive_read_only),
             [false, true]
         );
+        let required = Mount { recursive_read_only: true, ..plain.clone() };
+        assert_eq!(adapted(&required, none), None);
+        assert_eq!(adapted(&required, all), Some(required.clone()));
         let image = Mount {
             image: Some({
                 let mut image = ImageMount::default();

@@ -18,7 +18,7 @@ use crate::{
     pod::{
         byte_budget::ByteBudget,
         config::{ContainerConfigInputs, container_config},
-        isolation::{check_container, check_selinux},
+        isolation::{check_container, check_restrictions, check_selinux, user_field},
         mirror::is_static,
         names,
         plan::termination_grace_seconds,
@@ -115,6 +115,7 @@ async fn create(
     check_container(&snapshot.pod, container, &config.linux.security, capabilities)?;
     check_selinux(&config.linux.security, capabilities, kernel::has_selinux)?;
     check_runtime_support(&config.linux.resources, capabilities)?;
+    check_restrictions(&config.linux, user_field(&snapshot.pod, container), capabilities)?;
     mounts::adapt_to_runtime(&mut config.mounts, &container.spec, images, capabilities)?;
     if capabilities.cgroups.is_some() {
         warn_of_unenforced_limits(snapshot, &config).await?;
@@ -166,10 +167,12 @@ async fn build_config(
         .as_ref()
         .and_then(|name| snapshot.running.iter().find(|(n, _)| n == name).map(|(_, id)| id.0.clone()));
     let memory_capacity = snapshot.context.container_manager.capacity.memory_bytes;
-    let Config { root_dir, seccomp_default, .. } = &*snapshot.context.config;
+    let Config { root_dir, log_dir, seccomp_default, .. } = &*snapshot.context.config;
     let seccomp =
         SeccompSettings { profile_dir: root_dir.join("seccomp"), use_runtime_default: *seccomp_default };
-    let inputs = ContainerConfigInputs { attempt, image, envs, mounts, target, memory_capacity, seccomp };
+    let has_log_dir = !log_dir.as_os_str().is_empty();
+    let inputs =
+        ContainerConfigInputs { attempt, image, envs, mounts, target, memory_capacity, seccomp, has_log_dir };
     let mut config = container_config(&snapshot.pod, container, inputs, &mut budget)?;
     charge(&budget)?;
     config.linux.security.supplemental_groups.extend(&snapshot.mounted.gids);

@@ -25,6 +25,17 @@ pub async fn runtime_suite(harness: &RuntimeHarness) {
 /// Returns the checks of [`runtime_suite`], for running a subset. Every check accepts the behaviour of the
 /// trait's default methods, and a run reports all checks that fail. A runtime for a real machine also needs
 /// [`machine_checks`].
+///
+/// | group | checks that |
+/// |---|---|
+/// | `sandboxes` | the runtime is ready; sandboxes are listed as created, match filters, run side by side and take their containers along; claimed handlers run, and unknown ones are refused |
+/// | `containers` | containers are listed as created, match filters, have unique names, need a ready sandbox, start once and write their log; metrics and resize work |
+/// | `ends` | an exit is kept, and a command that cannot be executed is a start error; stopping signals first, and kills after the shortest grace period; removing kills; unknown IDs are handled |
+/// | `streams` | exec has the requested streams, an exit code and a deadline, and needs a running container; attach lasts as long as the container |
+/// | `events` | a container's life and its exit are reported |
+///
+/// No check tests that users, restrictions, limits or other claimed [capabilities](crate::RuntimeCapabilities) are
+/// enforced.
 pub fn runtime_checks() -> Suite<RuntimeHarness> {
     suite![
         sandboxes::the_runtime_is_ready,

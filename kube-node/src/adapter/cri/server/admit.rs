@@ -3,8 +3,8 @@
 
 use kube_node_host::kernel;
 
-use crate::pod::isolation::check_selinux;
-use crate::seam::{ContainerConfig, RuntimeCapabilities, SandboxConfig, SecurityProfile};
+use crate::pod::isolation::{check_restrictions, check_selinux, first_set};
+use crate::seam::{ContainerConfig, ContainerSecurity, RuntimeCapabilities, SandboxConfig, SecurityProfile};
 use crate::{Error, Result};
 
 pub(super) fn sandbox(config: &SandboxConfig, supported: &RuntimeCapabilities) -> Result<()> {
@@ -19,6 +19,7 @@ pub(super) fn container(config: &ContainerConfig, supported: &RuntimeCapabilitie
     let mounts = &config.mounts;
     let is_confined = |profile| profile != &SecurityProfile::Unconfined;
     check_selinux(security, supported, kernel::has_selinux)?;
+    check_restrictions(&config.linux, user_field(security), supported)?;
     check([
         ("seccomp profiles", is_confined(&security.seccomp) && !security.privileged, supported.seccomp),
         (
@@ -37,6 +38,17 @@ pub(super) fn container(config: &ContainerConfig, supported: &RuntimeCapabilitie
     ])
 }
 
+/// Returns the first field that asks for a user or a group. A kubelet sends the image's user for a pod that names
+/// none, so root counts as no request.
+fn user_field(security: &ContainerSecurity) -> Option<&'static str> {
+    let has_username = security.run_as_username.as_deref().is_some_and(|name| !["", "root"].contains(&name));
+    first_set(&[
+        ("runAsUser", has_username || security.run_as_user.is_some_and(|uid| uid != 0)),
+        ("runAsGroup", security.run_as_group.is_some_and(|gid| gid != 0)),
+        ("supplementalGroups", !security.supplemental_groups.is_empty()),
+    ])
+}
+
 /// Fails on the first feature that is requested but unsupported. Each tuple is
 /// `(name, is_requested, is_supported)`.
 fn check<const N: usize>(features: [(&str, bool, bool); N]) -> Result<()> {
@@ -52,8 +64,24 @@ mod tests {
     use crate::seam::{IdRange, Mount};
 
     #[test]
+    fn defaults_of_upstream_kubelet_need_no_capability() {
+        let mut config = ContainerConfig::default();
+        config.linux.security.run_as_user = Some(0);
+        config.linux.resources.cpu_shares = Some(2);
+        config.linux.resources.cpu_quota = Some(-1);
+        config.linux.resources.memory_limit = Some(0);
+        container(&config, &RuntimeCapabilities::default()).unwrap();
+    }
+
+    #[test]
     fn unsupported_isolation_features_are_rejected() {
-        let mutations: [fn(&mut ContainerConfig); 6] = [
+        let mutations: [fn(&mut ContainerConfig); 12] = [
+            |config| config.linux.security.run_as_user = Some(1000),
+            |config| config.linux.security.run_as_username = Some("nobody".into()),
+            |config| config.linux.security.run_as_group = Some(1000),
+            |config| config.linux.security.supplemental_groups.push(1000),
+            |config| config.linux.security.readonly_rootfs = true,
+            |config| config.linux.resources.memory_limit = Some(1 << 20),
             |config| config.linux.security.seccomp = SecurityProfile::RuntimeDefault,
             |config| config.linux.security.apparmor = SecurityProfile::Localhost("mine".into()),
             |config| config.linux.security.strict_groups = true,

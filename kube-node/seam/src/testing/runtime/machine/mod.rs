@@ -19,6 +19,7 @@ pub use harness::MachineHarness;
 /// | `processes` | containers get their environment and mounts, and keep their log and exit code | pods lack their ConfigMaps, Secrets and token |
 ///
 /// The checks send no traffic to a pod, and all instances share one process, so state in a `static` goes unnoticed.
+/// They do not test isolation or limits.
 pub fn machine_checks() -> Suite<MachineHarness> {
     suite![
         addresses::are_valid_for_endpoints,
