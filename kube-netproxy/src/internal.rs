@@ -9,9 +9,9 @@ pub mod announce {
     pub use crate::announce::{ForeignHost, probe, run};
 }
 
-/// Changing upstreams, and the handover of a DNS server's sockets to another process.
+/// Changing upstreams, a cluster's own clients, and the handover of a DNS server's sockets to another process.
 pub mod dns {
-    pub use crate::dns::driver::{with_deferred_start, with_snapshots, with_upstreams};
+    pub use crate::dns::driver::{with_cluster_clients, with_deferred_start, with_snapshots, with_upstreams};
     pub use crate::dns::snapshot::serve_snapshot;
     pub use crate::dns::upstreams::Upstreams;
 }

@@ -18,7 +18,7 @@ const LOOPBACK: [IpNet; 2] = [
 /// The addresses whose queries are answered.
 #[derive(Debug)]
 pub(super) struct AllowedClients {
-    /// The configured CIDRs, or else loopback and the server's own address.
+    /// The configured CIDRs, or else loopback, the cluster's pod CIDRs and the server's own address.
     fixed: Vec<IpNet>,
     /// The addresses and pod CIDRs of the Nodes, sorted and without overlaps.
     nodes: RwLock<Vec<IpNet>>,
@@ -37,6 +37,13 @@ impl AllowedClients {
     /// Whether the clients are learned from the cluster's Nodes.
     pub(super) fn follows_nodes(&self) -> bool {
         self.follows_nodes
+    }
+
+    /// Allows the cluster's whole pod CIDRs, since a network plugin may ignore those of the Nodes.
+    pub(super) fn allow_pod_cidrs(&mut self, cidrs: &[IpNet]) {
+        if self.follows_nodes {
+            self.fixed.extend_from_slice(cidrs);
+        }
     }
 
     /// Allows the queries of the server's host, whose source is the address that they are sent to.

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, OptionFuture, join};
+use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::Client;
 use kube_ctrl_informer::events::Recorder;
@@ -60,6 +61,8 @@ const MAX_REFRESH_PAUSE: Duration = Duration::from_millis(500);
 #[doc(alias("CoreDNS", "kube-dns"))]
 pub struct Dns {
     client: Client,
+    /// The client that watches Nodes.
+    node_client: Client,
     config: Config,
     resolver: Arc<DnsResolver>,
     ready: watch::Sender<bool>,
@@ -95,6 +98,7 @@ impl Dns {
         config.validate()?;
         let resolver = DnsResolver::new(&config, ConfigMapData::new(), random)?;
         Ok(Self {
+            node_client: client.clone(),
             client,
             config,
             resolver: Arc::new(resolver),
@@ -199,7 +203,7 @@ impl Dns {
         if let (Some(resolver), Ok(address)) = (Arc::get_mut(&mut self.resolver), udp.local_addr()) {
             resolver.clients.allow_own_address(address.ip());
         }
-        let nodes = Source::all::<Node>(self.client.clone(), self.resolver.random.lock().get_seed() ^ 2);
+        let nodes = Source::all::<Node>(self.node_client.clone(), self.resolver.random.lock().get_seed() ^ 2);
         let pods = self.pods.take();
         let sources = std::mem::take(&mut self.settings);
         let (recorder, events) =
@@ -293,6 +297,17 @@ pub fn with_upstreams(mut server: Dns, mut upstreams: watch::Receiver<Upstreams>
     upstreams.mark_changed();
     server.settings.upstreams = Some(upstreams);
     server
+}
+
+/// Adds `pod_cidrs` to the default clients, and watches the Nodes with `node_client`. It has no effect if
+/// [`Config::clients`] is set.
+#[must_use]
+pub fn with_cluster_clients(mut server: Dns, pod_cidrs: &[IpNet], node_client: Client) -> Dns {
+    // The resolver is not shared until the server runs, so `get_mut` succeeds.
+    if let Some(resolver) = Arc::get_mut(&mut server.resolver) {
+        resolver.clients.allow_pod_cidrs(pod_cidrs);
+    }
+    Dns { node_client, ..server }
 }
 
 /// Publishes snapshots for `serve_snapshot`, from readiness until shutdown.

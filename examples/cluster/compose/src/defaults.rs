@@ -58,7 +58,7 @@ impl ClusterDefaults {
     }
 
     pub(crate) fn configure_dns(&self, dns: &mut ClusterDnsServer) {
-        dns.default_to_cluster_clients(&self.pod_cidrs);
+        dns.pod_cidrs = Some(self.pod_cidrs.clone());
     }
 
     /// Tells the proxy which addresses and names are inside the cluster, where tenants must not send it at will.

@@ -1,5 +1,6 @@
 //! Tests the cluster builder's add-ons: DNS, ingress, NetworkPolicy enforcement and the metrics API.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use kube_cluster::kube_netproxy::policy::{PolicyDataplane, PolicyRules};
 use kube_cluster::kube_netproxy::{self, Dataplane, Ruleset, SyncStats};
 use kube_cluster::{ClusterDnsServer, Node, Result, TestCluster};
+use kube_ctrl::ipnet::IpNet;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
@@ -29,8 +31,9 @@ async fn dns_resolves_service_cluster_ip() -> Result<()> {
 
 #[tokio::test(start_paused = true)]
 async fn dns_answers_only_the_cluster_unless_clients_are_set() -> Result<()> {
-    let cluster_clients = ["10.244.0.0/16", "127.0.0.0/8", "::1/128", "127.0.0.1/32", "198.18.0.1/32"];
-    for (clients, expected) in [(None, &cluster_clients[..]), (Some("192.0.2.0/24"), &["192.0.2.0/24"])] {
+    // These are a pod outside the node's own CIDR, the node and loopback, and then two strangers.
+    let addresses = ["10.244.77.7", "198.18.0.1", "127.0.0.1", "::1", "192.0.2.1", "198.18.0.2"];
+    for (clients, expected) in [(None, &addresses[..4]), (Some("192.0.2.0/24"), &addresses[4..5])] {
         let mut config = kube_netproxy::dns::Config::default();
         if let Some(clients) = clients {
             config.clients = vec![clients.parse().unwrap()];
@@ -42,7 +45,13 @@ async fn dns_answers_only_the_cluster_unless_clients_are_set() -> Result<()> {
         let _cluster = TestCluster::builder().with(|cluster| cluster.dns(dns)).start().await?;
         tokio::time::sleep(TIMEOUT).await;
         let snapshot: serde_json::Value = serde_json::from_slice(&snapshots.borrow()).unwrap();
-        assert_eq!(snapshot["clients"], serde_json::json!(expected));
+        let networks = snapshot["clients"].as_array().unwrap().iter();
+        let networks = Vec::from_iter(networks.map(|text| text.as_str().unwrap().parse::<IpNet>().unwrap()));
+        let allowed = addresses.into_iter().filter(|address| {
+            let address: IpAddr = address.parse().unwrap();
+            networks.iter().any(|network| network.contains(&address))
+        });
+        assert_eq!(Vec::from_iter(allowed), expected);
     }
     Ok(())
 }

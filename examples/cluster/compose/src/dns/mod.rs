@@ -1,6 +1,5 @@
 //! Cluster DNS: a per-node DNS server behind the Service `kube-system/kube-dns`.
 
-mod clients;
 mod endpoints;
 mod rbac;
 
@@ -11,11 +10,11 @@ use futures::FutureExt;
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Service;
 use kube::Client;
-use kube_ctrl_informer::seed_for;
 use kube_netproxy::dns::{Config, Dns as Server};
+use kube_netproxy::internal::dns::with_cluster_clients;
 use serde_json::json;
 use tokio::net::{TcpListener, UdpSocket};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::assembly::{CustomizeFn, NetworkComponent};
@@ -65,8 +64,8 @@ pub struct ClusterDnsServer {
     tcp: TcpListener,
     address: SocketAddr,
     pub(crate) config: Config,
-    /// Whether the addresses of all Nodes are clients too.
-    answers_nodes: bool,
+    /// The pod CIDRs of the [`Cluster`](crate::Cluster) that runs this server, if one does.
+    pub(crate) pod_cidrs: Option<Vec<IpNet>>,
     pub(crate) service_ip: Option<IpAddr>,
     pod_selector: Option<String>,
     /// The mutex exists only to keep [`Node`](crate::Node) `Sync`.
@@ -101,7 +100,7 @@ impl ClusterDnsServer {
             tcp,
             address,
             config,
-            answers_nodes: false,
+            pod_cidrs: None,
             service_ip: None,
             pod_selector: None,
             customizers: Mutex::default(),
@@ -132,14 +131,6 @@ impl ClusterDnsServer {
         self
     }
 
-    /// Restricts the server to the cluster's own clients, unless the caller has chosen some.
-    pub(crate) fn default_to_cluster_clients(&mut self, pod_cidrs: &[IpNet]) {
-        if self.config.clients == Config::default().clients {
-            self.config.clients = clients::cluster_networks(pod_cidrs, self.address.ip());
-            self.answers_nodes = true;
-        }
-    }
-
     /// Returns the node label through which the control plane discovers this DNS server.
     pub(crate) fn node_label(&self) -> (String, String) {
         (endpoints::DNS_PORT_LABEL.to_owned(), self.address.port().to_string())
@@ -151,14 +142,12 @@ impl ClusterDnsServer {
         node: &str,
         stop: CancellationToken,
     ) -> Result<NetworkComponent> {
-        let Self { udp, tcp, address, config, answers_nodes, service_ip, pod_selector, customizers } = self;
+        let Self { udp, tcp, address, config, pod_cidrs, service_ip, pod_selector, customizers } = self;
         let (assembly, client) = (assembly.clone(), assembly.addon_client("coredns"));
         let mut server = Server::new(client.clone(), config).map_err(Error::for_component("cluster DNS"))?;
-        let mut node_tracker = None;
-        if answers_nodes {
-            let (sender, addresses) = watch::channel(Vec::new());
-            server = server.with_clients(addresses);
-            node_tracker = Some(clients::track_nodes(assembly.admin(), seed_for(node), sender));
+        if let Some(pod_cidrs) = pod_cidrs {
+            // The role of cluster DNS does not cover Nodes.
+            server = with_cluster_clients(server, &pod_cidrs, assembly.admin());
         }
         let server = customizers.into_inner().into_iter().fold(server, |server, change| change(server));
         let server = configure_dns(server, node);
@@ -170,10 +159,6 @@ impl ClusterDnsServer {
             .filter(|_| is_valid_endpoint_address(address.ip()))
             .map(|ip| dns_service(ip, address.port()));
         let run = async move {
-            if let Some(tracker) = node_tracker {
-                let tracker = stop.clone().run_until_cancelled_owned(tracker);
-                assembly.supervisor.spawn_infallible("cluster DNS", tracker.map(drop));
-            }
             if assembly.is_control_plane() {
                 let installed = async {
                     install(&assembly, service, endpoints).await;
