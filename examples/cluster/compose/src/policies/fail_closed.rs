@@ -58,12 +58,11 @@ impl FailClosedRuntime {
         let mut policy_watch = WatchedMap::of(policy_source, |policy| Some(pod_selector(policy)));
         let mut pod_watch = WatchedMap::of(pod_source, |pod: &Pod| Some(pod.labels().clone()));
 
-        let mut policies = policy_watch.changed(None).await.clone();
-        let mut pods = pod_watch.changed(None).await.clone();
+        let policies = policy_watch.changed(None).await.clone();
+        let pods = pod_watch.changed(None).await.clone();
+        self.selection.send_replace(Some(PolicySelection { policies, pods }));
         loop {
-            // Refusing comes first, so that no pod starts unseen between the two steps.
-            self.selection
-                .send_replace(Some(PolicySelection { policies: policies.clone(), pods: pods.clone() }));
+            // The selection refuses new pods by now, so none starts unseen while the running ones are stopped.
             let mut retry = None;
             if let Err(error) = self.stop_selected_pods().await {
                 tracing::warn!(%error, "failed to stop the pods that a NetworkPolicy selects, retrying");
@@ -73,10 +72,20 @@ impl FailClosedRuntime {
 
             tokio::select! {
                 biased;
-                changed = policy_watch.changed(retry) => policies.clone_from(changed),
-                changed = pod_watch.changed(None) => pods.clone_from(changed),
+                policies = policy_watch.changed(retry) => {
+                    self.update(|selection| selection.policies.clone_from(policies));
+                }
+                pods = pod_watch.changed(None) => self.update(|selection| selection.pods.clone_from(pods)),
             }
         }
+    }
+
+    fn update(&self, change: impl FnOnce(&mut PolicySelection)) {
+        self.selection.send_modify(|selection| {
+            if let Some(selection) = selection {
+                change(selection);
+            }
+        });
     }
 
     /// Returns the first error, after trying every pod.
