@@ -200,7 +200,8 @@ pub mod informer {
 #[doc(hidden)]
 pub mod internal {
     pub use crate::cloud::service::foreign_address_manager;
-    pub use crate::manager::with_built_in;
+    pub use crate::manager::{with_built_in, with_failure_log};
+    pub use crate::runner::failure_log::FailureLog;
     pub use crate::workloads::dry_run::{Deletion, Member, MemberState, Step, Workload};
 }
 

@@ -4,6 +4,7 @@ use crate::auth::certificates::Authority;
 use crate::config::Config;
 use crate::error::Result;
 use crate::metrics::Metrics;
+use crate::runner::failure_log::FailureLog;
 use crate::runner::recent_kinds;
 use crate::runner::{
     DynController, DynControllerAdapter, Executor, Informers, Queue, Reconcile, Recorder, Wiring, Worker,
@@ -40,6 +41,7 @@ pub(super) struct ControllerContext {
     pub(super) metrics: Metrics,
     pub(super) queues: Vec<Arc<Queue>>,
     pub(super) panics: watch::Sender<String>,
+    pub(super) failure_log: Option<FailureLog>,
     /// Registered controllers whose workers wait for their informer caches to sync.
     pub(super) pending: Vec<PendingController>,
 }
@@ -81,6 +83,11 @@ impl ControllerContext {
             workers = queue.add_spare_workers(workers);
         }
 
+        let failure_log = if self.is_custom { self.failure_log.clone() } else { None };
+        if let Some(log) = &failure_log {
+            log.register(name, &informers);
+        }
+
         let metrics = self.metrics.clone();
         let worker = Arc::new(Worker {
             controller,
@@ -89,6 +96,7 @@ impl ControllerContext {
             clock,
             metrics: metrics.clone(),
             panics: self.panics.clone(),
+            failure_log,
             last_warning: Mutex::default(),
         });
         self.metrics.register_gauge_source(Arc::<Worker>::downgrade(&worker));

@@ -7,6 +7,7 @@ use crate::config::Config;
 use crate::config::controller_names;
 use crate::error::{Error, Result};
 use crate::metrics::Metrics;
+use crate::runner::failure_log::FailureLog;
 use crate::runner::{Informers, Reconcile};
 use futures::future::BoxFuture;
 use kube::Client;
@@ -59,6 +60,7 @@ pub struct ControllerManager {
     metrics: Metrics,
     ready: watch::Sender<bool>,
     panics: watch::Sender<String>,
+    failure_log: Option<FailureLog>,
     custom_controllers: Vec<RegisterControllerFn>,
     decoders: Option<Handle>,
 }
@@ -94,6 +96,7 @@ impl ControllerManager {
             metrics,
             ready,
             panics: watch::Sender::default(),
+            failure_log: None,
             custom_controllers: Vec::new(),
             decoders: None,
         }
@@ -150,6 +153,8 @@ impl ControllerManager {
     /// controller starts once those that it requested have synced. For kinds that it requests, the caches hold full
     /// objects; for all others, only the fields that this crate's controllers read, which exclude the data of
     /// most ConfigMaps and Secrets.
+    ///
+    /// It uses the manager's client, whose [permissions](crate::runner#permissions) must include writing Events.
     #[must_use]
     pub fn with<R: Reconcile>(self, make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static) -> Self {
         self.with_account("", make)
@@ -213,6 +218,7 @@ impl ControllerManager {
             metrics: self.metrics,
             queues: Vec::new(),
             panics: self.panics,
+            failure_log: self.failure_log,
             pending: Vec::new(),
         };
         // Handlers read other informers, and these reference cycles would keep every cache in memory.
@@ -259,4 +265,10 @@ pub fn with_built_in<R: Reconcile>(
     make: impl FnOnce(&Arc<Informers>) -> R + Send + Sync + 'static,
 ) -> ControllerManager {
     manager.with_controller(account, ControllerOrigin::BuiltIn, make)
+}
+
+/// Records in `log` why the manager's custom controllers make no progress.
+#[must_use]
+pub fn with_failure_log(manager: ControllerManager, log: FailureLog) -> ControllerManager {
+    ControllerManager { failure_log: Some(log), ..manager }
 }

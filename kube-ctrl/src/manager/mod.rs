@@ -10,5 +10,5 @@ mod context;
 mod controller_manager;
 mod descriptors;
 
-pub use controller_manager::{ControllerManager, with_built_in};
+pub use controller_manager::{ControllerManager, with_built_in, with_failure_log};
 pub use descriptors::controllers;

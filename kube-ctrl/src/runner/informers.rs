@@ -318,10 +318,15 @@ impl Informers {
     /// Waits until every required kind has synced or is known not to be served, and returns the kinds that
     /// are not served.
     pub(crate) async fn unserved_kinds(&self) -> Vec<ApiResource> {
-        let needed = self.required();
-        for informer in &needed {
+        for informer in self.required() {
             informer.settled().await;
         }
+        self.absent_kinds()
+    }
+
+    /// Returns the required kinds that were not served when they were last listed.
+    pub(super) fn absent_kinds(&self) -> Vec<ApiResource> {
+        let needed = self.required();
         let mut missing: Vec<_> = needed.iter().filter(|i| i.is_absent()).map(|i| i.kind()).collect();
         missing.sort_unstable_by(|a, b| a.kind.cmp(&b.kind));
         missing

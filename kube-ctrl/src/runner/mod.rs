@@ -4,18 +4,26 @@
 //! runs one alongside the built-in controllers, or alone if [`Config::controllers`](crate::Config::controllers) is
 //! empty. The [crate's front page](crate) has a controller for a custom resource.
 //!
-//! | module | purpose |
+//! | to | use |
 //! |---|---|
-//! | `reconcile`, `fan_out` | the trait a controller implements, and its watches |
-//! | `action`, `pod_status`, `burst` | the API actions that a plan can contain, and how many |
-//! | `object`, `recent_kinds` | the kinds that can be cached and written |
-//! | `discovery`, `discovery_cache` | the resources that the API server serves |
-//! | `informers` | caches, one [`Informer`] per kind, with read-your-writes consistency |
-//! | `lean`, `live_read` | the fields that the shared caches drop, and reads that bypass the caches |
-//! | `queue`, `ready_keys`, `retries`, `occupancy`, `refill` | the work queue, its fairness between namespaces, its backoff and its limits |
-//! | `worker`, `critical_tasks` | the reconcile loop, which survives a panic, and the tasks that do not |
-//! | `executor`, `request_body`, `recorder` | execution of actions and recording of events |
-//! | `unknown_fields` | pod template fields that the compiled types lack, carried in an annotation and restored on write |
+//! | say which changes enqueue which [`Key`]s | [`Wiring`], or the [`Queue`] itself |
+//! | read objects from caches that show the controller's own writes | [`Informers`], with one [`Informer`] per kind |
+//! | write objects, record Events and ask for the next reconcile | a [`Plan`] of [`Action`]s |
+//! | make an object the owner of another | [`owned_metadata`], [`controller_reference`] |
+//!
+//! # Retries
+//! A key whose reconcile fails, panics or takes more than 2 minutes is retried after 5 ms. The delay doubles with each
+//! failure up to 1,000 s, and a success resets it. A change to a watched object enqueues the key at once.
+//!
+//! | case | effect |
+//! |---|---|
+//! | the API server is unavailable | the delay is at most 15 s |
+//! | more than 100 keys of a namespace are failing | their delays grow, to about 100 retries a second in all |
+//! | a key has failed 12 times in a row, which takes about 10 s | a warning, and a `ReconcileFailed` Event on its [primary](Wiring::primary) object |
+//!
+//! # Permissions
+//! A controller needs `list` and `watch` on the kinds that it watches, the verbs of its actions, and `create` and
+//! `patch` on `events` in the core group. The runner records `ReconcileFailed` even if no plan has an Event.
 
 mod action;
 mod burst;
@@ -24,6 +32,7 @@ pub(crate) mod discovery;
 mod discovery_cache;
 mod erased;
 mod executor;
+pub(crate) mod failure_log;
 mod fan_out;
 mod informers;
 mod lean;

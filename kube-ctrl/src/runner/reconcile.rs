@@ -23,8 +23,8 @@ use std::time::Duration;
 ///
 /// The runner calls `observe`, `plan` and `report` in this order, never concurrently for one key. `observe`
 /// reads the informer caches, and the API server only for data that is not cached; `plan` and `report` are
-/// pure. A failed action or observation, or a panic, requeues the key with backoff; a change to a watched object
-/// enqueues it immediately.
+/// pure. A failed action or observation, or a panic, requeues the key with [backoff](crate::runner#retries); a change
+/// to a watched object enqueues it immediately.
 ///
 /// A plan's actions are requests to the API server. For a controller whose work is calls to outside systems, such as
 /// a database or a cloud, use kube-rs's [`Controller`](kube::runtime::Controller).

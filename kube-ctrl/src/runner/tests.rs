@@ -164,6 +164,7 @@ fn worker(controller: Arc<impl Reconcile>, queue: Arc<Queue>) -> Arc<Worker> {
         clock,
         metrics: Metrics::default(),
         panics: tokio::sync::watch::Sender::default(),
+        failure_log: None,
         last_warning: Mutex::default(),
     })
 }

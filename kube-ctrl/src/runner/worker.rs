@@ -1,6 +1,7 @@
 //! The worker loop that reconciles keys from a controller's work queue.
 
 use super::erased::DynController;
+use super::failure_log::FailureLog;
 use super::{ActionCounts, Executor, Key, Queue, ReconcileSummary, Target};
 use crate::Clock;
 use crate::error::{Error, Result};
@@ -52,6 +53,7 @@ pub(crate) struct Worker {
     pub(crate) metrics: Metrics,
     /// Receives the controller's name and the message when a reconcile panics.
     pub(crate) panics: watch::Sender<String>,
+    pub(crate) failure_log: Option<FailureLog>,
     /// The time of the last warning that a key keeps failing.
     pub(crate) last_warning: Mutex<Option<Instant>>,
 }
@@ -138,12 +140,12 @@ impl Worker {
     fn handle_result(&self, key: &Key, executor: &Executor, outcome: Result<Option<Duration>>) {
         match outcome {
             Ok(requeue) => {
-                self.queue.forget(key);
+                self.forget_failures(key);
                 if let Some(delay) = requeue {
                     self.queue.add_after(key.clone(), delay);
                 }
             }
-            Err(Error::Terminating(_)) => self.queue.forget(key),
+            Err(Error::Terminating(_)) => self.forget_failures(key),
             Err(error @ Error::Pending(_)) => {
                 self.log_retry(key, &error);
                 self.queue.add_rate_limited(key.clone());
@@ -156,6 +158,13 @@ impl Worker {
                 self.queue.add_failed(key.clone(), MAX_OUTAGE_BACKOFF);
             }
             Err(error) => self.retry_and_report(key, executor, &error),
+        }
+    }
+
+    fn forget_failures(&self, key: &Key) {
+        self.queue.forget(key);
+        if let Some(log) = &self.failure_log {
+            log.forget(self.controller.name(), key);
         }
     }
 
@@ -177,6 +186,9 @@ impl Worker {
 
     fn log_retry(&self, key: &Key, error: &dyn fmt::Display) {
         tracing::debug!(controller = self.controller.name(), %key, %error, "reconcile failed, requeueing");
+        if let Some(log) = &self.failure_log {
+            log.record(self.controller.name(), key, error.to_string());
+        }
     }
 
     /// Whether to log that a key keeps failing. Thousands of keys that fail together would flood the log.

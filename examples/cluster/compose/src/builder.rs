@@ -236,7 +236,8 @@ impl Builder {
         self.controller_config(|config| config.controllers = names.into_iter().map(Into::into).collect())
     }
 
-    /// Adds a custom controller, which runs with cluster-admin permissions and uses the shared informers.
+    /// Adds a custom controller, which runs with cluster-admin permissions and uses the shared informers. It needs no
+    /// role, not even for its Events. In a `TestCluster`, a wait that times out shows its errors and refused requests.
     ///
     /// ```
     /// # use kube_cluster_compose as kube_cluster;

@@ -17,6 +17,9 @@ use tower::ServiceExt;
 /// The controller account name that maps to the cluster admin. Custom controllers use it because they have no
 /// RBAC role.
 pub(crate) const ADMIN_ACCOUNT: &str = "cluster-admin";
+/// The controller account name of the simulated nodes' volume provisioner, which is the cluster admin too. No
+/// ServiceAccount can have this name.
+pub(crate) const IN_MEMORY_PROVISIONER_ACCOUNT: &str = "cluster:in-memory-provisioner";
 
 const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -41,6 +44,10 @@ pub(crate) enum ClientFactory {
 /// Marks a request that is subject to the API server's request limits.
 #[derive(Clone, Copy)]
 struct Limited;
+
+/// Marks a request of one of the caller's controllers, so that a test cluster can report its refusal.
+#[derive(Clone, Copy)]
+pub(crate) struct FromCustomController;
 
 pub(crate) fn direct_transport(api: ApiServer) -> InProcessTransport {
     Arc::new(move |user, request| {
@@ -113,9 +120,14 @@ impl ClientFactory {
     }
 
     pub(crate) fn controller(&self, account: &str) -> Client {
-        let user =
-            if account == ADMIN_ACCOUNT { User::admin() } else { service_account("kube-system", account) };
-        self.component("kube-controller-manager", user)
+        const MANAGER: &str = "kube-controller-manager";
+        match (self, account) {
+            (Self::InProcess { transport, .. }, ADMIN_ACCOUNT) => {
+                in_process(with_extension(transport.clone(), FromCustomController), User::admin(), MANAGER)
+            }
+            (_, ADMIN_ACCOUNT | IN_MEMORY_PROVISIONER_ACCOUNT) => self.component(MANAGER, User::admin()),
+            _ => self.component(MANAGER, service_account("kube-system", account)),
+        }
     }
 }
 
@@ -126,11 +138,18 @@ pub(crate) fn service_account(namespace: &str, name: &str) -> User {
 
 /// Returns a client for one of the caller's users, whose requests are limited like those from the network.
 pub(crate) fn for_user(next: InProcessTransport, user: User, manager: &str) -> Client {
-    let transport: InProcessTransport = Arc::new(move |user, mut request| {
-        request.extensions_mut().insert(Limited);
+    in_process(with_extension(next, Limited), user, manager)
+}
+
+/// Adds `extension` to every request.
+pub(crate) fn with_extension(
+    next: InProcessTransport,
+    extension: impl Copy + Send + Sync + 'static,
+) -> InProcessTransport {
+    Arc::new(move |user, mut request| {
+        request.extensions_mut().insert(extension);
         next(user, request)
-    });
-    in_process(transport, user, manager)
+    })
 }
 
 /// Returns a client that bypasses the request limits, as the cluster's own components may.

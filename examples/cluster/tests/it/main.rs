@@ -3,6 +3,7 @@
 
 mod addons;
 mod backends;
+mod custom_controllers;
 mod determinism;
 mod explore;
 mod explore_controllers;
@@ -16,6 +17,7 @@ mod nodes;
 mod operator;
 mod pods;
 mod refused_writes;
+mod request_limits;
 mod scheduler;
 mod scripts;
 mod untyped;

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Builder;
 use super::election::ElectedComponent;
-use crate::clients::{self, ADMIN_ACCOUNT, ClientFactory};
+use crate::clients::{self, ClientFactory, IN_MEMORY_PROVISIONER_ACCOUNT};
 use crate::component_status::ComponentStatuses;
 use crate::defaults::ClusterDefaults;
 use crate::kubelets::{KubeletConnector, RemoteKubeletConnector};
@@ -119,8 +119,9 @@ impl StartingCluster {
             volumes::create_class(&self.cluster.admin()).await?;
             let nodes = take(&mut builder.provisioned_nodes);
             builder.manager.push(Box::new(|manager| {
-                manager
-                    .with_account(ADMIN_ACCOUNT, |informers| volumes::in_memory_provisioner(informers, nodes))
+                manager.with_account(IN_MEMORY_PROVISIONER_ACCOUNT, |informers| {
+                    volumes::in_memory_provisioner(informers, nodes)
+                })
             }));
         }
         let changes = take(&mut builder.manager);

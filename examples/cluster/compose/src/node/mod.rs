@@ -60,6 +60,12 @@ const SIMULATED_CAPACITY: Capacity =
 /// # }
 /// ```
 ///
+/// # Choosing a constructor
+/// | The runtime | Constructor | The kubelet |
+/// |---|---|---|
+/// | Runs containers inside your process, or only pretends to | [`simulated`](Self::simulated) | Touches no files, mounts no volumes, [asks the runtime](kube_node::seam::RuntimeStreams::logs) for logs, and reports a fixed capacity |
+/// | Runs real processes, which read volumes and write log files | [`new`](Self::new), or [`with_config`](Self::with_config) | Keeps volumes and log files in a directory, and reports the host's capacity |
+///
 /// # NetworkPolicies
 /// | Node | A pod that a policy selects |
 /// |---|---|
@@ -97,7 +103,8 @@ struct NodeStartupHooks {
 }
 
 impl Node {
-    /// Creates a real node whose kubelet keeps volumes and logs under `dir`, which must be an absolute path.
+    /// Creates a real node whose kubelet keeps volumes and logs under `dir`, which must be an absolute path. Use it
+    /// with a runtime that runs real processes and writes log files; otherwise see [`simulated`](Self::simulated).
     pub fn new(name: impl Into<String>, dir: impl Into<PathBuf>, runtime: Arc<dyn Runtime>) -> Self {
         let dir = dir.into();
         let root_dir = dir.join("kubelet");
@@ -123,7 +130,7 @@ impl Node {
     }
 
     /// Creates a simulated node with 16 CPUs and 64 GiB of memory, whose kubelet accesses no files. Use it
-    /// with a runtime that runs nothing on the host.
+    /// with a runtime that starts no process on the host, such as one whose containers are tasks of your program.
     pub fn simulated(name: impl Into<String>, runtime: Arc<dyn Runtime>) -> Self {
         let config = Config {
             node_name: name.into(),

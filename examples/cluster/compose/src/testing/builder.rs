@@ -8,6 +8,7 @@ use futures::future::{BoxFuture, try_join_all};
 use kube::CustomResourceExt;
 use kube_api::admission::InProcessWebhook;
 use kube_api::{Clock, Level};
+use kube_ctrl::internal::{FailureLog, with_failure_log};
 use serde::Serialize;
 use serde_json::Value;
 use tokio_util::task::AbortOnDropHandle;
@@ -195,7 +196,8 @@ impl TestBuilder {
             false => (credentials::with_defaults(builder, credentials::random_key), Sequencer::default()),
         };
         let network = Arc::new(TestNetwork::new(sequencer, self.history_limit));
-        let cluster = start_control_plane(builder.seed(seed), &network).await?;
+        let controller_failures = FailureLog::default();
+        let cluster = start_control_plane(builder.seed(seed), &network, controller_failures.clone()).await?;
         if has_default_node && !cluster.serves("", "nodes") {
             nodes.clear();
         }
@@ -206,7 +208,7 @@ impl TestBuilder {
 
         let timeout = self.timeout.unwrap_or(Duration::from_secs(if is_paused { 900 } else { 30 }));
         let history = HistoryRecorder::start(&cluster, self.history_limit).await?;
-        let cluster = TestCluster { cluster, nodes, network, history, timeout };
+        let cluster = TestCluster { cluster, nodes, network, controller_failures, history, timeout };
         for object in self.objects {
             cluster.apply_json(&object?).await?;
         }
@@ -225,7 +227,11 @@ async fn deterministic(mut builder: Builder, seed: u64) -> Result<Builder> {
     Ok(credentials::with_defaults(builder, credentials::fixed_key))
 }
 
-async fn start_control_plane(mut builder: Builder, network: &Arc<TestNetwork>) -> Result<Cluster> {
+async fn start_control_plane(
+    mut builder: Builder,
+    network: &Arc<TestNetwork>,
+    failures: FailureLog,
+) -> Result<Cluster> {
     let wrapper = network.clone();
     builder.transport = Some(Box::new(|transport| wrapper.wrap_transport(transport)));
     let mut starting = start_api_server(builder).await?;
@@ -243,7 +249,7 @@ async fn start_control_plane(mut builder: Builder, network: &Arc<TestNetwork>) -
         });
         manager
     };
-    starting.start_controllers(fail_on_panic).await?;
+    starting.start_controllers(|manager| with_failure_log(fail_on_panic(manager), failures)).await?;
     starting.finish().await
 }
 

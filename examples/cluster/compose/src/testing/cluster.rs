@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use kube::Client;
 use kube_api::User;
+use kube_ctrl::internal::FailureLog;
 
 use super::faults::FaultEffect;
 use super::history::HistoryRecorder;
 use super::network::{TestNetwork, UnderTest};
 use super::{Fault, LoggedRequest, Script, Selector, TestBuilder, TestNode};
-use crate::clients::{self, InProcessTransport};
+use crate::clients;
 use crate::{Cluster, Error, Result};
 
 /// A cluster for a single test; see [the module](super). It dereferences to [`Cluster`], and stops when dropped.
@@ -38,6 +39,7 @@ pub struct TestCluster {
     pub(super) cluster: Cluster,
     pub(super) nodes: Vec<TestNode>,
     pub(super) network: Arc<TestNetwork>,
+    pub(super) controller_failures: FailureLog,
     pub(super) history: HistoryRecorder,
     pub(super) timeout: Duration,
 }
@@ -67,11 +69,7 @@ impl TestCluster {
 
     /// Returns a client for the code under test that authenticates as `user` and is subject to RBAC.
     pub fn client_as(&self, user: User) -> Client {
-        let next = self.cluster.transport.clone();
-        let transport: InProcessTransport = Arc::new(move |user, mut request| {
-            request.extensions_mut().insert(UnderTest);
-            next(user, request)
-        });
+        let transport = clients::with_extension(self.cluster.transport.clone(), UnderTest);
         clients::for_user(transport, user, "test")
     }
 

@@ -23,7 +23,7 @@ use super::refusals::RefusalLog;
 use super::requests::PendingRequest;
 use super::sequencer::Sequencer;
 use super::served::later_version_hint;
-use crate::clients::{InProcessTransport, status, status_response, unavailable};
+use crate::clients::{FromCustomController, InProcessTransport, status, status_response, unavailable};
 
 const EXPIRED: &str = "too old resource version";
 
@@ -121,13 +121,7 @@ impl TestNetwork {
         self.wait_for_turn(&call).await;
         let info = call.info.clone().filter(|_| call.parts.extensions.get::<UnderTest>().is_some());
         let Some((info, (api, clock))) = info.zip(self.server.get()) else {
-            let is_write = call.parts.method != Method::GET;
-            let response = self.forward(call).await;
-            if is_write {
-                // Otherwise a component would receive the response and the watch event in a random order.
-                self.sequencer.settle().await;
-            }
-            return response;
+            return self.send_for_component(call).await;
         };
         let request = LoggedRequest::new(clock.now(), &call.user.name, &info, &call.body);
         let mut pending = PendingRequest { request, log: &self.requests };
@@ -137,6 +131,29 @@ impl TestNetwork {
         pending.request.code = response.status().as_u16();
         let response = self.refusals.observe(&pending.request, response).await;
         response.map(|body| watches.into_iter().fold(body, Body::until_cancelled))
+    }
+
+    /// Forwards a request without faults. A refusal is recorded only if the component is a custom controller.
+    async fn send_for_component(&self, call: Call) -> Response<Body> {
+        let mut custom_request = None;
+        if call.parts.extensions.get::<FromCustomController>().is_some()
+            && let Some(info) = &call.info
+            && let Some((_, clock)) = self.server.get()
+        {
+            custom_request = Some(LoggedRequest::new(clock.now(), &call.user.name, info, &call.body));
+        }
+
+        let is_write = call.parts.method != Method::GET;
+        let response = self.forward(call).await;
+        if is_write {
+            // Otherwise a component would receive the response and the watch event in a random order.
+            self.sequencer.settle().await;
+        }
+
+        match custom_request {
+            Some(request) => self.refusals.observe(&request, response).await,
+            None => response,
+        }
     }
 
     async fn forward_with_faults(&self, call: Call, request: &mut LoggedRequest) -> Response<Body> {

@@ -15,8 +15,11 @@ use super::readiness::is_ready;
 const MAX_ITEMS: usize = 10;
 /// The maximum number of characters of a field's value.
 const MAX_VALUE_CHARS: usize = 120;
+/// The maximum number of characters of a line about a failing controller.
+const MAX_FAILURE_CHARS: usize = 400;
 
-/// Describes the object, the pods in its namespace that are neither ready nor succeeded, and the refused requests.
+/// Describes the object, the pods in its namespace that are neither ready nor succeeded, the refused requests and
+/// the failures of custom controllers.
 pub(super) async fn failure_report(
     cluster: &TestCluster,
     resource: &ApiResource,
@@ -45,8 +48,19 @@ pub(super) async fn failure_report(
             .then(|| format!("and {} more pods that are not ready", pods.len() - MAX_ITEMS)),
     );
     lines.extend(cluster.network.refusals.describe());
+    lines.extend(describe_controllers(cluster));
     lines.extend(describe_setup(cluster));
     lines.iter().flat_map(|line| ["\n", line.trim_end()]).collect()
+}
+
+fn describe_controllers(cluster: &TestCluster) -> Vec<String> {
+    let failures = cluster.controller_failures.describe();
+    let mut lines =
+        Vec::from_iter(failures.iter().map(|line| format!("  {}", shorten(line, MAX_FAILURE_CHARS))));
+    if !lines.is_empty() {
+        lines.insert(0, "failing controllers, the latest error last:".to_owned());
+    }
+    lines
 }
 
 /// Describes the likely mistakes in the test itself, and how to repeat the run.

@@ -43,7 +43,8 @@ impl TestCluster {
     ///
     /// # Errors
     /// Returns [`Error::Timeout`] with the status and Events of the object and of the unready pods in its
-    /// namespace, and with the requests of the code under test that were refused.
+    /// namespace, and with the requests of the code under test that were refused. It also has the refused requests
+    /// and the current errors of [custom controllers](crate::Builder::controller), and the kinds that they wait for.
     pub async fn wait_for<K>(&self, name: &str, predicate: impl Fn(&K) -> bool + Sync) -> Result<K>
     where
         K: Resource<DynamicType = ()> + DeserializeOwned,
