@@ -74,7 +74,7 @@ mod tests {
     fn failure_log_keeps_the_last_error_of_the_latest_keys() {
         let log = FailureLog::default();
         for number in 0..100 {
-            let key = Key::cluster(&format!("key{number}"));
+            let key = Key::cluster(format!("key{number}"));
             log.record("sites", &key, "first".into());
             log.record("sites", &key, "second".into());
         }
