@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use kube_cluster::machine::{self, CustomBackends, MachineConfig};
+use kube_cluster::store_config;
 use kube_cluster::wrap::{RuntimeWrapper, StoreWrapper, WrapperAdapter, async_trait};
 use kube_node::seam::{ContainerConfig, ContainerId, Runtime, SandboxConfig, SandboxId};
-use kube_store::{Config, EmbeddedStore, Store, TxnRequest, TxnResponse};
+use kube_store::{EmbeddedStore, Store, TxnRequest, TxnResponse};
 
 /// A store wrapper that counts transactions. A store written from scratch implements [`Store`] instead.
 #[derive(Debug)]
@@ -63,7 +64,7 @@ fn main() -> ExitCode {
         config.cluster.ingress_class = vec!["platform".into()];
         config.backends = CustomBackends::default()
             .store(|data_dir| async move {
-                let inner = EmbeddedStore::open(data_dir.join("objects"), Config::default()).await?;
+                let inner = EmbeddedStore::open(data_dir.join("objects"), store_config(None)).await?;
                 Ok(Arc::new(WrapperAdapter(CountingStore { inner, transactions: AtomicU64::new(0) }))
                     as Arc<dyn Store>)
             })

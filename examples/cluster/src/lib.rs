@@ -96,7 +96,7 @@ pub use kube_cluster_backup as backup;
 pub use kube_cluster_compose::IngressController;
 pub use kube_cluster_compose::{
     Builder, Cluster, ClusterDnsServer, ComponentAssembler, Error, Failure, NetworkPolicyEnforcer, Node,
-    Result, RunningNode, StartingCluster, TaskSupervisor, wrap,
+    Result, RunningNode, StartingCluster, TaskSupervisor, store::config as store_config, wrap,
 };
 #[cfg(feature = "testing")]
 pub use kube_cluster_compose::{testing, testing::TestCluster};

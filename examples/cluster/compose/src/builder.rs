@@ -90,6 +90,7 @@ impl Cluster {
 
 impl Builder {
     /// Sets the storage backend, which the cluster [compacts](Self::compaction_interval). Default: in memory.
+    /// Open an `EmbeddedStore` with `kube_cluster::store_config`, which reserves room for the control plane.
     pub fn store(self, store: Arc<dyn Store>) -> Self {
         Self { store: Some(store), ..self }
     }

@@ -27,7 +27,8 @@ pub const RESERVE_PREFIXES: [&str; 8] = [
 const MIN_DISK_RESERVE_BYTES: u64 = 32 << 20;
 const MAX_DISK_RESERVE_BYTES: u64 = 128 << 20;
 
-/// Returns the configuration of a store for Kubernetes objects. Without `quota`, the quota follows the memory.
+/// Returns the configuration of an `EmbeddedStore` or `MemoryStore` for a cluster. When such a store or its disk is full,
+/// the control plane keeps running, and objects can still be deleted. `quota` is in bytes; by default it follows the memory.
 pub fn config(quota: Option<u64>) -> Config {
     let defaults = Config { quota_bytes: quota.unwrap_or(0), ..Config::default() };
     Config {

@@ -59,6 +59,7 @@ pub struct CustomBackends {
 impl CustomBackends {
     /// Uses the store that `open` returns for the data directory. Scheduled backups then need a backup setting.
     /// A start is refused if this store is empty while the directory's cluster has its objects in another one.
+    /// Open an `EmbeddedStore` with `kube_cluster::store_config`, which reserves room for the control plane.
     pub fn store<F>(self, open: impl Fn(PathBuf) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Arc<dyn Store>, Failure>> + Send + 'static,
