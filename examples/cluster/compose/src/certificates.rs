@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use kube_api::pki::{Pki, PkiError};
-use kube_api_pki::pki::Certificate;
+pub use kube_api_pki::pki::Certificate;
 
 /// The subdirectories of `pki` that have their own CA.
 pub const AUTHORITIES: [&str; 3] = ["", "etcd", "front-proxy"];

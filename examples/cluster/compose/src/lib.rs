@@ -65,6 +65,8 @@ pub use error::{Error, Failure, Result, explained};
 #[cfg(feature = "ingress")]
 pub use ingress::IngressController;
 pub use k8s_openapi;
+#[cfg(feature = "embedded")]
+pub use node::with_routes;
 pub use node::{CONTROL_PLANE_LABEL, Node, READY_TIMEOUT, RunningNode};
 #[cfg(target_os = "linux")]
 pub use policies::BridgeCheck;

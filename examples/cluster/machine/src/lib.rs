@@ -79,6 +79,8 @@ pub use kube_cluster_programs::{
     failure::{Error, ErrorKind},
     node_role::{CniOptions, ImageOptions},
 };
+#[doc(inline)]
+pub use kube_node::internal::{BootstrapToken, KeyHash, network::mesh::Mode as PodNetworkMode};
 pub use machine::handle::Machine;
 pub use machine::program::{join, run};
 pub use machine::start::write_certificates;
@@ -95,6 +97,9 @@ pub use state::joined::has_joined;
 /// | certificates | [`certificates`](admin::certificates), [`rotate_certificates`](admin::rotate_certificates) |
 /// | the next start | [`validate_config`](admin::validate_config), [`adopt_cluster`](admin::adopt_cluster) |
 pub mod admin {
+    #[doc(inline)]
+    pub use kube_cluster_compose::certificates::{Certificate, CertificateFile};
+
     pub use crate::procedures::admin::{
         ClusterAdminAccess, EncryptionStatus, IssuedToken, JoinRole, MachineStatus, NodeCondition,
         StatusReport, TokenInfo, VolumeInfo, adopt_cluster, certificates, rotate_certificates,

@@ -227,14 +227,6 @@ impl Node {
         Self { dns: Some(dns), ..self }
     }
 
-    /// Maintains the routes to pods on other nodes. Default: no routes.
-    ///
-    /// Requires the `embedded` feature.
-    #[cfg(feature = "embedded")]
-    pub fn routes(self, mesh: kube_node::internal::network::mesh::Mesh) -> Self {
-        Self { routes: Some(mesh), ..self }
-    }
-
     /// Serves the kubelet API (logs, exec, stats) over TLS, for an API server in another process.
     pub fn listen(self, listener: TcpListener, tls: Arc<rustls::ServerConfig>) -> Self {
         Self { listener: Some((listener, tls)), ..self }
@@ -276,4 +268,10 @@ impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node").field("name", &self.config.node_name).finish_non_exhaustive()
     }
+}
+
+/// Makes the node maintain the routes to pods on other nodes.
+#[cfg(feature = "embedded")]
+pub fn with_routes(node: Node, mesh: kube_node::internal::network::mesh::Mesh) -> Node {
+    Node { routes: Some(mesh), ..node }
 }

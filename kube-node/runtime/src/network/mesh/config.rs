@@ -16,7 +16,7 @@ use crate::network::family::IpFamily;
 #[non_exhaustive]
 pub enum Mode {
     /// Uses direct routes to nodes on the same L2 network, and VXLAN to all others. Falls back to VXLAN where
-    /// [probes](super::Mesh::with_node_client) show that a direct route does not work.
+    /// probes show that a direct route does not work.
     #[default]
     Auto,
     /// Uses direct routes only. Nodes behind a router are left to that router, which must have routes for the

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use kube_cluster_compose::{ComponentAssembler, Failure, Node};
+use kube_cluster_compose::{ComponentAssembler, Failure, Node, with_routes};
 use kube_cluster_programs::failure::{ErrorKind, ResultExt};
 use kube_cluster_programs::reach;
 use kube_node::internal::network::mesh::{Mesh, MeshConfig, Router};
@@ -66,5 +66,5 @@ pub(crate) fn add(
         [spec.node.ranges.cluster_cidrs(), spec.node.ranges.proxied_cidrs()].concat(),
         mesh.others(),
     );
-    Ok((node.routes(mesh), others))
+    Ok((with_routes(node, mesh), others))
 }
