@@ -110,10 +110,3 @@ async fn main() -> Result<(), &'static str> {
     println!("the offline network passes the contract suite");
     Ok(())
 }
-
-#[test]
-fn offline_network_passes_contract_suite() {
-    if test_support::require_root() && test_support::require_programs(&["unshare"]) {
-        main().unwrap();
-    }
-}

@@ -4,6 +4,8 @@
 //! `kubectl get no,po,ds,pdb,pv,pvc,sc -A -o json | cargo run --example scheduler_plan_nodes -- - estimate --like NODE`
 //! `kubectl get no,po,ds,pdb,pv,pvc,sc -A -o json | cargo run --example scheduler_plan_nodes -- - drain NODE`
 //! `kubectl get no,po,ds,pdb,pv,pvc,sc -A -o json | cargo run --example scheduler_plan_nodes -- - pack`
+//!
+//! Copy the directory `dump` with this file.
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
 mod dump;

@@ -1,6 +1,8 @@
 //! Explains why pods are pending, and whether another node would help.
 //!
 //! `kubectl get no,po,ds,pdb,pv,pvc,sc -A -o json | cargo run --example scheduler_why_pending -- - [--add-node-like NODE]`
+//!
+//! Copy the directory `dump` with this file.
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
 mod dump;
