@@ -16,7 +16,7 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use crate::components::bootstrap::rbac;
-use crate::components::control_plane::{self, ControlPlaneHandle, metrics_api};
+use crate::components::control_plane::{self, ControlPlaneHandle};
 use crate::components::ha::{LABEL, LEASE, member_removal};
 use crate::components::readiness::{is_ready_in_time, wait_until_ready};
 use crate::resolve::specs::ControlPlaneSpec;
@@ -126,11 +126,9 @@ impl LeaderElectedControllers {
     }
 
     async fn run_controllers(&self, cancel: CancellationToken) -> Result<(), Failure> {
-        let admin = self.api.admin();
-        let cleanup = retry_until_ok(|| metrics_api::remove_legacy_objects(&admin));
         let controllers =
             control_plane::with_cluster_controllers(&self.spec.controllers, empty_manager(&self.api));
-        Ok(tokio::join!(cancel.run_until_cancelled(cleanup), controllers.run(cancel.clone())).1?)
+        Ok(controllers.run(cancel).await?)
     }
 }
 

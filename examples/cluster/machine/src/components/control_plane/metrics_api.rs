@@ -39,7 +39,7 @@ pub(crate) async fn start(spec: &ControlPlaneSpec, assembly: &ComponentAssembler
 }
 
 /// Removes the legacy metrics Service and its APIService, unless they belong to an installed metrics-server.
-pub(crate) async fn remove_legacy_objects(admin: &Client) -> Result<(), Failure> {
+async fn remove_legacy_objects(admin: &Client) -> Result<(), Failure> {
     let services = objects::namespaced::<Service>(admin, "kube-system");
     let slices = objects::namespaced::<EndpointSlice>(admin, "kube-system");
     let is_managed = |slice: &DynamicObject| {
