@@ -23,6 +23,8 @@ pub(super) struct AllowedClients {
     /// The addresses and pod CIDRs of the Nodes, sorted and without overlaps.
     nodes: RwLock<Vec<IpNet>>,
     follows_nodes: bool,
+    /// Returns the networks of one Node.
+    pub(super) networks_of: fn(&Node) -> Option<Vec<IpNet>>,
     pub(super) extra: Option<watch::Receiver<Vec<IpAddr>>>,
     first_refusal: Once,
 }
@@ -31,7 +33,14 @@ impl AllowedClients {
     pub(super) fn new(configured: &[IpNet]) -> Self {
         let follows_nodes = configured.is_empty();
         let fixed = if follows_nodes { LOOPBACK.to_vec() } else { configured.to_vec() };
-        Self { fixed, nodes: RwLock::default(), follows_nodes, extra: None, first_refusal: Once::new() }
+        Self {
+            fixed,
+            nodes: RwLock::default(),
+            follows_nodes,
+            networks_of: node_networks,
+            extra: None,
+            first_refusal: Once::new(),
+        }
     }
 
     /// Whether the clients are learned from the cluster's Nodes.
@@ -39,10 +48,12 @@ impl AllowedClients {
         self.follows_nodes
     }
 
-    /// Allows the cluster's whole pod CIDRs, since a network plugin may ignore those of the Nodes.
+    /// Allows the cluster's whole pod CIDRs, instead of those that the Nodes state, which a network plugin may
+    /// ignore. Of a Node, only the internal addresses count then, since strangers may share an external one.
     pub(super) fn allow_pod_cidrs(&mut self, cidrs: &[IpNet]) {
         if self.follows_nodes {
             self.fixed.extend_from_slice(cidrs);
+            self.networks_of = internal_addresses;
         }
     }
 
@@ -91,10 +102,16 @@ impl AllowedClients {
 }
 
 /// Returns the networks from which a Node and its pods send queries.
-pub(super) fn node_networks(node: &Node) -> Option<Vec<IpNet>> {
+fn node_networks(node: &Node) -> Option<Vec<IpNet>> {
     let listed = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
     let addresses = listed.filter_map(|listed| listed.address.parse::<IpAddr>().ok());
     Some(addresses.map(IpNet::from).chain(pod_cidrs(node)).collect())
+}
+
+fn internal_addresses(node: &Node) -> Option<Vec<IpNet>> {
+    let listed = node.status.as_ref()?.addresses.as_ref()?;
+    let internal = listed.iter().filter(|listed| listed.type_ == "InternalIP");
+    Some(internal.filter_map(|listed| listed.address.parse::<IpAddr>().ok()).map(IpNet::from).collect())
 }
 
 #[cfg(test)]
@@ -151,6 +168,21 @@ mod tests {
         }
         for client in ["10.244.2.7", "192.0.2.2", "203.0.113.9", "2001:db8::1"] {
             assert!(is_refused(&resolver, client), "{client}");
+        }
+    }
+
+    #[test]
+    fn dns_in_a_cluster_ignores_external_addresses_and_pod_cidrs_of_nodes() {
+        let addresses = json!([
+            {"type": "InternalIP", "address": "192.0.2.1"}, {"type": "ExternalIP", "address": "203.0.113.1"},
+        ]);
+        let node = json!({"spec": {"podCIDRs": ["0.0.0.0/0"]}, "status": {"addresses": addresses}});
+        let mut clients = AllowedClients::new(&[]);
+        clients.allow_pod_cidrs(&["10.244.0.0/16".parse().unwrap()]);
+        clients.set_nodes((clients.networks_of)(&serde_json::from_value(node).unwrap()).unwrap().into_iter());
+
+        for (client, expected) in [("192.0.2.1", true), ("10.244.9.9", true), ("203.0.113.1", false)] {
+            assert_eq!(clients.admit(client.parse().unwrap()), expected, "{client}");
         }
     }
 }

@@ -10,7 +10,6 @@ use tokio::sync::watch;
 
 use super::Records;
 use super::autopath::autopath_client;
-use super::clients::node_networks;
 use super::resolver::DnsResolver;
 use crate::service_watcher::ServiceSink;
 
@@ -20,7 +19,7 @@ pub(super) async fn watch_nodes(source: Source, resolver: &DnsResolver, has_clie
         has_clients.send_replace(true);
         return std::future::pending().await;
     }
-    let mut nodes = WatchedMap::<Node, _>::of(source, node_networks);
+    let mut nodes = WatchedMap::<Node, _>::of(source, resolver.clients.networks_of);
     loop {
         resolver.clients.set_nodes(nodes.changed(None).await.values().flatten().copied());
         resolver.changed.notify_one();
