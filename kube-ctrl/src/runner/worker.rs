@@ -147,14 +147,14 @@ impl Worker {
             }
             Err(Error::Terminating(_)) => self.forget_failures(key),
             Err(error @ Error::Pending(_)) => {
-                self.log_retry(key, &error);
+                self.record_failure(key, &error);
                 self.queue.add_rate_limited(key.clone());
             }
             // This precedes the test for an outage, since the sources may include a client of another cluster.
             Err(Error::Custom(error)) => self.handle_custom_error(key, executor, &error_chain(&*error)),
             // The watches report an outage of the API server once for all keys.
             Err(error) if outage::is_unavailable(&error) => {
-                self.log_retry(key, &error);
+                self.record_failure(key, &error);
                 self.queue.add_failed(key.clone(), MAX_OUTAGE_BACKOFF);
             }
             Err(error) => self.retry_and_report(key, executor, &error),
@@ -184,7 +184,7 @@ impl Worker {
         self.retry_and_report(key, executor, &Error::Panicked(message.to_owned()));
     }
 
-    fn log_retry(&self, key: &Key, error: &dyn fmt::Display) {
+    fn record_failure(&self, key: &Key, error: &dyn fmt::Display) {
         tracing::debug!(controller = self.controller.name(), %key, %error, "reconcile failed, requeueing");
         if let Some(log) = &self.failure_log {
             log.record(self.controller.name(), key, error.to_string());
@@ -207,7 +207,7 @@ impl Worker {
     }
 
     fn retry_counted_failure(&self, key: &Key, executor: &Executor, error: &dyn fmt::Display, failures: u32) {
-        self.log_retry(key, error);
+        self.record_failure(key, error);
         self.queue.add_failed(key.clone(), Duration::MAX);
 
         if failures < PERSISTENT_FAILURES {

@@ -5,7 +5,7 @@ use crate::CgroupDriver;
 /// The optional features of a runtime, which [`Runtime::capabilities`](crate::Runtime::capabilities) states.
 ///
 /// The default claims nothing. The kubelet does not start a container whose pod asks for a missing feature, and the
-/// pod's events or status give the reason. A runtime thus never gets one of these fields without having claimed it:
+/// pod's events or status give the reason. No container thus runs with one of these fields ignored:
 ///
 /// | capability | guards |
 /// |---|---|
@@ -39,7 +39,8 @@ use crate::CgroupDriver;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RuntimeCapabilities {
     /// The process runs with the user and groups of [`ContainerSecurity`](crate::ContainerSecurity), or else as the
-    /// image's user; the container fails if it cannot.
+    /// image's user; the container fails if it cannot. Over CRI, an image's non-root user needs this claim too,
+    /// since a request does not tell it from `runAsUser`.
     pub users: bool,
     /// [`ContainerSecurity::readonly_rootfs`](crate::ContainerSecurity::readonly_rootfs), `no_new_privs` and
     /// `capabilities.drop` are applied.

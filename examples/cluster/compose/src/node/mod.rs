@@ -131,6 +131,8 @@ impl Node {
 
     /// Creates a simulated node with 16 CPUs and 64 GiB of memory, whose kubelet accesses no files. Use it
     /// with a runtime that starts no process on the host, such as one whose containers are tasks of your program.
+    /// The runtime should claim [`simulated`](kube_node::seam::RuntimeCapabilities::simulated), or else pods that ask for
+    /// a user, a restriction or a limit need a capability of their own.
     pub fn simulated(name: impl Into<String>, runtime: Arc<dyn Runtime>) -> Self {
         let config = Config {
             node_name: name.into(),

@@ -19,7 +19,7 @@ pub(super) fn container(config: &ContainerConfig, supported: &RuntimeCapabilitie
     let mounts = &config.mounts;
     let is_confined = |profile| profile != &SecurityProfile::Unconfined;
     check_selinux(security, supported, kernel::has_selinux)?;
-    check_restrictions(&config.linux, user_field(security), supported)?;
+    check_restrictions(&config.linux, non_root_field(security), supported)?;
     check([
         ("seccomp profiles", is_confined(&security.seccomp) && !security.privileged, supported.seccomp),
         (
@@ -40,7 +40,7 @@ pub(super) fn container(config: &ContainerConfig, supported: &RuntimeCapabilitie
 
 /// Returns the first field that asks for a user or a group. A kubelet sends the image's user for a pod that names
 /// none, so root counts as no request.
-fn user_field(security: &ContainerSecurity) -> Option<&'static str> {
+fn non_root_field(security: &ContainerSecurity) -> Option<&'static str> {
     let has_username = security.run_as_username.as_deref().is_some_and(|name| !["", "root"].contains(&name));
     first_set(&[
         ("runAsUser", has_username || security.run_as_user.is_some_and(|uid| uid != 0)),
