@@ -12,7 +12,7 @@ mod runtime;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use kube_cluster_compose::{ComponentAssembler, Failure, Node, TaskSupervisor};
+use kube_cluster_compose::{ComponentAssembler, Failure, Node, TaskSupervisor, with_routes};
 use kube_node::adapter::logind::Logind;
 use kube_node::{Kubelet, LocalVolumes, Settings, VolumeFolders};
 use tokio_util::sync::CancellationToken;
@@ -58,8 +58,10 @@ async fn run(flags: &KubeletFlags, settings: Settings, shutdown: CancellationTok
     supervisor.spawn_until_shutdown("systemd watchdog", crate::system::systemd::feed_watchdog());
     let client = identity::client(flags, &settings, &supervisor).await?;
     let config = kube_node::Config { node_ips_detected: flags.node_ip.is_empty(), ..settings.agent.clone() };
-    let node = Node::with_config(runtime::open(flags, &settings, &supervisor).await?, config);
-    let node = network::mesh(flags, &settings, &client).await?.into_iter().fold(node, Node::routes);
+    let mut node = Node::with_config(runtime::open(flags, &settings, &supervisor).await?, config);
+    if let Some(mesh) = network::mesh(flags, &settings, &client).await? {
+        node = with_routes(node, mesh);
+    }
     let volumes = flags.local_volumes.clone().map(|dir| LocalVolumes::new(VolumeFolders::new(dir)));
     let node = node.hosts_api_server(async {}).configure_agent(|agent| {
         // logind is contacted only if a shutdown grace period is configured.
