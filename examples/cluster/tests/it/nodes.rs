@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{Node as NodeObject, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Node as NodeObject, Pod, ServiceAccount};
 use kube::Api;
+use kube::runtime::wait::{await_condition, conditions::is_created};
 use kube_cluster::testing::{Level, NodeConfig};
 use kube_cluster::{Cluster, Node, Result, TestCluster};
 use kube_node::runtime::fake::FakeRuntime;
@@ -61,6 +62,24 @@ async fn node_that_cannot_register_fails_start() {
         let error = timeout(Duration::from_secs(60), start).await.unwrap().unwrap_err().to_string();
         assert!(error.contains(cause), "{cause}: {error}");
     }
+}
+
+#[tokio::test]
+async fn cluster_with_a_real_node_has_what_a_token_volume_needs() -> Result<()> {
+    let dir = tempfile::tempdir().unwrap();
+    let runtime = Arc::new(FakeRuntime::new(Default::default(), Vec::new()));
+    let cluster = Cluster::builder().node(Node::new("real", dir.path(), runtime)).start().await?;
+
+    let accounts = Api::<ServiceAccount>::default_namespaced(cluster.admin());
+    let account = await_condition(accounts.clone(), "default", is_created());
+    timeout(Duration::from_secs(60), account).await.unwrap().unwrap();
+    let request = accounts.create_token_request("default", &Default::default(), &Default::default()).await;
+    assert!(request.unwrap().status.is_some());
+
+    let maps = Api::<ConfigMap>::default_namespaced(cluster.admin());
+    let root_ca = await_condition(maps, "kube-root-ca.crt", is_created());
+    assert!(timeout(Duration::from_secs(60), root_ca).await.unwrap().unwrap().is_some());
+    cluster.stop().await
 }
 
 #[tokio::test(start_paused = true)]

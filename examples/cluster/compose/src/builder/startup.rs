@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::Builder;
+use super::credentials::{random_key, with_default_credentials};
 use super::election::ElectedComponent;
 use crate::clients::{self, ClientFactory, IN_MEMORY_PROVISIONER_ACCOUNT};
 use crate::component_status::ComponentStatuses;
@@ -33,6 +34,10 @@ pub struct StartingCluster {
 
 impl StartingCluster {
     pub(super) async fn new(mut builder: Builder) -> Result<Self> {
+        if builder.nodes.iter().any(|node| !node.is_simulated) {
+            builder = with_default_credentials(builder, random_key);
+        }
+
         let store = match builder.store.clone() {
             Some(store) => store,
             None => default_store()?,

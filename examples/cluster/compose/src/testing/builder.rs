@@ -18,9 +18,14 @@ use super::history::HistoryRecorder;
 use super::network::TestNetwork;
 use super::object::to_json;
 use super::sequencer::Sequencer;
-use super::{NodeConfig, TestCluster, TestNode, credentials, epoch, not_ready};
+use super::{NodeConfig, TestCluster, TestNode, epoch, not_ready};
+use crate::builder::credentials::{random_key, with_default_credentials};
 use crate::node::numbered_name;
 use crate::{Builder, Cluster, Error, Result, StartingCluster};
+
+/// The ServiceAccount key for paused time. It is published, and protects nothing. It is an RSA key because ECDSA
+/// signatures are randomized, and tokens must repeat with the seed.
+const FIXED_KEY: &str = include_str!("service_account_key.pem");
 
 /// The environment variable with the default seed.
 pub(super) const SEED_VARIABLE: &str = "KUBE_TEST_SEED";
@@ -193,7 +198,7 @@ impl TestBuilder {
         builder.provisioned_nodes.extend(nodes.iter().map(|node| node.name.clone()));
         let (builder, sequencer) = match is_paused {
             true => (deterministic(builder, seed).await?, Sequencer::spawn()),
-            false => (credentials::with_defaults(builder, credentials::random_key), Sequencer::default()),
+            false => (with_default_credentials(builder, random_key), Sequencer::default()),
         };
         let network = Arc::new(TestNetwork::new(sequencer, self.history_limit));
         let controller_failures = FailureLog::default();
@@ -224,7 +229,7 @@ async fn deterministic(mut builder: Builder, seed: u64) -> Result<Builder> {
         None => epoch::EPOCH,
     };
     builder.clock.get_or_insert_with(|| Clock::starting_at(start));
-    Ok(credentials::with_defaults(builder, credentials::fixed_key))
+    Ok(with_default_credentials(builder, || Ok(FIXED_KEY.to_owned())))
 }
 
 async fn start_control_plane(

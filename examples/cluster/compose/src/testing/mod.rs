@@ -39,7 +39,6 @@ mod apply;
 mod bounded_log;
 mod builder;
 mod cluster;
-mod credentials;
 mod epoch;
 pub mod explore;
 mod faults;
