@@ -49,7 +49,7 @@ impl AllowedClients {
     }
 
     /// Allows the cluster's whole pod CIDRs, instead of those that the Nodes state, which a network plugin may
-    /// ignore. Of a Node, only the internal addresses count then, since strangers may share an external one.
+    /// ignore. Of a Node, only the internal addresses count then, since other hosts may share an external one.
     pub(super) fn allow_pod_cidrs(&mut self, cidrs: &[IpNet]) {
         if self.follows_nodes {
             self.fixed.extend_from_slice(cidrs);

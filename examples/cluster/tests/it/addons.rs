@@ -31,7 +31,7 @@ async fn dns_resolves_service_cluster_ip() -> Result<()> {
 
 #[tokio::test(start_paused = true)]
 async fn dns_answers_only_the_cluster_unless_clients_are_set() -> Result<()> {
-    // These are a pod outside the node's own CIDR, the node and loopback, and then two strangers.
+    // These are a pod outside the node's own CIDR, the node and loopback, and then two external clients.
     let addresses = ["10.244.77.7", "198.18.0.1", "127.0.0.1", "::1", "192.0.2.1", "198.18.0.2"];
     for (clients, expected) in [(None, &addresses[..4]), (Some("192.0.2.0/24"), &addresses[4..5])] {
         let mut config = kube_netproxy::dns::Config::default();
