@@ -34,7 +34,7 @@ pub struct StartingCluster {
 
 impl StartingCluster {
     pub(super) async fn new(mut builder: Builder) -> Result<Self> {
-        if builder.nodes.iter().any(|node| !node.is_simulated) {
+        if builder.api.service_account_key.is_none() && builder.nodes.iter().any(|node| !node.is_simulated) {
             builder = with_default_credentials(builder, random_key);
         }
 
