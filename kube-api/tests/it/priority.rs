@@ -144,11 +144,20 @@ async fn apf_default_objects_are_created_once_and_restored() {
     wait_for_dangling(&admin, "catch-all", "False").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn apf_queues_request_until_seat_is_free() {
-    // With a server concurrency limit of 1, every priority level has one seat.
+    // With a server concurrency limit of 1, every priority level has one seat. The default levels borrow more
+    // whenever seats are rebalanced, so this one must not.
     let admin = server(&Arc::new(MemoryStore::new()), 1).await;
+    let level = json!({"metadata": {"name": "one-seat"}, "spec": {"type": "Limited", "limited": {
+        "borrowingLimitPercent": 0, "limitResponse": {"type": "Queue", "queuing": {}}}}});
+    admin.post(&format!("{GROUP}/prioritylevelconfigurations"), level).await.ok();
+    admin.post(&format!("{GROUP}/flowschemas"), flow_schema("one-seat")).await.ok();
+    wait_for_dangling(&admin, "mine", "False").await;
+
     let first = external_get(&admin, SERVICES).await;
+    // Seats are rebalanced every 10 s.
+    tokio::time::sleep(std::time::Duration::from_secs(11)).await;
     let mut second = Box::pin(external_get(&admin, SERVICES));
     assert!(futures::poll!(second.as_mut()).is_pending());
     admin.get(SERVICES).await.ok();
