@@ -36,6 +36,9 @@ pub struct Config {
     pub controllers: Vec<String>,
     /// The CA bundle, as PEM, for the `kube-root-ca.crt` ConfigMaps and the API server's ClusterTrustBundle. Default: empty, which publishes none.
     pub root_ca: String,
+    /// The CA bundle, as PEM, for a namespace that has no `kube-root-ca.crt` while `root_ca` is empty. It never replaces
+    /// one. Default: empty, which publishes none.
+    pub fallback_root_ca: String,
     /// The CIDR that nodes' pod CIDRs are allocated from, or for dual-stack one per IP family, comma-separated.
     /// Default: `10.244.0.0/16`.
     pub cluster_cidr: String,
@@ -86,6 +89,7 @@ impl Default for Config {
         Self {
             controllers: vec!["*".into()],
             root_ca: String::new(),
+            fallback_root_ca: String::new(),
             cluster_cidr: "10.244.0.0/16".into(),
             node_cidr_mask: 24,
             node_cidr_mask_ipv6: 64,

@@ -50,9 +50,7 @@ const fn descriptor(
 pub(super) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
     descriptor("namespace-controller", |s| s.add(namespace::NamespaceController::new)),
     descriptor("serviceaccount-controller", |s| s.add(serviceaccount::ServiceAccountController::new)),
-    descriptor("root-ca-certificate-publisher-controller", |s| {
-        s.add_with(|informers, config| serviceaccount::RootCaPublisher::new(informers, &config.root_ca))
-    }),
+    descriptor("root-ca-certificate-publisher-controller", |s| s.add_with(serviceaccount::RootCaPublisher::new)),
     descriptor("replicaset-controller", |s| s.add(replicaset::ReplicaSetController::new)),
     descriptor("deployment-controller", |s| s.add(deployment::DeploymentController::new)),
     descriptor("statefulset-controller", |s| s.add(statefulset::StatefulSetController::new)),

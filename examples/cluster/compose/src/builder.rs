@@ -32,8 +32,9 @@ type ApiServerCustomizer =
 ///
 /// ServiceAccount tokens need a [signing key](kube_api::Config::service_account_key), and CSRs need a
 /// [signer](Self::controller_manager). If the builder has a [node](Self::node) that is not simulated and no key, it gets a
-/// random one, and a placeholder [root CA](kube_ctrl::Config::root_ca), so that pods can mount their token. Set both if
-/// tokens must outlive the process, if pods call the API, or if all such nodes are added after the start.
+/// random one, and a placeholder [root CA](kube_ctrl::Config::root_ca) where none exists, so that pods can mount their
+/// token. Set both if tokens must outlive the process, if pods call the API, or if all such nodes are added after the
+/// start.
 ///
 /// ```
 /// # use kube_cluster_compose as kube_cluster;

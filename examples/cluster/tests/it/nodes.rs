@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{ConfigMap, Node as NodeObject, Pod, ServiceAccount};
+use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Node as NodeObject, Pod, ServiceAccount};
 use kube::Api;
 use kube::runtime::wait::{await_condition, conditions::is_created};
 use kube_cluster::testing::{Level, NodeConfig};
@@ -80,6 +80,30 @@ async fn cluster_with_a_real_node_has_what_a_token_volume_needs() -> Result<()> 
     let root_ca = await_condition(maps, "kube-root-ca.crt", is_created());
     assert!(timeout(Duration::from_secs(60), root_ca).await.unwrap().unwrap().is_some());
     cluster.stop().await
+}
+
+#[tokio::test]
+async fn placeholder_root_ca_keeps_the_one_that_a_program_wrote() -> Result<()> {
+    let dir = tempfile::tempdir().unwrap();
+    let runtime = Arc::new(FakeRuntime::new(Default::default(), Vec::new()));
+    let mut starting =
+        Cluster::builder().node(Node::new("real", dir.path(), runtime)).start_api_server().await?;
+    let admin = starting.cluster().admin();
+    let own = json!({"metadata": {"name": "kube-root-ca.crt"}, "data": {"ca.crt": "mine"}});
+    let own: ConfigMap = serde_json::from_value(own).unwrap();
+    let maps = Api::<ConfigMap>::default_namespaced(admin.clone());
+    maps.create(&Default::default(), &own).await.unwrap();
+    starting.start_controllers(|manager| manager).await?;
+
+    // The publisher has one worker, so it has been through `default` when it reaches a newer namespace.
+    let newer = serde_json::from_value(json!({"metadata": {"name": "newer"}})).unwrap();
+    Api::<Namespace>::all(admin.clone()).create(&Default::default(), &newer).await.unwrap();
+    let published =
+        await_condition(Api::<ConfigMap>::namespaced(admin, "newer"), "kube-root-ca.crt", is_created());
+    timeout(Duration::from_secs(60), published).await.unwrap().unwrap();
+
+    assert_eq!(maps.get("kube-root-ca.crt").await.unwrap().data, own.data);
+    starting.finish().await?.stop().await
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
 //! Creates the ServiceAccount `default` and the ConfigMap `kube-root-ca.crt` in every namespace.
 
+use crate::config::Config;
 use crate::error::Result;
 use crate::metrics::MetricSample;
 use crate::runner::{Action, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
@@ -28,6 +29,8 @@ pub(crate) struct RootCaPublisher {
     namespaces: Informer<Namespace>,
     config_maps: Informer<ConfigMap>,
     root_ca: String,
+    /// Whether `root_ca` is [`Config::fallback_root_ca`], which leaves an existing ConfigMap alone.
+    is_fallback: bool,
 }
 
 impl ServiceAccountController {
@@ -38,9 +41,16 @@ impl ServiceAccountController {
 }
 
 impl RootCaPublisher {
-    /// Creates a controller that publishes the PEM bundle `root_ca`. An empty bundle publishes nothing.
-    pub(crate) fn new(informers: &Arc<Informers>, root_ca: &str) -> Self {
-        Self { namespaces: informers.get(), config_maps: informers.get(), root_ca: root_ca.to_owned() }
+    /// Creates a controller that publishes the configured CA bundle, if there is one.
+    pub(crate) fn new(informers: &Arc<Informers>, config: &Config) -> Self {
+        let is_fallback = config.root_ca.is_empty();
+        let root_ca = if is_fallback { &config.fallback_root_ca } else { &config.root_ca };
+        Self {
+            namespaces: informers.get(),
+            config_maps: informers.get(),
+            root_ca: root_ca.clone(),
+            is_fallback,
+        }
     }
 }
 
@@ -124,6 +134,9 @@ impl Reconcile for RootCaPublisher {
     }
 
     fn plan(&self, (namespace, map): &Self::View, _: Timestamp) -> Plan {
+        if self.is_fallback && map.is_some() {
+            return Plan::nothing();
+        }
         publish(namespace, map.as_deref(), &self.root_ca)
     }
 

@@ -5,19 +5,14 @@ use kube_api::internal::BuilderExt;
 use crate::{Builder, Failure};
 
 /// The content of `kube-root-ca.crt`. Its private key was discarded, so it signs nothing.
-const ROOT_CA: &str = include_str!("root_ca.pem");
+pub(crate) const PLACEHOLDER_ROOT_CA: &str = include_str!("root_ca.pem");
 
 pub(crate) fn random_key() -> Result<String, Failure> {
     Ok(rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem())
 }
 
-/// Sets the key and the root CA, unless the caller has set its own.
-pub(crate) fn with_default_credentials(builder: Builder, key: fn() -> Result<String, Failure>) -> Builder {
-    let builder = builder.controller_config(|config| {
-        if config.root_ca.is_empty() {
-            config.root_ca = ROOT_CA.to_owned();
-        }
-    });
+/// Sets the ServiceAccount signing key, unless the caller has set its own.
+pub(crate) fn with_default_key(builder: Builder, key: fn() -> Result<String, Failure>) -> Builder {
     builder.try_api_server(move |mut api| async move {
         if api.config_mut().service_account_key.is_some() {
             return Ok(api);

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::Builder;
-use super::credentials::{random_key, with_default_credentials};
+use super::credentials::{PLACEHOLDER_ROOT_CA, random_key, with_default_key};
 use super::election::ElectedComponent;
 use crate::clients::{self, ClientFactory, IN_MEMORY_PROVISIONER_ACCOUNT};
 use crate::component_status::ComponentStatuses;
@@ -35,7 +35,11 @@ pub struct StartingCluster {
 impl StartingCluster {
     pub(super) async fn new(mut builder: Builder) -> Result<Self> {
         if builder.api.service_account_key.is_none() && builder.nodes.iter().any(|node| !node.is_simulated) {
-            builder = with_default_credentials(builder, random_key);
+            builder = with_default_key(builder, random_key);
+            // Only a fallback, since the program may write `kube-root-ca.crt` itself.
+            if builder.controllers.fallback_root_ca.is_empty() {
+                builder.controllers.fallback_root_ca = PLACEHOLDER_ROOT_CA.to_owned();
+            }
         }
 
         let store = match builder.store.clone() {

@@ -19,7 +19,7 @@ use super::network::TestNetwork;
 use super::object::to_json;
 use super::sequencer::Sequencer;
 use super::{NodeConfig, TestCluster, TestNode, epoch, not_ready};
-use crate::builder::credentials::{random_key, with_default_credentials};
+use crate::builder::credentials::{PLACEHOLDER_ROOT_CA, random_key, with_default_key};
 use crate::node::numbered_name;
 use crate::{Builder, Cluster, Error, Result, StartingCluster};
 
@@ -196,9 +196,12 @@ impl TestBuilder {
         let numbered = (1..=self.numbered_nodes.unwrap_or(has_default_node.into())).map(numbered_name);
         let mut nodes = Vec::from_iter(numbered.map(NodeConfig::new).chain(self.nodes));
         builder.provisioned_nodes.extend(nodes.iter().map(|node| node.name.clone()));
+        if builder.controllers.root_ca.is_empty() {
+            builder.controllers.root_ca = PLACEHOLDER_ROOT_CA.to_owned();
+        }
         let (builder, sequencer) = match is_paused {
             true => (deterministic(builder, seed).await?, Sequencer::spawn()),
-            false => (with_default_credentials(builder, random_key), Sequencer::default()),
+            false => (with_default_key(builder, random_key), Sequencer::default()),
         };
         let network = Arc::new(TestNetwork::new(sequencer, self.history_limit));
         let controller_failures = FailureLog::default();
@@ -229,7 +232,7 @@ async fn deterministic(mut builder: Builder, seed: u64) -> Result<Builder> {
         None => epoch::EPOCH,
     };
     builder.clock.get_or_insert_with(|| Clock::starting_at(start));
-    Ok(with_default_credentials(builder, || Ok(FIXED_KEY.to_owned())))
+    Ok(with_default_key(builder, || Ok(FIXED_KEY.to_owned())))
 }
 
 async fn start_control_plane(
