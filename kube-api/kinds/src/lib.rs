@@ -17,10 +17,10 @@
 //! | `columns` | the printer columns of each built-in kind |
 //! | `rules` | the CEL validation rules of CRDs |
 //! | `crd` | validation of CRDs; pruning, defaulting and validation by their schemas |
-//! | [`kinds`] | the built-in kinds, with their defaults and strategies (`rules`) and validation (`validate`) |
+//! | [`kinds`] | the built-in kinds, with their defaults and hooks (`rules`) and validation (`validate`) |
 //! | [`convert`], [`lookup`] | the traits for version conversion and for reading other objects |
 //! | [`table`] | `Table` and `PartialObjectMetadata` responses |
-//! | `custom_resource` | the kinds and the strategy that a CRD defines |
+//! | `custom_resource` | the kinds and the rules that a CRD defines |
 //! | `apply` | server-side apply and field managers |
 //!
 //! The exception is that `kinds`, `convert` and `lookup` refer to each other: a kind names its converter, which may

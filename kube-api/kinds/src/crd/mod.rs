@@ -3,7 +3,7 @@
 //! A CRD is an ordinary object with its own validation ([`check`]). A task watches the CRDs, accepts their
 //! names, and serves those that are established: each version becomes an entry in the table of kinds, and
 //! from there on a custom resource is handled like any other. The specific behaviour is in that entry's
-//! strategy: it prunes unknown fields, applies the schema's defaults, and validates values with upstream's
+//! rules: they prune unknown fields, apply the schema's defaults, and validate values with upstream's
 //! error messages.
 //!
 //! Stored objects are decoded with the schema of the version that they are stored in, so a new default

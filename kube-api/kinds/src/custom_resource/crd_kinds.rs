@@ -13,7 +13,7 @@ use kube_api_values::names::NameRule;
 use serde_json::{Value, json};
 
 use super::none_converter;
-use super::strategy::CustomResourceStrategy;
+use super::rules::CustomResourceRules;
 use crate::convert::{Converter, CrdVersion, CrdVersions};
 use crate::crd::definition::{
     is_condition_true, is_true, items, storage_version, version_priority, versions,
@@ -165,7 +165,7 @@ fn build_kind(crd: &Value, version: &Value, stored: &str, decoder: &StoredCustom
         scale: scale_paths(version),
         open_api: Some(schema_json(version).into()),
         strategy: Arc::new(NoHooks),
-        rules: Arc::new(build_strategy(crd, version, decoder)),
+        rules: Arc::new(build_rules(crd, version, decoder)),
         validations: Vec::new(),
         group,
         version: name,
@@ -174,15 +174,10 @@ fn build_kind(crd: &Value, version: &Value, stored: &str, decoder: &StoredCustom
     }
 }
 
-fn build_strategy(
-    crd: &Value,
-    version: &Value,
-    decoder: &StoredCustomResourceDecoder,
-) -> CustomResourceStrategy {
+fn build_rules(crd: &Value, version: &Value, decoder: &StoredCustomResourceDecoder) -> CustomResourceRules {
     let schema = decoder.schemas.get(&api_version(crd, version)).cloned().unwrap_or_default();
     let open_api_schema = version.at("/schema/openAPIV3Schema").unwrap_or(&Value::Null);
-    let rules = rules::compile_stored(open_api_schema);
-    CustomResourceStrategy {
+    CustomResourceRules {
         api_version: api_version(crd, version),
         versions: Arc::clone(&decoder.versions),
         schema,
@@ -192,7 +187,7 @@ fn build_strategy(
         scale: scale_paths(version),
         is_terminating: is_condition_true(crd, "Terminating")
             || crd.at("/metadata/deletionTimestamp").is_some_and(|time| !time.is_null()),
-        rules,
+        cel_rules: rules::compile_stored(open_api_schema),
         converter: decoder.converter.clone(),
     }
 }
@@ -258,7 +253,7 @@ fn deprecation_warning(crd: &Value, version: &Value) -> Option<String> {
     Some(format!("{group}/{name} {kind} is deprecated{instead}"))
 }
 
-/// Builds the schema of `apiVersion`, `kind` and `metadata`; the strategy handles all other fields. It has
+/// Builds the schema of `apiVersion`, `kind` and `metadata`; the kind's rules handle all other fields. It has
 /// the name of the published schema, such as `com.example.v1.Widget`.
 fn envelope_schema(group: &str, version: &str, kind: &str) -> SchemaRef {
     let domain: Vec<&str> = group.split('.').rev().collect();

@@ -26,7 +26,7 @@ pub fn adapt(kinds: Arc<Kinds>, gates: BehaviorGates) -> Arc<Kinds> {
         Some(Arc::new(Kind {
             schema: target.schema.clone(),
             name_rule: name_rule(target, gates),
-            rules: rules::strategy(gates, &kind.group, &kind.kind),
+            rules: rules::for_kind(gates, &kind.group, &kind.kind),
             ..Kind::clone(base)
         }))
     });

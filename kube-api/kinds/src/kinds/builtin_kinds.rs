@@ -229,7 +229,7 @@ fn build_kind(level: Level, row: &BuiltinKindDef) -> Option<Kind> {
         scale: ScalePaths::default(),
         open_api: None,
         strategy: Arc::new(NoHooks),
-        rules: rules::strategy(level.into(), group, kind),
+        rules: rules::for_kind(level.into(), group, kind),
         validations: Vec::new(),
     })
 }

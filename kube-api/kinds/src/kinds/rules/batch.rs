@@ -1,28 +1,28 @@
-//! The strategies for Jobs and CronJobs.
+//! The rules for Jobs and CronJobs.
 
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
-use super::{BuiltinStrategy, object_at, pod, set_default, text, warnings};
+use super::{BuiltinRules, object_at, pod, set_default, text, warnings};
 
-pub(super) fn job() -> BuiltinStrategy {
-    BuiltinStrategy {
+pub(super) fn job() -> BuiltinRules {
+    BuiltinRules {
         set_defaults: default,
         on_create: generate_selector,
         pod_pointer: "/spec/template",
         warnings: warnings::job,
         spec_warnings: Some(warnings::job_spec),
-        ..BuiltinStrategy::NONE
+        ..BuiltinRules::NONE
     }
 }
 
-pub(super) fn cron_job() -> BuiltinStrategy {
-    BuiltinStrategy {
-        set_defaults: |o| pod::default_template(o, "/spec/jobTemplate/spec/template"),
+pub(super) fn cron_job() -> BuiltinRules {
+    BuiltinRules {
+        set_defaults: |cron_job| pod::default_template(cron_job, "/spec/jobTemplate/spec/template"),
         pod_pointer: "/spec/jobTemplate/spec/template",
         warnings: warnings::cron_job,
         spec_warnings: Some(warnings::cron_job_spec),
-        ..BuiltinStrategy::NONE
+        ..BuiltinRules::NONE
     }
 }
 

@@ -1,16 +1,16 @@
-//! The strategy for CustomResourceDefinitions.
+//! The rules for CustomResourceDefinitions.
 
-use super::BuiltinStrategy;
+use super::BuiltinRules;
 use crate::crd::check;
 
-pub(super) fn rules() -> BuiltinStrategy {
-    BuiltinStrategy {
+pub(super) fn rules() -> BuiltinRules {
+    BuiltinRules {
         normalize: check::normalize_schemas,
         set_defaults: check::default,
         on_create: check::record_stored_version,
         on_update: |new, _| check::record_stored_version(new),
         is_valid_as_stored: check::is_valid_with_stored_rules,
         warnings: check::warnings,
-        ..BuiltinStrategy::NONE
+        ..BuiltinRules::NONE
     }
 }

@@ -1,4 +1,4 @@
-//! The strategies of the built-in kinds: one set of hook functions per kind.
+//! The rules of the built-in kinds: one set of hook functions per kind.
 
 mod app_armor;
 mod batch;
@@ -13,7 +13,7 @@ mod lifecycle;
 mod pod;
 pub(super) mod pod_resources;
 mod service;
-mod small_strategies;
+mod small_kinds;
 mod stored_pod_spec;
 mod versioned;
 mod warnings;
@@ -35,7 +35,7 @@ use fields::{list, object_at, restore, set_default, sync_singular_and_plural, te
 pub(super) use pod::qos_class;
 
 /// [`KindRules`] built from hook functions. Each kind overrides only the hooks that it needs.
-struct BuiltinStrategy {
+struct BuiltinRules {
     /// Normalizes the fields that the schema does not describe, and returns the paths of unknown fields.
     normalize: fn(&mut Value) -> Vec<String>,
     /// The constant, table-driven defaults; see [`DefaultingRules`].
@@ -64,16 +64,14 @@ struct BuiltinStrategy {
     conversion: convert::VersionConversion,
 }
 
-impl fmt::Debug for BuiltinStrategy {
+impl fmt::Debug for BuiltinRules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BuiltinStrategy")
-            .field("table_defaults", &self.table_defaults)
-            .finish_non_exhaustive()
+        f.debug_struct("BuiltinRules").field("table_defaults", &self.table_defaults).finish_non_exhaustive()
     }
 }
 
-impl BuiltinStrategy {
-    /// A strategy without hooks, as the base for each kind's strategy.
+impl BuiltinRules {
+    /// Rules without hooks, as the base for each kind's rules.
     const NONE: Self = Self {
         normalize: |_| Vec::new(),
         table_defaults: DefaultingRules::NONE,
@@ -106,7 +104,7 @@ fn truncate_warnings(mut warnings: Vec<String>) -> Vec<String> {
     warnings
 }
 
-impl KindRules for BuiltinStrategy {
+impl KindRules for BuiltinRules {
     fn prune(&self, object: &mut Value) -> Vec<String> {
         (self.normalize)(object)
     }
@@ -190,27 +188,21 @@ impl KindRules for BuiltinStrategy {
     }
 }
 
-/// Builds the strategy of a built-in kind.
-pub(super) fn strategy(gates: BehaviorGates, group: &str, kind: &str) -> Arc<dyn KindRules> {
+/// Builds the rules of a built-in kind, from its hand-written hooks and its entries in the tables.
+pub(super) fn for_kind(gates: BehaviorGates, group: &str, kind: &str) -> Arc<dyn KindRules> {
     let level = gates.level;
-    let defaults = DefaultingRules::from_table(level, &format!("{group}/{kind}"));
-    let checks = KindValidator::builtin(gates, group, kind);
-    let lifecycle = lifecycle::lifecycle(group, kind);
-    let versions = convert::builtin_conversion(group, kind);
-    let rules = BuiltinStrategy {
+    let hooks = hooks_for(group, kind).unwrap_or(BuiltinRules::NONE);
+    let hooks = versioned::with_version_changes(level, group, kind, hooks);
+    let schema = if hooks.pod_pointer.is_empty() { None } else { schema_of(level, group, kind) };
+
+    Arc::new(BuiltinRules {
+        table_defaults: DefaultingRules::from_table(level, &format!("{group}/{kind}")),
         cleanups: cleanup::rules_for(group, kind),
-        ..hooks_for(group, kind).unwrap_or(BuiltinStrategy::NONE)
-    };
-    let rules = versioned::with_version_changes(level, group, kind, rules);
-    let schema = if rules.pod_pointer.is_empty() { None } else { schema_of(level, group, kind) };
-    let versions = versions.unwrap_or(convert::IDENTITY_CONVERSION);
-    Arc::new(BuiltinStrategy {
-        table_defaults: defaults,
-        checks,
+        checks: KindValidator::builtin(gates, group, kind),
         schema,
-        lifecycle,
-        conversion: versions,
-        ..rules
+        lifecycle: lifecycle::lifecycle(group, kind),
+        conversion: convert::builtin_conversion(group, kind).unwrap_or(convert::IDENTITY_CONVERSION),
+        ..hooks
     })
 }
 
@@ -223,26 +215,26 @@ pub(super) fn deprecation(group: &str, kind: &str) -> Option<&'static str> {
 }
 
 /// Returns a kind's hand-written hooks, in addition to its table-driven defaults and validation.
-fn hooks_for(group: &str, kind: &str) -> Option<BuiltinStrategy> {
+fn hooks_for(group: &str, kind: &str) -> Option<BuiltinRules> {
     Some(match (group, kind) {
-        ("", "Pod") => BuiltinStrategy { grace_period: lifecycle::pod_grace_period, ..pod::rules() },
+        ("", "Pod") => BuiltinRules { grace_period: lifecycle::pod_grace_period, ..pod::rules() },
         ("", "Service") => service::rules(),
-        ("", "Namespace") => small_strategies::namespace(),
-        ("", "Node") => small_strategies::node(),
-        ("", "PersistentVolume") => small_strategies::persistent_volume(),
-        ("", "PersistentVolumeClaim") => small_strategies::persistent_volume_claim(),
-        ("", "Secret") => small_strategies::secret(),
-        ("", "LimitRange") => small_strategies::limit_range(),
-        ("", "PodTemplate") => BuiltinStrategy {
-            set_defaults: |o| pod::default_template(o, "/template"),
+        ("", "Namespace") => small_kinds::namespace(),
+        ("", "Node") => small_kinds::node(),
+        ("", "PersistentVolume") => small_kinds::persistent_volume(),
+        ("", "PersistentVolumeClaim") => small_kinds::persistent_volume_claim(),
+        ("", "Secret") => small_kinds::secret(),
+        ("", "LimitRange") => small_kinds::limit_range(),
+        ("", "PodTemplate") => BuiltinRules {
+            set_defaults: |object| pod::default_template(object, "/template"),
             pod_pointer: "/template",
             warnings: warnings::pod_template,
-            ..BuiltinStrategy::NONE
+            ..BuiltinRules::NONE
         },
         ("", "ReplicationController") => workload::replication_controller(),
-        ("", "Endpoints") => BuiltinStrategy { warnings: warnings::endpoints, ..BuiltinStrategy::NONE },
+        ("", "Endpoints") => BuiltinRules { warnings: warnings::endpoints, ..BuiltinRules::NONE },
         ("discovery.k8s.io", "EndpointSlice") => {
-            BuiltinStrategy { warnings: warnings::endpoint_slice, ..BuiltinStrategy::NONE }
+            BuiltinRules { warnings: warnings::endpoint_slice, ..BuiltinRules::NONE }
         }
         ("apps", "Deployment") => workload::deployment(),
         ("apps", "ReplicaSet" | "StatefulSet") => workload::with_template(),
@@ -250,14 +242,12 @@ fn hooks_for(group: &str, kind: &str) -> Option<BuiltinStrategy> {
         ("batch", "Job") => batch::job(),
         ("batch", "CronJob") => batch::cron_job(),
         ("autoscaling", "HorizontalPodAutoscaler") => {
-            BuiltinStrategy { set_defaults: convert::autoscaler::default, ..BuiltinStrategy::NONE }
+            BuiltinRules { set_defaults: convert::autoscaler::default, ..BuiltinRules::NONE }
         }
-        ("networking.k8s.io", "NetworkPolicy") => small_strategies::network_policy(),
-        ("rbac.authorization.k8s.io", "RoleBinding" | "ClusterRoleBinding") => {
-            small_strategies::role_binding()
-        }
+        ("networking.k8s.io", "NetworkPolicy") => small_kinds::network_policy(),
+        ("rbac.authorization.k8s.io", "RoleBinding" | "ClusterRoleBinding") => small_kinds::role_binding(),
         ("networking.k8s.io", "Ingress") => {
-            BuiltinStrategy { warnings: warnings::ingress, ..BuiltinStrategy::NONE }
+            BuiltinRules { warnings: warnings::ingress, ..BuiltinRules::NONE }
         }
         ("apiextensions.k8s.io", "CustomResourceDefinition") => custom_resource_definition::rules(),
         _ => return extensions::hooks_for(group, kind),

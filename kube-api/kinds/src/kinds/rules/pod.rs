@@ -1,4 +1,4 @@
-//! The strategy for pods and pod templates: defaults that depend on other fields, the initial status and the
+//! The rules for pods and pod templates: defaults that depend on other fields, the initial status and the
 //! QoS class.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::defaults::DefaultingRules;
 use super::image_reference::is_latest;
-use super::{BuiltinStrategy, app_armor, cleanup, label_keys, list, pod_resources, warnings};
+use super::{BuiltinRules, app_armor, cleanup, label_keys, list, pod_resources, warnings};
 use kube_api_schema::Level;
 use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_values::quantity::Quantity;
@@ -19,14 +19,14 @@ static POD_SPEC_DEFAULTS: LazyLock<DefaultingRules> =
 /// The container lists of a pod spec.
 pub(super) const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 
-pub(super) fn rules() -> BuiltinStrategy {
-    BuiltinStrategy {
+pub(super) fn rules() -> BuiltinRules {
+    BuiltinRules {
         set_defaults: default_with_pod_resources,
         on_create: prepare_create,
         pod_pointer: "/spec",
         on_status_update: keep_omitted_status,
         warnings: warnings::pod,
-        ..BuiltinStrategy::NONE
+        ..BuiltinRules::NONE
     }
 }
 

@@ -1,20 +1,20 @@
-//! The Service strategy. Allocated values are kept when an update omits them, and dropped when the new type
+//! The rules for Services. Allocated values are kept when an update omits them, and dropped when the new type
 //! no longer needs them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
-use super::{BuiltinStrategy, list, object_at, text, warnings};
+use super::{BuiltinRules, list, object_at, text, warnings};
 use crate::kinds::service_needs;
 
-pub(super) fn rules() -> BuiltinStrategy {
-    BuiltinStrategy {
+pub(super) fn rules() -> BuiltinRules {
+    BuiltinRules {
         set_defaults: default,
         on_create: prepare_create,
         on_update: prepare_update,
         warnings: warnings::service,
-        ..BuiltinStrategy::NONE
+        ..BuiltinRules::NONE
     }
 }
 

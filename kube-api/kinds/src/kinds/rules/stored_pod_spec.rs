@@ -8,25 +8,23 @@ use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::schema::FieldValidation;
 use serde_json::Value;
 
-use super::{BuiltinStrategy, KindRules};
+use super::{BuiltinRules, KindRules};
 
 /// Restores the old value at the JSON pointer `pointer` if the new value differs from it only by defaults.
-pub(super) fn restore_if_only_defaulted(
-    strategy: &BuiltinStrategy,
-    pointer: &str,
-    new: &mut Value,
-    old: &Value,
-) {
+pub(super) fn restore_if_only_defaulted(rules: &BuiltinRules, pointer: &str, new: &mut Value, old: &Value) {
     let Some(old_value) = old.at(pointer) else { return };
     if new.at(pointer) == Some(old_value) {
         return;
     }
+
     // Process the old object like the new one: prune it with the schema, then apply the defaults.
     let mut defaulted = old.clone();
-    if let Some(schema) = &strategy.schema {
+    if let Some(schema) = &rules.schema {
+        // Only the pruning matters here. A malformed stored object must not fail the update.
         _ = schema.check(&mut defaulted, &[], FieldValidation::Ignore);
     }
-    strategy.default(&mut defaulted);
+    rules.default(&mut defaulted);
+
     if let (Some(new_value), Some(defaulted)) = (new.pointer_mut(pointer), defaulted.at(pointer))
         && new_value == defaulted
     {

@@ -1,19 +1,19 @@
-//! The strategy changes that Kubernetes versions after 1.35 make to existing kinds.
+//! The changes that Kubernetes versions after 1.35 make to the rules of existing kinds.
 
 use kube_api_schema::Level;
 use serde_json::Value;
 
-use super::{BuiltinStrategy, list, pod, pod_resources, restore, warnings};
+use super::{BuiltinRules, list, pod, pod_resources, restore, warnings};
 
 pub(super) fn with_version_changes(
     level: Level,
     group: &str,
     kind: &str,
-    rules: BuiltinStrategy,
-) -> BuiltinStrategy {
+    rules: BuiltinRules,
+) -> BuiltinRules {
     match (group, kind) {
-        ("", "Service") if level >= Level::V1_36 => BuiltinStrategy { warnings: service_warnings, ..rules },
-        ("", "Pod") if level >= Level::V1_37 => BuiltinStrategy {
+        ("", "Service") if level >= Level::V1_36 => BuiltinRules { warnings: service_warnings, ..rules },
+        ("", "Pod") if level >= Level::V1_37 => BuiltinRules {
             set_defaults: pod::default,
             on_create: prepare_pod,
             on_update: pod_resources::keep_if_omitted,

@@ -1,33 +1,33 @@
-//! The strategies for workloads that run replicas of a pod template.
+//! The rules for workloads that run replicas of a pod template.
 
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
-use super::{BuiltinStrategy, pod, warnings};
+use super::{BuiltinRules, pod, warnings};
 
 fn default_template(object: &mut Value) {
     pod::default_template(object, "/spec/template");
 }
 
-pub(super) fn with_template() -> BuiltinStrategy {
-    BuiltinStrategy {
+pub(super) fn with_template() -> BuiltinRules {
+    BuiltinRules {
         set_defaults: default_template,
         pod_pointer: "/spec/template",
         warnings: warnings::workload,
         spec_warnings: Some(warnings::workload_spec),
-        ..BuiltinStrategy::NONE
+        ..BuiltinRules::NONE
     }
 }
 
-pub(super) fn deployment() -> BuiltinStrategy {
-    BuiltinStrategy {
+pub(super) fn deployment() -> BuiltinRules {
+    BuiltinRules {
         on_status_update: |new, old| super::restore(new, old, "metadata", "labels"),
         ..with_template()
     }
 }
 
-pub(super) fn daemon_set() -> BuiltinStrategy {
-    BuiltinStrategy {
+pub(super) fn daemon_set() -> BuiltinRules {
+    BuiltinRules {
         on_create: |set| {
             let generation = template_generation(set);
             set_template_generation(set, generation);
@@ -56,13 +56,13 @@ fn update_template_generation(new: &mut Value, old: &Value) {
     set_template_generation(new, template_generation(old).saturating_add(i64::from(changed)));
 }
 
-pub(super) fn replication_controller() -> BuiltinStrategy {
-    BuiltinStrategy {
+pub(super) fn replication_controller() -> BuiltinRules {
+    BuiltinRules {
         set_defaults: default_replication_controller,
         pod_pointer: "/spec/template",
         warnings: warnings::workload,
         spec_warnings: Some(warnings::workload_spec),
-        ..BuiltinStrategy::NONE
+        ..BuiltinRules::NONE
     }
 }
 

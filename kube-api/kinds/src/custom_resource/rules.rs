@@ -1,4 +1,4 @@
-//! The strategy for custom resources: pruning, defaulting and validation for one CRD version.
+//! The rules for custom resources: pruning, defaulting and validation for one CRD version.
 
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ use crate::kinds::{KindRules, Lifecycle, ScalePaths};
 /// The maximum number of validation errors reported for an object.
 const MAX_ERRORS: usize = 1000;
 
-/// The strategy for one version of a custom resource.
+/// The [`KindRules`] of one version of a custom resource.
 #[derive(Debug)]
-pub(super) struct CustomResourceStrategy {
+pub(super) struct CustomResourceRules {
     pub(super) schema: Arc<StructuralSchema>,
     /// The schema of the storage version.
     pub(super) storage_schema: Arc<StructuralSchema>,
@@ -32,12 +32,13 @@ pub(super) struct CustomResourceStrategy {
     pub(super) scale: ScalePaths,
     /// Whether the CRD is being deleted.
     pub(super) is_terminating: bool,
-    pub(super) rules: Option<Arc<dyn CelValidator>>,
+    /// The schema's `x-kubernetes-validations`, if it has any.
+    pub(super) cel_rules: Option<Arc<dyn CelValidator>>,
     /// The converter to other versions, if the CRD needs one.
     pub(super) converter: Option<Arc<dyn Converter>>,
 }
 
-impl KindRules for CustomResourceStrategy {
+impl KindRules for CustomResourceRules {
     fn merged_as(&self) -> Option<SchemaRef> {
         Some(self.versions.get(&self.api_version)?.apply_schema.clone())
     }
@@ -147,7 +148,7 @@ impl KindRules for CustomResourceStrategy {
     }
 }
 
-impl CustomResourceStrategy {
+impl CustomResourceRules {
     /// Reports duplicate items in `set` and `map` lists, unless the old object has any.
     fn new_duplicates(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let duplicates = lists::validate(&self.schema, new);
@@ -158,7 +159,7 @@ impl CustomResourceStrategy {
     /// Evaluates the CEL rules, unless `errors` shows that the object does not match its schema.
     fn validate_cel_rules(&self, errors: &mut Vec<FieldError>, new: &Value, old: Option<&Value>) {
         use FieldErrorKind::{NotSupported, Required, TooLong, TooMany, TypeInvalid};
-        let Some(rules) = &self.rules else { return };
+        let Some(rules) = &self.cel_rules else { return };
         let is_blocking = |error: &FieldError| {
             matches!(error.kind, NotSupported | Required | TooLong | TooMany | TypeInvalid)
         };

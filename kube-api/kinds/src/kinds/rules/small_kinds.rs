@@ -1,18 +1,18 @@
-//! The strategies for Namespaces, Nodes, Secrets, PVs, PVCs and other kinds that need only a few rules.
+//! The rules for Namespaces, Nodes, Secrets, PVs, PVCs and other kinds that need only a few.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Map, Value, json};
 
-use super::{BuiltinStrategy, list, object_at, set_default, text, warnings};
+use super::{BuiltinRules, list, object_at, set_default, text, warnings};
 
-pub(super) fn namespace() -> BuiltinStrategy {
-    BuiltinStrategy {
+pub(super) fn namespace() -> BuiltinRules {
+    BuiltinRules {
         set_defaults: namespace_default,
         on_create: namespace_create,
         on_update: namespace_update,
-        ..BuiltinStrategy::NONE
+        ..BuiltinRules::NONE
     }
 }
 
@@ -40,22 +40,23 @@ fn namespace_create(namespace: &mut Value) {
     }
 }
 
-/// The PersistentVolume strategy: a new PV is `Pending` as of its creation time.
-pub(super) fn persistent_volume() -> BuiltinStrategy {
-    let create = |volume: &mut Value| {
-        let mut status = json!({"phase": "Pending"});
-        if let Some(now) = volume.at("/metadata/creationTimestamp") {
-            status["lastPhaseTransitionTime"] = now.clone();
-        }
-        if let Value::Object(map) = volume {
-            map.insert("status".to_owned(), status);
-        }
-    };
-    BuiltinStrategy {
-        on_create: create,
+pub(super) fn persistent_volume() -> BuiltinRules {
+    BuiltinRules {
+        on_create: persistent_volume_create,
         on_status_update: keep_phase_transition_time,
         warnings: warnings::persistent_volume,
-        ..BuiltinStrategy::NONE
+        ..BuiltinRules::NONE
+    }
+}
+
+/// Makes a new PV `Pending` as of its creation time.
+fn persistent_volume_create(volume: &mut Value) {
+    let mut status = json!({"phase": "Pending"});
+    if let Some(now) = volume.at("/metadata/creationTimestamp") {
+        status["lastPhaseTransitionTime"] = now.clone();
+    }
+    if let Value::Object(map) = volume {
+        map.insert("status".to_owned(), status);
     }
 }
 
@@ -67,20 +68,20 @@ fn keep_phase_transition_time(new: &mut Value, old: &Value) {
     }
 }
 
-/// The PersistentVolumeClaim strategy: a new PVC is `Pending`.
-pub(super) fn persistent_volume_claim() -> BuiltinStrategy {
-    let create = |claim: &mut Value| {
-        if let Value::Object(map) = &mut *claim {
-            map.insert("status".to_owned(), json!({"phase": "Pending"}));
-        }
-        sync_data_sources(claim, None);
-    };
-    BuiltinStrategy {
-        on_create: create,
+pub(super) fn persistent_volume_claim() -> BuiltinRules {
+    BuiltinRules {
+        on_create: persistent_volume_claim_create,
         on_update: |new, old| sync_data_sources(new, old.get("spec")),
         warnings: warnings::claim,
-        ..BuiltinStrategy::NONE
+        ..BuiltinRules::NONE
     }
+}
+
+fn persistent_volume_claim_create(claim: &mut Value) {
+    if let Value::Object(map) = &mut *claim {
+        map.insert("status".to_owned(), json!({"phase": "Pending"}));
+    }
+    sync_data_sources(claim, None);
 }
 
 /// Keeps a PVC's `dataSource` and `dataSourceRef` in sync. The older `dataSource` supports only PVCs and
@@ -123,8 +124,8 @@ fn namespace_update(new: &mut Value, old: &Value) {
     };
 }
 
-pub(super) fn node() -> BuiltinStrategy {
-    BuiltinStrategy { set_defaults: node_default, warnings: warnings::node, ..BuiltinStrategy::NONE }
+pub(super) fn node() -> BuiltinRules {
+    BuiltinRules { set_defaults: node_default, warnings: warnings::node, ..BuiltinRules::NONE }
 }
 
 /// Syncs a Node's `podCIDR` with `podCIDRs`, and defaults `allocatable` to `capacity`.
@@ -137,8 +138,8 @@ fn node_default(node: &mut Value) {
     }
 }
 
-pub(super) fn limit_range() -> BuiltinStrategy {
-    BuiltinStrategy { set_defaults: limit_range_default, ..BuiltinStrategy::NONE }
+pub(super) fn limit_range() -> BuiltinRules {
+    BuiltinRules { set_defaults: limit_range_default, ..BuiltinRules::NONE }
 }
 
 /// Defaults a container limit's `default` from `max`, and its `defaultRequest` from `default` or
@@ -156,8 +157,8 @@ fn limit_range_default(range: &mut Value) {
     }
 }
 
-pub(super) fn secret() -> BuiltinStrategy {
-    BuiltinStrategy { set_defaults: secret_default, warnings: warnings::secret, ..BuiltinStrategy::NONE }
+pub(super) fn secret() -> BuiltinRules {
+    BuiltinRules { set_defaults: secret_default, warnings: warnings::secret, ..BuiltinRules::NONE }
 }
 
 /// Merges a Secret's write-only `stringData` into `data`.
@@ -172,11 +173,11 @@ fn secret_default(secret: &mut Value) {
     }
 }
 
-pub(super) fn network_policy() -> BuiltinStrategy {
-    BuiltinStrategy {
+pub(super) fn network_policy() -> BuiltinRules {
+    BuiltinRules {
         set_defaults: network_policy_default,
         warnings: warnings::network_policy,
-        ..BuiltinStrategy::NONE
+        ..BuiltinRules::NONE
     }
 }
 
@@ -190,8 +191,8 @@ fn network_policy_default(policy: &mut Value) {
     }
 }
 
-pub(super) fn role_binding() -> BuiltinStrategy {
-    BuiltinStrategy { set_defaults: role_binding_default, ..BuiltinStrategy::NONE }
+pub(super) fn role_binding() -> BuiltinRules {
+    BuiltinRules { set_defaults: role_binding_default, ..BuiltinRules::NONE }
 }
 
 /// Defaults the `apiGroup` of User and Group subjects to the RBAC group. ServiceAccount subjects stay in the
