@@ -11,7 +11,6 @@ pub use crate::named::clusters::{cached_layers, prune_layers};
 pub use crate::named::context::check_context;
 pub use crate::named::kind_config::KindConfig;
 pub use crate::named::layer_cache::CachedLayer;
-pub use crate::procedures::admin::status::format_table;
 pub use crate::procedures::admin::{
     EffectiveSetting, EncryptionChange, PreparedInstall, SettingSource, UnattendedInstall, UserKubeconfig,
     VolumeMove, VolumeSelection, change_encryption, earlier_node_name, effective_settings, format_token,

@@ -66,6 +66,7 @@ pub use output::progress;
 pub use output::role_logs;
 pub use output::shell;
 pub use output::stdio;
+pub use output::table;
 pub use storage::corruption;
 pub use storage::data_dir;
 pub use storage::etcd;

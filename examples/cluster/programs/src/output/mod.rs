@@ -9,6 +9,7 @@
 //! | `progress` | startup progress |
 //! | `shell` | commands for a user to paste |
 //! | `stdio` | standard output and error, and the exit status if output is lost |
+//! | `table` | text tables with aligned columns |
 
 pub mod activity;
 pub(crate) mod log_flags;
@@ -18,3 +19,4 @@ pub mod progress;
 pub mod role_logs;
 pub mod shell;
 pub mod stdio;
+pub mod table;

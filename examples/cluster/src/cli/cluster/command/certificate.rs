@@ -6,9 +6,10 @@ use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::admin;
-use kube_cluster_machine::internal::{Reporter, format_table, perform};
+use kube_cluster_machine::internal::{Reporter, perform};
 use kube_cluster_machine::procedure::{CaRotationPhase, CaRotationProcedure};
 use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::table::format_table;
 
 use super::DataDirFlag;
 

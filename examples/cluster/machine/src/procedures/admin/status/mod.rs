@@ -14,7 +14,6 @@ pub use machines::MachineStatus;
 use report::{BackupStatus, CertificateStatus, ProcessState, ProcessStatus};
 pub use report::{NodeCondition, StatusReport};
 use store_files::StoreFilesStatus;
-pub use text::format_table;
 
 #[cfg(test)]
 mod tests {

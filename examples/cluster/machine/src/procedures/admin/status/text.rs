@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use kube_cluster_programs::table::format_table;
+
 use super::clocks::MAX_SKEW_SECONDS;
 use super::{
     BackupStatus, CertificateStatus, KubeletState, MachineStatus, NodeCondition, ProcessState, ProcessStatus,
@@ -167,18 +169,4 @@ fn machines(report: &StatusReport) -> String {
     };
 
     format_table(["NODE", "STATE", "KUBELET", "BUILD", "CONDITIONS"], report.machines.iter().map(row))
-}
-
-/// Formats rows as aligned columns, in the style of kubectl.
-pub fn format_table<const N: usize>(
-    headings: [&str; N],
-    rows: impl IntoIterator<Item = [String; N]>,
-) -> String {
-    let rows: Vec<[String; N]> = std::iter::once(headings.map(str::to_owned)).chain(rows).collect();
-    let widths: [usize; N] =
-        std::array::from_fn(|column| rows.iter().map(|row| row[column].len() + 3).max().unwrap_or_default());
-    let line = |row: &[String; N]| {
-        String::from_iter(row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")))
-    };
-    rows.iter().map(|row| line(row).trim_end().to_owned()).collect::<Vec<_>>().join("\n")
 }

@@ -1,9 +1,8 @@
 //! Reads the location of a volume's data from its PersistentVolume.
 
+use kube_cluster_programs::table::format_table;
 use kube_ctrl::localpath::{DRIVER, PROVISIONER};
 use serde_json::Value;
-
-use crate::procedures::admin::status::format_table;
 
 pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
 /// The provisioner's annotations for a volume's node, and for the file of a sized volume.

@@ -2,7 +2,8 @@
 
 use clap::{Args, Subcommand};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::internal::{CachedLayer, cached_layers, format_table, prune_layers};
+use kube_cluster_machine::internal::{CachedLayer, cached_layers, prune_layers};
+use kube_cluster_programs::table::format_table;
 
 use super::ClustersDirFlag;
 use crate::cli::cluster::command::image::format_size;
@@ -25,18 +26,23 @@ enum CacheAction {
 }
 
 impl CacheCommand {
+    /// Runs the command, and returns the text to print. Performs blocking I/O.
     pub(super) fn run(self) -> Result<String, Failure> {
         let clusters = self.dir.clusters();
-        Ok(match self.action {
+        match self.action {
             CacheAction::List => {
-                let row =
-                    |it: CachedLayer| [it.id, format_size(it.bytes), Vec::from_iter(it.clusters).join(",")];
-                format_table(["LAYER", "SIZE", "CLUSTERS"], cached_layers(&clusters)?.into_iter().map(row))
+                let rows = cached_layers(&clusters)?.into_iter().map(layer_row);
+                Ok(format_table(["LAYER", "SIZE", "CLUSTERS"], rows))
             }
             CacheAction::Prune => {
                 let bytes = prune_layers(&clusters)?.iter().map(|layer| layer.bytes).sum();
-                format!("freed {}", format_size(bytes))
+                Ok(format!("freed {}", format_size(bytes)))
             }
-        })
+        }
     }
+}
+
+fn layer_row(layer: CachedLayer) -> [String; 3] {
+    let clusters: Vec<String> = layer.clusters.into_iter().collect();
+    [layer.id, format_size(layer.bytes), clusters.join(",")]
 }
