@@ -81,9 +81,20 @@ pub enum Error {
 impl Error {
     /// Returns whether retrying the same operation later may succeed.
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::Deadline { .. } | Self::NotConfigured { .. } | Self::Plugin { code: 11, .. })
+        /// The specification's error code for a transient condition.
+        const TRY_AGAIN_LATER: u32 = 11;
+
+        matches!(
+            self,
+            Self::Deadline { .. } | Self::NotConfigured { .. } | Self::Plugin { code: TRY_AGAIN_LATER, .. }
+        )
     }
 
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Self::Invalid { message: message.into() }
+    }
+
+    /// Returns a function for `map_err` that adds `context` to an I/O error.
     pub(crate) fn io(context: impl Into<String>) -> impl FnOnce(std::io::Error) -> Self {
         let context = context.into();
         move |source| Self::Io { context, source }

@@ -1,5 +1,10 @@
-use std::path::{Path, PathBuf};
+//! Network configuration lists (section 1 of the CNI specification), and the requests that are built from them.
 
+use std::borrow::Cow;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use encoding_rs::UTF_8;
 use serde_json::{Map, Value, json};
 
 use crate::attachment::is_identifier;
@@ -39,30 +44,38 @@ pub struct Plugin {
 impl NetworkList {
     /// Parses a network configuration list. A single-plugin configuration becomes a list with one plugin.
     ///
+    /// The JSON is UTF-8, unless a byte order mark selects UTF-16.
+    ///
     /// # Errors
     /// [`Error::Invalid`] naming the field that is missing or wrong.
     pub fn parse(json: &[u8]) -> Result<Self> {
-        let invalid = |message: String| Error::Invalid { message };
-        let json = json.trim_prefix("\u{feff}".as_bytes());
-        let object: Map<String, Value> = serde_json::from_slice(json)
-            .map_err(|e| invalid(format!("error parsing configuration list: {e}")))?;
-        let text = |field: &str| object.get(field).and_then(Value::as_str).map(str::to_owned);
-        let flag = |field: &str| object.get(field).is_some_and(|v| v == true || v == "true");
-        let name = text("name").ok_or_else(|| invalid("error parsing configuration list: no name".into()))?;
-        if !is_identifier(&name) {
-            return Err(invalid(format!("invalid network name {name:?}")));
+        let object: Map<String, Value> = serde_json::from_str(&decode(json)?)
+            .map_err(|error| Error::invalid(format!("error parsing configuration list: {error}")))?;
+
+        let Some(name) = object.get("name").and_then(Value::as_str) else {
+            return Err(Error::invalid("error parsing configuration list: no name"));
+        };
+        if !is_identifier(name) {
+            return Err(Error::invalid(format!("invalid network name {name:?}")));
         }
+
         let cni_version = negotiate_version(&object)?;
         let plugins = match object.get("plugins") {
-            Some(Value::Array(plugins)) if !plugins.is_empty() => plugins.iter().map(Plugin::parse).collect(),
-            Some(_) => Err(invalid(format!("error parsing configuration list {name}: no plugins in list"))),
-            None => Plugin::parse(&Value::Object(object.clone())).map(|plugin| vec![plugin]),
-        }?;
+            Some(Value::Array(plugins)) if !plugins.is_empty() => {
+                plugins.iter().map(Plugin::parse).collect::<Result<_>>()?
+            }
+            Some(_) => {
+                let message = format!("error parsing configuration list {name}: no plugins in list");
+                return Err(Error::invalid(message));
+            }
+            None => vec![Plugin::parse(&Value::Object(object.clone()))?],
+        };
+
         Ok(Self {
-            name,
+            name: name.to_owned(),
             cni_version,
-            disable_check: flag("disableCheck"),
-            disable_gc: flag("disableGC"),
+            disable_check: is_enabled(&object, "disableCheck"),
+            disable_gc: is_enabled(&object, "disableGC"),
             plugins,
         })
     }
@@ -74,52 +87,56 @@ impl NetworkList {
     /// [`Error::NotConfigured`] if there is no such file, [`Error::Invalid`] if the first one is invalid.
     pub fn first_in(dir: impl AsRef<Path>) -> Result<Self> {
         let dir = dir.as_ref();
-        let path =
-            config_files(dir)?.into_iter().next().ok_or_else(|| Error::NotConfigured { dir: dir.into() })?;
-        let read = Error::io(format!("reading {}", path.display()));
-        let size = std::fs::metadata(&path).map(|m| m.len());
-        match size.and_then(|size| if size <= MAX_FILE_BYTES { std::fs::read(&path) } else { Ok(Vec::new()) })
-        {
-            Ok(json) if json.is_empty() => {
-                Err(Error::Invalid { message: format!("{} is empty or too large", path.display()) })
+        let Some(path) = config_files(dir)?.into_iter().min() else {
+            return Err(Error::NotConfigured { dir: dir.into() });
+        };
+
+        let json = read_within_limit(&path).map_err(Error::io(format!("reading {}", path.display())))?;
+        match json {
+            Some(json) if !json.is_empty() => {
+                Self::parse(&json).map_err(|error| Error::invalid(format!("{}: {error}", path.display())))
             }
-            Ok(json) => Self::parse(&json)
-                .map_err(|error| Error::Invalid { message: format!("{}: {error}", path.display()) }),
-            Err(error) => Err(read(error)),
+            _ => Err(Error::invalid(format!("{} is empty or too large", path.display()))),
         }
     }
 
     /// Whether a plugin of the list declares a capability, such as `portMappings`.
     pub fn has_capability(&self, name: &str) -> bool {
-        self.plugins
-            .iter()
-            .any(|plugin| plugin.config.get("capabilities").is_some_and(|all| all[name] == true))
+        self.plugins.iter().any(|plugin| plugin.has_capability(name))
     }
 
     pub(crate) fn is_version_at_least(&self, version: &str) -> bool {
-        let rank = |v: &str| SUPPORTED_VERSIONS.iter().position(|known| *known == v);
-        rank(&self.cni_version) >= rank(version)
+        version_rank(&self.cni_version) >= version_rank(version)
     }
 
     /// Serializes the list for the result cache.
     pub(crate) fn to_json(&self) -> Value {
-        let plugins: Vec<_> =
-            self.plugins.iter().map(|plugin| Value::Object(plugin.config.clone())).collect();
-        json!({"cniVersion": self.cni_version, "name": self.name, "disableCheck": self.disable_check, "plugins": plugins})
+        let plugins: Vec<_> = self.plugins.iter().map(|plugin| &plugin.config).collect();
+        json!({
+            "cniVersion": self.cni_version,
+            "name": self.name,
+            "disableCheck": self.disable_check,
+            "plugins": plugins,
+        })
     }
 }
 
 impl Plugin {
     fn parse(config: &Value) -> Result<Self> {
-        let invalid = |message: &str| Error::Invalid { message: message.into() };
         let Value::Object(config) = config else {
-            return Err(invalid("plugin configuration is not a JSON object"));
+            return Err(Error::invalid("plugin configuration is not a JSON object"));
         };
+
+        // The type is joined to the plugin directories, and must not lead out of them.
         let kind = config.get("type").and_then(Value::as_str).unwrap_or_default();
         if kind.is_empty() || kind.contains('/') || kind == ".." {
-            return Err(invalid("error parsing configuration: missing or invalid plugin 'type'"));
+            return Err(Error::invalid("error parsing configuration: missing or invalid plugin 'type'"));
         }
         Ok(Self { kind: kind.into(), config: config.clone() })
+    }
+
+    fn has_capability(&self, name: &str) -> bool {
+        self.config.get("capabilities").is_some_and(|capabilities| capabilities[name] == true)
     }
 
     /// Builds the plugin's stdin: its configuration plus the list's name and version, the `runtimeConfig` for
@@ -131,14 +148,16 @@ impl Plugin {
         previous: Option<&Value>,
     ) -> Value {
         let mut config = self.config.clone();
-        let capabilities = config.remove("capabilities");
-        let is_declared =
-            |name: &str| capabilities.as_ref().and_then(|c| c.get(name)) == Some(&Value::Bool(true));
-        let values = attachment.map(|a| a.capability_args.clone()).unwrap_or_default();
-        let runtime: Map<_, _> = values.into_iter().filter(|(name, _)| is_declared(name)).collect();
-        if !runtime.is_empty() {
-            config.insert("runtimeConfig".into(), Value::Object(runtime));
+        config.remove("capabilities");
+
+        if let Some(attachment) = attachment {
+            let mut runtime_config = attachment.capability_args.clone();
+            runtime_config.retain(|name, _| self.has_capability(name));
+            if !runtime_config.is_empty() {
+                config.insert("runtimeConfig".into(), Value::Object(runtime_config));
+            }
         }
+
         config.insert("name".into(), list.name.clone().into());
         config.insert("cniVersion".into(), list.cni_version.clone().into());
         if let Some(previous) = previous {
@@ -148,6 +167,25 @@ impl Plugin {
     }
 }
 
+/// Decodes a configuration strictly. A NUL is the sign of UTF-16 without a byte order mark.
+fn decode(json: &[u8]) -> Result<Cow<'_, str>> {
+    let (text, encoding, is_malformed) = UTF_8.decode(json);
+    if is_malformed || text.contains('\0') {
+        return Err(Error::invalid(format!("invalid {}; save the file as UTF-8", encoding.name())));
+    }
+    Ok(text)
+}
+
+/// Reads a boolean field, which may also be written as a string.
+fn is_enabled(list: &Map<String, Value>, field: &str) -> bool {
+    list.get(field).is_some_and(|value| value == true || value == "true")
+}
+
+/// Returns a version's position among the supported ones. An unknown version sorts before all of them.
+fn version_rank(version: &str) -> Option<usize> {
+    SUPPORTED_VERSIONS.iter().position(|known| *known == version)
+}
+
 /// Returns the newest supported CNI version among the list's `cniVersion` and `cniVersions`.
 fn negotiate_version(list: &Map<String, Value>) -> Result<String> {
     let single = list.get("cniVersion").and_then(Value::as_str).unwrap_or("0.1.0");
@@ -155,24 +193,37 @@ fn negotiate_version(list: &Map<String, Value>) -> Result<String> {
     if let Some(Value::Array(versions)) = list.get("cniVersions") {
         offered.extend(versions.iter().filter_map(Value::as_str));
     }
-    let best = SUPPORTED_VERSIONS.iter().rev().find(|version| offered.contains(version));
-    best.map(|version| (*version).to_owned()).ok_or_else(|| Error::Invalid {
-        message: format!("cniVersion {single:?} is not one of {}", SUPPORTED_VERSIONS.join(", ")),
-    })
+
+    match SUPPORTED_VERSIONS.into_iter().rfind(|version| offered.contains(version)) {
+        Some(newest) => Ok(newest.to_owned()),
+        None => {
+            let supported = SUPPORTED_VERSIONS.join(", ");
+            Err(Error::invalid(format!("cniVersion {single:?} is not one of {supported}")))
+        }
+    }
 }
 
+/// Lists the network configuration files in `dir`, which may be missing.
 fn config_files(dir: &Path) -> Result<Vec<PathBuf>> {
-    let entries = match std::fs::read_dir(dir) {
+    let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(Error::io(format!("reading {}", dir.display()))(error)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(source) => return Err(Error::Io { context: format!("reading {}", dir.display()), source }),
     };
-    let is_config = |path: &PathBuf| {
-        path.extension().is_some_and(|e| e == "conflist" || e == "conf" || e == "json") && path.is_file()
-    };
-    let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).filter(is_config).collect();
-    files.sort();
-    Ok(files)
+    Ok(entries.flatten().map(|entry| entry.path()).filter(|path| is_config_file(path)).collect())
+}
+
+fn is_config_file(path: &Path) -> bool {
+    let extension = path.extension().and_then(|extension| extension.to_str());
+    matches!(extension, Some("conflist" | "conf" | "json")) && path.is_file()
+}
+
+/// Reads a file, or returns `None` if it is larger than [`MAX_FILE_BYTES`].
+fn read_within_limit(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    if fs::metadata(path)?.len() > MAX_FILE_BYTES {
+        return Ok(None);
+    }
+    fs::read(path).map(Some)
 }
 
 #[cfg(test)]

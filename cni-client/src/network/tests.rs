@@ -35,6 +35,19 @@ fn parse_errors_describe_invalid_field() {
 }
 
 #[test]
+fn utf16_configuration_needs_a_byte_order_mark() {
+    let json = "\u{feff}{\"cniVersion\":\"1.0.0\",\"name\":\"net\",\"type\":\"ptp\"}";
+    let utf16: Vec<u8> = json.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(NetworkList::parse(&utf16).unwrap(), NetworkList::parse(json.as_bytes()).unwrap());
+
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("10.conf");
+    std::fs::write(&path, &utf16[2..]).unwrap();
+    let error = NetworkList::first_in(dir.path()).unwrap_err().to_string();
+    assert_eq!(error, format!("{}: invalid UTF-8; save the file as UTF-8", path.display()));
+}
+
+#[test]
 fn negotiation_picks_newest_common_cni_version() {
     let list = br#"{"cniVersion":"0.4.0","cniVersions":["0.3.1","1.0.0","7.0.0"],"name":"a","plugins":[{"type":"a"}]}"#;
     assert_eq!(NetworkList::parse(list).unwrap().cni_version, "1.0.0");

@@ -17,7 +17,7 @@ impl Upstreams {
     #[must_use]
     pub fn from_resolv_conf(text: &str) -> Self {
         let mut upstreams = Self::default();
-        for mut words in text.trim_start_matches('\u{feff}').lines().map(str::split_whitespace) {
+        for mut words in text.lines().map(str::split_whitespace) {
             match words.next() {
                 Some("nameserver") => {
                     upstreams

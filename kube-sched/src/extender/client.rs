@@ -49,7 +49,7 @@ impl Extender {
     pub async fn connect(config: ExtenderConfig) -> Result<Self, Error> {
         let config_error =
             |error: &dyn std::fmt::Display| Error::Config(format!("extender {}: {error}", config.url_prefix));
-        let text = config.kubeconfig().to_string();
+        let text = config.kubeconfig().map_err(|error| config_error(&error))?.to_string();
         let kubeconfig = Kubeconfig::from_yaml(&text).map_err(|error| config_error(&error))?;
         let options = KubeConfigOptions::default();
         let loaded = kube::Config::from_custom_kubeconfig(kubeconfig, &options).await;

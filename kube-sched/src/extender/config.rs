@@ -91,10 +91,13 @@ impl ExtenderConfig {
 
     /// Returns the connection settings as a kubeconfig for the client. As in upstream, certificate
     /// verification is skipped when no CA is configured.
-    pub(super) fn kubeconfig(&self) -> Value {
-        let tls = self.tls.clone().unwrap_or_default();
+    pub(super) fn kubeconfig(&self) -> std::io::Result<Value> {
+        let mut tls = self.tls.clone().unwrap_or_default();
+        kube_shared_base::text::decode_pem_setting(&mut tls.ca_data, tls.ca_file.as_deref())?;
+        kube_shared_base::text::decode_pem_setting(&mut tls.cert_data, tls.cert_file.as_deref())?;
+
         let has_ca = tls.ca_file.is_some() || tls.ca_data.is_some();
-        json!({
+        Ok(json!({
             "apiVersion": "v1", "kind": "Config", "current-context": "it",
             "contexts": [{"name": "it", "context": {"cluster": "it", "user": "us"}}],
             "clusters": [{"name": "it", "cluster": {
@@ -110,6 +113,6 @@ impl ExtenderConfig {
                 "client-key": tls.key_file,
                 "client-key-data": tls.key_data,
             }}],
-        })
+        }))
     }
 }

@@ -6,7 +6,7 @@ use super::*;
 fn extender_skips_tls_verification_without_ca() {
     let trust = |tls: Option<ExtenderTls>| {
         let config = ExtenderConfig { url_prefix: "https://a".into(), tls, ..ExtenderConfig::default() };
-        config.kubeconfig()["clusters"][0]["cluster"].clone()
+        config.kubeconfig().unwrap()["clusters"][0]["cluster"].clone()
     };
     assert_eq!(trust(None)["insecure-skip-tls-verify"], true);
     let strict = ExtenderTls {

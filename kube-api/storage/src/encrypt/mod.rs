@@ -202,7 +202,7 @@ async fn read_config_file(path: &Path) -> Result<(Vec<u8>, EncryptionConfigHash)
         return Err(Error::bad_request(reason));
     }
     let hash = Sha256::digest(&text).into();
-    Ok((text, hash))
+    Ok((text.into_bytes(), hash))
 }
 
 /// Returns cryptographically secure random bytes.

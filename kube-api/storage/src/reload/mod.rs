@@ -58,7 +58,7 @@ impl WatchedConfigFile {
         loop {
             tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
             let Some(target) = target.upgrade() else { return };
-            match read_file(&self.path).await.and_then(kube_shared_base::text::decode) {
+            match read_file(&self.path).await {
                 Ok(text) if text == self.text => is_missing = false,
                 Ok(text) => {
                     self.record_reload(apply(&target, &text), &text);
@@ -88,9 +88,9 @@ impl WatchedConfigFile {
 }
 
 /// Reads a configuration file on a blocking thread.
-pub(crate) async fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
+pub(crate) async fn read_file(path: &Path) -> std::io::Result<String> {
     let path = path.to_owned();
-    tokio::task::spawn_blocking(move || kube_shared_base::text::read_bytes(path)).await?
+    tokio::task::spawn_blocking(move || kube_shared_base::text::read(path)).await?
 }
 
 #[cfg(test)]

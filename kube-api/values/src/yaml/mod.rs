@@ -78,7 +78,9 @@ impl Document {
     /// # Errors
     /// Fails if [`Document::parse`] fails, or the input is neither UTF-8 nor UTF-16 with a byte order mark.
     pub fn from_slice(bytes: &[u8]) -> Result<Self, Error> {
-        Self::parse(&kube_shared_base::text::decode(bytes).map_err(|_| Error::new(0, "invalid UTF-8"))?)
+        // The decoder's message has the line number.
+        let text = kube_shared_base::text::decode(bytes).map_err(|error| Error::new(0, error.to_string()))?;
+        Self::parse(&text)
     }
 
     /// Parses all non-empty documents in `text`.

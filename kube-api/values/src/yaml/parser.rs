@@ -50,8 +50,7 @@ impl Iterator for YamlParser<'_> {
 impl<'t> YamlParser<'t> {
     pub(super) fn new(text: &'t str, budget: AliasBudget) -> Self {
         let options = granit_parser::options! { emit_comments: false };
-        let events =
-            granit_parser::Parser::new_from_str_with_options(text.trim_start_matches('\u{feff}'), options);
+        let events = granit_parser::Parser::new_from_str_with_options(text, options);
         Self {
             events,
             anchors: HashMap::new(),

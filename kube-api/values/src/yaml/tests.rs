@@ -36,6 +36,22 @@ fn yaml_values_follow_version_1_1() {
     assert_eq!(Document::from_slice(&utf16).unwrap().decode::<Value>().unwrap(), json!(["ä"]));
 }
 
+#[test]
+fn yaml_files_joined_with_byte_order_marks_read_like_clean_ones() {
+    let joined = "\u{feff}a: 1\n\u{feff}---\nb: 2\n---\n\u{feff}c: 3\n";
+    let text = kube_shared_base::text::decode(joined).unwrap();
+    assert_eq!(documents::<Value>(&text).unwrap(), [json!({"a": 1}), json!({"b": 2}), json!({"c": 3})]);
+
+    // Text that was not decoded is refused, so the mark never becomes part of a key.
+    assert!(documents::<Value>("a: 1\n\u{feff}b: 2\n").is_err());
+}
+
+#[test]
+fn yaml_in_utf16_without_a_byte_order_mark_is_refused() {
+    let utf16: Vec<u8> = "a: 1".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert!(Document::from_slice(&utf16).is_err());
+}
+
 #[derive(Debug, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct SampleYamlConfig {

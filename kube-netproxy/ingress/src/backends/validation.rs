@@ -6,7 +6,6 @@ use std::sync::LazyLock;
 use kube_shared_transport::Verifier;
 use ring::digest::{SHA256, digest};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 use x509_parser::extensions::GeneralName;
@@ -39,10 +38,12 @@ pub(crate) struct CaBundle {
 impl CaBundle {
     /// Returns `None` if the text is malformed or has no certificate.
     pub(crate) fn parse(pem: &[u8]) -> Option<Self> {
-        let verifier =
-            Verifier::new(CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().ok()?);
-        (!verifier.subjects().is_empty())
-            .then(|| Self { digest: digest(&SHA256, pem).as_ref().to_vec(), verifier })
+        let certificates: Vec<CertificateDer<'static>> = crate::protocol::pem::parse_all(pem)?;
+        let verifier = Verifier::new(certificates);
+        if verifier.subjects().is_empty() {
+            return None;
+        }
+        Some(Self { digest: digest(&SHA256, pem).as_ref().to_vec(), verifier })
     }
 }
 

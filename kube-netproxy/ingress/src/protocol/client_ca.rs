@@ -5,11 +5,12 @@ use std::collections::HashMap;
 use k8s_openapi::api::core::v1::Secret;
 use kube_shared_transport::{ClientVerifier, Verifier};
 use rustls::CertificateError;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::{parse_x509_certificate, parse_x509_crl};
+
+use super::pem;
 
 /// The most intermediate certificates that webpki follows.
 const MAX_DEPTH: usize = 6;
@@ -50,16 +51,18 @@ impl ClientCa {
     pub(crate) fn from_secret(secret: &Secret) -> Result<Self, &'static str> {
         let data = |key| secret.data.as_ref().and_then(|data| data.get(key)).map_or(&[][..], |it| &it.0);
 
-        let links = CertificateDer::pem_slice_iter(data("ca.crt")).map(|der| ChainLink::parse(der.ok()?));
-        let links: Vec<_> = links.collect::<Option<_>>().ok_or("has a malformed certificate in ca.crt")?;
+        let malformed = "has a malformed certificate in ca.crt";
+        let certificates: Vec<CertificateDer<'static>> = pem::parse_all(data("ca.crt")).ok_or(malformed)?;
+        let links: Vec<_> =
+            certificates.into_iter().map(ChainLink::parse).collect::<Option<_>>().ok_or(malformed)?;
         let (roots, intermediates): (Vec<_>, _) = links.into_iter().partition(|link| link.is_issuer_of(link));
         if roots.is_empty() {
             return Err("has no PEM certificate of a root CA under the key ca.crt");
         }
 
         let malformed = "has a ca.crl that is not a PEM revocation list";
-        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(data("ca.crl")).collect();
-        let lists = lists.map_err(|_| malformed)?;
+        let lists: Vec<CertificateRevocationListDer<'static>> =
+            pem::parse_all(data("ca.crl")).ok_or(malformed)?;
         if lists.is_empty() && !data("ca.crl").trim_ascii().is_empty() {
             return Err(malformed);
         }

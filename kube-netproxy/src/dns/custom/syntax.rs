@@ -29,9 +29,14 @@ impl Directive {
 }
 
 pub(super) fn parse(text: &str) -> Result<Vec<Directive>, SyntaxError> {
+    // A ConfigMap that was created from files has their byte order marks.
+    let Ok(text) = kube_shared_base::text::decode(text) else {
+        return Err(SyntaxError { line: 1, message: "the key is ignored: it is not UTF-8 text" });
+    };
+
     let mut parent = Directive::default();
     let mut ancestors = Vec::new();
-    for (line, content) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+    for (line, content) in (1..).zip(text.lines()) {
         let error = |message| SyntaxError { line, message };
         let mut words = Vec::new();
         for word in split_words(content) {
@@ -80,4 +85,18 @@ fn split_words(line: &str) -> Vec<String> {
     words.push(word);
     words.retain(|word| !word.is_empty());
     words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn corefile_loses_byte_order_marks_and_refuses_nul() {
+        let directives = parse("\u{feff}log\n\u{feff}errors\n").unwrap();
+        let names: Vec<_> = directives.iter().map(Directive::name).collect();
+        assert_eq!(names, ["log", "errors"]);
+
+        parse("l\0o\0g\0").unwrap_err();
+    }
 }

@@ -1,6 +1,7 @@
-//! Decodes text files as editors and shells save them: UTF-8 or UTF-16, with or without a byte order mark (BOM).
+//! Decodes text files strictly. A byte order mark (BOM) selects UTF-8 or UTF-16, and a file without one is UTF-8.
 //!
-//! Every hand-written file is read through this module. Line endings are left to the parsers.
+//! Every hand-written file is read through this module. Line endings are left to the parsers. An error names the
+//! line, and the caller names the file, as for any other I/O error.
 //!
 //! ```
 //! let powershell = [0xff, 0xfe, b'a', 0, b':', 0];
@@ -8,12 +9,23 @@
 //! # Ok::<(), std::io::Error>(())
 //! ```
 
+#[cfg(test)]
+mod tests;
+
 use std::io::{Error, ErrorKind, Result};
 use std::path::Path;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use encoding_rs::UTF_8;
+
 use crate::bounded;
 
-const BOM: &str = "\u{feff}";
+const BOM: char = '\u{feff}';
+/// A BOM in the other byte order, as UTF-16 decodes it.
+const SWAPPED_BOM: char = '\u{fffe}';
+/// Two UTF-8 dashes, as UTF-16 decodes them. Every PEM header and YAML document separator has them.
+const UTF8_DASHES: char = '\u{2d2d}';
 
 /// Reads a text file of at most 64 MiB.
 ///
@@ -23,91 +35,96 @@ pub fn read(path: impl AsRef<Path>) -> Result<String> {
     decode(bounded::read(path, bounded::MAX_CONFIG_BYTES)?)
 }
 
-/// Reads a file like [`read`], and converts it with [`to_utf8`].
+/// Reads a text file like [`read`], and returns its UTF-8 bytes.
 ///
 /// # Errors
-/// Fails if the file cannot be read or is too large.
+/// Fails if [`read`] fails.
 pub fn read_bytes(path: impl AsRef<Path>) -> Result<Vec<u8>> {
-    bounded::read(path, bounded::MAX_CONFIG_BYTES).map(to_utf8)
+    read(path).map(String::into_bytes)
 }
 
-/// Decodes the contents of a text file.
+/// Decodes the contents of a text file. Files that were concatenated, such as a certificate chain, lose the BOM
+/// of each part.
 ///
 /// # Errors
-/// Returns [`ErrorKind::InvalidData`] if the text is neither UTF-8 nor UTF-16, with the number of the first
-/// invalid line.
+/// Returns [`ErrorKind::InvalidData`] for invalid bytes, a NUL, and parts that cannot be read as one text.
 pub fn decode(bytes: impl Into<Vec<u8>>) -> Result<String> {
-    let bytes = to_utf8(bytes.into());
-    let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-    // NUL bytes indicate UTF-32, or UTF-16 that `>>` has appended to a UTF-8 file.
-    let valid = valid.split('\0').next().unwrap_or_default();
-    if valid.len() == bytes.len() {
-        return Ok(valid.to_owned());
+    let bytes: Vec<u8> = bytes.into();
+    decode_slice(&bytes)
+}
+
+/// Decodes PEM that a configuration gives as base64 `data`, or else as a `file`, for a library that parses the
+/// bytes as they are and would skip a certificate behind a BOM. If decoding changes the bytes, the result is
+/// stored in `data`.
+///
+/// Invalid base64 and an unreadable file are left for that library to report.
+///
+/// # Errors
+/// Fails if [`decode`] fails. The error names the file.
+pub fn decode_pem_setting(data: &mut Option<String>, file: Option<&Path>) -> Result<()> {
+    if let Some(encoded) = data {
+        if let Ok(bytes) = STANDARD.decode(&*encoded) {
+            *encoded = STANDARD.encode(decode_slice(&bytes)?);
+        }
+        return Ok(());
     }
+
+    // Only a regular file is read, because the library could not read a pipe a second time.
+    let Some(file) = file else { return Ok(()) };
+    let Ok(bytes) = bounded::read_regular(file, bounded::MAX_CONFIG_BYTES) else { return Ok(()) };
+    let text = decode_slice(&bytes)
+        .map_err(|error| Error::new(error.kind(), format!("{}: {error}", file.display())))?;
+
+    // Plain UTF-8 stays in its file, where the library also finds a renewed certificate.
+    if text.as_bytes() != bytes {
+        *data = Some(STANDARD.encode(text));
+    }
+    Ok(())
+}
+
+fn decode_slice(bytes: &[u8]) -> Result<String> {
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    let name = encoding.name();
+
+    if is_malformed {
+        let offset = text.find(char::REPLACEMENT_CHARACTER).unwrap_or_default();
+        return Err(error_after(&text[..offset], &format!("invalid {name}; save the file as UTF-8")));
+    }
+
+    if let Some(offset) = text.find('\0') {
+        let problem =
+            format!("invalid {name} (a NUL, as in UTF-16 without a byte order mark); save the file as UTF-8");
+        return Err(error_after(&text[..offset], &problem));
+    }
+
+    // Almost any bytes are valid UTF-16, so a part in another encoding would become a line that parsers skip.
+    if encoding != UTF_8
+        && let Some(offset) = text.find([SWAPPED_BOM, UTF8_DASHES])
+    {
+        let problem = format!("invalid {name} (a part has another encoding); save all parts as UTF-8");
+        return Err(error_after(&text[..offset], &problem));
+    }
+
+    if text.contains(BOM) { strip_inner_boms(&text) } else { Ok(text.into_owned()) }
+}
+
+/// Removes the BOMs at the start of lines. One inside a line may be content, as in a JSON string, and stays.
+fn strip_inner_boms(text: &str) -> Result<String> {
+    let mut stripped = String::with_capacity(text.len());
+    for line in text.split_inclusive(['\n', '\r']) {
+        let line = line.trim_start_matches(BOM);
+
+        // The previous part lacks its final newline. PEM parsers skip a block whose header does not start a line.
+        if line.contains("\u{feff}-----BEGIN ") && line.trim_end().ends_with("-----") {
+            return Err(error_after(&stripped, "a PEM header follows a byte order mark inside the line"));
+        }
+        stripped.push_str(line);
+    }
+    Ok(stripped)
+}
+
+/// Describes a problem that begins where the `valid` text ends.
+fn error_after(valid: &str, problem: &str) -> Error {
     let line = valid.matches('\n').count() + 1;
-    Err(Error::new(ErrorKind::InvalidData, format!("line {line}: invalid UTF-8; save the file as UTF-8")))
-}
-
-/// Converts text to UTF-8 without byte order marks, and returns other data unchanged: for files that may be PEM or DER.
-#[must_use]
-pub fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
-    let text = match bytes[..] {
-        [0xff, 0xfe, ..] | [1..0x80, 0, ..] => String::from_utf16le(&bytes).map_err(|_| bytes),
-        [0xfe, 0xff, ..] | [0, 1..0x80, ..] => String::from_utf16be(&bytes).map_err(|_| bytes),
-        _ => String::from_utf8(bytes).map_err(std::string::FromUtf8Error::into_bytes),
-    };
-    match text {
-        // Concatenated files, such as a certificate chain, have a BOM at the start of each part.
-        Ok(text) => text.trim_start_matches(BOM).replace("\n\u{feff}", "\n").into_bytes(),
-        Err(bytes) => bytes.trim_prefix(BOM.as_bytes()).to_vec(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const TEXT: &str = "token,jürgen,🦀\r\nsecond\n";
-
-    fn encode(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
-        text.encode_utf16().flat_map(unit).collect()
-    }
-
-    #[test]
-    fn utf8_and_utf16_are_decoded_with_and_without_a_bom() {
-        for text in [TEXT.to_owned(), format!("{BOM}{TEXT}")] {
-            for bytes in [encode(&text, u16::to_le_bytes), encode(&text, u16::to_be_bytes), text.into()] {
-                assert_eq!(decode(bytes).unwrap(), TEXT);
-            }
-        }
-        assert_eq!(decode("").unwrap(), "");
-    }
-
-    #[test]
-    fn bom_is_stripped_from_each_concatenated_file() {
-        assert_eq!(decode(format!("{BOM}{TEXT}").repeat(2)).unwrap(), TEXT.repeat(2));
-    }
-
-    #[test]
-    fn unsupported_encodings_are_rejected_with_line_number() {
-        let appended = [b"a: 1\n".to_vec(), encode("b: 2\n", u16::to_le_bytes)].concat();
-        let truncated = b"\xff\xfea\0b".to_vec();
-        for (bytes, line) in [(b"a\nb\n\xe9".to_vec(), 3), (appended, 2), (truncated, 1)] {
-            let error = decode(bytes).unwrap_err().to_string();
-            assert!(error.starts_with(&format!("line {line}: invalid UTF-8")), "{error}");
-        }
-    }
-
-    #[test]
-    fn to_utf8_leaves_der_unchanged() {
-        let der = vec![0x30, 0x82, 0x01, 0x00, 0xff];
-        assert_eq!(to_utf8(der.clone()), der);
-    }
-
-    #[test]
-    fn text_file_is_limited_to_64_mib() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        file.as_file().set_len((64 << 20) + 1).unwrap();
-        assert_eq!(read(&file).unwrap_err().to_string(), "larger than the limit of 64 MiB");
-    }
+    Error::new(ErrorKind::InvalidData, format!("line {line}: {problem}"))
 }

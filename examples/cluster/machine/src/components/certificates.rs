@@ -98,7 +98,7 @@ pub(crate) fn renew_kubeconfigs(spec: &CertificatesSpec) -> Result<(), Failure> 
         .into_iter()
         .chain([("kubelet-client", kubeconfig_path("kubelet")), ("admin", spec.admin_kubeconfig.clone())])
     {
-        let read = |extension| std::fs::read_to_string(pki.dir().join(format!("{name}.{extension}")));
+        let read = |extension| kube_shared_base::text::read(pki.dir().join(format!("{name}.{extension}")));
         if let (Ok(cert_pem), Ok(key_pem), true) = (read("crt"), read("key"), path.exists()) {
             kubeconfig::renew(
                 &path,

@@ -60,8 +60,9 @@ pub(super) fn add_mirrors(data_dir: &Path, mirrors: &BTreeMap<String, Vec<String
 
     let path = data_dir.join("registries.yaml");
     let mut file: RegistriesFile = match kube_shared_base::text::read(&path) {
+        Ok(text) => kube_api_values::yaml::from_str(&text)?,
         Err(error) if error.kind() == ErrorKind::NotFound => RegistriesFile::default(),
-        text => kube_api_values::yaml::from_str(&text?)?,
+        Err(error) => return Err(format!("{}: {error}", path.display()).into()),
     };
 
     for (registry, endpoints) in mirrors {

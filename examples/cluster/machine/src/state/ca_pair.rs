@@ -20,7 +20,7 @@ impl CaPair {
     pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
         let read = |name| {
             let path = dir.join(name);
-            std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))
+            kube_shared_base::text::read(&path).map_err(|error| format!("{}: {error}", path.display()))
         };
         Ok(Self { cert_pem: read("ca.crt")?, key_pem: read("ca.key")? })
     }

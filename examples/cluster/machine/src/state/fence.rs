@@ -86,7 +86,8 @@ pub(crate) fn epoch_in_certificate(dir: &Path) -> Option<RecoveryEpoch> {
 }
 
 fn api_server_sans(dir: &Path) -> SubjectAltNames {
-    let certificate = CertificateDer::from_pem_file(dir.join("pki/apiserver.crt")).ok();
+    let pem = kube_shared_base::text::read(dir.join("pki/apiserver.crt")).unwrap_or_default();
+    let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).ok();
     certificate.as_ref().and_then(SubjectAltNames::from_certificate).unwrap_or_default()
 }
 

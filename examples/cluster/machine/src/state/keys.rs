@@ -19,7 +19,7 @@ pub(crate) fn short_hash(bytes: &[u8]) -> String {
 }
 
 fn read_ca_and_sa_key(dir: &Path) -> Option<[String; 2]> {
-    let read = |file| std::fs::read_to_string(dir.join("pki").join(file)).ok();
+    let read = |file| kube_shared_base::text::read(dir.join("pki").join(file)).ok();
     Some([read("ca.crt")?, read("sa.key")?])
 }
 

@@ -86,8 +86,12 @@ fn from_host_name(machine: &MachineConfig) -> Result<String, Failure> {
 
 /// Reads the node name from the kubelet's certificate, for data directories of releases that did not save the name.
 fn from_kubelet_certificate(dir: &Path) -> Option<String> {
-    let text = std::fs::read(dir.join("pki/kubelet.crt")).ok().filter(|_| dir.join("kubelet").exists())?;
-    let pem = parse_x509_pem(&text).ok()?.1;
+    if !dir.join("kubelet").exists() {
+        return None;
+    }
+
+    let text = kube_shared_base::text::read(dir.join("pki/kubelet.crt")).ok()?;
+    let (_, pem) = parse_x509_pem(text.as_bytes()).ok()?;
     let certificate = pem.parse_x509().ok()?;
     let subject = certificate.subject().iter_common_name().next()?.as_str().ok()?;
     subject.strip_prefix("system:node:").map(str::to_owned)

@@ -18,10 +18,11 @@ pub(crate) fn open(data_dir: &Path) -> Result<Pki, Failure> {
 
 /// Returns the signer for CertificateSigningRequests, or `None` if the CA key is absent.
 pub(crate) fn signer(pki: &Pki) -> Result<Option<Authority>, Failure> {
-    match std::fs::read_to_string(pki.dir().join("ca.key")) {
+    let path = pki.dir().join("ca.key");
+    match kube_shared_base::text::read(&path) {
         Ok(key) => Ok(Some(Authority::new(pki.ca_pem(), &key)?)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error.into()),
+        Err(error) => Err(format!("{}: {error}", path.display()).into()),
     }
 }
 

@@ -33,7 +33,7 @@ impl SharedKeys {
         for (file, text) in files(DataDirState::read(dir)?.external_store).zip(&mut keys.0) {
             let path = dir.join("pki").join(file);
             let missing = |error| format!("{}: {error}. Is this a control plane node?", path.display());
-            *text = std::fs::read_to_string(&path).map_err(missing)?;
+            *text = kube_shared_base::text::read(&path).map_err(missing)?;
         }
         Ok(keys)
     }

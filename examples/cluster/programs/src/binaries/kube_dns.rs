@@ -63,8 +63,20 @@ async fn serve(flags: KubeDnsFlags, shutdown: CancellationToken) -> Result<(), F
 
 /// Reads the host's nameservers. A host may list cluster DNS among them, to which queries would loop.
 pub fn host_upstreams(service_ip: IpAddr) -> Upstreams {
-    let text = std::fs::read("/etc/resolv.conf").unwrap_or_default();
-    let mut upstreams = Upstreams::from_resolv_conf(&String::from_utf8_lossy(&text));
+    let text = match kube_shared_base::text::read("/etc/resolv.conf") {
+        Ok(text) => text,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
+        Err(error) => {
+            // A machine reads the file periodically.
+            static WARNING: std::sync::Once = std::sync::Once::new();
+            WARNING.call_once(|| {
+                tracing::warn!(%error, "failed to read /etc/resolv.conf, so its nameservers are not used");
+            });
+            String::new()
+        }
+    };
+
+    let mut upstreams = Upstreams::from_resolv_conf(&text);
     upstreams.servers.retain(|server| server.ip() != service_ip);
     upstreams
 }

@@ -93,6 +93,8 @@ pub async fn config(mut kubeconfig: Kubeconfig) -> Result<Config, Failure> {
             .filter(|url| !url.is_empty())
             .or_else(|| Some(PROXY_PLACEHOLDER.to_owned()));
     }
+    decode_certificates(&mut kubeconfig)?;
+
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
     config.proxy_url.take_if(|url| *url == PROXY_PLACEHOLDER);
     let program = std::env::args_os().next().unwrap_or_default();
@@ -101,9 +103,62 @@ pub async fn config(mut kubeconfig: Kubeconfig) -> Result<Config, Failure> {
     Ok(config)
 }
 
+/// Decodes the certificates of the current context, of which `kube` would skip those behind a byte order mark or
+/// in UTF-16.
+fn decode_certificates(kubeconfig: &mut Kubeconfig) -> Result<(), Failure> {
+    let current_name = kubeconfig.current_context.as_ref();
+    let current = kubeconfig.contexts.iter().find(|named| Some(&named.name) == current_name);
+    // `kube` reports a missing context.
+    let Some(context) = current.and_then(|named| named.context.as_ref()) else { return Ok(()) };
+
+    for named in &mut kubeconfig.clusters {
+        if named.name == context.cluster
+            && let Some(cluster) = &mut named.cluster
+        {
+            let file = cluster.certificate_authority.as_deref().map(Path::new);
+            text::decode_pem_setting(&mut cluster.certificate_authority_data, file)
+                .map_err(|error| format!("the kubeconfig's certificate authority: {error}"))?;
+        }
+    }
+
+    for named in &mut kubeconfig.auth_infos {
+        if Some(&named.name) == context.user.as_ref()
+            && let Some(user) = &mut named.auth_info
+        {
+            let file = user.client_certificate.as_deref().map(Path::new);
+            text::decode_pem_setting(&mut user.client_certificate_data, file)
+                .map_err(|error| format!("the kubeconfig's client certificate: {error}"))?;
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
+    use serde_json::json;
+
     use super::*;
+
+    #[tokio::test]
+    async fn kubeconfig_certificates_with_byte_order_marks_load_whole() {
+        let pem = "-----BEGIN CERTIFICATE-----\nAQID\n-----END CERTIFICATE-----\n";
+        let chain = format!("\u{feff}{pem}").repeat(2);
+        let utf16: Vec<u8> = chain.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let cluster =
+            json!({"server": "https://a.test", "certificate-authority-data": STANDARD.encode(utf16)});
+        let document = json!({
+            "current-context": "x",
+            "contexts": [{"name": "x", "context": {"cluster": "c", "user": "u"}}],
+            "clusters": [{"name": "c", "cluster": cluster}],
+            "users": [{"name": "u", "user": {"client-certificate-data": STANDARD.encode(chain)}}],
+        });
+
+        let config = config(serde_json::from_value(document).unwrap()).await.unwrap();
+        assert_eq!(config.root_cert.unwrap().len(), 2);
+        assert_eq!(config.auth_info.client_certificate_data, Some(STANDARD.encode(pem.repeat(2))));
+    }
 
     #[test]
     fn kubeconfig_error_has_line_number_and_no_token() {

@@ -160,6 +160,10 @@ fn parse_basic_auth(
     let describe = |detail: &str| format!("{NGINX_PREFIX}auth-secret: Secret {key} {detail}");
     let users =
         users(&key, layout).ok_or_else(|| WarningEvent::new("SecretNotFound", describe("not found")))?;
+    if let Some(error) = &users.decode_error {
+        let detail = format!("has an unreadable file under the key auth: {error}");
+        return Err(WarningEvent::new("InvalidSecret", describe(&detail)));
+    }
     if users.is_empty() {
         let detail = "has no user with a supported hash (an auth-file is under the key auth)";
         return Err(WarningEvent::new("InvalidSecret", describe(detail)));

@@ -88,6 +88,25 @@ fn password_hashes_verify_htpasswd_formats() {
     }
 }
 
+fn users_in_file(file: &[u8]) -> BasicAuthUsers {
+    let secret = serde_json::from_value(json!({"data": {"auth": STANDARD.encode(file)}})).unwrap();
+    BasicAuthUsers::from_secret(&secret, AuthSecretFormat::File)
+}
+
+#[tokio::test]
+async fn htpasswd_files_joined_with_byte_order_marks_load_whole_or_not_at_all() {
+    let joined = "\u{feff}ann:{PLAIN}a\r\n\u{feff}bob:{PLAIN}b\r\n";
+    let utf16: Vec<u8> = joined.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let bob = HeaderValue::from_str(&format!("Basic {}", STANDARD.encode("bob:b"))).unwrap();
+
+    assert!(users_in_file(joined.as_bytes()).authenticate(Some(&bob)).await);
+    assert!(users_in_file(&utf16).authenticate(Some(&bob)).await);
+
+    let mixed = users_in_file(&[joined.as_bytes(), &utf16].concat());
+    assert!(mixed.is_empty());
+    assert!(mixed.decode_error.unwrap().to_string().starts_with("line 3: "));
+}
+
 #[tokio::test]
 async fn basic_auth_and_source_ranges_are_enforced() {
     let basic = ("auth-type", "basic");

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderValue;
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
+use kube_shared_base::text;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use tokio::sync::Semaphore;
@@ -33,6 +35,8 @@ pub(crate) struct BasicAuthUsers {
     hashes: HashMap<Vec<u8>, PasswordHash>,
     /// Number of entries that are malformed or use an unsupported hash.
     pub(super) unusable: usize,
+    /// The reason why the htpasswd file is not text, in which case there are no users.
+    pub(super) decode_error: Option<std::io::Error>,
     verified: Mutex<HashSet<Vec<u8>>>,
     /// Allows one hash computation at a time. Hashes are slow by design, so password guessing must not occupy
     /// more threads.
@@ -47,17 +51,24 @@ impl std::fmt::Debug for BasicAuthUsers {
 
 impl BasicAuthUsers {
     pub(crate) fn from_secret(secret: &Secret, secret_format: AuthSecretFormat) -> Self {
-        let data = secret.data.iter().flatten().map(|(key, value)| (key, String::from_utf8_lossy(&value.0)));
-        let clean = |text: &str| text.trim_start_matches('\u{feff}').trim().to_owned();
-        let lines: Vec<String> = match secret_format {
-            AuthSecretFormat::Map => data.map(|(user, hash)| format!("{user}:{}", clean(&hash))).collect(),
-            AuthSecretFormat::File => {
-                let file = data.filter(|(key, _)| *key == "auth");
-                file.flat_map(|(_, file)| file.lines().map(clean).collect::<Vec<_>>()).collect()
-            }
-        };
-        let mut hashes = HashMap::new();
+        let mut lines = Vec::new();
         let mut unusable = 0;
+        let mut decode_error = None;
+        for (key, ByteString(value)) in secret.data.iter().flatten() {
+            match secret_format {
+                AuthSecretFormat::Map => match text::decode(value.as_slice()) {
+                    Ok(hash) => lines.push(format!("{key}:{}", hash.trim())),
+                    Err(_) => unusable += 1,
+                },
+                AuthSecretFormat::File if key == "auth" => match text::decode(value.as_slice()) {
+                    Ok(file) => lines.extend(file.lines().map(|line| line.trim().to_owned())),
+                    Err(error) => decode_error = Some(error),
+                },
+                AuthSecretFormat::File => {}
+            }
+        }
+
+        let mut hashes = HashMap::new();
         for line in lines.iter().filter(|line| !line.is_empty() && !line.starts_with('#')) {
             // An htpasswd line may have a third field, which is a comment.
             let mut fields = line.split(':');
@@ -66,7 +77,13 @@ impl BasicAuthUsers {
                 None => unusable += 1,
             }
         }
-        Self { hashes, unusable, verified: Mutex::default(), hash_permit: Semaphore::new(1).into() }
+        Self {
+            hashes,
+            unusable,
+            decode_error,
+            verified: Mutex::default(),
+            hash_permit: Semaphore::new(1).into(),
+        }
     }
 
     /// Makes these users share a permit with those of other Secrets.

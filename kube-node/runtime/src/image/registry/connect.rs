@@ -63,7 +63,8 @@ impl TlsSettings {
 }
 
 fn read_pem(path: &Path) -> Result<Vec<u8>, String> {
-    kube_shared_base::text::read_bytes(path).map_err(|error| format!("{}: {error}", path.display()))
+    let text = kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    Ok(text.into_bytes())
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {

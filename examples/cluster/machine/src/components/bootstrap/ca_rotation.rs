@@ -95,6 +95,6 @@ impl CaRotationWatcher<'_> {
 
 /// Returns the index in the bundle `cas` of the CA that signed the certificate in `file`.
 fn signing_ca_index(file: &Path, cas: &str) -> Option<usize> {
-    let certificate = std::fs::read_to_string(file).ok()?;
+    let certificate = kube_shared_base::text::read(file).ok()?;
     split_certificates(cas).position(|ca| is_signed_by(&certificate, ca))
 }

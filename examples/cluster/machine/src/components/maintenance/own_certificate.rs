@@ -15,7 +15,7 @@ const FILE: &str = "pki/apiserver.crt";
 
 /// Returns each possible fault with its cause, which is `None` if the certificate does not have that fault.
 pub(crate) fn faults(spec: &CertificatesSpec) -> [(Reason, Option<String>); 2] {
-    let read = |file: &str| std::fs::read_to_string(spec.node.data_dir.join(file)).unwrap_or_default();
+    let read = |file: &str| kube_shared_base::text::read(spec.node.data_dir.join(file)).unwrap_or_default();
     let pem = read(FILE);
     let ca = read("pki/ca.crt");
 

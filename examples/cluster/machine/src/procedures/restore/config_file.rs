@@ -81,7 +81,8 @@ pub(super) fn set_aside(staged_dir: &Path, data_dir: &Path, reporter: &Reporter)
 
 pub(super) fn comment_out(dir: &Path, keys: &[&str], reporter: &Reporter) -> Result<(), Failure> {
     let file = dir.join(FILE);
-    kubeconfig::replace(&file, &comment_out_keys(&text::read(&file)?, keys))?;
+    let config = text::read(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+    kubeconfig::replace(&file, &comment_out_keys(&config, keys))?;
     reporter.say(&format!("{FILE}: commented out {}, which no longer apply", keys.join(", ")));
     Ok(())
 }

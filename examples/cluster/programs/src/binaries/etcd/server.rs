@@ -1,10 +1,11 @@
 //! Opens the configured store and serves it on the configured listeners.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
+use kube_shared_base::{bounded, text};
 use kube_store::engine::{Engine, LogEngine};
 use kube_store::internal::InstrumentedEngine;
 use kube_store::internal::{JsonWebTokens, Keepalive};
@@ -142,12 +143,19 @@ fn json_web_tokens(flags: &JwtFlags) -> Result<Arc<JsonWebTokens>, Failure> {
     if !unknown.is_empty() {
         tracing::warn!(keys = ?unknown, "unknown JWT options");
     }
-    let read = |file: &PathBuf| {
-        kube_shared_base::text::read_bytes(file).map_err(|error| format!("{}: {error}", file.display()))
-    };
-    let private = flags.private_key.as_ref().map(read).transpose()?;
-    let public = flags.public_key.as_ref().map(read).transpose()?;
+    let private = flags.private_key.as_deref().map(|file| read_jwt_key(method, file)).transpose()?;
+    let public = flags.public_key.as_deref().map(|file| read_jwt_key(method, file)).transpose()?;
     Ok(Arc::new(JsonWebTokens::new(method, private.as_deref(), public.as_deref(), *ttl)?))
+}
+
+/// Reads a key for the signing `method`. An HMAC secret is arbitrary bytes, and any other key is PEM.
+fn read_jwt_key(method: &str, file: &Path) -> Result<Vec<u8>, Failure> {
+    let key = if method.starts_with("HS") {
+        bounded::read(file, bounded::MAX_CONFIG_BYTES)
+    } else {
+        text::read(file).map(String::into_bytes)
+    };
+    key.map_err(|error| format!("{}: {error}", file.display()).into())
 }
 
 pub(crate) fn server_config(settings: &EtcdSettings) -> Result<ServerConfig, Failure> {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use kube_cluster_compose::Failure;
+use kube_shared_base::{bounded, text};
 use kube_shared_transport::{ClientVerifier, Verifier};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
@@ -19,6 +20,8 @@ pub(super) use self::policy::TlsPolicy;
 
 /// The interval at which the files are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The first byte of a CRL in DER.
+const DER_SEQUENCE: u8 = 0x30;
 
 /// A watch receiver that holds the latest TLS configuration.
 pub(super) type TlsConfigReceiver<T = ServerConfig> = watch::Receiver<Arc<T>>;
@@ -106,17 +109,25 @@ fn load(
     Ok((certificates(chain)?, pem))
 }
 
-/// Loads the CRLs in a PEM file, or a single DER CRL, as etcd does. Other content fails when the CRL is used,
-/// because treating it as no CRL would admit revoked certificates.
+/// Loads the CRLs in a PEM file, or a single DER CRL, as etcd does. Other content is an error, because
+/// treating it as no CRL would admit revoked certificates.
 fn load_crls(file: &std::path::Path) -> Result<Vec<CertificateRevocationListDer<'static>>, Failure> {
-    let bytes = read(file)?;
-    let crls = CertificateRevocationListDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>();
+    let bytes = bounded::read(file, bounded::MAX_CONFIG_BYTES).map_err(|e| file_error(file, &e))?;
+    if bytes.first() == Some(&DER_SEQUENCE) {
+        return Ok(vec![bytes.into()]);
+    }
+
+    let pem = text::decode(bytes).map_err(|e| file_error(file, &e))?;
+    let crls = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     let crls = crls.map_err(|e| file_error(file, &e))?;
-    Ok(if crls.is_empty() { vec![bytes.into()] } else { crls })
+    if crls.is_empty() {
+        return Err(file_error(file, &"no certificate revocation list"));
+    }
+    Ok(crls)
 }
 
 fn read(file: &std::path::Path) -> Result<Vec<u8>, Failure> {
-    kube_shared_base::text::read_bytes(file).map_err(|e| file_error(file, &e))
+    text::read(file).map(String::into_bytes).map_err(|e| file_error(file, &e))
 }
 
 fn file_error(file: &std::path::Path, error: &dyn std::fmt::Display) -> Failure {
@@ -175,4 +186,27 @@ fn watch<T: Send + Sync + 'static>(
         shutdown.run_until_cancelled(poll).await;
     });
     Ok(current)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn crl_file_is_der_or_a_whole_pem_list() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+
+        let der = [DER_SEQUENCE, 0x82, 0, 0xff];
+        std::fs::write(&file, der).unwrap();
+        assert_eq!(load_crls(file.path()).unwrap(), [CertificateRevocationListDer::from(der.to_vec())]);
+
+        let pem = "\u{feff}-----BEGIN X509 CRL-----\nAQID\n-----END X509 CRL-----\n";
+        std::fs::write(&file, pem.repeat(2)).unwrap();
+        assert_eq!(load_crls(file.path()).unwrap().len(), 2);
+
+        let utf16 = pem.encode_utf16().flat_map(u16::to_le_bytes);
+        std::fs::write(&file, pem.bytes().chain(utf16).collect::<Vec<_>>()).unwrap();
+        let error = load_crls(file.path()).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("{}: line 4: ", file.path().display())), "{error}");
+    }
 }

@@ -78,8 +78,8 @@ struct ManifestsConfiguration {
 
 fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Failure> {
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let text = kube_shared_base::text::read_bytes(path).map_err(|error| with_path(&error))?;
-    let read = decode(&text, MediaType::Yaml).map_err(|error| with_path(&error))?;
+    let text = kube_shared_base::text::read(path).map_err(|error| with_path(&error))?;
+    let read = decode(text.as_bytes(), MediaType::Yaml).map_err(|error| with_path(&error))?;
     Ok(serde_json::from_value(read.value).map_err(|error| with_path(&error))?)
 }
 

@@ -98,7 +98,8 @@ impl ControllerManagerFlags {
         }
 
         if let Some(path) = &self.root_ca_file {
-            config.root_ca = kube_shared_base::text::read(path)?;
+            config.root_ca =
+                kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
         }
         if config.root_ca.is_empty() {
             tracing::warn!(
