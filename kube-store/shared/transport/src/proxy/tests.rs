@@ -47,6 +47,16 @@ async fn socks5_proxy_receives_credentials_and_host_name() {
     assert!(tunnel("socks5://", &[(b"\x05\x01\x00", b"\x05\xff")]).await.is_err());
 }
 
+#[tokio::test]
+async fn socks5_refusal_names_the_target_and_the_cause() {
+    const SCRIPT: &[(&[u8], &[u8])] = &[
+        (b"\x05\x01\x00", b"\x05\x00"),
+        (b"\x05\x01\x00\x03\x0dregistry.test\x01\xbb", b"\x05\x04\x00\x01\0\0\0\0\0\0"),
+    ];
+    let error = tunnel("socks5://", SCRIPT).await.unwrap_err().to_string();
+    assert!(error.ends_with("SOCKS5 request for registry.test:443: Host unreachable"), "{error}");
+}
+
 #[test]
 fn proxy_url_parsing_applies_defaults_and_rejects_invalid() {
     for (url, expected) in [
