@@ -117,6 +117,8 @@ fn kind_config_refuses_unsupported_fields_by_name() {
         ),
         ("kubeadmConfigPatches: [text]", "kubeadmConfigPatches[0]"),
         ("containerdConfigPatches: ['debug.level = 1']", "containerdConfigPatches[0]: debug.level"),
+        ("containerdConfigPatches: ['debug = {level = 1}']", "containerdConfigPatches[0]: debug.level"),
+        (r#"containerdConfigPatches: ["a = 1\nb c"]"#, "containerdConfigPatches[0]: line 2: "),
     ] {
         let error = parse(fields).unwrap_err().to_string();
         assert!(error.contains(name), "{fields}: {error}");
