@@ -119,8 +119,10 @@ impl Clock {
     pub async fn sleep_until(&self, at: Timestamp) {
         loop {
             let step = self.step();
-            let woken = tokio::time::timeout_at(self.instant(at), self.stepped_since(step)).await;
-            if woken.is_err() && !self.has_stepped_since(step) {
+            let is_due = tokio::time::timeout_at(self.instant(at), self.stepped_since(step)).await.is_err();
+
+            // Steps are only polled, so one may have moved the deadline since the last poll.
+            if is_due && !self.has_stepped_since(step) {
                 return;
             }
         }

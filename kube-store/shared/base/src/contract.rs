@@ -176,19 +176,21 @@ impl<H: ?Sized> Suite<H> {
 
         self.checks.retain(|check| {
             let is_selected = selectors.iter().any(|selector| selects(selector, check.name));
-            is_selected == (selection == Selection::Keep)
+            match selection {
+                Selection::Keep => is_selected,
+                Selection::Remove => !is_selected,
+            }
         });
         self
     }
 
     /// Runs `work` until it ends, panics or times out.
     async fn attempt<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
-        let outcome = deadline::within(self.timeout, AssertUnwindSafe(work).catch_unwind()).await;
-        outcome.ok_or(Failure::TimedOut(self.timeout))?.map_err(|panic| {
-            let message =
-                panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
-            Failure::Panicked(message.unwrap_or_default().to_owned())
-        })
+        match deadline::within(self.timeout, AssertUnwindSafe(work).catch_unwind()).await {
+            Some(Ok(output)) => Ok(output),
+            Some(Err(payload)) => Err(Failure::Panicked(panic_message(&*payload))),
+            None => Err(Failure::TimedOut(self.timeout)),
+        }
     }
 }
 
@@ -237,6 +239,15 @@ impl fmt::Display for Failure {
     }
 }
 
+/// Returns the message of a panic, whose payload is a `&str` for a literal and a `String` if it was formatted.
+fn panic_message(payload: &(dyn std::any::Any + Send)) -> String {
+    if let Some(literal) = payload.downcast_ref::<&str>() {
+        return (*literal).to_owned();
+    }
+    payload.downcast_ref::<String>().cloned().unwrap_or_default()
+}
+
+/// Whether `selector` is the check `name` or one of its groups.
 fn selects(selector: &str, name: &str) -> bool {
     name.strip_prefix(selector).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }

@@ -15,8 +15,13 @@ pub fn error_chain(error: &(dyn Error + 'static)) -> String {
     let mut previous = String::new();
     for cause in std::iter::successors(Some(error), |cause| (*cause).source()) {
         let message = plain_message(&cause.to_string()).into_owned();
-        if !text.contains(&message) && without_reason(&message) != Some(previous.as_str()) {
-            text.push_str(if text.is_empty() { "" } else { ": " });
+
+        // Many errors include their source's message, and a `Status` repeats its API error's with a reason added.
+        let is_repeated = text.contains(&message) || without_reason(&message) == Some(previous.as_str());
+        if !is_repeated {
+            if !text.is_empty() {
+                text.push_str(": ");
+            }
             text.push_str(&message);
         }
         previous = message;
@@ -39,6 +44,7 @@ pub fn plain_message(text: &str) -> Cow<'_, str> {
     text
 }
 
+/// Replaces the first API error in `text` by its message. Returns `None` if there is no complete one.
 fn without_status_dump(text: &str) -> Option<String> {
     let (before, error) = text.split_once(API_PREFIX)?;
     let (status, dump) = error.split_once(STATUS_DUMP)?;
@@ -49,7 +55,10 @@ fn without_status_dump(text: &str) -> Option<String> {
 /// Returns the message of a `Status` that is displayed as `MESSAGE: REASON`.
 fn without_reason(status: &str) -> Option<&str> {
     let (message, reason) = status.rsplit_once(": ")?;
-    (!message.is_empty() && reason.chars().all(char::is_alphabetic)).then_some(message)
+    if message.is_empty() || !reason.chars().all(char::is_alphabetic) {
+        return None;
+    }
+    Some(message)
 }
 
 /// Returns the text after the first unmatched `)` outside string literals.
@@ -57,16 +66,21 @@ fn after_closing_parenthesis(dump: &str) -> Option<&str> {
     let mut chars = dump.chars();
     let mut depth = 0_usize;
     let mut is_quoted = false;
-    loop {
-        match (chars.next()?, is_quoted) {
-            ('\\', true) => _ = chars.next(),
-            ('"', _) => is_quoted = !is_quoted,
-            ('(', false) => depth += 1,
-            (')', false) if depth == 0 => return Some(chars.as_str()),
-            (')', false) => depth -= 1,
+    while let Some(character) = chars.next() {
+        match character {
+            '"' => is_quoted = !is_quoted,
+            '\\' if is_quoted => {
+                // The escaped character may be a quotation mark.
+                chars.next();
+            }
+            _ if is_quoted => {}
+            '(' => depth += 1,
+            ')' if depth == 0 => return Some(chars.as_str()),
+            ')' => depth -= 1,
             _ => {}
         }
     }
+    None
 }
 
 #[cfg(test)]

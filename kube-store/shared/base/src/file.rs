@@ -39,8 +39,10 @@ pub fn is_current(path: &Path, mode: u32, content: &[u8]) -> bool {
 /// Returns the first I/O error.
 pub fn replace_durably(path: &Path, mode: u32, content: &[u8]) -> Result<()> {
     replace(path, mode, content)?;
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
+
+    // The parent of a bare file name is the empty path, which cannot be opened.
+    let dir = path.parent().filter(|dir| !dir.is_empty()).unwrap_or(Path::new("."));
+    File::open(dir)?.sync_all()
 }
 
 /// Replaces a file like [`replace`], with the content that `write` produces.
@@ -49,15 +51,22 @@ pub fn replace_durably(path: &Path, mode: u32, content: &[u8]) -> Result<()> {
 /// Returns the first I/O error, and leaves the file unchanged.
 pub fn replace_with(path: &Path, mode: u32, write: impl FnOnce(&mut File) -> Result<()>) -> Result<()> {
     let mut temp_name = OsString::from(".");
-    temp_name.extend([path.file_name().unwrap_or_default(), ".tmp".as_ref()]);
+    temp_name.push(path.file_name().unwrap_or_default());
+    temp_name.push(".tmp");
     let temp_path = path.with_file_name(temp_name);
-    // A leftover file may have other permissions, or be a symlink.
+
+    // A leftover file may have other permissions, or be a symlink. If it cannot be removed, `create_new` fails.
     let _ = fs::remove_file(&temp_path);
     let mut file = create_new(&temp_path, mode)?;
+
     // Sync first, or the rename could reach the disk before the data.
-    let written = write(&mut file).and_then(|()| file.sync_all());
-    // On a full disk the temporary file would take up space that is needed for recovery.
-    written.and_then(|()| fs::rename(&temp_path, path)).inspect_err(|_| _ = fs::remove_file(&temp_path))
+    let result = write(&mut file).and_then(|()| file.sync_all()).and_then(|()| fs::rename(&temp_path, path));
+    if result.is_err() {
+        // On a full disk the temporary file would take up space that is needed for recovery. The caller gets the
+        // first error, even if this fails too.
+        let _ = fs::remove_file(&temp_path);
+    }
+    result
 }
 
 #[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has permission bits"))]

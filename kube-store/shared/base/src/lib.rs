@@ -10,7 +10,7 @@
 //! | [`error_chain()`], [`plain_message`] | an error and its causes on one line, without type names and debug dumps |
 //! | [`Outage`] | one warning when retries keep failing, and one line when they succeed again |
 //! | [`memory_limit()`], [`cgroup_memory_limit`] | the bytes from which caches, queues and the store's quota take their shares |
-//! | [`bounded`], [`text`], [`file`](mod@file) | reads up to a limit, text as editors save it, and atomic replacement |
+//! | [`bounded`], [`text`], [`file`](mod@file) | reads up to a limit, strict decoding of text, and atomic replacement |
 //! | `contract` | the runner of contract suites (feature `testing`) |
 
 pub mod bounded;

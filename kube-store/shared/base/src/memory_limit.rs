@@ -1,3 +1,5 @@
+//! Finds the memory that this process may use, from `/proc/meminfo` and its cgroups.
+
 use std::fs;
 use std::path::Path;
 use std::sync::LazyLock;
@@ -28,8 +30,9 @@ fn read_limit(root: &Path) -> u64 {
 
     let memberships = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
     for line in memberships.lines() {
-        let mut fields = line.splitn(3, ':').skip(1);
-        let (Some(controllers), Some(cgroup)) = (fields.next(), fields.next()) else { continue };
+        // A line is `HIERARCHY:CONTROLLERS:PATH`.
+        let Some((_hierarchy, rest)) = line.split_once(':') else { continue };
+        let Some((controllers, cgroup)) = rest.split_once(':') else { continue };
 
         // Version 2 names no controller.
         let mount = if controllers.is_empty() {

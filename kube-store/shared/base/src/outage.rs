@@ -22,8 +22,18 @@ enum Phase {
     Failing,
 }
 
-/// A phase and the action that fails.
-type ReportKey = (Phase, String);
+/// Whether a failure can be explained by a server that is still starting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Startup {
+    Possible,
+    Over,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ReportKey {
+    phase: Phase,
+    action: String,
+}
 
 /// The reports that are in effect. They are process-wide, like the log that they keep free of duplicates.
 static REPORTS: Mutex<BTreeMap<ReportKey, Weak<Report>>> = Mutex::new(BTreeMap::new());
@@ -59,27 +69,31 @@ pub struct Outage {
 impl Outage {
     /// Records a failure.
     pub fn failed(&mut self, action: &str, error: &dyn Display) {
-        self.log_failure(action, error, false);
+        self.log_failure(action, error, Startup::Over);
     }
 
     /// Records that a server does not answer. Until the first success this is expected for a minute, and logged
     /// as waiting.
     pub fn unreachable(&mut self, action: &str, error: &dyn Display) {
-        self.log_failure(action, error, !self.has_succeeded);
+        self.log_failure(action, error, self.startup());
     }
 
     /// Records a success.
     pub fn recovered(&mut self) {
         for report in self.end() {
             let outage = Duration::from_secs(report.since.elapsed().as_secs());
-            tracing::info!(?outage, "able to {} again", report.key.1);
+            tracing::info!(?outage, "able to {} again", report.key.action);
         }
     }
 
-    fn log_failure(&mut self, action: &str, error: &dyn Display, may_be_starting: bool) {
+    fn startup(&self) -> Startup {
+        if self.has_succeeded { Startup::Over } else { Startup::Possible }
+    }
+
+    fn log_failure(&mut self, action: &str, error: &dyn Display, startup: Startup) {
         let text = error.to_string();
         let error = &*plain_message(&text);
-        match self.advance(action, may_be_starting) {
+        match self.advance(action, startup) {
             Some(Phase::Starting) => tracing::info!(error, "waiting to {action}"),
             Some(Phase::Failing) => tracing::warn!(error, "failed to {action}, retrying"),
             None => tracing::debug!(error, "failed to {action}"),
@@ -87,23 +101,30 @@ impl Outage {
     }
 
     /// Records a failure, and returns the phase to log if no loop has logged it yet.
-    fn advance(&mut self, action: &str, may_be_starting: bool) -> Option<Phase> {
+    fn advance(&mut self, action: &str, startup: Startup) -> Option<Phase> {
         let now = Instant::now();
-        let first = || Failures { since: now, report: None };
-        let failures = self.failures.entry(action.to_owned()).or_insert_with(first);
+        let failures = self.failures.entry(action.to_owned()).or_insert(Failures::since(now));
+
         // The log says that the outage is over, so failures that go on are a new one.
         if failures.report.as_ref().is_some_and(|report| report.has_ended()) {
-            *failures = first();
+            *failures = Failures::since(now);
         }
-        let phase = match now - failures.since {
-            lasted if may_be_starting && lasted < STARTUP_GRACE_PERIOD => Phase::Starting,
-            lasted if lasted < GRACE_PERIOD => return None,
-            _ => Phase::Failing,
+
+        let lasted = now - failures.since;
+        let phase = if startup == Startup::Possible && lasted < STARTUP_GRACE_PERIOD {
+            Phase::Starting
+        } else if lasted >= GRACE_PERIOD {
+            Phase::Failing
+        } else {
+            return None;
         };
-        if failures.report.as_ref().is_some_and(|report| report.key.0 >= phase) {
+
+        let is_reported = failures.report.as_ref().is_some_and(|report| report.key.phase >= phase);
+        if is_reported {
             return None;
         }
-        let (report, is_new) = Report::share((phase, action.to_owned()), failures.since);
+
+        let (report, is_new) = Report::share(ReportKey { phase, action: action.to_owned() }, failures.since);
         failures.report = Some(report);
         is_new.then_some(phase)
     }
@@ -111,9 +132,25 @@ impl Outage {
     /// Records a success, and returns the warnings that it ends, unless another loop has ended them.
     fn end(&mut self) -> Vec<Arc<Report>> {
         self.has_succeeded = true;
-        let reports = std::mem::take(&mut self.failures).into_values().filter_map(|failures| failures.report);
-        let warnings = reports.filter(|report| report.key.0 == Phase::Failing);
-        warnings.filter(|report| !report.has_ended.swap(true, Ordering::Relaxed)).collect()
+
+        let mut ended = Vec::new();
+        for failures in std::mem::take(&mut self.failures).into_values() {
+            if let Some(report) = failures.report
+                && report.key.phase == Phase::Failing
+            {
+                let had_ended = report.has_ended.swap(true, Ordering::Relaxed);
+                if !had_ended {
+                    ended.push(report);
+                }
+            }
+        }
+        ended
+    }
+}
+
+impl Failures {
+    fn since(since: Instant) -> Self {
+        Self { since, report: None }
     }
 }
 
@@ -144,8 +181,10 @@ mod tests {
         let mut lines = Vec::new();
         for second in 0..seconds {
             for outage in &mut *loops {
-                let may_be_starting = !outage.has_succeeded;
-                lines.extend(outage.advance(action, may_be_starting).map(|phase| (second, phase)));
+                let startup = outage.startup();
+                if let Some(phase) = outage.advance(action, startup) {
+                    lines.push((second, phase));
+                }
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
@@ -191,9 +230,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn outage_with_rare_retries_is_logged() {
         let mut outage = Outage::default();
-        assert_eq!(outage.advance("f", false), None);
+        assert_eq!(outage.advance("f", Startup::Over), None);
         tokio::time::sleep(Duration::from_secs(900)).await;
-        assert_eq!(outage.advance("f", false), Some(Phase::Failing));
+        assert_eq!(outage.advance("f", Startup::Over), Some(Phase::Failing));
     }
 
     #[tokio::test(start_paused = true)]

@@ -29,7 +29,8 @@ pub fn next_poll(period: Duration) -> Instant {
     now + delay(now.saturating_duration_since(*EPOCH), period)
 }
 
-/// The lower bound leaves a pause after slow work, and between two readings that a task compares.
+/// Returns the time until the next multiple of `period`, but at least half a period. That lower bound leaves a
+/// pause after slow work, and between two readings that a task compares.
 fn delay(since_epoch: Duration, period: Duration) -> Duration {
     let phase = since_epoch.as_nanos().checked_rem(period.as_nanos()).unwrap_or(0);
     let phase = Duration::from_nanos(u64::try_from(phase).unwrap_or(0));

@@ -19,6 +19,9 @@ use tokio::io::{AsyncRead, ReadBuf};
 
 use self::frames::{FrameRewriter, PREFACE};
 
+/// The size of one read while frames are rewritten.
+const READ_BYTES: usize = 8192;
+
 /// Reads a client's bytes for an HTTP/2 server that has the default frame size and header table size.
 pub struct AuthorityRewriter<R> {
     inner: R,
@@ -59,21 +62,33 @@ impl<R: AsyncRead + Unpin> AuthorityRewriter<R> {
         while self.output.is_empty()
             && let Some(frames) = &mut self.frames
         {
-            let mut goes_on = frames.rewrite(&mut self.input, &mut self.output)?.is_continue();
-            if goes_on && self.output.is_empty() {
-                let mut chunk = [0; 8192];
-                let mut chunk = ReadBuf::new(&mut chunk);
-                ready!(Pin::new(&mut self.inner).poll_read(cx, &mut chunk))?;
-                self.input.extend_from_slice(chunk.filled());
-                goes_on = !chunk.filled().is_empty();
-            }
-
-            if !goes_on {
-                self.frames = None;
-                self.output.extend(std::mem::take(&mut self.input));
+            let flow = frames.rewrite(&mut self.input, &mut self.output)?;
+            if flow.is_break() {
+                self.stop_rewriting();
+            } else if self.output.is_empty() {
+                // The next frame is incomplete. If the connection ends first, the server gets the fragment.
+                let count = ready!(self.poll_input(cx))?;
+                if count == 0 {
+                    self.stop_rewriting();
+                }
             }
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Reads from the connection into `input`, and returns the number of bytes.
+    fn poll_input(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let mut chunk = [0; READ_BYTES];
+        let mut chunk = ReadBuf::new(&mut chunk);
+        ready!(Pin::new(&mut self.inner).poll_read(cx, &mut chunk))?;
+        self.input.extend_from_slice(chunk.filled());
+        Poll::Ready(Ok(chunk.filled().len()))
+    }
+
+    /// Lets the buffered input and all later bytes pass through unchanged.
+    fn stop_rewriting(&mut self) {
+        self.frames = None;
+        self.output.extend(std::mem::take(&mut self.input));
     }
 }
 

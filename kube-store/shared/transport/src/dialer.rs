@@ -12,8 +12,10 @@ use crate::Stream;
 type DialFunction = dyn Fn(String, u16) -> BoxFuture<'static, io::Result<Stream>> + Send + Sync;
 
 /// Opens connections to a host and port, like a `DialContext` function in Go. The default dials directly.
-// The assertion keeps configurations that contain a dialer unwind safe.
-pub struct Dialer(AssertUnwindSafe<Arc<DialFunction>>);
+pub struct Dialer {
+    /// The assertion keeps configurations that contain a dialer unwind safe.
+    function: AssertUnwindSafe<Arc<DialFunction>>,
+}
 
 impl Dialer {
     /// Creates a dialer that calls `dial` with the host, which has no brackets, and the port.
@@ -21,12 +23,13 @@ impl Dialer {
     where
         F: Future<Output = io::Result<Stream>> + Send + 'static,
     {
-        Self(AssertUnwindSafe(Arc::new(move |host, port| dial(host, port).boxed())))
+        Self { function: AssertUnwindSafe(Arc::new(move |host, port| dial(host, port).boxed())) }
     }
 
     /// Opens a connection. Dropping the future cancels the attempt.
     pub fn dial(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Stream>> {
-        (self.0.0)(host.trim_matches(['[', ']']).to_owned(), port)
+        let AssertUnwindSafe(function) = &self.function;
+        function(host.trim_matches(['[', ']']).to_owned(), port)
     }
 }
 
@@ -38,7 +41,8 @@ impl Default for Dialer {
 
 impl Clone for Dialer {
     fn clone(&self) -> Self {
-        Self(AssertUnwindSafe(Arc::clone(&self.0.0)))
+        let AssertUnwindSafe(function) = &self.function;
+        Self { function: AssertUnwindSafe(Arc::clone(function)) }
     }
 }
 

@@ -16,6 +16,9 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(300);
 const MAX_ATTEMPTS: usize = 32;
 /// The default of Go's dialer.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
+/// The amount of unsent data at which a socket stops accepting writes (`TCP_NOTSENT_LOWAT`).
+#[cfg(target_os = "linux")]
+const MAX_UNSENT_BYTES: u32 = 32 << 10;
 
 /// Opens a direct TCP connection with `TCP_NODELAY`. It has no timeout, and is cancel safe.
 ///
@@ -29,19 +32,24 @@ pub async fn connect(target: impl ToSocketAddrs) -> io::Result<TcpStream> {
     configure(connect_with(addresses, TcpStream::connect).await?)
 }
 
-/// Without keepalive probes, a watch would never learn that its server has rebooted.
+/// Sets the socket options of an outbound connection.
 pub(crate) fn configure(stream: TcpStream) -> io::Result<TcpStream> {
+    // Without keepalive probes, a watch would never learn that its server has rebooted.
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL);
     SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
     stream.set_nodelay(true)?;
 
-    // HTTP/2 is fair to its streams only with the bytes that it still has. A full socket takes a slow link many seconds.
+    // HTTP/2 can interleave its streams only before their bytes reach the socket, and a full send buffer takes a
+    // slow link many seconds. The connection also works where the option is unsupported.
     #[cfg(target_os = "linux")]
-    let _unsupported = SockRef::from(&stream).set_tcp_notsent_lowat(32 << 10);
+    let _ = SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
     Ok(stream)
 }
 
 /// Tries `addresses` as [`connect`] does, opening each connection with `dial`.
+///
+/// # Errors
+/// Fails if there is no address, or with the first error if every attempt fails.
 pub async fn connect_with<T, F: Future<Output = io::Result<T>>>(
     addresses: Vec<SocketAddr>,
     dial: impl Fn(SocketAddr) -> F,
@@ -50,7 +58,11 @@ pub async fn connect_with<T, F: Future<Output = io::Result<T>>>(
     let mut attempts = FuturesUnordered::new();
     let mut first_error = None;
     loop {
-        attempts.extend(untried.next().map(&dial));
+        if let Some(address) = untried.next() {
+            attempts.push(dial(address));
+        }
+
+        // The delay only serves to start the next attempt.
         let finished = match untried.len() {
             0 => Ok(attempts.next().await),
             _ => timeout(ATTEMPT_DELAY, attempts.next()).await,
@@ -69,8 +81,17 @@ fn interleave_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let prefers_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
     let (preferred, others): (Vec<_>, Vec<_>) =
         addresses.into_iter().partition(|address| address.is_ipv6() == prefers_ipv6);
-    let rounds = 0..preferred.len().max(others.len());
-    rounds.flat_map(|round| [preferred.get(round), others.get(round)]).flatten().copied().collect()
+
+    let mut others = others.into_iter();
+    let mut interleaved = Vec::with_capacity(preferred.len() + others.len());
+    for address in preferred {
+        interleaved.push(address);
+        if let Some(other) = others.next() {
+            interleaved.push(other);
+        }
+    }
+    interleaved.extend(others);
+    interleaved
 }
 
 #[cfg(test)]

@@ -18,6 +18,9 @@ static HOST_THREAD: OnceLock<Handle> = OnceLock::new();
 static INNER_NETWORKS: RwLock<Vec<IpNet>> = RwLock::new(Vec::new());
 
 /// Starts the thread that stays in the caller's current network namespace.
+///
+/// # Errors
+/// Fails if the thread cannot be started, or with [`io::ErrorKind::AlreadyExists`] on a second call.
 pub fn keep() -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_io().enable_time().build()?;
     let handle = runtime.handle().clone();
@@ -42,6 +45,8 @@ pub async fn run<T: Send + 'static>(
     task: impl Future<Output = io::Result<T>> + Send + 'static,
 ) -> io::Result<T> {
     let Some(thread) = HOST_THREAD.get() else { return task.await };
+
+    // Unlike a `JoinHandle`, a `JoinSet` aborts its task when it is dropped.
     let mut tasks = JoinSet::new();
     tasks.spawn_on(task, thread);
     tasks.join_next().await.ok_or(io::ErrorKind::Interrupted)??

@@ -16,7 +16,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
-tokio::task_local!(static SKIPS_P384: bool);
+tokio::task_local! {
+    /// Whether the running handshake avoids P-384. rustls passes a group nothing about the connection.
+    static SKIPS_P384: bool;
+}
 
 /// Performs the server's side of a TLS handshake. If `config` uses [`crypto_provider`](crate::crypto_provider),
 /// a client that prefers X25519 or P-256 to P-384 does not get P-384.
@@ -38,10 +41,14 @@ pub async fn accept_tls<S: AsyncRead + AsyncWrite + Unpin>(
     .await
 }
 
+/// Whether the client lists X25519 or P-256 before P-384, and the server allows that group.
 fn prefers_faster_group(offered: &[NamedGroup], config: &ServerConfig) -> bool {
     let allowed = &config.crypto_provider().kx_groups;
-    let mut preferred = offered.iter().take_while(|name| **name != secp384r1);
-    preferred.any(|name| matches!(name, X25519 | secp256r1) && allowed.iter().any(|it| it.name() == *name))
+    offered
+        .iter()
+        .take_while(|name| **name != secp384r1)
+        .filter(|name| matches!(name, X25519 | secp256r1))
+        .any(|name| allowed.iter().any(|group| group.name() == *name))
 }
 
 /// A provider's P-384 group, which [`accept_tls`] can turn off for one handshake.

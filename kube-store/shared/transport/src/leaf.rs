@@ -14,9 +14,18 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::oid_registry::OID_X509_EXT_BASIC_CONSTRAINTS;
 use x509_parser::x509::X509Version;
 
+// DER tags.
+const BOOLEAN: u8 = 0x01;
 const SEQUENCE: u8 = 0x30;
+
+const TRUE: u8 = 0xff;
+const FALSE: u8 = 0x00;
+/// The bit that marks the first byte of a DER length as the number of bytes that follow.
+const LONG_FORM: u8 = 0x80;
+/// The `version` field of an X.509 v3 certificate: `[0] { INTEGER 2 }`. Version 1 omits the field.
 const VERSION_3: [u8; 5] = [0xa0, 3, 2, 1, 2];
 
+/// A peer's certificate, parsed and in the form that webpki accepts.
 pub(crate) struct LeafCertificate<'c> {
     pub(crate) original: X509Certificate<'c>,
     /// The DER that is passed to webpki: the original certificate, or a patched copy if webpki would reject
@@ -51,6 +60,7 @@ impl<'c> LeafCertificate<'c> {
     }
 }
 
+/// A signature algorithm that substitutes the `original` signed bytes for their patched `copy`.
 #[derive(Debug)]
 pub(crate) struct OriginalCertSignatureVerifier<'l> {
     algorithm: &'static dyn SignatureVerificationAlgorithm,
@@ -60,11 +70,9 @@ pub(crate) struct OriginalCertSignatureVerifier<'l> {
 
 impl SignatureVerificationAlgorithm for OriginalCertSignatureVerifier<'_> {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        self.algorithm.verify_signature(
-            key,
-            if message == self.copy { self.original } else { message },
-            signature,
-        )
+        // webpki also verifies the intermediate certificates with this algorithm, and those are not patched.
+        let signed = if message == self.copy { self.original } else { message };
+        self.algorithm.verify_signature(key, signed, signature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {
@@ -78,32 +86,46 @@ impl SignatureVerificationAlgorithm for OriginalCertSignatureVerifier<'_> {
 
 /// Splits a certificate into its `TBSCertificate` and the signature fields that follow.
 fn split_tbs_certificate(certificate: &[u8]) -> Option<(&[u8], &[u8])> {
-    let whole = Any::from_der(certificate).ok()?.1.data;
-    let (rest, _) = Any::from_der(whole).ok()?;
-    whole.split_at_checked(whole.len() - rest.len())
+    let (_, sequence) = Any::from_der(certificate).ok()?;
+    let fields = sequence.data;
+    let (signature, _) = Any::from_der(fields).ok()?;
+    fields.split_at_checked(fields.len() - signature.len())
 }
 
+/// Returns a copy of a version 1 certificate with the `version` field of version 3.
 fn patch_to_version_3(certificate: &[u8]) -> Option<Vec<u8>> {
     let (signed, signature) = split_tbs_certificate(certificate)?;
-    let fields = Any::from_der(signed).ok()?.1.data;
-    Some(der_sequence(&[&der_sequence(&[&VERSION_3, fields]), signature]))
+    let (_, tbs_certificate) = Any::from_der(signed).ok()?;
+    let patched = der_sequence(&[&VERSION_3, tbs_certificate.data]);
+    Some(der_sequence(&[&patched, signature]))
 }
 
+/// Returns a copy of a certificate with `CA:FALSE`, or `None` if it does not have `CA:TRUE`.
 fn clear_ca_flag(certificate: &[u8], parsed: &X509Certificate<'_>) -> Option<Vec<u8>> {
-    let constraints = parsed.get_extension_unique(&OID_X509_EXT_BASIC_CONSTRAINTS).ok()??.value;
-    let [SEQUENCE, _, 1, 1, is_ca @ 0xff, ..] = constraints else { return None };
+    let Ok(Some(constraints)) = parsed.get_extension_unique(&OID_X509_EXT_BASIC_CONSTRAINTS) else {
+        return None;
+    };
+    // Each tag is followed by the length of its value.
+    let [SEQUENCE, _, BOOLEAN, 1, is_ca @ TRUE, ..] = constraints.value else { return None };
+
     // The parsed extension borrows from `certificate`, so its address gives the offset.
-    let at = certificate.iter().position(|byte| std::ptr::eq(byte, is_ca))?;
+    let offset = certificate.iter().position(|byte| std::ptr::eq(byte, is_ca))?;
     let mut copy = certificate.to_vec();
-    copy[at] = 0;
+    copy[offset] = FALSE;
     Some(copy)
 }
 
+/// Encodes a `SEQUENCE` whose content is the concatenation of `parts`.
 fn der_sequence(parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     let length: Vec<u8> = content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
-    match length[..] {
-        [short @ ..0x80] => [&[SEQUENCE, short][..], &content].concat(),
-        _ => [&[SEQUENCE, 0x80 | length.len() as u8][..], &length, &content].concat(),
+    let is_short_form = matches!(length[..], [byte] if byte < LONG_FORM);
+
+    let mut sequence = vec![SEQUENCE];
+    if !is_short_form {
+        sequence.push(LONG_FORM | length.len() as u8);
     }
+    sequence.extend(length);
+    sequence.extend(content);
+    sequence
 }

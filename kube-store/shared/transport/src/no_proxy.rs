@@ -31,33 +31,48 @@ pub(crate) fn parse(list: &str) -> Vec<NoProxyRule> {
 }
 
 fn parse_rule(entry: &str) -> NoProxyRule {
-    let (host, port) = match entry.rsplit_once(':').map(|(host, port)| (host, port.parse())) {
-        Some((host, Ok(port))) if !host.contains(':') || host.ends_with(']') => (host, Some(port)),
-        _ => (entry, None),
-    };
+    let (host, port) = split_port(entry);
     let host = host.trim_matches(['[', ']']).trim_end_matches('.');
-    let network = host.parse().ok().or_else(|| host.parse::<IpAddr>().ok().map(IpNet::from));
-    let hosts = match (network, host.trim_start_matches('*').strip_prefix('.')) {
-        _ if host == "*" => HostMatcher::All,
-        (Some(network), _) => HostMatcher::Network(network),
-        (None, Some(domain)) => HostMatcher::Subdomains(domain.to_owned()),
-        (None, None) => HostMatcher::Domain(host.to_owned()),
+
+    let hosts = if host == "*" {
+        HostMatcher::All
+    } else if let Ok(network) = host.parse::<IpNet>() {
+        HostMatcher::Network(network)
+    } else if let Ok(address) = host.parse::<IpAddr>() {
+        HostMatcher::Network(address.into())
+    } else if let Some(domain) = host.trim_start_matches('*').strip_prefix('.') {
+        HostMatcher::Subdomains(domain.to_owned())
+    } else {
+        HostMatcher::Domain(host.to_owned())
     };
     NoProxyRule { hosts, port }
+}
+
+/// Splits off an entry's port. The last group of an IPv6 address without brackets is not one.
+fn split_port(entry: &str) -> (&str, Option<u16>) {
+    if let Some((host, port)) = entry.rsplit_once(':')
+        && let Ok(port) = port.parse()
+        && (!host.contains(':') || host.ends_with(']'))
+    {
+        return (host, Some(port));
+    }
+    (entry, None)
 }
 
 impl NoProxyRule {
     /// Whether this entry matches `host` and `port`. `host` must be lower case and without IPv6 brackets.
     pub(crate) fn matches(&self, host: &str, port: u16) -> bool {
-        let is_subdomain_of =
-            |domain: &str| host.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'));
         let host_matches = match (&self.hosts, host.parse::<IpAddr>()) {
             (HostMatcher::All, _) => true,
             (HostMatcher::Network(network), Ok(address)) => network.contains(&address.to_canonical()),
-            (HostMatcher::Domain(domain), Err(_)) => host == domain || is_subdomain_of(domain),
-            (HostMatcher::Subdomains(domain), Err(_)) => is_subdomain_of(domain),
+            (HostMatcher::Domain(domain), Err(_)) => host == domain || is_subdomain(host, domain),
+            (HostMatcher::Subdomains(domain), Err(_)) => is_subdomain(host, domain),
             _ => false,
         };
         host_matches && self.port.is_none_or(|rule_port| rule_port == port)
     }
+}
+
+fn is_subdomain(host: &str, domain: &str) -> bool {
+    host.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'))
 }

@@ -13,8 +13,10 @@ use crate::key_exchange::SkippableP384;
 /// ring builds with only a C compiler, but has no post-quantum key exchange. To use another provider, call
 /// [`CryptoProvider::install_default`] at the start of `main`. This function never installs one.
 pub fn crypto_provider() -> CryptoProvider {
+    // rustls needs a `'static` group. Each provider has its own, since one may be installed after the first call.
     static RING_P384: OnceLock<SkippableP384> = OnceLock::new();
     static INSTALLED_P384: OnceLock<SkippableP384> = OnceLock::new();
+
     let (mut provider, p384) = match CryptoProvider::get_default() {
         Some(installed) => (CryptoProvider::clone(installed), &INSTALLED_P384),
         None => (ring_provider(), &RING_P384),

@@ -12,9 +12,8 @@ use crate::no_proxy::{self, NoProxyRule};
 
 /// Local and cluster-internal names, which a proxy cannot resolve correctly.
 const LOCAL_NAMES: &str = "localhost,.svc,.svc.cluster.local,.pod.cluster.local";
-
-/// The proxy from an environment variable, or its parse error; `None` if the variable is unset.
-type ProxySetting = Option<Result<Proxy, String>>;
+/// The port of the discard service, for a socket that never sends.
+const DISCARD_PORT: u16 = 9;
 
 /// A process's proxy configuration. The default has no proxies.
 ///
@@ -22,11 +21,18 @@ type ProxySetting = Option<Result<Proxy, String>>;
 /// `.svc`, and the [cluster's networks](Self::set_cluster_networks). Clones share the cluster's networks.
 #[derive(Debug, Clone, Default)]
 pub struct Proxies {
-    http: ProxySetting,
-    https: ProxySetting,
+    http: Option<ProxyVariable>,
+    https: Option<ProxyVariable>,
     no_proxy: Vec<NoProxyRule>,
     cluster_networks: Arc<RwLock<Vec<IpNet>>>,
     cluster_names: Arc<RwLock<Vec<NoProxyRule>>>,
+}
+
+/// An environment variable that names a proxy.
+#[derive(Debug, Clone)]
+struct ProxyVariable {
+    name: &'static str,
+    proxy: Result<Proxy, Arc<io::Error>>,
 }
 
 impl Proxies {
@@ -34,16 +40,11 @@ impl Proxies {
     /// invalid proxy URL fails only the connections that would use it.
     #[doc(alias = "from_env")]
     pub fn from_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let read = |name: &str| {
-            let set = |name: &str| variable(name).filter(|value| !value.trim().is_empty());
-            set(name).or_else(|| set(&name.to_lowercase()))
-        };
-        let proxy = |name| Some(Proxy::parse(&read(name)?).map_err(|error| format!("{name}: {error}")));
-        let no_proxy = no_proxy::parse(&format!("{LOCAL_NAMES},{}", read("NO_PROXY").unwrap_or_default()));
+        let no_proxy = read_variable(&variable, "NO_PROXY").unwrap_or_default();
         Self {
-            http: proxy("HTTP_PROXY"),
-            https: proxy("HTTPS_PROXY"),
-            no_proxy,
+            http: ProxyVariable::read(&variable, "HTTP_PROXY"),
+            https: ProxyVariable::read(&variable, "HTTPS_PROXY"),
+            no_proxy: no_proxy::parse(&format!("{LOCAL_NAMES},{no_proxy}")),
             cluster_networks: Arc::default(),
             cluster_names: Arc::default(),
         }
@@ -64,7 +65,7 @@ impl Proxies {
     /// # Errors
     /// Fails if `HTTPS_PROXY` applies and is not a valid proxy URL.
     pub fn for_https(&self, host: &str, port: u16) -> io::Result<Option<&Proxy>> {
-        self.select(&self.https, host, port)
+        self.select(self.https.as_ref(), host, port)
     }
 
     /// The proxy for `http://host:port`; `None` to connect directly.
@@ -72,37 +73,64 @@ impl Proxies {
     /// # Errors
     /// Fails if `HTTP_PROXY` applies and is not a valid proxy URL.
     pub fn for_http(&self, host: &str, port: u16) -> io::Result<Option<&Proxy>> {
-        self.select(&self.http, host, port)
+        self.select(self.http.as_ref(), host, port)
     }
 
-    fn select<'a>(&self, setting: &'a ProxySetting, host: &str, port: u16) -> io::Result<Option<&'a Proxy>> {
-        let setting = setting.as_ref().filter(|_| !self.bypasses_proxy(host, port));
-        let invalid = |cause: &String| io::Error::new(io::ErrorKind::InvalidInput, cause.clone());
-        setting.map(|setting| setting.as_ref().map_err(invalid)).transpose()
+    fn select<'a>(
+        &self,
+        variable: Option<&'a ProxyVariable>,
+        host: &str,
+        port: u16,
+    ) -> io::Result<Option<&'a Proxy>> {
+        let Some(ProxyVariable { name, proxy }) = variable else { return Ok(None) };
+        if self.bypasses_proxy(host, port) {
+            return Ok(None);
+        }
+
+        match proxy {
+            Ok(proxy) => Ok(Some(proxy)),
+            Err(error) => Err(io::Error::new(error.kind(), format!("{name}: {error}"))),
+        }
     }
 
     fn bypasses_proxy(&self, host: &str, port: u16) -> bool {
         let host = host.trim_matches(['[', ']']).trim_end_matches('.').to_lowercase();
-        let is_internal = |address: IpAddr| {
-            address.is_loopback()
-                || self.cluster_networks.read().iter().any(|network| network.contains(&address))
-                || is_local_address(address)
-        };
-        self.no_proxy.iter().chain(&*self.cluster_names.read()).any(|rule| rule.matches(&host, port))
-            || host.parse().is_ok_and(|address: IpAddr| is_internal(address.to_canonical()))
+        let is_listed =
+            self.no_proxy.iter().chain(&*self.cluster_names.read()).any(|rule| rule.matches(&host, port));
+        is_listed || host.parse::<IpAddr>().is_ok_and(|address| self.is_internal(address.to_canonical()))
+    }
+
+    /// Whether `address` belongs to this host or to the cluster.
+    fn is_internal(&self, address: IpAddr) -> bool {
+        address.is_loopback()
+            || self.cluster_networks.read().iter().any(|network| network.contains(&address))
+            || source_address_for(address).is_ok_and(|source| source == address)
     }
 }
 
-/// Whether `address` is currently assigned to this host: connects a UDP socket to it and compares the source
-/// address. No packet is sent.
-fn is_local_address(address: IpAddr) -> bool {
-    let any: IpAddr =
-        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let source = UdpSocket::bind((any, 0)).and_then(|socket| {
-        socket.connect((address, 9))?;
-        socket.local_addr()
-    });
-    source.is_ok_and(|source| source.ip() == address)
+impl ProxyVariable {
+    fn read(variable: &impl Fn(&str) -> Option<String>, name: &'static str) -> Option<Self> {
+        let url = read_variable(variable, name)?;
+        Some(Self { name, proxy: Proxy::parse(&url).map_err(Arc::new) })
+    }
+}
+
+/// Reads a variable by its upper-case `name`, or else by its lower-case one. A blank value counts as unset.
+fn read_variable(variable: &impl Fn(&str) -> Option<String>, name: &str) -> Option<String> {
+    let read = |name: &str| variable(name).filter(|value| !value.trim().is_empty());
+    read(name).or_else(|| read(&name.to_lowercase()))
+}
+
+/// Returns the address from which this host would reach `destination`, which is `destination` itself if that is
+/// assigned to the host. Connecting a UDP socket selects the route without sending a packet.
+fn source_address_for(destination: IpAddr) -> io::Result<IpAddr> {
+    let unspecified: IpAddr = match destination {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let socket = UdpSocket::bind((unspecified, 0))?;
+    socket.connect((destination, DISCARD_PORT))?;
+    Ok(socket.local_addr()?.ip())
 }
 
 #[cfg(test)]

@@ -25,17 +25,21 @@ impl<S> RecordTracker<S> {
         self.header.is_empty() && self.remaining == 0
     }
 
+    /// Accounts for `bytes` that were read, which may begin and end anywhere in a record.
     fn advance(&mut self, mut bytes: &[u8]) {
+        // Each round skips the rest of the current record, and takes one byte of the next header.
         while let Some([byte, rest @ ..]) = bytes.get(self.remaining..) {
             bytes = rest;
             self.remaining = 0;
             self.header.push(*byte);
 
-            if let [_, _, _, high, low] = self.header[..] {
-                self.remaining = u16::from_be_bytes([high, low]).into();
+            if let [_content_type, _major, _minor, length_high, length_low] = self.header[..] {
+                self.remaining = u16::from_be_bytes([length_high, length_low]).into();
                 self.header.clear();
             }
         }
+
+        // The bytes that are left all belong to the current record.
         self.remaining -= bytes.len();
     }
 }

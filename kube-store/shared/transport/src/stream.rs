@@ -34,6 +34,7 @@ impl Stream {
     /// # Errors
     /// Fails if nothing listens there; the error names the socket.
     pub async fn connect_unix(path: &str) -> io::Result<Self> {
+        // The address of an abstract socket begins with a NUL.
         let socket = path.strip_prefix('@').map_or_else(|| path.to_owned(), |name| format!("\0{name}"));
         let stream = tokio::net::UnixStream::connect(socket).await;
         stream.map(Self::new).map_err(|error| io::Error::new(error.kind(), format!("{path}: {error}")))
@@ -44,8 +45,8 @@ impl Stream {
     /// # Errors
     /// Fails if the host name does not resolve, or no address accepts the connection.
     pub async fn connect(host: &str, port: u16) -> io::Result<Self> {
-        let stream =
-            host_network::connect(host_network::lookup(host.trim_matches(['[', ']']), port).await?).await?;
+        let addresses = host_network::lookup(host.trim_matches(['[', ']']), port).await?;
+        let stream = host_network::connect(addresses).await?;
         Ok(Self::new(stream))
     }
 

@@ -29,6 +29,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
     }
 }
 
+/// Adds the likely cause to the error of a handshake whose parameters could not be negotiated.
 fn explain(error: io::Error) -> io::Error {
     let cause = match error.get_ref().and_then(|cause| cause.downcast_ref::<Error>()) {
         Some(Error::PeerIncompatible(_) | Error::AlertReceived(AlertDescription::ProtocolVersion)) => {
@@ -50,12 +51,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TlsStream<S> {
     ) -> Poll<io::Result<()>> {
         let stream = &mut self.get_mut().0;
         let result = ready!(Pin::new(&mut *stream).poll_read(cx, buffer));
-        let may_end = stream.get_ref().0.is_between_records();
 
-        Poll::Ready(match result {
-            Err(error) if may_end && error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
-            result => result,
-        })
+        // rustls reports every end without `close_notify` as unexpected.
+        let (records, _session) = stream.get_ref();
+        if let Err(error) = &result
+            && error.kind() == io::ErrorKind::UnexpectedEof
+            && records.is_between_records()
+        {
+            return Poll::Ready(Ok(()));
+        }
+        Poll::Ready(result)
     }
 }
 

@@ -69,11 +69,9 @@ impl Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        self.trust_store.clone().unwrap_or_default().verify(
-            (leaf, intermediates),
-            TlsPeerSide::Client,
-            now,
-        )?;
+        // For clients, an insecure verifier has an empty trust store.
+        let trust = self.trust_store.clone().unwrap_or_default();
+        trust.verify(leaf, intermediates, TlsPeerSide::Client, now)?;
         Ok(())
     }
 
@@ -101,7 +99,7 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if let Some(trust) = &self.trust_store {
-            let leaf = trust.verify((leaf, intermediates), TlsPeerSide::Server, now)?;
+            let leaf = trust.verify(leaf, intermediates, TlsPeerSide::Server, now)?;
             verify_server_name(&ParsedCertificate::try_from(&leaf.der)?, name)?;
         }
         Ok(ServerCertVerified::assertion())

@@ -26,20 +26,27 @@ pub(super) struct ClockReading {
 
 impl ClockReading {
     pub(super) fn now() -> Self {
-        let mut quick =
-            (0..MAX_READ_ATTEMPTS).map(|_| Self::read_timed()).filter(|(_, took)| *took < MAX_READ_TIME);
-        quick.next().unwrap_or_else(Self::read_timed).0
+        for _ in 0..MAX_READ_ATTEMPTS {
+            let (reading, took) = Self::read_timed();
+            if took < MAX_READ_TIME {
+                return reading;
+            }
+        }
+
+        // On a machine this busy, an imprecise reading is better than waiting for a precise one.
+        let (reading, _) = Self::read_timed();
+        reading
     }
 
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the monotonic clock that a test cannot pause is the point"
-    )]
+    /// Reads the clocks, and also returns how long that took.
+    #[expect(clippy::disallowed_methods, reason = "needs the monotonic clock that a test cannot pause")]
     fn read_timed() -> (Self, Duration) {
         let before = tokio::time::Instant::now();
         let monotonic = std::time::Instant::now();
         let wall = Timestamp::now();
         let took = monotonic.elapsed();
+
+        // tokio's clock is paused if it stood still while the real one moved.
         let is_paused = !took.is_zero() && before.elapsed().is_zero();
         (Self { wall, monotonic, is_paused }, took)
     }

@@ -30,10 +30,11 @@ pub(super) async fn within<T>(timeout: Duration, work: impl Future<Output = T>) 
     // `FuturesUnordered` polls the work only when it was woken itself, and not at each wake-up of this task.
     let was_woken = AtomicBool::new(false);
     let mut work = pin!(work);
-    let mut observed = FuturesUnordered::from_iter([poll_fn(|cx| {
+    let mut observed = FuturesUnordered::new();
+    observed.push(poll_fn(|cx| {
         was_woken.store(true, Ordering::Relaxed);
         work.as_mut().poll(cx)
-    })]);
+    }));
 
     // The deadlines come first, because busy work would leave them none of the task's budget.
     tokio::select! {
@@ -59,6 +60,8 @@ async fn stalled(timeout: Duration, was_woken: &AtomicBool) {
 
 /// Sleeps on a thread of its own, because a blocking task would keep a paused clock from advancing.
 async fn sleep_in_real_time(duration: Duration) {
+    // Nothing is sent on either channel, so both results are errors. Dropping this future ends the thread, and
+    // the end of the thread completes this future.
     let (_wake_on_drop, dropped) = mpsc::channel::<()>();
     let (elapsed, has_elapsed) = oneshot::channel::<()>();
     std::thread::spawn(move || {

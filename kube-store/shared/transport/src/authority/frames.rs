@@ -8,13 +8,25 @@ use loona_hpack::Decoder;
 use loona_hpack::encoder::encode_integer;
 
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+// Frame types.
 pub(super) const HEADERS: u8 = 1;
 pub(super) const CONTINUATION: u8 = 9;
+
+// The flags of a HEADERS frame.
 pub(super) const END_STREAM: u8 = 0x01;
 pub(super) const END_HEADERS: u8 = 0x04;
 pub(super) const PADDED: u8 = 0x08;
 pub(super) const PRIORITY: u8 = 0x20;
+
+const FRAME_HEADER_BYTES: usize = 9;
+/// The size of the stream dependency and the weight that the `PRIORITY` flag announces.
+const PRIORITY_BYTES: usize = 5;
+
+/// The HPACK representation of a field that leaves the server's header table unchanged.
 const LITERAL_WITHOUT_INDEXING: u8 = 0;
+/// The prefix of an HPACK string's length. The remaining bit would select Huffman coding.
+const LENGTH_PREFIX_BITS: u8 = 7;
 
 /// HTTP/2's default frame size, which here also bounds a header block.
 const MAX_FRAME_SIZE: usize = 16_384;
@@ -84,11 +96,16 @@ impl FrameRewriter {
             return Ok(frame.encode());
         }
 
-        let block = self.without_authority(&header_block(&frame, input)?)?;
+        let block = header_block(&frame, input)?;
+        let literals = self.without_authority(&block)?;
         self.phase = Phase::Rewriting;
-        Ok(Frame { flags: frame.flags & END_STREAM | END_HEADERS, payload: &block, ..frame }.encode())
+
+        // The new block is one frame, without padding or priority.
+        let flags = (frame.flags & END_STREAM) | END_HEADERS;
+        Ok(Frame { flags, payload: &literals, ..frame }.encode())
     }
 
+    /// Encodes all fields of a header block as literals, except for `:authority`.
     fn without_authority(&mut self, block: &[u8]) -> Result<Vec<u8>, Stop> {
         let mut literals = Vec::new();
         let mut is_valid = true;
@@ -96,18 +113,25 @@ impl FrameRewriter {
             if *name == *b":authority" {
                 is_valid &= Authority::try_from(&*value).is_ok();
             } else if literals.len() <= MAX_FRAME_SIZE {
+                // The limit applies here too, because a small block can refer to a large table entry many times.
                 literals.push(LITERAL_WITHOUT_INDEXING);
-                for text in [name, value] {
-                    literals.extend(encode_integer(text.len(), 7));
-                    literals.extend_from_slice(&text);
-                }
+                push_string(&mut literals, &name);
+                push_string(&mut literals, &value);
             }
         });
         decoded.map_err(|_| Stop::Malformed)?;
         check_size(literals.len())?;
 
-        if is_valid && self.phase == Phase::FirstRequest { Err(Stop::ValidAuthority) } else { Ok(literals) }
+        if is_valid && self.phase == Phase::FirstRequest {
+            return Err(Stop::ValidAuthority);
+        }
+        Ok(literals)
     }
+}
+
+fn push_string(block: &mut Vec<u8>, text: &[u8]) {
+    block.extend(encode_integer(text.len(), LENGTH_PREFIX_BITS));
+    block.extend_from_slice(text);
 }
 
 pub(super) struct Frame<'b> {
@@ -119,7 +143,7 @@ pub(super) struct Frame<'b> {
 
 impl<'b> Frame<'b> {
     fn parse(input: &mut &'b [u8]) -> Result<Self, Stop> {
-        let (head, rest) = input.split_first_chunk::<9>().ok_or(Stop::Incomplete)?;
+        let (head, rest) = input.split_first_chunk::<FRAME_HEADER_BYTES>().ok_or(Stop::Incomplete)?;
         let [high, middle, low, kind, flags, stream @ ..] = *head;
         let length = u32::from_be_bytes([0, high, middle, low]) as usize;
         check_size(length)?;
@@ -137,10 +161,17 @@ impl<'b> Frame<'b> {
 
 /// Returns the whole header block that starts in a HEADERS frame, without its padding and priority fields.
 fn header_block(first: &Frame<'_>, input: &mut &[u8]) -> Result<Vec<u8>, Stop> {
-    let has = |flag| usize::from(first.flags & flag != 0);
-    let padding = has(PADDED) * usize::from(first.payload.first().copied().unwrap_or_default());
-    let start = has(PADDED) + 5 * has(PRIORITY);
-    let end = first.payload.len().saturating_sub(padding);
+    let mut start = 0;
+    let mut end = first.payload.len();
+    if first.flags & PADDED != 0 {
+        // The first byte is the length of the padding at the end.
+        let padding = first.payload.first().ok_or(Stop::Malformed)?;
+        start += 1;
+        end = end.saturating_sub(usize::from(*padding));
+    }
+    if first.flags & PRIORITY != 0 {
+        start += PRIORITY_BYTES;
+    }
 
     let mut parts = vec![first.payload.get(start..end).ok_or(Stop::Malformed)?];
     let mut flags = first.flags;

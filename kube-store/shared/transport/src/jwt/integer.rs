@@ -6,6 +6,7 @@ pub(crate) fn strip_leading_zeros(number: &[u8]) -> &[u8] {
     &number[zeros..]
 }
 
+/// Pads an integer with leading zeros to `size` bytes. Returns `None` if it is longer.
 pub(crate) fn left_pad(number: &[u8], size: usize) -> Option<Vec<u8>> {
     let mut padded = vec![0; size.checked_sub(number.len())?];
     padded.extend(number);

@@ -69,26 +69,20 @@ impl VerifyingKey {
 
     /// Parses a JSON Web Key. Returns `None` unless it is an RSA or ECDSA signature key.
     pub fn from_jwk(jwk: &Value) -> Option<Self> {
-        let text = |name: &str| jwk.get(name).and_then(Value::as_str).unwrap_or_default();
-        let number = |name: &str| {
-            let bytes = URL_SAFE_NO_PAD.decode(text(name).trim_end_matches('=')).ok()?;
-            Some(strip_leading_zeros(&bytes).to_vec()).filter(|number| !number.is_empty())
-        };
-        if !matches!(text("use"), "" | "sig") {
+        if !matches!(jwk_text(jwk, "use"), "" | "sig") {
             return None;
         }
-        Some(match text("kty") {
-            "RSA" => Self::Rsa(number("n")?, number("e")?),
+
+        match jwk_text(jwk, "kty") {
+            "RSA" => Some(Self::Rsa(jwk_integer(jwk, "n")?, jwk_integer(jwk, "e")?)),
             "EC" => {
-                let curve = CURVES.into_iter().find(|curve| curve.name() == text("crv"))?;
-                let mut point = vec![4];
-                for coordinate in ["x", "y"] {
-                    point.extend(left_pad(&number(coordinate)?, curve.size())?);
-                }
-                Self::Ec(curve, point)
+                let curve = CURVES.into_iter().find(|curve| curve.name() == jwk_text(jwk, "crv"))?;
+                let x = left_pad(&jwk_integer(jwk, "x")?, curve.size())?;
+                let y = left_pad(&jwk_integer(jwk, "y")?, curve.size())?;
+                Some(Self::Ec(curve, [vec![UNCOMPRESSED_POINT], x, y].concat()))
             }
-            _ => return None,
-        })
+            _ => None,
+        }
     }
 
     /// Returns the JSON Web Key parameters that hold the key, by name.
@@ -99,8 +93,9 @@ impl VerifyingKey {
                 vec![("kty", "RSA".to_owned()), ("n", text(modulus)), ("e", text(exponent))]
             }
             Self::Ec(curve, point) => {
-                let (x, y) =
-                    point.get(1..).and_then(|both| both.split_at_checked(curve.size())).unwrap_or_default();
+                // The coordinates follow the byte that names the point's form.
+                let coordinates = point.get(1..).unwrap_or_default();
+                let (x, y) = coordinates.split_at_checked(curve.size()).unwrap_or_default();
                 vec![
                     ("kty", "EC".to_owned()),
                     ("crv", curve.name().to_owned()),
@@ -135,8 +130,11 @@ impl VerifyingKey {
 
     /// Verifies a signature over `message`. Returns false if `algorithm` does not fit the key type.
     pub fn verify(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
+        if !self.supports(algorithm) {
+            return false;
+        }
+
         match self {
-            _ if !self.supports(algorithm) => false,
             Self::Rsa(n, e) => rsa_parameters(algorithm).is_some_and(|parameters| {
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signature).is_ok()
             }),
@@ -146,7 +144,21 @@ impl VerifyingKey {
     }
 }
 
+/// Returns a parameter of a JSON Web Key, or an empty string.
+fn jwk_text<'k>(jwk: &'k Value, name: &str) -> &'k str {
+    jwk.get(name).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// Decodes a positive integer of a JSON Web Key, with or without base64 padding.
+fn jwk_integer(jwk: &Value, name: &str) -> Option<Vec<u8>> {
+    let bytes = URL_SAFE_NO_PAD.decode(jwk_text(jwk, name).trim_end_matches('=')).ok()?;
+    let integer = strip_leading_zeros(&bytes);
+    if integer.is_empty() { None } else { Some(integer.to_vec()) }
+}
+
 const CURVES: [EcdsaCurve; 3] = [EcdsaCurve::P256, EcdsaCurve::P384, EcdsaCurve::P521];
+/// The first byte of a point in uncompressed SEC 1 form.
+const UNCOMPRESSED_POINT: u8 = 4;
 
 impl EcdsaCurve {
     fn name(self) -> &'static str {
@@ -172,6 +184,7 @@ impl EcdsaCurve {
         match self {
             Self::P256 => verify_with_ring(&ECDSA_P256_SHA256_FIXED),
             Self::P384 => verify_with_ring(&ECDSA_P384_SHA384_FIXED),
+            // ring does not have this curve.
             Self::P521 => p521::ecdsa::VerifyingKey::from_sec1_bytes(point)
                 .and_then(|key| key.verify(message, &p521::ecdsa::Signature::from_slice(signature)?))
                 .is_ok(),
