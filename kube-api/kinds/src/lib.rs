@@ -13,7 +13,7 @@
 //!
 //! | layer | what belongs there |
 //! |---|---|
-//! | `labels`, `json_path`, `shared_map`, `admission_context` | label and annotation checks, JSONPath, a copy-on-write map, a request's warnings |
+//! | `labels`, `json_path`, `shared_map` | label and annotation checks, JSONPath, a copy-on-write map |
 //! | `columns` | the printer columns of each built-in kind |
 //! | `rules` | the CEL validation rules of CRDs |
 //! | `crd` | validation of CRDs; pruning, defaulting and validation by their schemas |
@@ -26,7 +26,6 @@
 //! The exception is that `kinds`, `convert` and `lookup` refer to each other: a kind names its converter, which may
 //! look up other kinds.
 
-pub mod admission_context;
 pub mod apply;
 mod columns;
 pub mod convert;

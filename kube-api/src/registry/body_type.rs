@@ -1,7 +1,6 @@
 //! Checks that a request body has the kind that its URL implies and conforms to the schema.
 
 use kube_api_http::request::WriteOptions;
-use kube_api_kinds::admission_context;
 use kube_api_kinds::kinds::{Kind, KindRules, Subresource, schema_of_subresource};
 use kube_api_schema::budget;
 use kube_api_schema::error::{Error, Result};
@@ -10,6 +9,7 @@ use kube_api_schema::schema::{CheckError, FieldValidation, SchemaRef};
 use serde_json::Value;
 
 use super::SubmittedObject;
+use crate::policy::admission::Recorder;
 
 /// The expected type of a request body: a resource's kind, or a subresource's own kind such as `Scale`.
 #[derive(Debug)]
@@ -74,17 +74,19 @@ impl<'k> ExpectedBodyKind<'k> {
         Ok(())
     }
 
-    /// Checks and normalizes a submitted object against the schema. Returns it with warnings.
+    /// Checks and normalizes a submitted object against the schema. Returns it with warnings, which `recorder`
+    /// also keeps in case the request fails later.
     pub(crate) fn normalize(
         &self,
         proposal: SubmittedObject,
         options: &WriteOptions,
+        recorder: &Recorder,
     ) -> Result<(Value, Vec<String>)> {
         let SubmittedObject { mut object, duplicates, patch, .. } = proposal;
         self.check_type_meta(&object)?;
         let checked = self.check(&mut object, &duplicates, options.validation);
         let warnings = checked.map_err(|error| self.malformed_error(patch.as_deref(), &error))?;
-        admission_context::set_decoding_warnings(&warnings);
+        recorder.set_decoding_warnings(&warnings);
         Ok((object, warnings))
     }
 

@@ -3,7 +3,6 @@
 use std::pin::pin;
 
 use kube_api_http::request::WriteOptions;
-use kube_api_kinds::admission_context;
 use kube_api_kinds::apply::take_client_managed_fields;
 use kube_api_schema::budget;
 use kube_api_schema::decode::Decoded;
@@ -16,7 +15,7 @@ use super::owner_references::{AFTER_MUTATION, AS_SUBMITTED, deduplicate};
 use super::readable::check_proposed;
 use super::submitted_object::ensure_name_matches_url;
 use super::{ExpectedBodyKind, Registry, ResourceRequestContext, SubmittedObject, WriteResult};
-use crate::policy::admission::{Operation, WebhookVisibleMetadata};
+use crate::policy::admission::{AdmissionContext, Operation, WebhookVisibleMetadata};
 
 /// The maximum number of attempts to generate an unused name.
 const NAME_ATTEMPTS: usize = 8;
@@ -45,9 +44,8 @@ impl Registry {
     ) -> Result<WriteResult> {
         let managed_fields = proposal.managed_fields.take();
         let (mut object, warnings) =
-            ExpectedBodyKind::for_kind(&subject.kind).normalize(proposal, options)?;
+            ExpectedBodyKind::for_kind(&subject.kind).normalize(proposal, options, &subject.recorder)?;
         ensure_name_matches_url(subject, &mut object)?;
-        admission_context::set_name_in_url(!subject.name.is_empty());
 
         if needs_generated_name(&object) {
             for _ in 1..NAME_ATTEMPTS {
@@ -66,14 +64,15 @@ impl Registry {
         set_meta(object, "name", format!("{base}{}", self.suffix()));
     }
 
-    /// Sets a new object's name, defaults and system fields, and runs mutating admission. Returns the extra
-    /// context for admission.
+    /// Sets a new object's name, defaults and system fields, and runs mutating admission. Returns the metadata
+    /// that validating webhooks and policies see.
     async fn admit_new(
         &self,
         url_subject: &ResourceRequestContext,
         object: &mut Value,
         managed_fields: Option<String>,
         options: &WriteOptions,
+        context: &AdmissionContext<'_>,
     ) -> Result<WebhookVisibleMetadata<'static>> {
         let given = take_client_managed_fields(object, "").unwrap_or_default();
         clear_meta(object, "managedFields");
@@ -86,18 +85,18 @@ impl Registry {
         let subject = subject_with_name(url_subject, object);
         let prefix = meta(object, "generateName").to_owned();
         self.init_new_object(&subject, object)?;
-        deduplicate(object, AS_SUBMITTED);
+        deduplicate(object, AS_SUBMITTED, &subject.recorder);
 
         let managers =
             managed_fields.unwrap_or_else(|| self.initial_managed_fields(&subject, object, given, options));
         check_proposed(object, &managers, None)?;
 
-        let mut context =
+        let mut shown =
             WebhookVisibleMetadata { managed_fields: managers, old_managed_fields: "", is_name_generated };
-        let review = subject.review(Operation::Create, options.dry_run);
+        let review = subject.review(Operation::Create, options.dry_run, context);
         let system_fields = SYSTEM_FIELDS.map(|key| object["metadata"].get(key).cloned());
-        self.admission.admit(&*self.reader, &review, object, None, &mut context).await?;
-        deduplicate(object, AFTER_MUTATION);
+        self.admission.admit(&*self.reader, &review, object, None, &mut shown).await?;
+        deduplicate(object, AFTER_MUTATION, &subject.recorder);
 
         for (key, value) in SYSTEM_FIELDS.into_iter().zip(system_fields) {
             match value {
@@ -106,7 +105,7 @@ impl Registry {
             }
         }
 
-        let is_generated_name_stale = context.is_name_generated
+        let is_generated_name_stale = shown.is_name_generated
             && meta(object, "name") == subject.name
             && meta(object, "generateName") != prefix;
         if is_generated_name_stale {
@@ -121,7 +120,7 @@ impl Registry {
             budget::with_default_budget(|| subject.kind.default(object))?;
         }
 
-        Ok(context)
+        Ok(shown)
     }
 
     fn init_new_object(&self, subject: &ResourceRequestContext, object: &mut Value) -> Result<()> {
@@ -149,10 +148,11 @@ impl Registry {
         managed_fields: Option<String>,
         options: &WriteOptions,
     ) -> Result<WriteResult> {
-        let context = self.admit_new(url_subject, &mut object, managed_fields, options).await?;
+        let context = url_subject.admission_context(&options.admission);
+        let shown = self.admit_new(url_subject, &mut object, managed_fields, options, &context).await?;
         let subject = &subject_with_name(url_subject, &object);
         let kind = &subject.kind;
-        let review = subject.review(Operation::Create, options.dry_run);
+        let review = subject.review(Operation::Create, options.dry_run, &context);
 
         let mut warnings = self.disabled_fields.apply(&kind.schema, &mut object, None);
         kind.prepare_create(&mut object);
@@ -161,15 +161,8 @@ impl Registry {
         // Validating admission sees a Service with its cluster IPs and node ports, as upstream.
         let allocations = self.allocate(subject, &mut object, None, options.dry_run).await?;
         let written = async {
-            allocations
-                .rollback_if_cancelled(pin!(self.admission.validate(
-                    &*self.reader,
-                    &review,
-                    Some(&object),
-                    None,
-                    &context
-                )))
-                .await?;
+            let validation = self.admission.validate(&*self.reader, &review, Some(&object), None, &shown);
+            allocations.rollback_if_cancelled(pin!(validation)).await?;
 
             // Upstream checks this in its storage, which a dry run such as `kubectl diff` does not reach.
             if !options.dry_run && has_resource_version(&object) {
@@ -184,7 +177,7 @@ impl Registry {
                 stored: None,
                 old: None,
                 new: object,
-                managed_fields: &context.managed_fields,
+                managed_fields: &shown.managed_fields,
                 dry_run: options.dry_run,
             };
             self.commit(subject, admitted).await

@@ -61,13 +61,15 @@ impl Registry {
         let (current, managed_fields) =
             live.unwrap_or_else(|_| (stub_for_undecodable(subject), String::new()));
         check_preconditions(subject, &current, options)?;
-        let review = subject.review(Operation::Delete, options.dry_run);
+
         if !options.skip_admission {
-            let context = WebhookVisibleMetadata {
+            let context = subject.admission_context(&options.admission);
+            let review = subject.review(Operation::Delete, dry_run, &context);
+            let shown = WebhookVisibleMetadata {
                 old_managed_fields: &managed_fields,
                 ..WebhookVisibleMetadata::default()
             };
-            self.admission.validate(&*self.reader, &review, None, Some(&current), &context).await?;
+            self.admission.validate(&*self.reader, &review, None, Some(&current), &shown).await?;
         }
 
         let written = match deletion_outcome(kind, &current, options, &self.config.clock) {

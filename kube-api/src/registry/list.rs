@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 use kube_api_http::body::Body;
 use kube_api_http::request::{ListOptions, ResourceVersionMatch};
-use kube_api_kinds::admission_context;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::chunked::ChunkedList;
 use kube_api_schema::error::{Error, Result};
@@ -52,7 +51,7 @@ impl Registry {
                 page => page?,
             };
             if let Ok(cache) = self.cache(&subject.kind) {
-                warn_omitted(cache.undecodable(&keys::prefix(&subject.kind, &subject.namespace)));
+                warn_omitted(subject, cache.undecodable(&keys::prefix(&subject.kind, &subject.namespace)));
             }
             return Ok(page);
         }
@@ -76,8 +75,9 @@ impl Registry {
                 token.revision = cache.list(&filter, 1).revision;
             }
             let page = self.list_at(&filter, token.revision, Some(token.after), options.limit).await?;
-            return Ok(page.into_served_version(&subject.kind));
+            return Ok(page.into_served_version(subject));
         }
+
         let may_bypass = subject.kind.converter().is_some() && !subject.namespace.is_empty();
         if may_bypass && let Some(revision) = Box::pin(self.converted_cache_bypass(subject, options)).await? {
             return self.list_at(&filter, revision, None, options.limit).await;
@@ -91,13 +91,15 @@ impl Registry {
             ResourceVersionMatch::NotOlderThan(revision) => cache.wait_for(revision).await?,
             ResourceVersionMatch::Exact(revision) => {
                 let page = self.list_at(&filter, revision, None, options.limit).await?;
-                return Ok(page.into_served_version(&subject.kind));
+                return Ok(page.into_served_version(subject));
             }
         }
+
         if cache.is_history_only() {
             let page = self.list_at(&filter, self.store.revision().await?, None, options.limit).await?;
-            return Ok(page.into_served_version(&subject.kind));
+            return Ok(page.into_served_version(subject));
         }
+
         // Collecting a list cannot yield, so many large ones in a row would block all threads for seconds.
         let is_indexed = filter.fields.requirements.iter().any(|requirement| requirement.equal);
         if subject.namespace.is_empty() && !is_indexed && cache.size().0 >= LARGE_LIST_OBJECTS {
@@ -110,7 +112,7 @@ impl Registry {
             stored.activity().cache_lists.fetch_add(1, Relaxed);
             stored.activity().returned_from_cache.fetch_add(entries.len() as u64, Relaxed);
         }
-        Ok(build_page(&filter, revision, entries, rest).into_served_version(&subject.kind))
+        Ok(build_page(&filter, revision, entries, rest).into_served_version(subject))
     }
 
     /// Returns a replacement for an expired continue token, which resumes the list at the latest revision.
@@ -193,9 +195,9 @@ fn names_revision(subject: &ResourceRequestContext, options: &ListOptions) -> bo
     ContinueToken::decode(&options.continue_token, &prefix).is_ok_and(|token| token.revision != 0)
 }
 
-fn warn_omitted(count: usize) {
+fn warn_omitted(subject: &ResourceRequestContext, count: usize) {
     if count > 0 {
-        admission_context::warn(format!(
+        subject.recorder.warn(format!(
             "the list omits {count} stored object(s) that cannot be decoded; the API server's log has their keys"
         ));
     }
@@ -224,17 +226,22 @@ fn build_page(
 }
 
 impl ListPage {
-    /// Converts the page to the version of `kind`, skipping objects that fail to convert.
-    fn into_served_version(mut self, kind: &Kind) -> Self {
-        if !kind.is_storage_version() {
-            let served = |entry: &Arc<CacheEntry>| {
-                let log = |error: &Error| tracing::error!(key = ?entry.key, %error, "failed to convert stored object");
-                entry.in_version_of(kind).inspect_err(log).ok()
-            };
-            let listed = self.entries.len();
-            self.entries = self.entries.iter().filter_map(served).collect();
-            warn_omitted(listed - self.entries.len());
+    /// Converts the page to the requested version. Objects that fail to convert are skipped with a warning.
+    fn into_served_version(mut self, subject: &ResourceRequestContext) -> Self {
+        if subject.kind.is_storage_version() {
+            return self;
         }
+
+        let mut served = Vec::with_capacity(self.entries.len());
+        for entry in &self.entries {
+            match entry.in_version_of(&subject.kind) {
+                Ok(converted) => served.push(converted),
+                Err(error) => tracing::error!(key = ?entry.key, %error, "failed to convert stored object"),
+            }
+        }
+
+        warn_omitted(subject, self.entries.len() - served.len());
+        self.entries = served;
         self
     }
 

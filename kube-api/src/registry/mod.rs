@@ -40,6 +40,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kube_api_http::config::Config;
+use kube_api_http::request::AdmissionOptions;
 use kube_api_http::user::User;
 use kube_api_kinds::crd;
 use kube_api_kinds::kinds::{Kind, Kinds};
@@ -56,7 +57,7 @@ use tokio_util::sync::DropGuard;
 
 use crate::catalog::ApiStateReader;
 use crate::net::turnstile::Turnstile;
-use crate::policy::admission::{Admission, AdmissionChain, Operation, Review};
+use crate::policy::admission::{Admission, AdmissionChain, AdmissionContext, Operation, Recorder, Review};
 use crate::registry::allocate::ServiceIpPortRanges;
 
 pub(crate) use apply::ApplyConfiguration;
@@ -104,19 +105,40 @@ pub(crate) struct ResourceRequestContext {
     pub(crate) name: String,
     pub(crate) subresource: String,
     pub(crate) user: User,
+    /// Collects the warnings and audit annotations for the response.
+    pub(crate) recorder: Recorder,
 }
 
 impl ResourceRequestContext {
+    /// Addresses a main resource. Warnings and audit annotations are discarded, as the server's own writes need,
+    /// unless the caller sets the recorder of a client's request.
     pub(crate) fn new(kind: &Arc<Kind>, namespace: &str, name: &str, user: User) -> Self {
-        let namespace = namespace.to_owned();
-        let name = name.to_owned();
-        Self { kind: Arc::clone(kind), namespace, name, subresource: String::new(), user }
+        Self {
+            kind: Arc::clone(kind),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            subresource: String::new(),
+            user,
+            recorder: Recorder::default(),
+        }
+    }
+
+    /// Creates the admission context for one attempt of a write to this URL.
+    fn admission_context<'a>(&self, options: &'a AdmissionOptions) -> AdmissionContext<'a> {
+        let mut context = AdmissionContext::new(self.recorder.clone(), Some(options));
+        context.has_name_in_url = !self.name.is_empty();
+        context
     }
 
     /// Returns the admission attributes of this write.
-    pub(crate) fn review(&self, operation: Operation, dry_run: bool) -> Review<'_> {
-        let Self { kind, namespace, name, subresource, user } = self;
-        Review { operation, kind, namespace, name, subresource, user, dry_run }
+    pub(crate) fn review<'a>(
+        &'a self,
+        operation: Operation,
+        dry_run: bool,
+        context: &'a AdmissionContext<'a>,
+    ) -> Review<'a> {
+        let Self { kind, namespace, name, subresource, user, .. } = self;
+        Review { operation, kind, namespace, name, subresource, user, dry_run, context }
     }
 
     pub(crate) fn target(&self) -> Target {

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use kube_api_http::request::WriteOptions;
-use kube_api_kinds::admission_context;
 use kube_api_kinds::apply::{FieldManagers, take_client_managed_fields};
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::budget;
@@ -15,6 +14,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::{ExpectedBodyKind, Registry, ResourceRequestContext};
+use crate::policy::admission::Recorder;
 
 /// The new state of an object that a client submits, before validation and admission.
 #[derive(Debug, Clone)]
@@ -60,13 +60,15 @@ impl Registry {
     /// Checks a review object, such as a `TokenReview`, against its schema and applies defaults. Returns warnings.
     pub(crate) fn normalize_and_default(
         &self,
-        kind: &Kind,
+        subject: &ResourceRequestContext,
         object: &mut Value,
         duplicates: &[String],
         options: &WriteOptions,
     ) -> Result<Vec<String>> {
+        let kind = &subject.kind;
         let proposal = SubmittedObject { duplicates: duplicates.to_vec(), ..object.take().into() };
-        let (normalized, warnings) = ExpectedBodyKind::for_kind(kind).normalize(proposal, options)?;
+        let (normalized, warnings) =
+            ExpectedBodyKind::for_kind(kind).normalize(proposal, options, &subject.recorder)?;
         *object = normalized;
         budget::with_default_budget(|| kind.default(object))?;
         Ok(warnings)
@@ -99,23 +101,28 @@ impl SubmittedObject {
         kind: &Kind,
         current: Value,
         options: &WriteOptions,
+        recorder: &Recorder,
     ) -> Result<NormalizedUpdate> {
         let body_type = ExpectedBodyKind::for_kind(kind);
         let Self { mut object, duplicates, patch, .. } = self;
         body_type.check_type_meta(&object)?;
-        let checked = body_type.check(&mut object, &duplicates, options.validation);
-        match checked {
+
+        let error = match body_type.check(&mut object, &duplicates, options.validation) {
             Ok(warnings) => {
-                admission_context::set_decoding_warnings(&warnings);
-                Ok(NormalizedUpdate { object, current, warnings })
+                recorder.set_decoding_warnings(&warnings);
+                return Ok(NormalizedUpdate { object, current, warnings });
             }
-            Err(error) => matches!(error, CheckError::Type(_))
-                .then(|| {
-                    budget::with_default_budget(|| drop_stored_faults(&body_type, object, current)).ok()?
-                })
-                .flatten()
-                .ok_or_else(|| body_type.malformed_error(patch.as_deref(), &error)),
+            Err(error) => error,
+        };
+
+        // If the repair fails or exceeds its budget, the client gets the original error.
+        if matches!(error, CheckError::Type(_))
+            && let Ok(Some(repaired)) =
+                budget::with_default_budget(|| drop_stored_faults(&body_type, object, current))
+        {
+            return Ok(repaired);
         }
+        Err(body_type.malformed_error(patch.as_deref(), &error))
     }
 }
 

@@ -125,13 +125,15 @@ impl Registry {
         let decided = proposal.managed_fields.take();
         let given = proposal.take_client_managed_fields(&owners)?;
         let NormalizedUpdate { mut object, current, mut warnings } =
-            proposal.normalize_update(kind, current, options)?;
+            proposal.normalize_update(kind, current, options, &subject.recorder)?;
         ensure_name_matches_url(subject, &mut object)?;
+
         // Apply defaults after the name is set, because some defaults depend on it.
         apply_defaults(subject, &mut object)?;
         inherit_metadata(subject, &mut object, &current)?;
         clear_meta(&mut object, "managedFields");
-        deduplicate(&mut object, AS_SUBMITTED);
+        deduplicate(&mut object, AS_SUBMITTED, &subject.recorder);
+
         let managers = match decided {
             Some(decided) => decided,
             None => {
@@ -140,46 +142,58 @@ impl Registry {
             }
         };
         check_proposed(&object, &managers, Some(stored))?;
-        let mut context = WebhookVisibleMetadata {
+
+        let mut shown = WebhookVisibleMetadata {
             managed_fields: managers,
             old_managed_fields: &owners,
             is_name_generated: false,
         };
-        let review = subject.review(Operation::Update, options.dry_run);
-        self.admission.admit(&*self.reader, &review, &mut object, Some(&current), &mut context).await?;
+        let context = subject.admission_context(&options.admission);
+        let review = subject.review(Operation::Update, options.dry_run, &context);
+        self.admission.admit(&*self.reader, &review, &mut object, Some(&current), &mut shown).await?;
         normalize_mutated_metadata(subject, &mut object, &current)?;
+
         warnings.extend(self.disabled_fields.apply(&kind.schema, &mut object, Some(&current)));
         part.prepare(kind, &mut object, &current);
-        ExpectedBodyKind::for_kind(kind)
-            .validate(&subject.name, || part.validate(kind, &object, &current))?;
+        validate_update(subject, part, &object, &current)?;
+
         // Validating admission sees a Service with its cluster IPs and node ports, as upstream.
         let allocations = self.allocate(subject, &mut object, Some(&current), options.dry_run).await?;
-        ignore_timestamp_only_change(&mut context.managed_fields, &owners, &current, &object);
+        ignore_timestamp_only_change(&mut shown.managed_fields, &owners, &current, &object);
         let written = async {
             let reader = &*self.reader;
-            let old = Some(&current);
-            allocations
-                .rollback_if_cancelled(pin!(self.admission.validate(
-                    reader,
-                    &review,
-                    Some(&object),
-                    old,
-                    &context
-                )))
-                .await?;
-            warnings.extend(self.admission.warnings(reader, &review, &object, old).await?);
+            let validation = self.admission.validate(reader, &review, Some(&object), Some(&current), &shown);
+            allocations.rollback_if_cancelled(pin!(validation)).await?;
+
+            warnings.extend(self.admission.warnings(reader, &review, &object, Some(&current)).await?);
             if part == ResourceOrSubresource::MainResource {
                 warnings.extend(kind.warnings(&object, Some(&current)));
             }
-            let stored = Some(stored);
-            let old = Some(current);
-            let dry_run = options.dry_run;
-            let managed_fields = &context.managed_fields;
-            self.commit(subject, AdmittedWrite { stored, old, new: object, managed_fields, dry_run }).await
+
+            let admitted = AdmittedWrite {
+                stored: Some(stored),
+                old: Some(current),
+                new: object,
+                managed_fields: &shown.managed_fields,
+                dry_run: options.dry_run,
+            };
+            self.commit(subject, admitted).await
         }
         .await;
         Ok(allocations.rollback_unless_written(written).await?.map(|written| written.with_warnings(warnings)))
     }
+}
+
+/// Validates a prepared update. Violations that ratcheting tolerates become warnings, even if the update fails.
+fn validate_update(
+    subject: &ResourceRequestContext,
+    part: ResourceOrSubresource,
+    new: &Value,
+    old: &Value,
+) -> Result<()> {
+    let kind = &subject.kind;
+    ExpectedBodyKind::for_kind(kind)
+        .validate(&subject.name, || part.validate(kind, new, old, &|warning| subject.recorder.warn(warning)))
 }
 
 fn apply_defaults(subject: &ResourceRequestContext, object: &mut Value) -> Result<()> {
@@ -196,7 +210,7 @@ fn normalize_mutated_metadata(
     object: &mut Value,
     current: &Value,
 ) -> Result<()> {
-    deduplicate(object, AFTER_MUTATION);
+    deduplicate(object, AFTER_MUTATION, &subject.recorder);
     if meta(object, "namespace") == meta(current, "namespace") {
         return Ok(());
     }

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use kube_api_http::request::{DeleteOptions, SupportedEncodings, Verb};
-use kube_api_kinds::admission_context;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::decode;
 use kube_api_schema::decode::{DecodeError, Decoded, MediaType};
@@ -104,17 +103,27 @@ fn body_media_type(call: &ApiRequest, offer: SupportedEncodings) -> Result<Media
     })
 }
 
-/// Parses the `DeleteOptions` and records them for admission.
+/// Parses the `DeleteOptions`, including the fields that webhooks and policies see.
 pub(super) fn delete_options(call: &ApiRequest, body: &Bytes) -> Result<DeleteOptions> {
-    let from_body = (!body.is_empty()).then(|| decode_delete_options(call, body)).transpose()?;
-    let from_body = from_body.or_else(|| preconditions_in_query(call));
-    let options = DeleteOptions::parse(&call.query(), from_body.as_ref())?;
-    admission_context::set_options([
-        ("gracePeriodSeconds", options.grace.map(Into::into)),
-        ("propagationPolicy", options.propagation.clone().map(Into::into)),
-        ("orphanDependents", options.orphan.map(Into::into)),
-        ("preconditions", from_body.and_then(|from_body| from_body.get("preconditions").cloned())),
-    ]);
+    let submitted =
+        if body.is_empty() { preconditions_in_query(call) } else { Some(decode_delete_options(call, body)?) };
+    let mut options = DeleteOptions::parse(&call.query(), submitted.as_ref())?;
+
+    let given = &mut options.admission.given;
+    if let Some(seconds) = options.grace {
+        given.insert("gracePeriodSeconds".to_owned(), seconds.into());
+    }
+    if let Some(policy) = &options.propagation {
+        given.insert("propagationPolicy".to_owned(), policy.as_str().into());
+    }
+    if let Some(orphan) = options.orphan {
+        given.insert("orphanDependents".to_owned(), orphan.into());
+    }
+    if let Some(submitted) = &submitted
+        && let Some(preconditions) = submitted.get("preconditions")
+    {
+        given.insert("preconditions".to_owned(), preconditions.clone());
+    }
     Ok(options)
 }
 

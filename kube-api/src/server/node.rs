@@ -25,7 +25,7 @@ use crate::net::node::{
     KubeletAcceptsWebSockets, NodeAddress, NodeBody, NodeError, UnverifiedConnector, asks_for_upgrade,
     forward,
 };
-use crate::policy::admission::AuditAnnotations;
+use crate::policy::admission::Recorder;
 
 use super::websocket::{self, WebSocketUpgrade};
 use path::{kubelet_path, validate_options};
@@ -62,21 +62,28 @@ impl ApiServerState {
         body: RequestBody,
     ) -> Result<Response<Body>> {
         let follows = call.info.subresource == "log" && call.query().flag("follow");
-        let annotations = call.parts.extensions.remove::<AuditAnnotations>();
         let errors = ErrorEncoding::of(&call.parts);
-        let response =
-            self.with_admission_notes(&errors, annotations, self.admit_and_proxy(call, body)).await?;
-        Ok(match follows {
-            true => response.map(|body| body.until_cancelled(self.shutdown.streams_token())),
-            false => response,
-        })
+
+        let recorder = call.start_recording();
+        let result = self.admit_and_proxy(call, &recorder, body).await;
+        let response = self.attach_notes(result, &recorder, &errors)?;
+
+        if follows {
+            return Ok(response.map(|body| body.until_cancelled(self.shutdown.streams_token())));
+        }
+        Ok(response)
     }
 
     /// Admits and proxies a request. A failed upgrade closes the connection, because a proxy here or in front
     /// of this server may already treat it as upgraded.
-    async fn admit_and_proxy(&self, call: ApiRequest, body: RequestBody) -> Result<Response<Body>> {
+    async fn admit_and_proxy(
+        &self,
+        call: ApiRequest,
+        recorder: &Recorder,
+        body: RequestBody,
+    ) -> Result<Response<Body>> {
         let is_upgrade = asks_for_upgrade(&call.parts.headers);
-        let result = match self.admit_connection(&call).await {
+        let result = match self.admit_connection(&call, recorder).await {
             Ok(()) if call.info.subresource == "proxy" => self.proxy(call, body).await,
             Ok(()) => self.proxy_to_kubelet(call, body, is_upgrade).await,
             Err(error) => Err(error),
@@ -237,7 +244,6 @@ mod tests {
     use crate::policy::admission::{Admission, Review};
     use crate::server::ApiServer;
     use kube_api_http::user::User;
-    use kube_api_kinds::admission_context;
     use kube_api_kinds::lookup::Lookup;
 
     #[derive(Debug)]
@@ -245,8 +251,8 @@ mod tests {
 
     #[async_trait]
     impl Admission for Careful {
-        async fn connect(&self, _: &Review<'_>, _: &Value, _: &dyn Lookup) -> Result<()> {
-            admission_context::warn("careful".to_owned());
+        async fn connect(&self, review: &Review<'_>, _: &Value, _: &dyn Lookup) -> Result<()> {
+            review.context.recorder.warn("careful".to_owned());
             Ok(())
         }
     }

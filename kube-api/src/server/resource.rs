@@ -4,7 +4,6 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use kube_api_http::body::Body;
 use kube_api_http::request::{DeleteOptions, ListOptions, RequestInfo, Verb};
-use kube_api_kinds::admission_context;
 use kube_api_kinds::kinds::{Kind, ResourceOrSubresource};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
@@ -14,6 +13,7 @@ use super::input::{delete_options, parse};
 use super::request_memory::pass_on;
 use super::{ApiServerState, respond, unsafe_delete, write};
 use crate::catalog::validate_field_selector;
+use crate::policy::admission::Recorder;
 use crate::registry::subresource;
 use crate::registry::subresource::SubresourceBody;
 use crate::registry::{PatchType, ResourceRequestContext};
@@ -36,11 +36,11 @@ fn check_path_and_verb(info: &RequestInfo, kind: &Kind) -> Result<()> {
     }
 }
 
-fn warn_of_orphans(kind: &Kind, options: &DeleteOptions) {
-    if kind.rules.lifecycle().orphans_by_default && options.propagation.is_none() && options.orphan.is_none()
-    {
-        let plural = &kind.plural;
-        admission_context::warn(format!(
+fn warn_of_orphans(subject: &ResourceRequestContext, options: &DeleteOptions) {
+    let has_policy = options.propagation.is_some() || options.orphan.is_some();
+    if subject.kind.rules.lifecycle().orphans_by_default && !has_policy {
+        let plural = &subject.kind.plural;
+        subject.recorder.warn(format!(
             "child pods are preserved by default when {plural} are deleted; set propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning"
         ));
     }
@@ -49,7 +49,12 @@ fn warn_of_orphans(kind: &Kind, options: &DeleteOptions) {
 impl ApiServerState {
     /// Handles a resource request. Large futures are boxed, so that a small request does not carry the state
     /// of the largest handler.
-    pub(super) async fn handle_resource(&self, call: &ApiRequest, body: Bytes) -> Result<Response<Body>> {
+    pub(super) async fn handle_resource(
+        &self,
+        call: &ApiRequest,
+        recorder: &Recorder,
+        body: Bytes,
+    ) -> Result<Response<Body>> {
         let info = &call.info;
         let kind = &self.registry.kind(&info.group, &info.version, &info.resource)?;
         check_path_and_verb(info, kind)?;
@@ -57,9 +62,10 @@ impl ApiServerState {
         let mut subject =
             ResourceRequestContext::new(kind, info.object_namespace(), &info.name, call.user.clone());
         subject.subresource.clone_from(&info.subresource);
+        subject.recorder = recorder.clone();
 
         if let Some(warning) = kind.deprecation.as_deref() {
-            admission_context::warn(warning.to_owned());
+            recorder.warn(warning.to_owned());
         }
 
         let part = ResourceOrSubresource::from_subresource(&info.subresource);
@@ -68,7 +74,7 @@ impl ApiServerState {
             (true, _) if kind.group.is_empty() => {
                 Box::pin(self.handle_legacy_binding(call, subject, body)).await
             }
-            (true, _) => Box::pin(self.handle_review(call, kind, body)).await,
+            (true, _) => Box::pin(self.handle_review(call, &subject, body)).await,
             (false, None) => Box::pin(self.handle_subresource(call, &subject, body)).await,
             (false, Some(part)) => self.handle_verb(call, &subject, part, body).await,
         }
@@ -164,12 +170,14 @@ impl ApiServerState {
         body: Bytes,
     ) -> Result<Response<Body>> {
         let options = delete_options(call, &body)?;
-        warn_of_orphans(&subject.kind, &options);
+        warn_of_orphans(subject, &options);
 
-        let deleted = match self.is_unsafe_delete(&options) {
-            true => Box::pin(self.unsafe_delete(call, subject, &options)).await?,
-            false => self.registry.delete(subject, &options).await?,
+        let deleted = if self.is_unsafe_delete(&options) {
+            Box::pin(self.unsafe_delete(call, subject, &options)).await?
+        } else {
+            self.registry.delete(subject, &options).await?
         };
+
         // 202 Accepted is only returned to clients that set the legacy `orphanDependents=false`.
         let code = if deleted.is_terminating && options.orphan == Some(false) {
             StatusCode::ACCEPTED
@@ -194,7 +202,7 @@ impl ApiServerState {
             return Err(unsafe_delete::invalid_option(detail));
         }
 
-        warn_of_orphans(&subject.kind, &options);
+        warn_of_orphans(subject, &options);
         let (page, reservation) = self.list_reserved(call, subject, &list).await?;
         self.registry.delete_collection(subject, &page, &options, self.flow.as_ref()).await?;
         Ok(pass_on(self.list_response(call, subject, &page).await?, reservation))

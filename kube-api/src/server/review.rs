@@ -2,8 +2,6 @@
 
 mod validation;
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use kube_api_http::body::Body;
@@ -22,22 +20,26 @@ use super::input::parse;
 use super::write::write_options;
 use super::{ApiServerState, respond};
 use crate::policy::auth::{Decision, Request};
-use crate::registry::ExpectedBodyKind;
+use crate::registry::{ExpectedBodyKind, ResourceRequestContext};
 
 impl ApiServerState {
     pub(super) async fn handle_review(
         &self,
         call: &ApiRequest,
-        kind: &Arc<Kind>,
+        subject: &ResourceRequestContext,
         body: Bytes,
     ) -> Result<Response<Body>> {
         if call.info.verb != Verb::Create || !call.info.subresource.is_empty() {
             return Err(Error::MethodNotAllowed);
         }
+
+        let kind = &subject.kind;
         let options = write_options(call)?;
         let body = parse(call, &kind.kind, &body)?;
         let mut object = body.value;
-        let warnings = self.registry.normalize_and_default(kind, &mut object, &body.duplicates, &options)?;
+        let warnings =
+            self.registry.normalize_and_default(subject, &mut object, &body.duplicates, &options)?;
+
         let status = match kind.kind.as_ref() {
             "SelfSubjectReview" => {
                 object["metadata"]["creationTimestamp"] = self.registry.config.clock.rfc3339().into();

@@ -1,7 +1,6 @@
 //! Validates and authorizes the delete option `ignoreStoreReadErrorWithClusterBreakingPotential`.
 
 use kube_api_http::request::{DeleteOptions, Verb};
-use kube_api_kinds::admission_context;
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
@@ -14,6 +13,8 @@ use crate::registry::{ResourceRequestContext, WriteResult};
 
 /// The verb that the user needs in addition to `delete`.
 const VERB: &str = "unsafe-delete-ignore-read-errors";
+/// The annotation that marks the audit event of an unsafe deletion, even of one that is not authorized.
+const AUDIT_ANNOTATION: &str = "apiserver.k8s.io/unsafe-delete-ignore-read-error";
 
 impl ApiServerState {
     /// Whether the option is set. It is ignored while its feature gate is disabled.
@@ -31,10 +32,8 @@ impl ApiServerState {
         if let Some(other) = conflicting_option(options, self.registry.level()) {
             return Err(invalid_option(&format!("cannot be set together with .{other}")));
         }
-        admission_context::annotate(
-            "apiserver.k8s.io/unsafe-delete-ignore-read-error".to_owned(),
-            String::new(),
-        );
+        subject.recorder.annotate(AUDIT_ANNOTATION.to_owned(), String::new());
+
         let mut info = call.info.clone();
         info.verb = Verb::Http(VERB.to_owned());
         self.authorize(&Request::new(call.user.clone(), info)).await?;

@@ -3,7 +3,6 @@
 
 use bytes::Bytes;
 use kube_api_http::request::{QueryParams, Verb, WriteOptions};
-use kube_api_kinds::admission_context;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::decode::MediaType;
@@ -33,9 +32,13 @@ pub(super) fn write_options(call: &ApiRequest) -> Result<WriteOptions> {
     };
     let errors = validate_options(call, query.text("fieldManager"), query.get("force").is_some());
     let mut options = WriteOptions::parse_as(kind, &query, errors)?;
-    admission_context::set_options(
-        ["fieldManager", "fieldValidation"].map(|key| (key, query.get(key).map(Into::into))),
-    );
+
+    // Webhooks and policies see what the client sent, without the adjustments below.
+    for key in ["fieldManager", "fieldValidation"] {
+        if let Some(value) = query.get(key) {
+            options.admission.given.insert(key.to_owned(), value.into());
+        }
+    }
 
     if MediaType::from_content_type(call.content_type()) == Some(MediaType::Protobuf) {
         // Ignore unknown fields in protobuf, since a newer client always sends the fields of its own version.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kube_api::admission::{Admission, AdmissionConfig, Lookup, Operation, Review};
+use kube_api::internal::AuditAnnotations;
 use kube_api::{ApiServer, BuildError, Builder, Result, User};
-use kube_api_kinds::admission_context::AuditAnnotations;
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kube_api_kinds::admission_context::AuditAnnotations;
+use kube_api::internal::AuditAnnotations;
 use serde_json::{Value, json};
 use test_support::Deadline;
 

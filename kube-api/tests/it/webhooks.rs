@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use http::Method;
 use kube_api::Config;
-use kube_api_kinds::admission_context::AuditAnnotations;
+use kube_api::internal::AuditAnnotations;
 use kube_store::{MemoryStore, StoreExt};
 use serde_json::{Value, json};
 use test_support::Deadline;

@@ -17,4 +17,4 @@ pub use accept::{
 };
 pub use list::{ListOptions, ResourceVersionMatch};
 pub use query::QueryParams;
-pub use write::{DeleteOptions, WriteOptions};
+pub use write::{AdmissionOptions, DeleteOptions, WriteOptions};

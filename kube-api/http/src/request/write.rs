@@ -4,9 +4,19 @@
 use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::schema::FieldValidation;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::query::{QueryParams, ensure_valid_options};
+
+/// The part of a write's options that concerns admission webhooks and policies. Parsing leaves it at its default.
+#[derive(Debug, Clone, Default)]
+pub struct AdmissionOptions {
+    /// The options that the client has set, as JSON fields. They become the `options` of an `AdmissionRequest`.
+    pub given: Map<String, Value>,
+    /// Whether the write only executes a request that has been admitted, such as an eviction. Webhooks and policies
+    /// are then skipped, but the other plugins still run.
+    pub is_admitted: bool,
+}
 
 /// The query parameters of a create, update or patch request.
 #[derive(Debug, Clone)]
@@ -17,6 +27,7 @@ pub struct WriteOptions {
     pub manager: String,
     /// Whether a server-side apply takes over conflicting fields from other managers.
     pub force: bool,
+    pub admission: AdmissionOptions,
 }
 
 impl WriteOptions {
@@ -40,7 +51,7 @@ impl WriteOptions {
         ensure_valid_options(kind, errors)?;
         let manager = query.text("fieldManager").to_owned();
         let force = query.flag("force");
-        Ok(Self { dry_run, validation, manager, force })
+        Ok(Self { dry_run, validation, manager, force, admission: AdmissionOptions::default() })
     }
 }
 
@@ -66,6 +77,7 @@ pub struct DeleteOptions {
     pub skip_admission: bool,
     /// Whether `ignoreStoreReadErrorWithClusterBreakingPotential` is set.
     pub ignores_read_errors: bool,
+    pub admission: AdmissionOptions,
 }
 
 impl DeleteOptions {
@@ -100,6 +112,7 @@ impl DeleteOptions {
             ignores_read_errors: body
                 .and_then(|b| b.get(Self::IGNORE_READ_ERRORS)?.as_bool())
                 .unwrap_or_else(|| query.flag(Self::IGNORE_READ_ERRORS)),
+            admission: AdmissionOptions::default(),
         };
         errors.splice(..0, options.validate_propagation());
         ensure_valid_options("DeleteOptions", errors)?;

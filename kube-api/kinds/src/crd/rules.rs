@@ -11,12 +11,13 @@ use crate::rules::{self, RuleOrigin};
 /// The compiled CEL validation rules of one schema.
 pub(crate) trait CelValidator: Send + Sync + Debug {
     /// Returns an error for each rule that `new` violates. `old` is the previous object, for transition rules.
-    fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError>;
+    /// A violation on an unchanged value is only passed to `warn`.
+    fn validate(&self, new: &Value, old: Option<&Value>, warn: &dyn Fn(String)) -> Vec<FieldError>;
 }
 
 impl CelValidator for rules::CelValidationRules {
-    fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-        Self::validate(self, new, old)
+    fn validate(&self, new: &Value, old: Option<&Value>, warn: &dyn Fn(String)) -> Vec<FieldError> {
+        Self::validate(self, new, old, warn)
     }
 }
 

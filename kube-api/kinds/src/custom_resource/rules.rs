@@ -78,29 +78,37 @@ impl KindRules for CustomResourceRules {
         errors.extend(embedded::validate(&self.schema, object));
         errors.extend(lists::validate(&self.schema, object));
         errors.truncate(MAX_ERRORS);
-        self.validate_cel_rules(&mut errors, object, None);
+        // Without an old object nothing is ratcheted, so there are no warnings.
+        self.validate_cel_rules(&mut errors, object, None, &|_| {});
         errors
     }
 
-    fn validate_ratcheting(&self, new: &Value, old: &Value) -> Option<Vec<FieldError>> {
+    fn validate_ratcheting(
+        &self,
+        new: &Value,
+        old: &Value,
+        warn: &dyn Fn(String),
+    ) -> Option<Vec<FieldError>> {
         let mut errors = values::validate_with_ratcheting(&self.schema, new, Some(old), "");
         errors.extend(ratcheted_errors(new, old, |object| self.validate_scale(object)));
         errors.extend(ratcheted_errors(new, old, |object| embedded::validate(&self.schema, object)));
         errors.extend(self.new_duplicates(new, old));
         errors.truncate(MAX_ERRORS);
-        self.validate_cel_rules(&mut errors, new, Some(old));
+        self.validate_cel_rules(&mut errors, new, Some(old), warn);
         Some(errors)
     }
 
-    fn validate_status_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        let status = new.get("status").zip(self.schema.properties.get("status"));
-        let check =
-            |(status, schema)| values::validate_with_ratcheting(schema, status, old.get("status"), "status");
-        let mut errors = status.map(check).unwrap_or_default();
+    fn validate_status_update(&self, new: &Value, old: &Value, warn: &dyn Fn(String)) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        if let Some(status) = new.get("status")
+            && let Some(schema) = self.schema.properties.get("status")
+        {
+            errors = values::validate_with_ratcheting(schema, status, old.get("status"), "status");
+        }
         errors.extend(ratcheted_errors(new, old, |object| self.validate_scale(object)));
         errors.extend(self.new_duplicates(new, old));
         errors.truncate(MAX_ERRORS);
-        self.validate_cel_rules(&mut errors, new, Some(old));
+        self.validate_cel_rules(&mut errors, new, Some(old), warn);
         errors
     }
 
@@ -157,17 +165,24 @@ impl CustomResourceRules {
     }
 
     /// Evaluates the CEL rules, unless `errors` shows that the object does not match its schema.
-    fn validate_cel_rules(&self, errors: &mut Vec<FieldError>, new: &Value, old: Option<&Value>) {
+    fn validate_cel_rules(
+        &self,
+        errors: &mut Vec<FieldError>,
+        new: &Value,
+        old: Option<&Value>,
+        warn: &dyn Fn(String),
+    ) {
         use FieldErrorKind::{NotSupported, Required, TooLong, TooMany, TypeInvalid};
+
         let Some(rules) = &self.cel_rules else { return };
-        let is_blocking = |error: &FieldError| {
-            matches!(error.kind, NotSupported | Required | TooLong | TooMany | TypeInvalid)
-        };
-        if errors.iter().any(is_blocking) {
+        let violates_schema = errors
+            .iter()
+            .any(|error| matches!(error.kind, NotSupported | Required | TooLong | TooMany | TypeInvalid));
+        if violates_schema {
             let detail = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation";
             errors.push(FieldError::invalid("<nil>", Value::Null, detail));
         } else {
-            errors.extend(rules.validate(new, old));
+            errors.extend(rules.validate(new, old, warn));
         }
     }
 

@@ -268,18 +268,40 @@ impl Kind {
 
     /// Validates an update from `old` to `new`.
     pub fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        self.validate_update_with_warnings(new, old, &|_| {})
+    }
+
+    /// Validates an update, and calls `warn` for each violation that ratcheting tolerates with a warning.
+    pub(super) fn validate_update_with_warnings(
+        &self,
+        new: &Value,
+        old: &Value,
+        warn: &dyn Fn(String),
+    ) -> Vec<FieldError> {
         let mut errors = metadata::validate_update(self, new, old);
-        errors.extend(self.validate_with_ratcheting(new, old));
-        let compare = |new: &Value, old: &Value| self.rules.validate_update(new, old);
-        errors.extend(semantic::semantic_errors(self, new, old, compare));
+        errors.extend(self.validate_with_ratcheting(new, old, warn));
+        errors.extend(semantic::semantic_errors(self, new, old, |new, old| {
+            self.rules.validate_update(new, old)
+        }));
         self.or_hook_errors(errors, new, Some(old))
     }
 
     /// Validates a status update from `old` to `new`.
     pub fn validate_status_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        self.validate_status_update_with_warnings(new, old, &|_| {})
+    }
+
+    /// Validates a status update, and calls `warn` for each violation that ratcheting tolerates with a warning.
+    pub(super) fn validate_status_update_with_warnings(
+        &self,
+        new: &Value,
+        old: &Value,
+        warn: &dyn Fn(String),
+    ) -> Vec<FieldError> {
         let mut errors = metadata::validate_update(self, new, old);
-        let compare = |new: &Value, old: &Value| self.rules.validate_status_update(new, old);
-        errors.extend(semantic::semantic_errors(self, new, old, compare));
+        errors.extend(semantic::semantic_errors(self, new, old, |new, old| {
+            self.rules.validate_status_update(new, old, warn)
+        }));
         self.or_hook_errors(errors, new, Some(old))
     }
 

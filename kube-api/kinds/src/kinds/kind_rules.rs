@@ -41,13 +41,19 @@ pub trait KindRules: Send + Sync + Debug {
     }
 
     /// Like [`KindRules::validate`] for an update, but with validation ratcheting: unchanged values may stay
-    /// invalid. `None` selects the default, which ignores the errors that `old` has too.
-    fn validate_ratcheting(&self, _new: &Value, _old: &Value) -> Option<Vec<FieldError>> {
+    /// invalid, and `warn` receives any warnings about them. `None` selects the default, which ignores the errors
+    /// that `old` has too.
+    fn validate_ratcheting(
+        &self,
+        _new: &Value,
+        _old: &Value,
+        _warn: &dyn Fn(String),
+    ) -> Option<Vec<FieldError>> {
         None
     }
 
-    /// Validates a status update.
-    fn validate_status_update(&self, _new: &Value, _old: &Value) -> Vec<FieldError> {
+    /// Validates a status update. `warn` receives any warnings about values that stay invalid.
+    fn validate_status_update(&self, _new: &Value, _old: &Value, _warn: &dyn Fn(String)) -> Vec<FieldError> {
         Vec::new()
     }
 

@@ -185,7 +185,7 @@ mod tests {
         old["status"] = status.clone();
         new["spec"]["priority"] = json!(7);
         ResourceOrSubresource::Resize.prepare(kind, &mut new, &old);
-        let errors = ResourceOrSubresource::Resize.validate(kind, &new, &old);
+        let errors = ResourceOrSubresource::Resize.validate(kind, &new, &old, &|_| {});
         assert_eq!(new["spec"]["priority"], Value::Null, "nothing else changes");
         let resources = new["spec"]["containers"][0]["resources"].clone();
         (errors.iter().map(ToString::to_string).collect(), new["metadata"]["generation"].clone(), resources)

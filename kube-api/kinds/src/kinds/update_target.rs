@@ -56,19 +56,22 @@ impl ResourceOrSubresource {
         }
     }
 
-    /// Validates an update of this target, after `prepare`.
-    pub fn validate(self, kind: &Kind, new: &Value, old: &Value) -> Vec<FieldError> {
-        let object_errors =
-            || [metadata::validate_update(kind, new, old), kind.validate_with_ratcheting(new, old)].concat();
+    /// Validates an update of this target, after `prepare`. `warn` receives the warnings for the client about
+    /// unchanged values that violate a CRD's validation rules.
+    pub fn validate(self, kind: &Kind, new: &Value, old: &Value, warn: &dyn Fn(String)) -> Vec<FieldError> {
+        let object_errors = || {
+            [metadata::validate_update(kind, new, old), kind.validate_with_ratcheting(new, old, warn)]
+                .concat()
+        };
         let with_hooks = |errors| kind.or_hook_errors(errors, new, Some(old));
         match self {
             // Do not revalidate the unchanged spec of an object that is being deleted, so that its finalizers
             // can still be removed.
             Self::MainResource if is_deleting(old) && kind.has_same_spec(new, old) => {
-                kind.validate_status_update(new, old)
+                kind.validate_status_update_with_warnings(new, old, warn)
             }
-            Self::MainResource => kind.validate_update(new, old),
-            Self::Status => kind.validate_status_update(new, old),
+            Self::MainResource => kind.validate_update_with_warnings(new, old, warn),
+            Self::Status => kind.validate_status_update_with_warnings(new, old, warn),
             Self::EphemeralContainers => {
                 let changes = semantic::semantic_errors(kind, new, old, validate_ephemeral_containers_update);
                 with_hooks([object_errors(), changes].concat())

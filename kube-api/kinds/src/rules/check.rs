@@ -8,7 +8,6 @@ use serde_json::Value;
 
 use super::rule::CelValidationRule;
 use super::{CelRuleEnvironments, CelRuleNode};
-use crate::admission_context;
 
 /// The runtime cost budget for all rules of one object, as upstream.
 const RUNTIME_COST_BUDGET: u64 = 10_000_000;
@@ -17,8 +16,13 @@ const MAX_MESSAGE: usize = 5 * 1024;
 /// Evaluation stops after this many errors.
 const MAX_ERRORS: usize = 200;
 
-pub(super) fn check(node: &CelRuleNode, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-    let mut evaluator = CelRuleEvaluator { budget: RUNTIME_COST_BUDGET, errors: Vec::new() };
+pub(super) fn check(
+    node: &CelRuleNode,
+    new: &Value,
+    old: Option<&Value>,
+    warn: &dyn Fn(String),
+) -> Vec<FieldError> {
+    let mut evaluator = CelRuleEvaluator { budget: RUNTIME_COST_BUDGET, errors: Vec::new(), warn };
     // `Err` only means that evaluation stopped early. An exhausted budget is already recorded in `errors`.
     let _ = evaluator.evaluate_node(node, "", (new, old), false);
     evaluator.errors
@@ -27,9 +31,12 @@ pub(super) fn check(node: &CelRuleNode, new: &Value, old: Option<&Value>) -> Vec
 /// Evaluation stopped early, because a cost limit or the error limit was reached.
 struct EvaluationLimitReached;
 
-struct CelRuleEvaluator {
+struct CelRuleEvaluator<'w> {
     budget: u64,
     errors: Vec<FieldError>,
+    /// Receives the violations that ratcheting tolerates. They are not collected here, because [`MAX_ERRORS`] does
+    /// not count them, and a large object may have one for every list item.
+    warn: &'w dyn Fn(String),
 }
 
 /// A new value and its correlated old value, if any.
@@ -44,7 +51,7 @@ fn child_path(path: &str, name: &str) -> String {
     if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
 }
 
-impl CelRuleEvaluator {
+impl CelRuleEvaluator<'_> {
     /// Evaluates the rules at and below `node`. `unchanged` is true if the nearest ancestor with a
     /// correlated old value did not change, which enables ratcheting.
     fn evaluate_node(
@@ -115,7 +122,7 @@ impl CelRuleEvaluator {
                     let detail = self.message(rule, &mut scope);
                     let violation = rule_violation(node, rule, path, new, detail);
                     if unchanged && !rule.is_transition {
-                        admission_context::warn(violation.to_string());
+                        (self.warn)(violation.to_string());
                     } else {
                         self.errors.push(violation);
                     }

@@ -61,8 +61,13 @@ struct CelRuleEnvironments {
 
 impl CelValidationRules {
     /// Returns the rule violations of an object. `old` is the previous version, for transition rules. A
-    /// violation on an unchanged value is only a warning (ratcheting).
-    pub(crate) fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-        check::check(&self.0, new, old)
+    /// violation on an unchanged value is only passed to `warn` (ratcheting).
+    pub(crate) fn validate(
+        &self,
+        new: &Value,
+        old: Option<&Value>,
+        warn: &dyn Fn(String),
+    ) -> Vec<FieldError> {
+        check::check(&self.0, new, old, warn)
     }
 }

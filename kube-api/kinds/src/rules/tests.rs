@@ -10,7 +10,7 @@ fn compile_errors(schema: &Value) -> Vec<String> {
 fn violations(schema: &Value, new: &Value, old: Option<&Value>) -> Vec<String> {
     let (rules, errors) = compile(schema, "schema", RuleOrigin::New);
     assert_eq!(errors, []);
-    rules.unwrap().validate(new, old).iter().map(ToString::to_string).collect()
+    rules.unwrap().validate(new, old, &|_| {}).iter().map(ToString::to_string).collect()
 }
 
 /// The schema of upstream's conformance tests.

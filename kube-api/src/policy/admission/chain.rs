@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use kube_api_schema::gates::BehaviorGate;
@@ -126,16 +125,12 @@ impl AdmissionChain {
         old: Option<&Value>,
         shown: &mut WebhookVisibleMetadata<'_>,
     ) -> Result<()> {
-        admission_context::with_reinvocation(|round| {
-            *round = admission_context::ReinvocationContext::default()
-        });
         self.run_mutating_pass(lookup, review, object, old, shown).await?;
 
-        let should_reinvoke = admission_context::with_reinvocation(|round| {
-            round.is_reinvocation = true;
-            round.should_reinvoke
-        });
-        if should_reinvoke {
+        // The server's own writes, which belong to no request, get a single pass.
+        let context = review.context;
+        if context.recorder.has_request() && context.reinvocation.should_reinvoke() {
+            context.reinvocation.start_second_pass();
             self.run_mutating_pass(lookup, review, object, old, shown).await?;
             prune_custom_resource(review, object)?;
         }
@@ -152,9 +147,10 @@ impl AdmissionChain {
     ) -> Result<()> {
         let mut timer = self.timings.start_phase(AdmissionPhase::Admit, operation_name(review.operation));
         for (index, plugin) in self.plugins(review) {
-            let outcome = match self.is_dynamic(plugin) {
-                true => Box::pin(shown.admit(&**plugin, review, (object, old), lookup)).await,
-                false => plugin.admit(review, object, old, lookup).await,
+            let outcome = if self.is_dynamic(plugin) {
+                Box::pin(shown.admit(&**plugin, review, (object, old), lookup)).await
+            } else {
+                plugin.admit(review, object, old, lookup).await
             };
             timer.record_plugin(index, outcome)?;
         }
@@ -172,18 +168,12 @@ impl AdmissionChain {
         old: Option<&Value>,
         shown: &WebhookVisibleMetadata<'_>,
     ) -> Result<()> {
-        if object.is_none() {
-            // A delete skips `admit`, so reset the reinvocation state here.
-            admission_context::with_reinvocation(|round| {
-                *round = admission_context::ReinvocationContext::default()
-            });
-        }
-
         let mut timer = self.timings.start_phase(AdmissionPhase::Validate, operation_name(review.operation));
         for (index, plugin) in self.plugins(review) {
-            let outcome = match self.is_dynamic(plugin) {
-                true => Box::pin(shown.validate(&**plugin, review, (object, old), lookup)).await,
-                false => plugin.validate(review, object, old, lookup).await,
+            let outcome = if self.is_dynamic(plugin) {
+                Box::pin(shown.validate(&**plugin, review, (object, old), lookup)).await
+            } else {
+                plugin.validate(review, object, old, lookup).await
             };
             timer.record_plugin(index, outcome)?;
         }

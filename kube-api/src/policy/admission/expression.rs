@@ -8,10 +8,12 @@ use kube_api_cel::{
     Value as Cel,
 };
 use kube_api_http::user::User;
+use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::Result;
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
+use super::Review;
 use super::matching::{self, AdmissionAttributes, MatchedApiVersion};
 use crate::policy::auth;
 use crate::policy::auth::Authorizer;
@@ -45,36 +47,59 @@ pub(super) fn admission_request(attrs: &AdmissionAttributes<'_>, matched: &Match
     let review = attrs.review;
     let request_kind = review.kind;
     let kind = matched.kind(review.kind);
-    let name = |kind: &kube_api_kinds::kinds::Kind| match kind
-        .subresource(review.subresource)
-        .filter(|subresource| subresource.kind != kind.kind)
-    {
-        Some(subresource) => {
-            json!({"group": subresource.group, "version": subresource.version, "kind": subresource.kind})
-        }
-        None => json!({"group": kind.group, "version": kind.version, "kind": kind.kind}),
-    };
-    let resource = |kind: &kube_api_kinds::kinds::Kind| json!({"group": kind.group, "version": kind.version, "resource": matching::resource_name(review, kind)});
-    let options = match attrs.operation.0 {
-        "CREATE" => Some("CreateOptions"),
-        "UPDATE" => Some("UpdateOptions"),
-        "DELETE" => Some("DeleteOptions"),
-        _ => None,
-    };
     let mut request = json!({
-        "kind": name(kind), "resource": resource(kind), "requestKind": name(request_kind), "requestResource": resource(request_kind),
-        "name": review.name, "operation": attrs.operation.0, "userInfo": user_info(review.user), "dryRun": review.dry_run,
-        "options": options.map(|kind| kube_api_kinds::admission_context::options(kind, review.dry_run)),
+        "kind": group_version_kind(review, kind),
+        "resource": group_version_resource(review, kind),
+        "requestKind": group_version_kind(review, request_kind),
+        "requestResource": group_version_resource(review, request_kind),
+        "name": review.name,
+        "operation": attrs.operation.0,
+        "userInfo": user_info(review.user),
+        "dryRun": review.dry_run,
+        "options": request_options(attrs),
     });
-    for (keys, text) in [
-        (&["namespace"][..], attrs.namespace()),
-        (&["subResource", "requestSubResource"], review.subresource),
-    ] {
-        for key in keys.iter().filter(|_| !text.is_empty()) {
-            request[*key] = text.into();
-        }
+
+    let namespace = attrs.namespace();
+    if !namespace.is_empty() {
+        request["namespace"] = namespace.into();
+    }
+    if !review.subresource.is_empty() {
+        request["subResource"] = review.subresource.into();
+        request["requestSubResource"] = review.subresource.into();
     }
     request
+}
+
+/// Returns the type of the request's object. That is the subresource's own kind if it has one, such as `Scale`.
+fn group_version_kind(review: &Review<'_>, kind: &Kind) -> Value {
+    match kind.subresource(review.subresource) {
+        Some(subresource) if subresource.kind != kind.kind => {
+            json!({"group": subresource.group, "version": subresource.version, "kind": subresource.kind})
+        }
+        _ => json!({"group": kind.group, "version": kind.version, "kind": kind.kind}),
+    }
+}
+
+fn group_version_resource(review: &Review<'_>, kind: &Kind) -> Value {
+    json!({"group": kind.group, "version": kind.version, "resource": matching::resource_name(review, kind)})
+}
+
+/// Returns the request's options as an object such as `CreateOptions`, or `null` for a `CONNECT` request.
+fn request_options(attrs: &AdmissionAttributes<'_>) -> Value {
+    let kind = match attrs.operation.0 {
+        "CREATE" => "CreateOptions",
+        "UPDATE" => "UpdateOptions",
+        "DELETE" => "DeleteOptions",
+        _ => return Value::Null,
+    };
+
+    let mut options = Value::Object(attrs.review.context.given_options());
+    options["kind"] = kind.into();
+    options["apiVersion"] = "meta.k8s.io/v1".into();
+    if attrs.review.dry_run {
+        options["dryRun"] = ["All"].into();
+    }
+    options
 }
 
 fn user_info(user: &User) -> Value {
@@ -103,7 +128,7 @@ impl CelInputs {
     pub(super) async fn new(attrs: &AdmissionAttributes<'_>, matched: &MatchedApiVersion) -> Result<Self> {
         let is_namespaced = !attrs.review.namespace.is_empty();
         let namespace = if is_namespaced {
-            super::namespace::read(attrs.review.namespace, attrs.lookup).await?
+            super::namespace::read(attrs.review.namespace, attrs.review.context, attrs.lookup).await?
         } else {
             None
         };

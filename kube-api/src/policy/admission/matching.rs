@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use kube_api_kinds::admission_context;
 use kube_api_kinds::kinds::Kind;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result, Target};
@@ -127,7 +126,7 @@ impl AdmissionAttributes<'_> {
             return Ok(labels(object));
         }
         let name = self.namespace();
-        let namespace = namespace::read(name, self.lookup).await?;
+        let namespace = namespace::read(name, self.review.context, self.lookup).await?;
         let missing = || Error::NotFound(Target::new("", "namespaces", name));
         namespace.map(|namespace| labels(&namespace)).ok_or_else(missing)
     }
@@ -190,14 +189,17 @@ impl RequestMatcher {
         attrs: &AdmissionAttributes<'_>,
         empty_matches_all: bool,
     ) -> Result<Option<MatchedApiVersion>> {
-        let matches_all = empty_matches_all && self.rules.is_empty();
-        // Fast path: most writes are status updates, which few rules match, so skip the search for equivalent
-        // versions.
-        if (!matches_all && !self.rules.iter().any(|rule| rule.matches_operation_and_subresource(attrs)))
-            || admission_context::is_admitted()
-        {
+        if attrs.review.context.is_admitted() {
             return Ok(None);
         }
+
+        // Fast path: most writes are status updates, which few rules match, so skip the search for equivalent
+        // versions.
+        let matches_all = empty_matches_all && self.rules.is_empty();
+        if !matches_all && !self.rules.iter().any(|rule| rule.matches_operation_and_subresource(attrs)) {
+            return Ok(None);
+        }
+
         let versions = if self.equivalent { attrs.equivalent_versions() } else { Vec::new() };
         if attrs.match_rules(&self.excluded, &versions).is_some() {
             return Ok(None);

@@ -17,6 +17,7 @@ mod chain_builder;
 mod claim_resize;
 mod claim_status;
 mod config;
+mod context;
 mod default_class;
 mod expression;
 mod external_ips;
@@ -39,7 +40,9 @@ mod policy;
 mod priority;
 mod protection;
 pub(crate) mod quota;
+pub(crate) mod recorder;
 mod registration;
+mod reinvocation;
 mod requester;
 mod runtime_class;
 mod service_account;
@@ -64,14 +67,15 @@ use serde_json::Value;
 pub(crate) use chain::AdmissionChain;
 pub(crate) use chain_builder::AdmissionChainBuilder;
 pub use config::AdmissionConfig;
+pub use context::AdmissionContext;
 pub(crate) use external_view::WebhookVisibleMetadata;
-pub(crate) use kube_api_kinds::admission_context::AuditAnnotations;
 pub use kube_api_kinds::lookup::{InProcessWebhook, Lookup};
 pub(crate) use kube_api_values::totals;
 pub(crate) use metrics::AdmissionMetrics;
 pub(crate) use namespace::ensure_not_terminating;
 pub(crate) use node_restriction::NodeRestriction;
 pub use pod_security::PodSecurityConfig;
+pub(crate) use recorder::{AuditAnnotations, PATCH_ANNOTATION_PREFIX, Recorder};
 
 /// The operation of a request under admission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,6 +115,8 @@ pub struct Review<'a> {
     pub user: &'a User,
     /// Whether the request is a dry run, which persists nothing.
     pub dry_run: bool,
+    /// The state that the built-in plugins share during this write. In a test, use its default.
+    pub context: &'a AdmissionContext<'a>,
 }
 
 impl Review<'_> {

@@ -4,25 +4,31 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{is_deleting, meta, text};
 use serde_json::Value;
 
-use super::{Admission, Operation, Review};
+use super::{Admission, AdmissionContext, Operation, Review};
 
 /// Namespaces that cannot be deleted.
 const IMMORTAL_NAMESPACES: [&str; 3] = ["default", "kube-system", "kube-public"];
 
-/// Returns a Namespace, cached for the current request so that all plugins share one read and see the same state.
-pub(super) async fn read(name: &str, lookup: &dyn Lookup) -> Result<Option<Arc<Value>>> {
-    let cached = admission_context::with_reinvocation(|round| round.namespace.clone());
-    if let Some(cached) = cached.filter(|cached| meta(cached, "name") == name) {
+/// Returns a Namespace. It is cached in the write's context, so that all plugins share one read and see the same state.
+pub(super) async fn read(
+    name: &str,
+    context: &AdmissionContext<'_>,
+    lookup: &dyn Lookup,
+) -> Result<Option<Arc<Value>>> {
+    let cached = context.namespace.lock().clone();
+    if let Some(cached) = cached
+        && meta(&cached, "name") == name
+    {
         return Ok(Some(cached));
     }
+
     let found = lookup.get("", "namespaces", "", name).await?;
-    admission_context::with_reinvocation(|round| round.namespace.clone_from(&found));
+    context.namespace.lock().clone_from(&found);
     Ok(found)
 }
 
@@ -52,7 +58,7 @@ impl Admission for NamespaceLifecycle {
             return Ok(());
         }
         let name = review.namespace;
-        let Some(namespace) = read(name, lookup).await? else {
+        let Some(namespace) = read(name, review.context, lookup).await? else {
             if !lookup.serves("", "namespaces") {
                 return Ok(());
             }
@@ -104,20 +110,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn admission_reads_namespace_once_per_request() {
+    async fn admission_reads_namespace_once_per_write() {
         let lookup = CountingLookup::default();
-        let steps = async {
-            for (name, reads) in [("a", 1), ("a", 1), ("b", 2)] {
-                let found = read(name, &lookup).await.unwrap().unwrap();
-                assert_eq!((meta(&found, "name"), lookup.0.load(Ordering::Relaxed)), (name, reads));
-            }
-            // The next request reads the namespace again.
-            admission_context::with_reinvocation(|round| {
-                *round = admission_context::ReinvocationContext::default()
-            });
-            read("b", &lookup).await.unwrap();
-        };
-        admission_context::collect_during(steps).await;
+        let context = AdmissionContext::default();
+        for (name, reads) in [("a", 1), ("a", 1), ("b", 2)] {
+            let found = read(name, &context, &lookup).await.unwrap().unwrap();
+            assert_eq!((meta(&found, "name"), lookup.0.load(Ordering::Relaxed)), (name, reads));
+        }
+
+        // The next write reads the namespace again.
+        read("b", &AdmissionContext::default(), &lookup).await.unwrap();
         assert_eq!(lookup.0.load(Ordering::Relaxed), 3);
     }
 }

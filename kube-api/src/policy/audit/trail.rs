@@ -9,7 +9,6 @@ use http::request::Parts;
 use kube_api_http::body::Body;
 use kube_api_http::request::{RequestInfo, Verb};
 use kube_api_http::user::User;
-use kube_api_kinds::admission_context::PATCH_ANNOTATION_PREFIX;
 use kube_api_schema::error::{Error, Result};
 use kube_shared_base::Clock;
 use prometheus_client::registry::Registry;
@@ -18,7 +17,7 @@ use tokio::runtime::Handle;
 use super::metrics::AuditMetrics;
 use super::policy::RequestAuditConfig;
 use super::{AuditSink, Event, LatencyTracker, Level, Policy, ResponseStatus, Stage};
-use crate::policy::admission::AuditAnnotations;
+use crate::policy::admission::{AuditAnnotations, PATCH_ANNOTATION_PREFIX};
 use crate::policy::auth::{Decision, Request};
 
 mod identity;

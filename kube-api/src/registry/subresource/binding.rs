@@ -24,7 +24,9 @@ pub(super) async fn bind(
 ) -> Result<SubresourceResponse> {
     let catalog = registry.catalog();
     let kind = catalog.kinds.by_kind("", "v1", "Binding").unwrap_or(&subject.kind);
-    let review = Review { kind, ..subject.review(Operation::Create, options.dry_run) };
+    let context = subject.admission_context(&options.admission);
+    let review = Review { kind, ..subject.review(Operation::Create, options.dry_run, &context) };
+
     registry
         .admission
         .admit(&*registry.reader, &review, &mut binding, None, &mut WebhookVisibleMetadata::default())

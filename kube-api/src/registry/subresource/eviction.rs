@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use kube_api_http::request::{DeleteOptions, QueryParams, WriteOptions};
 use kube_api_http::user::User;
-use kube_api_kinds::admission_context;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::error::{Error, Result};
@@ -27,7 +26,8 @@ pub(super) async fn evict(
     options: &WriteOptions,
 ) -> Result<SubresourceResponse> {
     // Run admission before the PDB is decremented.
-    let review = subject.review(Operation::Create, options.dry_run);
+    let context = subject.admission_context(&options.admission);
+    let review = subject.review(Operation::Create, options.dry_run, &context);
     registry
         .admission
         .admit(&*registry.reader, &review, &mut eviction, None, &mut WebhookVisibleMetadata::default())
@@ -36,11 +36,16 @@ pub(super) async fn evict(
         .admission
         .validate(&*registry.reader, &review, Some(&eviction), None, &WebhookVisibleMetadata::default())
         .await?;
-    admission_context::mark_admitted();
-    let body = eviction.get("deleteOptions").filter(|o| !o.is_null());
+
+    let body = eviction.get("deleteOptions").filter(|body| !body.is_null());
     let mut deletion = DeleteOptions::parse(&QueryParams::default(), body)?;
     deletion.dry_run |= options.dry_run;
-    let options = WriteOptions { dry_run: deletion.dry_run, ..options.clone() };
+    let mut options = WriteOptions { dry_run: deletion.dry_run, ..options.clone() };
+
+    // Webhooks and policies have admitted the Eviction, so they do not see the writes that execute it.
+    deletion.admission.is_admitted = true;
+    options.admission.is_admitted = true;
+
     for _ in 0..MAX_ATTEMPTS {
         let pod = registry.get(subject).await?.value(&subject.kind)?;
         if let Some(health) = Health::of(&pod) {
@@ -104,9 +109,13 @@ async fn consume_disruption(
     options: &WriteOptions,
 ) -> Result<()> {
     let kind = registry.kind("policy", "v1", "poddisruptionbudgets")?;
-    let server = User::server();
-    let mut budget = ResourceRequestContext::new(&kind, &pod.namespace, name, server);
-    "status".clone_into(&mut budget.subresource);
+    // The server writes the PDB under its own name, but as a part of the client's request.
+    let budget = ResourceRequestContext {
+        subresource: "status".to_owned(),
+        recorder: pod.recorder.clone(),
+        ..ResourceRequestContext::new(&kind, &pod.namespace, name, User::server())
+    };
+
     let now = registry.config.clock.rfc3339();
     for _ in 0..MAX_ATTEMPTS {
         let take = |live: &LiveObject| {

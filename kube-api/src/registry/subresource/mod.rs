@@ -85,7 +85,7 @@ fn check_body(
     proposal: SubmittedObject,
     options: &WriteOptions,
 ) -> Result<(Value, Vec<String>)> {
-    let (mut object, warnings) = body_type.normalize(proposal, options)?;
+    let (mut object, warnings) = body_type.normalize(proposal, options, &subject.recorder)?;
     ensure_name_matches_url(subject, &mut object)?;
     let map = map_mut(&mut object);
     map.insert("kind".to_owned(), body_type.kind.into());

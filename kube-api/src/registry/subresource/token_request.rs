@@ -2,7 +2,6 @@
 
 use jiff::Timestamp;
 use kube_api_http::request::WriteOptions;
-use kube_api_kinds::admission_context;
 use kube_api_pki::token::{Audiences, BoundObjectRef, Claims, KubernetesClaim};
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::field::FieldError;
@@ -12,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::SubresourceResponse;
-use crate::policy::admission::{Operation, WebhookVisibleMetadata};
+use crate::policy::admission::{Operation, Recorder, WebhookVisibleMetadata};
 use crate::policy::auth::{Authenticator, ServiceAccountAuthenticator};
 use crate::registry::{ExpectedBodyKind, Registry, ResourceRequestContext};
 
@@ -37,7 +36,9 @@ pub(super) async fn issue(
     let account: ClaimSource = serde_json::from_slice(&account.bytes).map_err(Error::internal)?;
     let uid = account.uid();
     check_uid(subject, meta(&request, "uid"), uid)?;
-    let review = subject.review(Operation::Create, options.dry_run);
+
+    let context = subject.admission_context(&options.admission);
+    let review = subject.review(Operation::Create, options.dry_run, &context);
     registry
         .admission
         .admit(&*registry.reader, &review, &mut request, None, &mut WebhookVisibleMetadata::default())
@@ -57,7 +58,8 @@ pub(super) async fn issue(
     if let Some(reference) = request.at("/spec/boundObjectRef").filter(|reference| !reference.is_null()) {
         bind_to_object(registry, subject, reference, &mut kubernetes).await?;
     }
-    let seconds = cap_expiration(seconds, tokens);
+
+    let seconds = cap_expiration(seconds, tokens, &subject.recorder);
     let now = registry.config.clock.now();
     let lifetime = actual_lifetime(&request, seconds, tokens);
     let start = now.as_second();
@@ -72,8 +74,9 @@ pub(super) async fn issue(
         jti: registry.uid(),
         kubernetes,
     };
+
     let token = tokens.sign(&claims).await?;
-    admission_context::annotate(
+    subject.recorder.annotate(
         "authentication.kubernetes.io/issued-credential-id".to_owned(),
         format!("JTI={}", claims.jti),
     );
@@ -121,12 +124,10 @@ fn check_ttl(subject: &ResourceRequestContext, body_type: &ExpectedBodyKind<'_>,
 }
 
 /// Caps the requested lifetime at the configured maximum, with a warning to the client.
-fn cap_expiration(seconds: i64, tokens: &ServiceAccountAuthenticator) -> i64 {
+fn cap_expiration(seconds: i64, tokens: &ServiceAccountAuthenticator, recorder: &Recorder) -> i64 {
     let max = i64::try_from(tokens.settings.longest.as_secs()).unwrap_or(MAX_TTL);
     if seconds > max {
-        admission_context::warn(format!(
-            "requested expiration of {seconds} seconds shortened to {max} seconds"
-        ));
+        recorder.warn(format!("requested expiration of {seconds} seconds shortened to {max} seconds"));
     }
     seconds.min(max)
 }

@@ -4,14 +4,13 @@ use bytes::Bytes;
 use http::Response;
 use kube_api_http::body::Body;
 use kube_api_http::request::{NegotiatedEncoding, RequestInfo, SupportedEncodings};
-use kube_api_kinds::admission_context;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::protobuf;
 use kube_api_storage::encode;
 
 use super::finish::indent_after_audit;
 use super::{ApiRequest, ApiServerState, ErrorEncoding};
-use crate::policy::admission::AuditAnnotations;
+use crate::policy::admission::Recorder;
 use crate::server::respond;
 
 impl ApiServerState {
@@ -59,30 +58,21 @@ impl ApiServerState {
         let errors = ErrorEncoding::of(&call.parts);
         call.accept.pretty = errors.pretty;
 
-        let initial = call.parts.extensions.remove::<AuditAnnotations>();
-        let call = &*call;
-        let handler = async {
-            self.handle_resource(call, body).await.map(|response| self.encode_response(call.accept, response))
-        };
-
-        self.with_admission_notes(&errors, initial, std::pin::pin!(handler)).await
+        let recorder = call.start_recording();
+        let result = self.handle_resource(call, &recorder, body).await;
+        let result = result.map(|response| self.encode_response(call.accept, response));
+        self.attach_notes(result, &recorder, &errors)
     }
 
-    /// Runs a handler and attaches the warnings and audit annotations from admission to its response,
-    /// together with the `initial` annotations.
-    pub(in crate::server) async fn with_admission_notes(
+    /// Attaches the recorded warnings and audit annotations to a handler's result. An error cannot carry them, so it
+    /// becomes a response here if there are any.
+    pub(in crate::server) fn attach_notes(
         &self,
+        result: Result<Response<Body>>,
+        recorder: &Recorder,
         errors: &ErrorEncoding,
-        initial: Option<AuditAnnotations>,
-        handler: impl Future<Output = Result<Response<Body>>>,
     ) -> Result<Response<Body>> {
-        let handler = async {
-            let initial = initial.unwrap_or_default().0;
-            initial.into_iter().for_each(|(key, value)| admission_context::annotate(key, value));
-            handler.await
-        };
-        let (result, notes) = admission_context::collect_during(handler).await;
-
+        let notes = recorder.take();
         let mut response = match result {
             Err(error) if notes.is_empty() => return Err(error),
             Err(error) => {
@@ -96,5 +86,72 @@ impl ApiServerState {
         respond::add_warnings(&mut response, &notes.warnings);
         response.extensions_mut().insert(notes.annotations);
         Ok(response)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use async_trait::async_trait;
+    use http::header::CONTENT_TYPE;
+    use http::{Request, StatusCode};
+    use kube_store::MemoryStore;
+    use serde_json::{Value, json};
+    use tower::ServiceExt;
+
+    use super::*;
+    use crate::policy::admission::{Admission, AuditAnnotations, Lookup, Operation, Review};
+    use crate::{ApiServer, User};
+
+    /// Adds a warning and an annotation from another task, and then rejects the ConfigMap named `rejected`.
+    #[derive(Debug)]
+    struct SpawningPlugin;
+
+    #[async_trait]
+    impl Admission for SpawningPlugin {
+        fn handles(&self, review: &Review<'_>) -> bool {
+            review.is(Operation::Create, "", "configmaps")
+        }
+
+        async fn validate(
+            &self,
+            review: &Review<'_>,
+            _object: Option<&Value>,
+            _old: Option<&Value>,
+            _lookup: &dyn Lookup,
+        ) -> Result<()> {
+            let recorder = review.context.recorder.clone();
+            let task = tokio::spawn(async move {
+                recorder.warn("careful".to_owned());
+                recorder.annotate("example.com/checked".to_owned(), "true".to_owned());
+            });
+            task.await.unwrap();
+
+            if review.name == "rejected" {
+                return Err(Error::forbidden(review.target(), "not this one"));
+            }
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn admission_warning_from_spawned_task_reaches_response() {
+        let builder = ApiServer::builder(Arc::new(MemoryStore::new())).admission(Arc::new(SpawningPlugin));
+        let server = builder.build().await.unwrap();
+
+        for (name, code) in [("admitted", StatusCode::CREATED), ("rejected", StatusCode::FORBIDDEN)] {
+            let body = Bytes::from(json!({"metadata": {"name": name}}).to_string());
+            let request = Request::post("/api/v1/namespaces/default/configmaps")
+                .header(CONTENT_TYPE, "application/json")
+                .body(Body::from(body))
+                .unwrap();
+            let response = server.as_user(User::admin()).oneshot(request).await.unwrap();
+
+            assert_eq!(response.status(), code);
+            assert_eq!(response.headers()["warning"], "299 - \"careful\"");
+            let annotations = response.extensions().get::<AuditAnnotations>().unwrap();
+            assert_eq!(annotations.0["example.com/checked"], "true");
+        }
     }
 }

@@ -27,6 +27,7 @@ use kube_api_schema::error::{Error, Result};
 use kube_shared_telemetry::trace::Span;
 
 use super::{ApiServerState, ResponseFuture};
+use crate::policy::admission::{AuditAnnotations, Recorder};
 use crate::policy::audit::{LatencyTracker, Layer};
 use crate::policy::flow::RequestSeats;
 use context::{IncomingRequest, RequestAuditMetricsInfo};
@@ -56,6 +57,17 @@ impl ApiRequest {
     pub(super) fn content_type(&self) -> &str {
         let header = self.parts.headers.get(http::header::CONTENT_TYPE);
         header.and_then(|h| h.to_str().ok()).unwrap_or_default()
+    }
+
+    /// Creates the request's recorder, and moves the audit annotations from authentication into it.
+    pub(super) fn start_recording(&mut self) -> Recorder {
+        let recorder = Recorder::for_request();
+        if let Some(AuditAnnotations(annotations)) = self.parts.extensions.remove() {
+            for (key, value) in annotations {
+                recorder.annotate(key, value);
+            }
+        }
+        recorder
     }
 }
 

@@ -130,8 +130,14 @@ impl KindRules for BuiltinRules {
         self.checks.validate_object(object)
     }
 
-    fn validate_ratcheting(&self, new: &Value, old: &Value) -> Option<Vec<FieldError>> {
-        (self.checks.is_valid_where_changed(new, old) || (self.is_valid_as_stored)(new, old)).then(Vec::new)
+    fn validate_ratcheting(
+        &self,
+        new: &Value,
+        old: &Value,
+        _warn: &dyn Fn(String),
+    ) -> Option<Vec<FieldError>> {
+        let is_valid = self.checks.is_valid_where_changed(new, old) || (self.is_valid_as_stored)(new, old);
+        if is_valid { Some(Vec::new()) } else { None }
     }
 
     fn prepare_status_update(&self, new: &mut Value, old: &Value) {
@@ -167,7 +173,7 @@ impl KindRules for BuiltinRules {
         }
     }
 
-    fn validate_status_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+    fn validate_status_update(&self, new: &Value, old: &Value, _warn: &dyn Fn(String)) -> Vec<FieldError> {
         self.checks.validate_status_update(new, old)
     }
 

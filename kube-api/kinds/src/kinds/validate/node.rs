@@ -88,11 +88,11 @@ mod tests {
 
     #[test]
     fn node_status_rejects_new_duplicate_addresses() {
-        let strategy = &Kinds::builtin().find("", "v1", "nodes").unwrap().rules;
+        let rules = &Kinds::builtin().find("", "v1", "nodes").unwrap().rules;
         let address = json!({"type": "InternalIP", "address": "10.0.0.1"});
         let node = json!({"status": {"addresses": [address, address]}});
 
-        assert_eq!(strategy.validate_status_update(&node, &json!({})).len(), 1);
-        assert!(strategy.validate_status_update(&node, &node).is_empty());
+        assert_eq!(rules.validate_status_update(&node, &json!({}), &|_| {}).len(), 1);
+        assert!(rules.validate_status_update(&node, &node, &|_| {}).is_empty());
     }
 }

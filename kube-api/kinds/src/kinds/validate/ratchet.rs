@@ -15,8 +15,13 @@ use crate::kinds::Kind;
 
 impl Kind {
     /// Returns the validation errors of `new`, minus those that `old` already had.
-    pub(in crate::kinds) fn validate_with_ratcheting(&self, new: &Value, old: &Value) -> Vec<FieldError> {
-        if let Some(errors) = self.rules.validate_ratcheting(new, old) {
+    pub(in crate::kinds) fn validate_with_ratcheting(
+        &self,
+        new: &Value,
+        old: &Value,
+        warn: &dyn Fn(String),
+    ) -> Vec<FieldError> {
+        if let Some(errors) = self.rules.validate_ratcheting(new, old, warn) {
             return errors;
         }
         if self.rules.validate(new).is_empty() {
@@ -126,7 +131,8 @@ mod tests {
             (Level::V1_37, template("CHOWN", false.into()), false),
         ] {
             let kind = Kinds::at(level).find("", "v1", "podtemplates").unwrap();
-            let errors = kind.validate_with_ratcheting(&template("CAP_SYS_ADMIN", false.into()), &old);
+            let errors =
+                kind.validate_with_ratcheting(&template("CAP_SYS_ADMIN", false.into()), &old, &|_| {});
             assert_eq!(errors.is_empty(), is_valid, "{level} {old}: {errors:?}");
         }
     }
@@ -159,7 +165,7 @@ mod tests {
     fn unchanged_pod_spec_is_not_validated_again() {
         let kind = Kinds::builtin().find("", "v1", "pods").unwrap();
         let pod = invalid_stored_pod();
-        assert!(kind.rules.validate_ratcheting(&pod, &pod).is_some_and(|errors| errors.is_empty()));
+        assert!(kind.rules.validate_ratcheting(&pod, &pod, &|_| {}).is_some_and(|errors| errors.is_empty()));
     }
 
     #[test]

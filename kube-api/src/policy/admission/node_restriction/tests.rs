@@ -3,6 +3,7 @@ use kube_api_kinds::kinds::Kinds;
 use serde_json::json;
 
 use super::*;
+use crate::policy::admission::AdmissionContext;
 use crate::policy::auth::SystemAuthorizer;
 
 /// A `Lookup` with one node, `n`, and its pods.
@@ -51,6 +52,7 @@ fn check(
         subresource,
         user: &user,
         dry_run: false,
+        context: &AdmissionContext::default(),
     };
     let plugin = NodeRestriction { authorizer: Arc::new(SystemAuthorizer) };
     assert!(plugin.handles(&review));

@@ -15,7 +15,6 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
@@ -112,21 +111,23 @@ impl Admission for PodSecurity {
         if is_pod && old.is_some_and(|old| !is_significant_update(pod, old)) {
             return Ok(());
         }
+
         let Some(policy) = self.policy(review, pod, lookup).await? else { return Ok(()) };
         let pod = PodSecurityInput::new(pod);
         let level = review.kind.level();
+
         if let Some(message) = violation_message(policy.audit, level, &pod) {
-            add_audit_annotation("audit-violations", format!("would violate {message}"));
+            add_audit_annotation(review, "audit-violations", format!("would violate {message}"));
         }
         if is_pod {
-            add_audit_annotation("enforce-policy", policy.enforce.to_string());
+            add_audit_annotation(review, "enforce-policy", policy.enforce.to_string());
             if let Some(message) = violation_message(policy.enforce, level, &pod) {
                 return Err(Error::forbidden(review.target(), format!("violates {message}")));
             }
         }
-        violation_message(policy.warn, level, &pod)
-            .into_iter()
-            .for_each(|message| admission_context::warn(format!("would violate {message}")));
+        if let Some(message) = violation_message(policy.warn, level, &pod) {
+            review.context.recorder.warn(format!("would violate {message}"));
+        }
         Ok(())
     }
 
@@ -156,8 +157,8 @@ fn violation_message(
         .then(|| format!("PodSecurity \"{standard}\": {}", format_violations(&violations)))
 }
 
-fn add_audit_annotation(key: &str, value: String) {
-    admission_context::annotate([standard::LABEL_PREFIX, key].concat(), value);
+fn add_audit_annotation(review: &Review<'_>, key: &str, value: String) {
+    review.context.recorder.annotate([standard::LABEL_PREFIX, key].concat(), value);
 }
 
 /// A failed Pod Security check, with a short reason and the details.
@@ -202,10 +203,11 @@ impl PodSecurity {
             ("runtimeClass", self.0.exempt_runtime_classes.iter().any(|exempt| exempt == class)),
         ];
         if let Some((reason, _)) = exemptions.into_iter().find(|(_, holds)| *holds) {
-            add_audit_annotation("exempt", reason.to_owned());
+            add_audit_annotation(review, "exempt", reason.to_owned());
             return Ok(None);
         }
-        let namespace = namespace::read(review.namespace, lookup).await?;
+
+        let namespace = namespace::read(review.namespace, review.context, lookup).await?;
         Ok(namespace
             .map(|namespace| NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, &namespace).0))
     }

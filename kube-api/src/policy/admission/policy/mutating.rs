@@ -1,7 +1,6 @@
 //! The `MutatingAdmissionPolicy` admission plugin.
 
 use async_trait::async_trait;
-use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
@@ -39,7 +38,7 @@ impl Admission for MutatingAdmissionPolicyPlugin {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let policies = self.0.policies.for_request(review);
-        admission_context::with_reinvocation(|round| round.begin(PLUGIN_NAME, object));
+        review.context.reinvocation.begin(PLUGIN_NAME, object);
         for BoundPolicy { policy, bindings } in policies.iter() {
             let attrs = AdmissionAttributes {
                 review,
@@ -61,7 +60,7 @@ impl Admission for MutatingAdmissionPolicyPlugin {
                     self.apply_binding(policy, binding, &matched, (review, object, old, lookup)).await?;
             }
         }
-        admission_context::with_reinvocation(|round| round.end(PLUGIN_NAME, object));
+        review.context.reinvocation.end(PLUGIN_NAME, object);
         Ok(())
     }
 }
@@ -93,12 +92,15 @@ impl MutatingAdmissionPolicyPlugin {
                 return Ok(object);
             }
         };
+
+        let reinvocation = &review.context.reinvocation;
         for inputs in all_inputs {
             let params = format!("{}/{}", meta(&inputs.params, "namespace"), meta(&inputs.params, "name"));
             let id = format!("{PLUGIN_NAME}/{}/{}/{params}", policy.name, binding.name);
-            if admission_context::with_reinvocation(|round| Some(round.should_invoke(&id))) == Some(false) {
+            if !reinvocation.should_invoke(&id) {
                 continue;
             }
+
             let before = object.clone();
             match self.apply_mutations(policy, &attrs, matched, inputs, object).await {
                 Ok(after) => object = after,
@@ -108,11 +110,13 @@ impl MutatingAdmissionPolicyPlugin {
                     continue;
                 }
             }
+
+            // The mutation is recorded first, so that a policy is not reinvoked for its own change.
             if object != before {
-                admission_context::with_reinvocation(admission_context::ReinvocationContext::record_mutation);
+                reinvocation.record_mutation();
             }
             if policy.rules.reinvoke_if_needed {
-                admission_context::with_reinvocation(|round| round.previously_invoked.push(id));
+                reinvocation.add_reinvocable(id);
             }
         }
         Ok(object)
@@ -127,7 +131,7 @@ impl MutatingAdmissionPolicyPlugin {
         mut object: Value,
     ) -> Result<Value, String> {
         let text = |error: Error| error.to_string();
-        if admission_context::with_reinvocation(|round| round.is_reinvocation) {
+        if attrs.review.context.reinvocation.is_reinvocation() {
             // An apply configuration is merged by the schema, which lacks the unknown fields that webhooks added.
             prune_custom_resource(attrs.review, &mut object).map_err(text)?;
         }

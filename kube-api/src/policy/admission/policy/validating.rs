@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use serde_json::{Value, json};
@@ -96,7 +95,7 @@ impl ValidatingAdmissionPolicyPlugin {
             }
         }
         for (key, values) in annotations {
-            admission_context::annotate(format!("{}/{key}", policy.name), values.join(", "));
+            attrs.review.context.recorder.annotate(format!("{}/{key}", policy.name), values.join(", "));
         }
         result
     }
@@ -161,12 +160,14 @@ fn apply_validation_actions(
         count("allow");
         return Ok(());
     }
+
+    let recorder = &attrs.review.context.recorder;
     let mut result = Ok(());
     for action in &binding.actions {
         count(&action.to_lowercase());
         match action.as_str() {
             "Deny" => result = Err(denial(policy, Some(binding), attrs, failure)),
-            "Warn" => admission_context::warn(format!(
+            "Warn" => recorder.warn(format!(
                 "Validation failed for ValidatingAdmissionPolicy '{}' with binding '{}': {}",
                 policy.name, binding.name, failure.message
             )),
@@ -175,10 +176,7 @@ fn apply_validation_actions(
                     "message": failure.message, "policy": policy.name, "binding": binding.name,
                     "expressionIndex": failure.index, "validationActions": binding.actions,
                 });
-                admission_context::annotate_item(
-                    "validation.policy.admission.k8s.io/validation_failure",
-                    value,
-                );
+                recorder.annotate_item("validation.policy.admission.k8s.io/validation_failure", value);
             }
         }
     }
@@ -220,17 +218,4 @@ fn denial(
     status["code"] = code.into();
     status["details"]["causes"] = json!([{"message": message}]);
     Error::Refused(Box::new(status))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn audit_annotation_lists_each_failure_once() {
-        let record =
-            async { ["a", "b", "a"].map(|name| admission_context::annotate_item("key", json!(name))) };
-        let (_, context) = admission_context::collect_during(record).await;
-        assert_eq!(context.annotations.0["key"], r#"["a","b"]"#);
-    }
 }

@@ -1,11 +1,11 @@
 //! Calls a single admission webhook.
 
 use http::StatusCode;
-use kube_api_kinds::admission_context;
 use kube_api_schema::error::Error;
 use kube_shared_telemetry::trace::Span;
 use serde_json::Value;
 
+use super::super::Recorder;
 use super::super::expression::admission_request;
 use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
 use super::AdmissionWebhook;
@@ -56,10 +56,16 @@ impl AdmissionWebhook {
         let response = response.map_err(|reason| {
             WebhookError::CallFailed(format!("failed calling webhook {name:?}: {reason}"))
         })?;
+
+        // Annotations and warnings count even if the webhook denies the request.
+        let recorder = &attrs.review.context.recorder;
         for (key, value) in &response.annotations {
-            admission_context::annotate(format!("{name}/{key}"), value.clone());
+            recorder.annotate(format!("{name}/{key}"), value.clone());
         }
-        response.warnings.iter().cloned().for_each(admission_context::warn);
+        for warning in &response.warnings {
+            recorder.warn(warning.clone());
+        }
+
         if response.allowed {
             return Ok(response);
         }
@@ -107,20 +113,13 @@ impl AdmissionWebhook {
         }
     }
 
-    /// Returns whether a failed call is ignored (fail open). If so, records the failure in the log, the
-    /// metrics and the audit event.
-    pub(super) fn fail_open(&self, failure: &str, prefix: &str, index: usize) -> bool {
-        if self.ignores_failures {
-            static THROTTLE: LogThrottle = LogThrottle::new();
-            if THROTTLE.allows() {
-                tracing::warn!(webhook = self.name, failure, "admission webhook call failed, failing open");
-            }
-            self.metrics.webhooks.fail_open.with_label_values([&self.name, self.metric_type]).inc();
-            admission_context::annotate(
-                format!("failed-open.{prefix}round_0_index_{index}"),
-                self.name.clone(),
-            );
+    /// Records a failed call that is ignored (fail open) in the log, the metrics and the audit event.
+    pub(super) fn record_fail_open(&self, recorder: &Recorder, failure: &str, prefix: &str, index: usize) {
+        static THROTTLE: LogThrottle = LogThrottle::new();
+        if THROTTLE.allows() {
+            tracing::warn!(webhook = self.name, failure, "admission webhook call failed, failing open");
         }
-        self.ignores_failures
+        self.metrics.webhooks.fail_open.with_label_values([&self.name, self.metric_type]).inc();
+        recorder.annotate(format!("failed-open.{prefix}round_0_index_{index}"), self.name.clone());
     }
 }

@@ -1,7 +1,6 @@
 //! The `MutatingAdmissionWebhook` plugin, which calls mutating webhooks sequentially.
 
 use async_trait::async_trait;
-use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::decode::decode_embedded_json;
 use kube_api_schema::error::{Error, Result};
@@ -9,7 +8,7 @@ use kube_api_schema::patch::{PatchError, json_patch};
 use serde_json::{Value, json};
 
 use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
-use super::super::{Admission, Review, operation_name};
+use super::super::{Admission, AdmissionContext, Review, operation_name};
 use super::call::WebhookError;
 use super::{AdmissionWebhook, WebhookSource};
 
@@ -39,7 +38,9 @@ impl Admission for MutatingAdmissionWebhookPlugin {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let hooks = self.0.hooks.for_request(review);
-        admission_context::with_reinvocation(|round| round.begin(PLUGIN_NAME, object));
+        let reinvocation = &review.context.reinvocation;
+        reinvocation.begin(PLUGIN_NAME, object);
+
         for (index, hook) in hooks.iter().enumerate() {
             let attrs = AdmissionAttributes {
                 review,
@@ -50,25 +51,26 @@ impl Admission for MutatingAdmissionWebhookPlugin {
             };
             let Some(matched) = hook.should_call(&attrs, &*self.0.authorizer).await? else { continue };
             let id = reinvocation_id(hook, hooks.iter().take(index));
-            let (should_invoke, is_reinvocation) = admission_context::with_reinvocation(|round| {
-                (Some(round.should_invoke(&id)), round.is_reinvocation)
-            });
-            if should_invoke == Some(false) {
+            if !reinvocation.should_invoke(&id) {
                 continue;
             }
+
             let changed = call_and_patch(hook, &matched, &attrs, index).await?;
-            let key = format!("{AUDIT_ANNOTATION_PREFIX}round_{}_index_{index}", u8::from(is_reinvocation));
+            let key = format!("{AUDIT_ANNOTATION_PREFIX}round_{}_index_{index}", reinvocation.round());
             let value = json!({"configuration": hook.configuration, "webhook": hook.name, "mutated": changed.is_some()});
-            admission_context::annotate(key, value.to_string());
+            review.context.recorder.annotate(key, value.to_string());
+
+            // The mutation is recorded first, so that a webhook is not reinvoked for its own change.
             if let Some(changed) = changed {
                 *object = changed;
-                admission_context::with_reinvocation(admission_context::ReinvocationContext::record_mutation);
+                reinvocation.record_mutation();
             }
             if hook.reinvoke_if_needed {
-                admission_context::with_reinvocation(|round| round.previously_invoked.push(id));
+                reinvocation.add_reinvocable(id);
             }
         }
-        admission_context::with_reinvocation(|round| round.end(PLUGIN_NAME, object));
+
+        reinvocation.end(PLUGIN_NAME, object);
         Ok(())
     }
 
@@ -144,9 +146,8 @@ async fn call_and_patch(
     let response = match hook.call(attrs, matched, before.clone(), true).await {
         Ok(response) => response,
         Err(WebhookError::Rejected(error)) => return Err(error),
-        Err(WebhookError::CallFailed(failure))
-            if hook.fail_open(&failure, AUDIT_ANNOTATION_PREFIX, index) =>
-        {
+        Err(WebhookError::CallFailed(failure)) if hook.ignores_failures => {
+            hook.record_fail_open(&attrs.review.context.recorder, &failure, AUDIT_ANNOTATION_PREFIX, index);
             return Ok(None);
         }
         Err(WebhookError::CallFailed(failure)) => return Err(Error::internal(failure)),
@@ -161,7 +162,7 @@ async fn call_and_patch(
         }
         other => Error::internal(other),
     })?;
-    annotate_patch(hook, index, &response.patch);
+    annotate_patch(attrs.review.context, hook, index, &response.patch);
     if after == before {
         return Ok(None);
     }
@@ -171,11 +172,11 @@ async fn call_and_patch(
     Ok((attrs.object != Some(&after)).then_some(after))
 }
 
-fn annotate_patch(hook: &AdmissionWebhook, index: usize, patch: &[u8]) {
+fn annotate_patch(context: &AdmissionContext<'_>, hook: &AdmissionWebhook, index: usize, patch: &[u8]) {
     let Ok(Value::Array(patch)) = decode_embedded_json(patch) else { return };
     if !patch.is_empty() {
         let value = json!({"configuration": hook.configuration, "webhook": hook.name,
             "patch": patch, "patchType": "JSONPatch"});
-        admission_context::annotate_patch(index, value.to_string());
+        context.recorder.annotate_patch(context.reinvocation.round(), index, value.to_string());
     }
 }

@@ -77,9 +77,8 @@ async fn call_webhook(
     match hook.call(attrs, matched, object, false).await {
         Ok(_) => Ok(()),
         Err(WebhookError::Rejected(error)) => Err(error),
-        Err(WebhookError::CallFailed(failure))
-            if hook.fail_open(&failure, AUDIT_ANNOTATION_PREFIX, index) =>
-        {
+        Err(WebhookError::CallFailed(failure)) if hook.ignores_failures => {
+            hook.record_fail_open(&attrs.review.context.recorder, &failure, AUDIT_ANNOTATION_PREFIX, index);
             Ok(())
         }
         Err(WebhookError::CallFailed(failure)) => Err(Error::internal(failure)),

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{meta_mut, text};
@@ -57,7 +56,7 @@ impl Admission for NoEscalation {
 impl NoEscalation {
     async fn validate_role(&self, review: &Review<'_>, role: &Value, old: Option<&Value>) -> Result<()> {
         // For `escalate`, as for any verb, `resourceNames` only match the name in the request URL.
-        let name = if old.is_some() || admission_context::has_name_in_url() { review.name } else { "" };
+        let name = if review.context.has_name_in_url { review.name } else { "" };
         if self.is_authorized(review, "escalate", &review.kind.plural, name).await {
             return Ok(());
         }

@@ -54,7 +54,7 @@ pub(super) fn check_update(
         merge_patch(&mut new, patch);
         kind.default(&mut new);
         part.prepare(kind, &mut new, &old);
-        assert_errors(level, &part.validate(kind, &new, &old), expected);
+        assert_errors(level, &part.validate(kind, &new, &old, &|_| {}), expected);
     }
 }
 

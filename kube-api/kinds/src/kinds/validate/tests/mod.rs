@@ -380,7 +380,7 @@ fn resource_claim_allocation_and_reservation_updates_are_validated() {
     let claim = |status: Value| json!({"metadata": {"name": "a"}, "spec": {}, "status": status});
     let user = |uid: &str| json!({"resource": "pods", "name": "p", "uid": uid});
     let check = |new: &Value, old: &Value| {
-        let errors = kind.rules.validate_status_update(new, old);
+        let errors = kind.rules.validate_status_update(new, old, &|_| {});
         errors.first().map(ToString::to_string).unwrap_or_default()
     };
     let free = claim(json!({}));

@@ -36,7 +36,7 @@ fn simulate_write(kind: &Kind, base: &str, verb: &str, patch: &str) -> (Value, V
     let mut new = patch_and_default(kind, old.clone(), patch);
     let part = ResourceOrSubresource::from_subresource(verb).unwrap_or(ResourceOrSubresource::MainResource);
     part.prepare(kind, &mut new, &old);
-    (new.clone(), part.validate(kind, &new, &old).iter().map(ToString::to_string).collect())
+    (new.clone(), part.validate(kind, &new, &old, &|_| {}).iter().map(ToString::to_string).collect())
 }
 
 /// Compares the result of a write with `expected`, and returns the actual text if they differ.
