@@ -18,7 +18,11 @@ use tokio_rustls::server::TlsStream;
 
 use crate::net::read_ahead::ReadAhead;
 
-tokio::task_local!(static REJECTED: Cell<Option<RejectedCertificate>>);
+tokio::task_local! {
+    /// The verdict on the client certificate of the handshake that [`accept`] is driving. It cannot be a parameter:
+    /// all connections share the verifier in the `ServerConfig`, and rustls passes it nothing that identifies one.
+    static REJECTED: Cell<Option<RejectedCertificate>>;
+}
 
 /// A request extension recording that the client's certificate failed verification.
 #[derive(Debug, Clone)]

@@ -10,6 +10,8 @@ use hyper::rt::Executor;
 use tokio::sync::Notify;
 
 tokio::task_local! {
+    /// The read progress of the HTTP/2 stream that this task runs. It cannot be a parameter: hyper hands the executor
+    /// an opaque future, and the service a request, with nothing that links the two.
     static CURRENT: Arc<ResponseReadProgress>;
 }
 

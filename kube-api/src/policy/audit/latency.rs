@@ -1,5 +1,11 @@
-//! The `apiserver.latency.k8s.io` annotations, which tell where a slow request spent its time. The tracker is
-//! task-local, so that the store and the webhooks need not be handed it.
+//! The `apiserver.latency.k8s.io` annotations, which tell where a slow request spent its time.
+//!
+//! The request filters are handed the request's [`LatencyTracker`]. Calls of the store and of webhooks find it in a
+//! task-local instead, because nothing that describes the request reaches them. The store is timed by a decorator of
+//! `Store`, a public trait that has no parameter for it. Webhooks are also called for one of the server's own writes
+//! while a request waits, when authentication records the use of a legacy token.
+//!
+//! Time that another task spends for a request is not counted, unless that task runs in [`LatencyTracker::scope`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,6 +64,22 @@ impl LatencyTracker {
         layers[Layer::MutatingWebhook as usize] + layers[Layer::ValidatingWebhook as usize]
     }
 
+    /// Adds to the time that the request has spent in a layer.
+    pub(crate) fn record(&self, layer: Layer, time: Duration) {
+        let spent = &mut self.layers.lock()[layer as usize];
+        // Validating webhooks are called in parallel.
+        *spent = if layer == Layer::ValidatingWebhook { time.max(*spent) } else { *spent + time };
+    }
+
+    /// Returns a guard that records the time until it is dropped, if the request is audited.
+    pub(crate) fn start_timer(self: &Arc<Self>, layer: Layer) -> Option<LayerTimer> {
+        if !self.is_audited {
+            return None;
+        }
+        Some(LayerTimer { tracker: Arc::clone(self), layer, started: Instant::now() })
+    }
+
+    /// Returns the tracker of the request that the current task serves, if any.
     pub(crate) fn current() -> Option<Arc<Self>> {
         TRACKER.try_with(Clone::clone).ok().flatten()
     }
@@ -85,27 +107,24 @@ impl LatencyTracker {
 }
 
 impl Layer {
-    /// Adds `time` to the current request's, if it is tracked.
+    /// Records `time` for the request that the current task serves, if any.
     pub(crate) fn record(self, time: Duration) {
-        let Some(tracker) = LatencyTracker::current() else { return };
-        let spent = &mut tracker.layers.lock()[self as usize];
-        // Validating webhooks are called in parallel.
-        *spent = if self == Self::ValidatingWebhook { time.max(*spent) } else { *spent + time };
-    }
-
-    /// Returns a guard that records the time until it is dropped, if the current request is tracked.
-    pub(crate) fn start(self) -> Option<LayerTimer> {
-        let is_audited =
-            TRACKER.try_with(|tracker| tracker.as_ref().is_some_and(|tracker| tracker.is_audited));
-        is_audited.unwrap_or_default().then(|| LayerTimer(self, Instant::now()))
+        if let Some(tracker) = LatencyTracker::current() {
+            tracker.record(self, time);
+        }
     }
 }
 
+/// Records the time spent in a layer when it is dropped, so that a request that fails there counts it too.
 #[derive(Debug)]
-pub(crate) struct LayerTimer(Layer, Instant);
+pub(crate) struct LayerTimer {
+    tracker: Arc<LatencyTracker>,
+    layer: Layer,
+    started: Instant,
+}
 
 impl Drop for LayerTimer {
     fn drop(&mut self) {
-        self.0.record(self.1.elapsed());
+        self.tracker.record(self.layer, self.started.elapsed());
     }
 }

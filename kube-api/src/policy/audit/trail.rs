@@ -53,7 +53,7 @@ struct AuditedRequestState {
     config: RequestAuditConfig,
     /// Whether the request was authenticated.
     is_authenticated: bool,
-    latency: Option<Arc<LatencyTracker>>,
+    latency: Arc<LatencyTracker>,
     submitted: Option<SubmittedIdentity>,
 }
 
@@ -85,6 +85,7 @@ impl Auditor {
         parts: &Parts,
         info: Option<&RequestInfo>,
         user: Result<&User, &Error>,
+        latency: &Arc<LatencyTracker>,
     ) -> Result<AuditContext> {
         let sender = user.ok().cloned().unwrap_or_default();
         let method = || parts.method.as_str().to_ascii_lowercase();
@@ -103,7 +104,7 @@ impl Auditor {
             event,
             config,
             is_authenticated: user.is_ok(),
-            latency: LatencyTracker::current(),
+            latency: Arc::clone(latency),
             submitted: None,
         });
         // An unauthenticated request gets its response immediately, so it has no separate `RequestReceived` event.
@@ -132,8 +133,8 @@ impl AuditedRequestState {
         if let (Some(submitted), Some(target)) = (&self.submitted, &mut event.object_ref) {
             submitted.fill(target);
         }
-        if let Some(latency) = self.latency.as_ref().filter(|_| stage == Stage::ResponseComplete) {
-            event.annotations.extend(latency.annotations());
+        if stage == Stage::ResponseComplete {
+            event.annotations.extend(self.latency.annotations());
         }
         self.auditor.metrics.events.inc();
         self.auditor.sink.record(event).await

@@ -41,7 +41,7 @@ pub(super) struct IncomingRequest<'r> {
 pub(super) struct RequestAuditMetricsInfo {
     /// The server whose metrics have yet to record the request.
     server: Option<Arc<ApiServerState>>,
-    latency: Arc<LatencyTracker>,
+    pub(super) latency: Arc<LatencyTracker>,
     /// Whether the request has passed all filters, and is this server's to answer.
     pub(super) is_routed: bool,
     is_apply: bool,

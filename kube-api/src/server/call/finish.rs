@@ -42,7 +42,7 @@ impl ApiServerState {
         let response = result.unwrap_or_else(|error| self.error_response(&error, &record.error_encoding));
 
         let is_long_running = record.request_info.as_ref().is_some_and(inflight::is_long_running);
-        Layer::QueueWait.record(record.queue_wait);
+        record.latency.record(Layer::QueueWait, record.queue_wait);
         let mut response = std::mem::take(&mut record.trail).record_response(response, is_long_running).await;
 
         if response.extensions_mut().remove::<PendingIndent>().is_some() {

@@ -11,7 +11,7 @@ use crate::policy::auth::{Request, impersonate};
 pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     let headers = &mut incoming.parts.headers;
     if headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
-        let _timer = Layer::Impersonation.start();
+        let _timer = incoming.record.latency.start_timer(Layer::Impersonation);
         let caller = take(&mut incoming.user)?;
         let info = incoming.info.as_ref().ok().filter(|_| server.registry.has_gate(ConstrainedImpersonation));
         let request = info.map(|info| Request {

@@ -96,7 +96,7 @@ impl ApiServerState {
         mut incoming: IncomingRequest<'_>,
         body: RequestBody,
     ) -> Result<Response<Body>> {
-        let timer = Layer::Authentication.start();
+        let timer = incoming.record.latency.start_timer(Layer::Authentication);
         authenticate::step(self, &mut incoming).await?;
         drop(timer);
 
@@ -106,7 +106,7 @@ impl ApiServerState {
             Span::child("impersonation").instrument(impersonate::step(self, &mut incoming)).await?;
             Span::child("priorityandfairness").instrument(queue::step(self, &mut incoming)).await?;
 
-            let timer = Layer::Authorization.start();
+            let timer = incoming.record.latency.start_timer(Layer::Authorization);
             Span::child("authorization").instrument(authorize::step(self, &mut incoming)).await?;
             drop(timer);
 
