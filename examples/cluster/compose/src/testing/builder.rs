@@ -196,9 +196,11 @@ impl TestBuilder {
         let numbered = (1..=self.numbered_nodes.unwrap_or(has_default_node.into())).map(numbered_name);
         let mut nodes = Vec::from_iter(numbered.map(NodeConfig::new).chain(self.nodes));
         builder.provisioned_nodes.extend(nodes.iter().map(|node| node.name.clone()));
-        if builder.controllers.root_ca.is_empty() {
-            builder.controllers.root_ca = PLACEHOLDER_ROOT_CA.to_owned();
-        }
+        let builder = builder.controller_config(|config| {
+            if config.root_ca.is_empty() {
+                config.root_ca = PLACEHOLDER_ROOT_CA.to_owned();
+            }
+        });
         let (builder, sequencer) = match is_paused {
             true => (deterministic(builder, seed).await?, Sequencer::spawn()),
             false => (with_default_key(builder, random_key), Sequencer::default()),
