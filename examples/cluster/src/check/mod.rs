@@ -30,7 +30,7 @@ mod driver;
 pub(crate) mod files;
 mod manifests;
 mod misspelling;
-mod object;
+pub(crate) mod object;
 mod order;
 mod outline;
 mod redact;
@@ -47,6 +47,8 @@ pub use config::Config;
 pub(crate) use driver::controller_user;
 pub use driver::run;
 pub use manifests::Manifests;
+#[cfg(feature = "cli")]
+pub(crate) use report::counted;
 pub use report::{Finding, Report, Severity};
 pub use server::{AdmissionServer, WriteMode};
 pub use verdict::{Message, Verdict};

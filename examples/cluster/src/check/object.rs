@@ -1,43 +1,60 @@
 //! Accessors for untyped objects, and for field paths such as `spec.containers[0].name`.
+//!
+//! The objects of a check have any kind, and those that matter most are invalid, so they are never decoded to types.
 
 use serde_json::Value;
 
-const ADMISSION: &str = "admissionregistration.k8s.io";
+pub(super) const ADMISSION_GROUP: &str = "admissionregistration.k8s.io";
 
 /// Returns the string at a JSON pointer, or an empty one.
 pub(super) fn text<'o>(object: &'o Value, pointer: &str) -> &'o str {
     object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
-pub(super) fn name(object: &Value) -> &str {
+/// Returns the items of a list, or none if the value is no list.
+pub(super) fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+pub(crate) fn name(object: &Value) -> &str {
     object["metadata"]["name"].as_str().unwrap_or_default()
 }
 
+/// Returns the namespace that an object names, or else `default`.
 pub(super) fn namespace<'o>(object: &'o Value, default: &'o str) -> &'o str {
     object["metadata"]["namespace"].as_str().filter(|name| !name.is_empty()).unwrap_or(default)
 }
 
-/// Returns the API group and the kind of an object, or of a policy's `paramKind`.
-pub(super) fn group_kind(object: &Value) -> (&str, &str) {
-    let api_version = object["apiVersion"].as_str().unwrap_or_default();
-    let group = api_version.split_once('/').map_or("", |(group, _)| group);
-    (group, object["kind"].as_str().unwrap_or_default())
+pub(crate) fn kind(object: &Value) -> &str {
+    object["kind"].as_str().unwrap_or_default()
 }
 
+/// Returns the API group and the kind of an object, or of a policy's `paramKind`.
+pub(crate) fn group_kind(object: &Value) -> (&str, &str) {
+    let api_version = object["apiVersion"].as_str().unwrap_or_default();
+    let group = api_version.split_once('/').map_or("", |(group, _)| group);
+    (group, kind(object))
+}
+
+/// Returns whether an object is the binding of an admission policy.
 pub(super) fn is_binding(object: &Value) -> bool {
     matches!(
         group_kind(object),
-        (ADMISSION, "ValidatingAdmissionPolicyBinding" | "MutatingAdmissionPolicyBinding")
+        (ADMISSION_GROUP, "ValidatingAdmissionPolicyBinding" | "MutatingAdmissionPolicyBinding")
     )
 }
 
+/// Returns whether an object is an admission policy.
 pub(super) fn is_policy(object: &Value) -> bool {
-    matches!(group_kind(object), (ADMISSION, "ValidatingAdmissionPolicy" | "MutatingAdmissionPolicy"))
+    matches!(group_kind(object), (ADMISSION_GROUP, "ValidatingAdmissionPolicy" | "MutatingAdmissionPolicy"))
 }
 
-/// Returns the API group and the kind of a policy's parameters.
+/// Returns the API group and the kind of a policy's parameters, or `None` for any other object.
 pub(super) fn param_kind(object: &Value) -> Option<(&str, &str)> {
-    is_policy(object).then(|| object["spec"].get("paramKind").map(group_kind))?
+    if !is_policy(object) {
+        return None;
+    }
+    object["spec"].get("paramKind").map(group_kind)
 }
 
 /// Returns the path of the pod spec in a pod or a workload.
@@ -52,8 +69,9 @@ pub(super) fn pod_spec_path(object: &Value) -> Option<&'static str> {
     }
 }
 
+/// Returns whether a built-in controller creates pods for an object.
 pub(super) fn is_workload(object: &Value) -> bool {
-    pod_spec_path(object).is_some() && object["kind"] != "Pod"
+    pod_spec_path(object).is_some() && kind(object) != "Pod"
 }
 
 /// Returns the value at a path of plain field names, or null.

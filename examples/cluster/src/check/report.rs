@@ -68,7 +68,10 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.findings.iter().try_for_each(|finding| writeln!(f, "{finding}"))?;
+        for finding in &self.findings {
+            writeln!(f, "{finding}")?;
+        }
+
         write!(
             f,
             "{} for Kubernetes {}: {}, {}, {} assumed, {} unchecked",
@@ -91,11 +94,16 @@ impl fmt::Display for Finding {
         let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
 
         // The input may be untrusted, and must not reach the terminal as escape sequences.
-        parts.join(": ").chars().try_for_each(|c| match c {
-            '\n' => f.write_str("\n    "),
-            c if c.is_control() => write!(f, "{}", c.escape_default()),
-            c => f.write_char(c),
-        })
+        for character in parts.join(": ").chars() {
+            if character == '\n' {
+                f.write_str("\n    ")?;
+            } else if character.is_control() {
+                write!(f, "{}", character.escape_default())?;
+            } else {
+                f.write_char(character)?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -110,6 +118,8 @@ impl Severity {
     }
 }
 
-fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+/// Formats a count with its noun, as in `1 error` or `2 errors`.
+pub(crate) fn counted(count: usize, noun: &str) -> String {
+    let suffix = if count == 1 { "" } else { "s" };
+    format!("{count} {noun}{suffix}")
 }

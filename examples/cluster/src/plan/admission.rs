@@ -1,45 +1,45 @@
 //! Sends new objects through the admission of an API server in this process, as `cluster check` does.
+//!
+//! An object can be refused for two reasons: the cluster's limits and policies reject it, or it is a hand-written
+//! sketch that no cluster would accept. A second server without limits and policies tells the two apart.
 
-use std::collections::HashSet;
+mod server;
 
+use k8s_openapi::api::core::v1::Pod;
 use kube_api::{Level, User};
 use kube_cluster_compose::Failure;
 use kube_sched::simulation::Objects;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use super::object::{Warning, name, namespace, remove_server_fields, text};
-use crate::check::{AdmissionServer, Config, Severity, Verdict, WriteMode};
+use super::caveats::Warning;
+use super::refusal::Refusal;
+use crate::check::Config;
+use server::{Server, error_text};
 
-const CLASSES: [&str; 3] = ["PriorityClass", "RuntimeClass", "StorageClass"];
-const POLICIES: [&str; 2] = ["ValidatingAdmissionPolicy", "MutatingAdmissionPolicy"];
-
-/// The reason why an object is not admitted.
-#[derive(Debug, Clone)]
-pub(super) enum Refusal {
-    /// This cluster rejects the object.
-    Rejected(String),
-    /// No cluster would have stored the object, so the input is only a sketch of it.
-    Invalid(String),
-}
+/// The ServiceAccount of a pod that names none. Every namespace has it.
+pub(super) const DEFAULT_SERVICE_ACCOUNT: &str = "default";
 
 /// The admission of the simulated cluster, except for quotas. Every request is a dry run, so all forks can share it.
 #[derive(Debug)]
 pub(super) struct Admission {
+    /// The server with the cluster's classes, limits and policies.
     cluster: Server,
-    /// A server without limits and policies, started at the first refusal to find its kind.
+    /// The server without limits and policies. It is started at the first refusal.
     lenient: Option<Server>,
     config: Config,
     has_policies: bool,
+    /// The simulation is synchronous, so it blocks on this runtime for each request.
     runtime: Runtime,
 }
 
-#[derive(Debug)]
-struct Server {
-    api: AdmissionServer,
-    /// The namespaces, and the ServiceAccounts as `namespace/name`, that have been stored.
-    stored: HashSet<String>,
-    warnings: Vec<Warning>,
+/// A request to create an object.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Request<'a> {
+    pub(super) object: &'a Value,
+    pub(super) user: &'a User,
+    /// The ServiceAccount of a pod, which is taken to exist. `None` for other kinds.
+    pub(super) service_account: Option<&'a str>,
 }
 
 impl Admission {
@@ -47,156 +47,68 @@ impl Admission {
     pub(super) fn start(objects: &Objects, level: Level) -> Result<Self, Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         let config = Config { level, ..Config::default() };
+
         let mut cluster = runtime.block_on(Server::start(objects, &config))?;
         let has_policies = runtime.block_on(cluster.enforce_policies(objects))?;
         Ok(Self { cluster, lenient: None, config, has_policies, runtime })
     }
 
-    /// Whether a verdict can depend on any field, such as the name.
+    /// Returns whether admission policies are in force. A verdict can then depend on any field, such as the name.
     pub(super) fn has_policies(&self) -> bool {
         self.has_policies
     }
 
+    /// Returns the warnings that have come up since the last call.
     pub(super) fn take_warnings(&mut self) -> Vec<Warning> {
-        std::mem::take(&mut self.cluster.warnings)
+        self.cluster.take_warnings()
     }
 
-    /// Returns an object with its defaults and mutations. A pod's ServiceAccount is taken to exist.
-    pub(super) fn admit(&mut self, objects: &Objects, object: &Value, user: &User) -> Result<Value, Refusal> {
-        let Self { cluster, lenient, config, runtime, .. } = self;
-        runtime.block_on(async {
-            cluster.store_namespace(objects, namespace(object)).await;
-            let message = match cluster.dry_run(object, user).await {
-                Ok(admitted) => return Ok(admitted),
-                Err(message) => message,
-            };
+    /// Returns the object of a request with its defaults and mutations.
+    pub(super) fn admit(&mut self, objects: &Objects, request: Request<'_>) -> Result<Value, Refusal> {
+        let verdict = self.runtime.block_on(self.cluster.dry_run(objects, request));
+        if let Some(admitted) = verdict.object() {
+            return Ok(admitted);
+        }
+        let message = error_text(&verdict);
 
-            if lenient.is_none() {
-                *lenient = Server::start(objects, config).await.ok();
-            }
-            let Some(lenient) = lenient else { return Err(Refusal::Invalid(message)) };
-            lenient.store_namespace(&Objects::default(), namespace(object)).await;
-            Err(match lenient.dry_run(object, user).await {
-                Err(cause) if !is_about_missing_class(&cause) => Refusal::Invalid(cause),
-                _ => Refusal::Rejected(message),
-            })
-        })
-    }
-}
+        // Without the second server, the object counts as invalid, for which the caller adds a warning.
+        if self.lenient.is_none() {
+            self.lenient = self.runtime.block_on(Server::start(objects, &self.config)).ok();
+        }
+        let Some(lenient) = &mut self.lenient else { return Err(Refusal::Invalid(message)) };
 
-impl Server {
-    async fn start(objects: &Objects, config: &Config) -> Result<Self, Failure> {
-        let api = AdmissionServer::start(config).await?;
-        let mut server = Self { api, stored: HashSet::new(), warnings: Vec::new() };
-        for class in CLASSES.iter().flat_map(|kind| objects.of_kind(kind, "")) {
-            server.store(without_namespace(class), WriteMode::Create).await;
-        }
-        Ok(server)
-    }
+        // An empty input gives the namespace no LimitRanges, and no labels for Pod Security.
+        let verdict = self.runtime.block_on(lenient.dry_run(&Objects::default(), request));
+        let cause = error_text(&verdict);
 
-    /// Stores the policies that have bindings, and returns whether there are any.
-    async fn enforce_policies(&mut self, objects: &Objects) -> Result<bool, Failure> {
-        let mut all = Vec::new();
-        for kind in POLICIES {
-            for binding in objects.of_kind(&format!("{kind}Binding"), "") {
-                match objects.get(kind, "", text(&binding["spec"]["policyName"])) {
-                    Some(policy) if policy["spec"]["paramKind"].is_null() => all.extend([policy, binding]),
-                    _ => self.warnings.push((
-                        "admission policies that are missing or have parameters are not enforced",
-                        text(&binding["spec"]["policyName"]).to_owned(),
-                    )),
-                }
-            }
+        // A class can be deleted while a template names it, so such a pod is valid.
+        if verdict.object().is_some() || is_about_missing_class(&cause) {
+            Err(Refusal::Rejected(message))
+        } else {
+            Err(Refusal::Invalid(cause))
         }
-        if all.is_empty() {
-            return Ok(false);
-        }
-
-        // A policy could reject these later, although they exist.
-        for object in objects.of_kind("Namespace", "") {
-            self.store_namespace(objects, name(&object)).await;
-        }
-        for object in objects.of_kind("ServiceAccount", "") {
-            self.store_namespace(objects, namespace(&object)).await;
-            self.store_account(namespace(&object), name(&object)).await;
-        }
-
-        for object in all {
-            self.store(without_namespace(object), WriteMode::Create).await;
-        }
-        self.api.enforce_policies().await?;
-        Ok(true)
-    }
-
-    async fn store_namespace(&mut self, objects: &Objects, name: &str) {
-        if !self.stored.insert(name.to_owned()) {
-            return;
-        }
-
-        let labels = objects.get("Namespace", "", name).map(|mut it| it["metadata"]["labels"].take());
-        let metadata =
-            json!({"name": name, "labels": labels.filter(Value::is_object).unwrap_or_else(|| json!({}))});
-        self.store(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}), WriteMode::Apply)
-            .await;
-        for range in objects.of_kind("LimitRange", name) {
-            self.store(range, WriteMode::Create).await;
-        }
-    }
-
-    async fn store_account(&mut self, namespace: &str, name: &str) {
-        if self.stored.insert(format!("{namespace}/{name}")) {
-            let metadata = json!({"namespace": namespace, "name": name});
-            let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata});
-            self.store(account, WriteMode::Create).await;
-        }
-    }
-
-    async fn store(&mut self, mut object: Value, mode: WriteMode) {
-        remove_server_fields(&mut object);
-        let verdict = self.api.admit(&object, mode, &operator()).await;
-        if verdict.has_errors() && verdict.object().is_none() {
-            let subject = format!("{} {} ({})", text(&object["kind"]), name(&object), errors(&verdict));
-            self.warnings.push(("admission lacks objects that an API server rejects", subject));
-        }
-    }
-
-    async fn dry_run(&mut self, object: &Value, user: &User) -> Result<Value, String> {
-        if object["kind"] == "Pod" {
-            self.store_account(namespace(object), service_account(object)).await;
-        }
-        let verdict = self.api.admit(object, WriteMode::DryRun, user).await;
-        verdict.object().ok_or_else(|| errors(&verdict))
     }
 }
 
-/// The user who applies manifests. Policies often exempt `system:masters`, so it is in no such group.
-pub(super) fn operator() -> User {
+/// Returns the user who applies manifests. Policies often exempt `system:masters`, so it is in no such group.
+pub(super) fn manifest_user() -> User {
     User::new("cluster-plan", ["system:authenticated"])
 }
 
-pub(super) fn service_account(pod: &Value) -> &str {
-    let names = ["serviceAccountName", "serviceAccount"].map(|field| text(&pod["spec"][field]));
-    names.into_iter().find(|name| !name.is_empty()).unwrap_or("default")
-}
+/// Returns the name of a pod's ServiceAccount.
+pub(super) fn service_account(pod: &Pod) -> &str {
+    let Some(spec) = &pod.spec else { return DEFAULT_SERVICE_ACCOUNT };
 
-fn without_namespace(mut object: Value) -> Value {
-    if let Some(metadata) = object["metadata"].as_object_mut() {
-        metadata.remove("namespace");
+    // `serviceAccount` is the deprecated alias of `serviceAccountName`.
+    match (spec.service_account_name.as_deref(), spec.service_account.as_deref()) {
+        (Some(name), _) if !name.is_empty() => name,
+        (_, Some(alias)) if !alias.is_empty() => alias,
+        _ => DEFAULT_SERVICE_ACCOUNT,
     }
-    object
 }
 
-/// A class can be deleted while a template names it, so such a pod is valid.
+/// Recognizes the messages of the Priority and RuntimeClass plugins, whose status is a plain `Forbidden`.
 fn is_about_missing_class(message: &str) -> bool {
     message.contains("no PriorityClass with name")
-        || message.contains("RuntimeClass") && message.contains("not found")
-}
-
-fn errors(verdict: &Verdict) -> String {
-    let errors = verdict.messages.iter().filter(|message| message.severity == Severity::Error);
-    let lines = errors.map(|message| match message.field.as_str() {
-        "" => message.text.clone(),
-        field => format!("{field}: {}", message.text),
-    });
-    lines.collect::<Vec<_>>().join("; ")
+        || (message.contains("RuntimeClass") && message.contains("not found"))
 }

@@ -3,7 +3,7 @@
 use kube_sched::simulation::Objects;
 
 /// The kinds that change an answer, and that nothing else in a dump refers to.
-const SILENT_KINDS: [&str; 8] = [
+const UNREFERENCED_KINDS: [&str; 8] = [
     "PodDisruptionBudget",
     "ResourceQuota",
     "LimitRange",
@@ -13,6 +13,9 @@ const SILENT_KINDS: [&str; 8] = [
     "ValidatingWebhookConfiguration",
     "HorizontalPodAutoscaler",
 ];
+
+/// A dump with none of these kinds was made for the scheduler alone.
+const CONTROL_PLANE_KINDS: [&str; 4] = ["ServiceAccount", "ControllerRevision", "ResourceQuota", "Job"];
 
 /// The limits of an answer, as sentences for people.
 #[derive(Debug, Clone, Default)]
@@ -26,24 +29,33 @@ pub struct Caveats {
     pub missing_kinds: Vec<&'static str>,
 }
 
+/// A warning about one object, which is yet to be added to a simulation.
+#[derive(Debug)]
+pub(super) struct Warning {
+    /// The simulation groups its warnings by this sentence.
+    pub(super) cause: &'static str,
+    /// The object that is affected.
+    pub(super) subject: String,
+}
+
 impl Caveats {
-    /// Names the kinds that a dump lacks. It cannot say whether they were left out, or the cluster has none.
+    /// Records the kinds that a dump lacks. It cannot say whether they were left out, or the cluster has none.
     pub(super) fn check_dump(&mut self, dump: &Objects) {
+        // Without a stored node, the input is a set of manifests and not the dump of a cluster.
         if !dump.has_stored("Node") {
             return;
         }
 
         self.missing_kinds =
-            SILENT_KINDS.into_iter().filter(|kind| dump.of_kind(kind, "").next().is_none()).collect();
+            UNREFERENCED_KINDS.into_iter().filter(|kind| dump.of_kind(kind, "").next().is_none()).collect();
         if self.missing_kinds.is_empty() {
             return;
         }
 
-        // A dump with none of these was made for the scheduler alone.
-        let has_more = ["ServiceAccount", "ControllerRevision", "ResourceQuota", "Job"]
-            .map(|kind| dump.has_stored(kind));
         let kinds = self.missing_kinds.join(", ");
-        if dump.has_stored("Namespace") && has_more.contains(&true) {
+        let seems_complete =
+            dump.has_stored("Namespace") && CONTROL_PLANE_KINDS.iter().any(|kind| dump.has_stored(kind));
+        if seems_complete {
             self.assumptions
                 .push(format!("the cluster has no objects of the kinds that the dump lacks: {kinds}"));
         } else {

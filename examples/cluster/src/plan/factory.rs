@@ -1,4 +1,7 @@
-//! Turns the pods and PVCs that controllers send into admitted ones.
+//! Turns the pods, PVCs and workloads that controllers send into admitted ones.
+//!
+//! Replicas and trials repeat the same requests, so the verdicts are cached. An invalid object does not end the
+//! simulation: it is used as it is, with a warning.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,18 +13,20 @@ use kube_sched::simulation::Objects;
 use kube_sched::{PodInfo, Simulation};
 use serde_json::Value;
 
-use super::admission::{Admission, Refusal};
-use super::object::{items, name, namespace, remove, remove_server_fields, text, title};
+use super::admission::{Admission, Request, service_account};
+use super::object;
+use super::quotas::ChargeablePod;
+use super::refusal::Refusal;
 
+/// A cache is emptied when it has this many verdicts.
 const MAX_CACHED_VERDICTS: usize = 4096;
-/// The kinds of classes, and the fields by which a pod names them.
-const POD_CLASSES: [(&str, &str); 2] =
-    [("PriorityClass", "priorityClassName"), ("RuntimeClass", "runtimeClassName")];
+/// The value of a required field that the input leaves out.
+const PLACEHOLDER: &str = "unknown";
 
 /// A pod that has passed admission, except for quotas. It has no node, and its name means nothing.
 #[derive(Debug)]
 pub(super) struct AdmittedPod {
-    pub(super) object: Value,
+    pub(super) chargeable: ChargeablePod,
     pub(super) info: PodInfo,
 }
 
@@ -29,20 +34,146 @@ pub(super) struct AdmittedPod {
 #[derive(Debug)]
 pub(super) struct Factory {
     objects: Arc<Objects>,
+    has_policies: bool,
     admission: Mutex<Admission>,
-    pods: Cache<Arc<AdmittedPod>>,
-    others: Cache<Value>,
+    pod_verdicts: VerdictCache<Arc<AdmittedPod>>,
+    other_verdicts: VerdictCache<Value>,
 }
 
-/// Verdicts, by the user and the text of the request. Replicas and trials repeat the same requests.
+/// Verdicts, by the user and the text of the request.
 #[derive(Debug)]
-struct Cache<T>(Mutex<HashMap<String, Result<T, Refusal>>>);
+struct VerdictCache<T>(Mutex<HashMap<String, Result<T, Refusal>>>);
 
-impl<T: Clone> Cache<T> {
-    fn get_or(
+impl Factory {
+    pub(super) fn new(objects: Arc<Objects>, admission: Admission) -> Self {
+        Self {
+            objects,
+            has_policies: admission.has_policies(),
+            admission: Mutex::new(admission),
+            pod_verdicts: VerdictCache(Mutex::default()),
+            other_verdicts: VerdictCache(Mutex::default()),
+        }
+    }
+
+    /// Admits a workload or a PVC. An invalid one is returned unchanged, with a warning.
+    pub(super) fn admit(
+        &self,
+        cluster: &mut Simulation,
+        mut object: Value,
+        user: &User,
+    ) -> Result<Value, Refusal> {
+        object::remove_server_fields(&mut object);
+        let request = Request { object: &object, user, service_account: None };
+        let verdict =
+            self.other_verdicts.get_or_decide(user, &object.to_string(), || self.send(cluster, request));
+
+        match verdict {
+            Err(Refusal::Invalid(message)) => {
+                let subject = format!("{} ({message})", object::title(&object));
+                cluster.warn("invalid objects are simulated as they are", &subject);
+                Ok(object)
+            }
+            verdict => verdict,
+        }
+    }
+
+    /// Admits a pod. If the input is too incomplete for that, the pod gets only the scheduler's defaults, with a warning.
+    pub(super) fn admit_pod(
+        &self,
+        cluster: &mut Simulation,
+        pod: &Pod,
+        user: &User,
+    ) -> Result<Arc<AdmittedPod>, Refusal> {
+        let normalized = self.normalize(pod.clone());
+        let text = kube_ctrl_json::to_string(&normalized).map_err(Refusal::invalid)?;
+
+        self.pod_verdicts.get_or_decide(user, &text, || match self.send_pod(cluster, &normalized, user) {
+            Ok(admitted) => parse_pod(cluster, admitted),
+            Err(Refusal::Invalid(message)) => {
+                let subject = format!("{} ({message})", display_name(pod));
+                cluster.warn("invalid or incomplete pods get defaults, but no admission", &subject);
+                parse_pod(cluster, object::encode(&normalized))
+            }
+            Err(rejected) => Err(rejected),
+        })
+    }
+
+    fn send_pod(&self, cluster: &mut Simulation, pod: &Pod, user: &User) -> Result<Value, Refusal> {
+        if let Some(class) = self.unknown_class(pod) {
+            return Err(Refusal::Invalid(format!("{class} is missing from the input")));
+        }
+
+        let object = object::encode(pod);
+        self.send(cluster, Request { object: &object, user, service_account: Some(service_account(pod)) })
+    }
+
+    fn send(&self, cluster: &mut Simulation, request: Request<'_>) -> Result<Value, Refusal> {
+        // The server has only the labels of a namespace, so it does not know that one is being deleted.
+        if let Some(namespace) = self.objects.get("Namespace", "", object::namespace(request.object))
+            && object::is_terminating(&namespace)
+        {
+            let name = object::name(&namespace);
+            return Err(Refusal::Rejected(format!("the namespace {name} is being terminated")));
+        }
+
+        let mut admission = lock(&self.admission);
+        let verdict = admission.admit(&self.objects, request);
+        for warning in admission.take_warnings() {
+            cluster.warn(warning.cause, &warning.subject);
+        }
+        verdict
+    }
+
+    /// Turns a pod into a request for a new one, which is the same for all replicas of a workload.
+    fn normalize(&self, mut pod: Pod) -> Pod {
+        remove_server_fields(&mut pod);
+
+        // Only a policy can judge a pod by its name. Otherwise the replicas share one verdict.
+        if !self.has_policies && pod.metadata.name.is_some() {
+            pod.metadata.name = None;
+            pod.metadata.generate_name = Some("pod-".to_owned());
+        }
+        if let Some(spec) = &mut pod.spec {
+            spec.node_name = None;
+            // A pod cannot be created with ephemeral containers.
+            spec.ephemeral_containers = None;
+        }
+
+        fill_required_fields(&mut pod);
+        pod
+    }
+
+    /// Describes a class of the pod that may exist although the input lacks it.
+    fn unknown_class(&self, pod: &Pod) -> Option<String> {
+        let spec = pod.spec.as_ref()?;
+
+        // The classes with this prefix are built in.
+        if let Some(name) = &spec.priority_class_name
+            && !name.starts_with("system-")
+            && self.may_be_left_out("PriorityClass", name)
+        {
+            return Some(format!("the PriorityClass {name}"));
+        }
+        if let Some(name) = &spec.runtime_class_name
+            && self.may_be_left_out("RuntimeClass", name)
+        {
+            return Some(format!("the RuntimeClass {name}"));
+        }
+        None
+    }
+
+    /// Returns whether the input lacks a class, and has none of the cluster's objects of that kind either.
+    fn may_be_left_out(&self, kind: &str, name: &str) -> bool {
+        !name.is_empty() && !self.objects.contains(kind, "", name) && !self.objects.has_stored(kind)
+    }
+}
+
+impl<T: Clone> VerdictCache<T> {
+    /// Returns the verdict on a request, and calls `decide` only if there is none yet.
+    fn get_or_decide(
         &self,
         user: &User,
-        request: &Value,
+        request: &str,
         decide: impl FnOnce() -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
         let mut verdicts = lock(&self.0);
@@ -53,128 +184,59 @@ impl<T: Clone> Cache<T> {
     }
 }
 
-impl Factory {
-    pub(super) fn new(objects: Arc<Objects>, admission: Admission) -> Self {
-        Self {
-            objects,
-            admission: Mutex::new(admission),
-            pods: Cache(Mutex::default()),
-            others: Cache(Mutex::default()),
-        }
-    }
-
-    /// Admits a workload or a PVC. An invalid one is returned unchanged, with a warning.
-    pub(super) fn admit(
-        &self,
-        cluster: &mut Simulation,
-        mut object: Value,
-        user: &User,
-    ) -> Result<Value, String> {
-        remove_server_fields(&mut object);
-        match self.others.get_or(user, &object, || self.send(cluster, &object, user)) {
-            Ok(admitted) => Ok(admitted),
-            Err(Refusal::Rejected(message)) => Err(message),
-            Err(Refusal::Invalid(message)) => {
-                cluster.warn(
-                    "invalid objects are simulated as they are",
-                    &format!("{} ({message})", title(&object)),
-                );
-                Ok(object)
-            }
-        }
-    }
-
-    /// Admits a pod. If the input is too incomplete for that, the pod gets only the scheduler's defaults, with a warning.
-    pub(super) fn admit_pod(
-        &self,
-        cluster: &mut Simulation,
-        pod: &Value,
-        user: &User,
-    ) -> Result<Arc<AdmittedPod>, Refusal> {
-        let request = self.request(pod);
-        self.pods.get_or(user, &request, || {
-            let verdict = match self.unknown_class(&request) {
-                Some(class) => Err(Refusal::Invalid(format!("{class} is missing from the input"))),
-                None => self.send(cluster, &request, user),
-            };
-            let Err(Refusal::Invalid(message)) = verdict else { return parse(cluster, verdict?) };
-
-            let prefix = Some(name(pod)).filter(|name| !name.is_empty());
-            let prefix = prefix.unwrap_or_else(|| text(&pod["metadata"]["generateName"]));
-            let subject = format!("{}/{prefix} ({message})", namespace(pod));
-            cluster.warn("invalid or incomplete pods get defaults, but no admission", &subject);
-            parse(cluster, request.clone())
-        })
-    }
-
-    fn send(&self, cluster: &mut Simulation, object: &Value, user: &User) -> Result<Value, Refusal> {
-        let scope = self.objects.get("Namespace", "", namespace(object)).unwrap_or_default();
-        if scope["metadata"]["deletionTimestamp"].is_string() {
-            return Err(Refusal::Rejected(format!("the namespace {} is being terminated", name(&scope))));
-        }
-
-        let mut admission = lock(&self.admission);
-        let verdict = admission.admit(&self.objects, object, user);
-        for (cause, subject) in admission.take_warnings() {
-            cluster.warn(cause, &subject);
-        }
-        verdict
-    }
-
-    /// Returns a pod without what tells replicas apart, and with what hand-written input often leaves out.
-    fn request(&self, pod: &Value) -> Value {
-        let mut pod = pod.clone();
-        remove_server_fields(&mut pod);
-        remove(&mut pod, "/spec", "nodeName");
-        remove(&mut pod, "/spec", "ephemeralContainers");
-        if !lock(&self.admission).has_policies() && remove(&mut pod, "/metadata", "name").is_some() {
-            pod["metadata"]["generateName"] = "pod-".into();
-        }
-
-        fill(&mut pod, "/spec/containers", "image", "unknown");
-        fill(&mut pod, "/metadata/ownerReferences", "uid", "unknown");
-        fill(&mut pod, "/metadata/ownerReferences", "apiVersion", "v1");
-        pod
-    }
-
-    /// Returns a class of the pod that may exist although the input lacks it, since the input has none of its kind.
-    fn unknown_class(&self, pod: &Value) -> Option<String> {
-        POD_CLASSES.iter().find_map(|(kind, field)| {
-            let class = text(&pod["spec"][field]);
-            let is_built_in = *kind == "PriorityClass" && class.starts_with("system-");
-            let is_known =
-                is_built_in || self.objects.contains(kind, "", class) || self.objects.has_stored(kind);
-            (!class.is_empty() && !is_known).then(|| format!("the {kind} {class}"))
-        })
-    }
-}
-
+/// Locks a mutex even if it is poisoned.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whether a pod makes other controllers create claims.
-pub(super) fn has_generated_claims(pod: &Value) -> bool {
-    items(&pod["spec"]["volumes"]).iter().any(|volume| volume["ephemeral"].is_object())
-        || items(&pod["spec"]["resourceClaims"])
-            .iter()
-            .any(|claim| claim["resourceClaimTemplateName"].is_string())
+/// Returns `namespace/name`, with the `generateName` if the pod has no name yet.
+fn display_name(pod: &Pod) -> String {
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    let name = match pod.metadata.name.as_deref() {
+        None | Some("") => pod.metadata.generate_name.as_deref().unwrap_or_default(),
+        Some(name) => name,
+    };
+    format!("{namespace}/{name}")
 }
 
-/// Sets a field in each item of a list that lacks it.
-fn fill(object: &mut Value, list: &str, field: &str, value: &str) {
-    let list = object.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
-    for item in list.filter(|item| item.is_object() && text(&item[field]).is_empty()) {
-        item[field] = value.into();
+/// Does for a decoded pod what [`object::remove_server_fields`] does for JSON.
+fn remove_server_fields(pod: &mut Pod) {
+    pod.metadata.uid = None;
+    pod.metadata.resource_version = None;
+    pod.metadata.creation_timestamp = None;
+    pod.metadata.deletion_timestamp = None;
+    pod.metadata.managed_fields = None;
+    pod.status = None;
+}
+
+/// Fills in the fields that validation requires, and that hand-written input often leaves out.
+fn fill_required_fields(pod: &mut Pod) {
+    if let Some(spec) = &mut pod.spec {
+        for container in &mut spec.containers {
+            if container.image.as_deref().is_none_or(str::is_empty) {
+                container.image = Some(PLACEHOLDER.to_owned());
+            }
+        }
+    }
+
+    for owner in pod.metadata.owner_references.iter_mut().flatten() {
+        if owner.uid.is_empty() {
+            owner.uid = PLACEHOLDER.to_owned();
+        }
+        if owner.api_version.is_empty() {
+            owner.api_version = "v1".to_owned();
+        }
     }
 }
 
-/// The scheduler's own admission leaves a pod alone that a server has admitted.
-fn parse(cluster: &Simulation, mut object: Value) -> Result<Arc<AdmittedPod>, Refusal> {
-    let invalid = |error: &dyn std::error::Error| Refusal::Invalid(error.to_string());
-    remove_server_fields(&mut object);
+/// Converts a pod to the forms that quotas and the scheduler need.
+fn parse_pod(cluster: &Simulation, mut json: Value) -> Result<Arc<AdmittedPod>, Refusal> {
+    object::remove_server_fields(&mut json);
+    let pod: Pod = kube_ctrl_json::from_value(&json).map_err(Refusal::invalid)?;
+    let chargeable = ChargeablePod::new(&pod, json);
 
-    let pod: Pod = serde_json::from_str(&object.to_string()).map_err(|error| invalid(&error))?;
-    let info = cluster.admission().admit(pod).and_then(PodInfo::parse).map_err(|error| invalid(&error))?;
-    Ok(Arc::new(AdmittedPod { object, info }))
+    // The scheduler's own admission gives an invalid pod its defaults, and leaves an admitted one alone.
+    let pod = cluster.admission().admit(pod).map_err(Refusal::invalid)?;
+    let info = PodInfo::parse(pod).map_err(Refusal::invalid)?;
+    Ok(Arc::new(AdmittedPod { chargeable, info }))
 }

@@ -103,31 +103,47 @@ impl Planner {
         }
     }
 
-    /// Answers the query that `prepare` returns. That may add to the cluster's objects.
+    /// Answers the query that `prepare` returns. `prepare` may add to the cluster's objects.
     async fn ask<Q: Query>(
         &self,
         prepare: impl FnOnce(&mut Objects) -> Result<Q, Error> + Send + 'static,
     ) -> Result<Report<Q::Answer>, Error> {
-        let mut objects = self.list().await?;
+        let objects = self.list().await?;
         let planner = self.clone();
-        let answer = move || {
-            let mut caveats = Caveats::default();
-            let version = planner.read_sources(&mut objects, &mut caveats)?;
-            let query = prepare(&mut objects)?;
-            query::answer(&query, &planner.load(objects, version)?, version, caveats)
-        };
 
-        // A runtime waits for its blocking tasks, so a program could not exit during a long simulation.
+        // This is no blocking task, because a runtime waits for those: a program could not exit during a long simulation.
         let (sender, receiver) = tokio::sync::oneshot::channel();
-        let thread = std::thread::Builder::new().spawn(move || drop(sender.send(answer())));
-        thread.map_err(|error| Error::Broken(error.into()))?;
+        std::thread::Builder::new()
+            .spawn(move || {
+                // The receiver is gone if the caller has dropped the future.
+                let _ = sender.send(planner.simulate(objects, prepare));
+            })
+            .map_err(|error| Error::Broken(error.into()))?;
+
         receiver.await.map_err(|_| Error::Broken("its thread panicked".into()))?
     }
 
+    /// Lists the objects of a live cluster. Dumps are read later, on the simulation's thread.
     async fn list(&self) -> Result<Objects, Error> {
         let Input::Live(client) = &self.input else { return Ok(Objects::default()) };
-        let listed = tokio::time::timeout(LIST_TIMEOUT, Objects::list(client)).await;
-        Ok(listed.map_err(|_| Error::Timeout)??)
+        match tokio::time::timeout(LIST_TIMEOUT, Objects::list(client)).await {
+            Ok(listed) => Ok(listed?),
+            Err(_) => Err(Error::Timeout),
+        }
+    }
+
+    /// Does the blocking part of [`ask`](Self::ask).
+    fn simulate<Q: Query>(
+        &self,
+        mut objects: Objects,
+        prepare: impl FnOnce(&mut Objects) -> Result<Q, Error>,
+    ) -> Result<Report<Q::Answer>, Error> {
+        let mut caveats = Caveats::default();
+        let version = self.read_sources(&mut objects, &mut caveats)?;
+        let query = prepare(&mut objects)?;
+
+        let simulation = self.load(objects, version)?;
+        query::answer(&query, &simulation, version, caveats)
     }
 
     /// Reads the dumps and then the added manifests, and returns the cluster's version.
@@ -139,14 +155,16 @@ impl Planner {
             }
         }
 
+        // The version and the missing kinds describe the cluster, so the added manifests must not count for them.
         let version = Version::find(self.emulated_version, objects, caveats);
         objects.set_minor_version(version.minor);
         if matches!(self.input, Input::Dumps(_)) {
             caveats.check_dump(objects);
         }
 
-        for manifests in &self.add {
-            objects.apply(manifests.read(&self.namespace)?).map_err(|error| manifests.error(error))?;
+        for source in &self.add {
+            let manifests = source.read(&self.namespace)?;
+            objects.apply(manifests).map_err(|error| source.error(error))?;
         }
         Ok(version)
     }

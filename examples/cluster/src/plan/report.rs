@@ -1,4 +1,4 @@
-//! An answer, with what it rests on.
+//! The answer to a question, together with its assumptions.
 
 use kube_sched::simulation::Placement;
 

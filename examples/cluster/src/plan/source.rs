@@ -1,4 +1,4 @@
-//! Dumps and manifests.
+//! Reads dumps and manifests from files or from text.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -67,7 +67,9 @@ impl Source {
 }
 
 fn read_file(path: &Path, objects: &mut Objects) -> Result<(), Failure> {
-    // Decoding the text copies it.
+    // Decoding the text copies it, so it may take only half of the memory.
     let limit = MAX_FILE_BYTES.min(memory_limit() / 2);
-    Ok(objects.read(files::contents(path, limit)?)?)
+    let contents = files::contents(path, limit)?;
+    objects.read(contents)?;
+    Ok(())
 }

@@ -34,35 +34,50 @@ pub enum VersionSource {
 }
 
 impl Version {
-    /// Finds the version of a cluster, and says what that assumes.
+    /// Finds the version of a cluster, and records in `caveats` how certain it is.
     pub(super) fn find(configured: Option<u32>, objects: &Objects, caveats: &mut Caveats) -> Self {
-        let kubelets = objects.kubelet_minor_versions();
-        let candidates = [
-            (configured, VersionSource::Configured),
-            (objects.minor_version(), VersionSource::Server),
-            (kubelets.last().copied(), VersionSource::Kubelets),
-        ];
-        let known = candidates.into_iter().find_map(|(minor, source)| Some((minor?, source)));
-        let (minor, source) = known.unwrap_or((*MODELLED.end(), VersionSource::Default));
+        let version = if let Some(minor) = configured {
+            Self { minor, source: VersionSource::Configured }
+        } else if let Some(minor) = objects.minor_version() {
+            Self { minor, source: VersionSource::Server }
+        } else {
+            Self::guess(objects, caveats)
+        };
 
-        let newest =
-            format!("no emulated version is set, so the version is 1.{minor}, that of the newest kubelet");
-        let latest = format!(
-            "the input has no version and no emulated version is set, so it is taken to be 1.{minor}"
-        );
-        match source {
-            VersionSource::Configured | VersionSource::Server => {}
-            VersionSource::Kubelets if kubelets.len() > 1 => caveats.warnings.push(newest),
-            VersionSource::Kubelets => caveats.assumptions.push(newest),
-            VersionSource::Default if objects.has_stored("Node") => caveats.warnings.push(latest),
-            VersionSource::Default => caveats.assumptions.push(latest),
-        }
-
+        let minor = version.minor;
         let nearest = minor.clamp(*MODELLED.start(), *MODELLED.end());
         if nearest != minor {
             caveats.warnings.push(format!("Kubernetes 1.{minor} is simulated as 1.{nearest}"));
         }
-        Self { minor, source }
+        version
+    }
+
+    /// Returns the version of the newest kubelet, or else the latest.
+    fn guess(objects: &Objects, caveats: &mut Caveats) -> Self {
+        let kubelet_versions = objects.kubelet_minor_versions();
+        if let Some(&minor) = kubelet_versions.last() {
+            let caveat = format!(
+                "no emulated version is set, so the version is 1.{minor}, that of the newest kubelet"
+            );
+            if kubelet_versions.len() > 1 {
+                caveats.warnings.push(caveat);
+            } else {
+                caveats.assumptions.push(caveat);
+            }
+            return Self { minor, source: VersionSource::Kubelets };
+        }
+
+        // Stored nodes come from a real cluster, which may well have another version. Manifests have none.
+        let minor = *MODELLED.end();
+        let caveat = format!(
+            "the input has no version and no emulated version is set, so it is taken to be 1.{minor}"
+        );
+        if objects.has_stored("Node") {
+            caveats.warnings.push(caveat);
+        } else {
+            caveats.assumptions.push(caveat);
+        }
+        Self { minor, source: VersionSource::Default }
     }
 
     /// Returns the nearest version that the API server has.

@@ -1,40 +1,41 @@
-//! Lets the controllers replace deleted pods, and continue what they were waiting for.
+//! Runs the controllers, so that they replace deleted pods and continue what they were waiting for.
+//!
+//! As in a real controller, an owner is reconciled only after it was queued: when one of its pods is deleted or placed,
+//! when a quota gets more room, or when its last step has created pods.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use kube_ctrl::internal::{Deletion, Member, MemberState, Step, Workload};
-use kube_sched::internal::Changes;
-use kube_sched::internal::SimulationExt;
+use kube_sched::internal::{Changes, SimulationExt};
 use kube_sched::{Phase, PodInfo, Simulation};
 
-use super::super::factory::lock;
-use super::super::owner::{Owner, OwnerKey};
-use super::Controllers;
+use super::{Controllers, PodKey};
+use crate::plan::factory::lock;
+use crate::plan::owner::Owner;
+use crate::plan::owner_key::OwnerKey;
+use crate::plan::refusal::CreateError;
 
 /// One step of all queued owners.
 pub(super) struct Round<'a> {
     pub(super) cluster: &'a mut Simulation,
-    pending: HashMap<Arc<str>, Arc<PodInfo>>,
+    /// An index of the cluster's pending pods.
+    pending: HashMap<PodKey, Arc<PodInfo>>,
+    /// The cluster applies these after the round.
     pub(super) changes: Changes,
 }
 
 impl Controllers {
+    /// Lets each queued owner take one step.
     pub(super) fn reconcile_queued(&mut self, cluster: &mut Simulation) -> Changes {
-        self.input.members.get_or_init(|| by_owner(cluster.all_pods()).into_iter().collect());
-        let waiting = self.waiting.get_or_insert_with(|| {
-            let mut sets = by_owner(cluster.pending().iter());
-            sets.retain(|owner, _| owner.kind == "StatefulSet");
-            sets
-        });
-        let is_placed = |key: &Arc<str>| cluster.snapshot().pod(key).is_some();
-        self.queue
-            .extend(waiting.extract_if(.., |_, pods| pods.iter().any(is_placed)).map(|(owner, _)| owner));
+        self.shared.loaded_pods.get_or_init(|| group_by_owner(cluster.all_pods()).into_iter().collect());
+        self.queue_unblocked_stateful_sets(cluster);
 
-        let mut owners = Vec::from_iter(std::mem::take(&mut self.queue));
+        let mut owners: Vec<OwnerKey> = std::mem::take(&mut self.queue).into_iter().collect();
         if owners.is_empty() {
             return Changes::default();
         }
+        // The order decides which owner gets the last room in a quota, so the trials vary it.
         cluster.shuffle(&mut owners);
 
         let pending = cluster.pending().iter().map(|pod| (Arc::clone(&pod.key), Arc::clone(pod))).collect();
@@ -47,98 +48,104 @@ impl Controllers {
 
     /// Warns if an added StatefulSet has pods that its controller would not have created yet. Loading creates them all.
     pub(super) fn warn_of_early_pods(&self, cluster: &mut Simulation) {
-        for (key, unplaced) in self.waiting.iter().flatten() {
-            let is_ordered =
-                self.added.get(key).is_some_and(|set| set["spec"]["podManagementPolicy"] != "Parallel");
-            if is_ordered && unplaced.iter().any(|pod| Some(pod) != self.loaded_members(key).last()) {
+        let Some(waiting) = &self.waiting else { return };
+        for (key, unplaced) in waiting {
+            let is_ordered = self.added_owners.get(key).is_some_and(|owner| owner.is_ordered);
+
+            // No pod has to wait for the last one.
+            let last_pod = self.loaded_pods(key).last();
+            if is_ordered && unplaced.iter().any(|pod| Some(pod) != last_pod) {
                 cluster.warn("added StatefulSets create further pods while one is Pending", &key.to_string());
             }
         }
     }
 
+    /// Returns the pods that an owner had after loading, including those that have been deleted since.
+    pub(super) fn loaded_pods(&self, key: &OwnerKey) -> &[PodKey] {
+        self.shared.loaded_pods.get().and_then(|by_owner| by_owner.get(key)).map_or(&[], Vec::as_slice)
+    }
+
+    /// Queues the StatefulSets that were waiting for a pod that has a node by now.
+    fn queue_unblocked_stateful_sets(&mut self, cluster: &Simulation) {
+        let waiting = self.waiting.get_or_insert_with(|| {
+            let mut pending = group_by_owner(cluster.pending().iter());
+            pending.retain(|owner, _| owner.is_stateful_set());
+            pending
+        });
+
+        let snapshot = cluster.snapshot();
+        let unblocked = waiting.extract_if(.., |_, pods| pods.iter().any(|pod| snapshot.pod(pod).is_some()));
+        self.queue.extend(unblocked.map(|(owner, _)| owner));
+    }
+
     fn reconcile_owner(&mut self, round: &mut Round<'_>, key: &OwnerKey) {
         let owner = self.owner(key);
-        let pods = self.pods_of(round, key);
-        if self.histories.contains_key(key) {
-            self.warn_of_doubts(round.cluster, key, &owner, &pods);
+        let pods = self.current_pods(round, key);
+        if self.deleted_pods.contains_key(key) {
+            self.warn_of_inexact_replacement(round.cluster, key, &owner, &pods);
         }
 
-        let created = round.changes.created.len();
-        let result = match &owner.workload {
-            Some(workload) => self.step(round.cluster, key, workload, &pods).and_then(|step| {
-                let deleted = if owner.may_delete { &step.delete[..] } else { &[] };
-                self.create_all(round, key, &step.create)?;
-                self.delete_all(round, key, deleted, &pods);
-                Ok(step.failure.map(|reason| format!("{key} fails with {reason}")))
-            }),
-            None => self.copy_all(round, key).map(|()| None),
+        let created_before = round.changes.created.len();
+        let loss_reason = match self.take_step(round, key, &owner, &pods) {
+            Ok(None) => None,
+            Ok(Some(failure)) => Some(format!("{key} fails with {failure}")),
+            Err(error) => {
+                self.rejected.insert(key.clone());
+                Some(format!("its replacement is rejected: {error}"))
+            }
         };
-        if result.is_err() {
-            self.rejected.insert(key.clone());
-        }
-        if let Some(history) = self.histories.get_mut(key) {
-            history.reason =
-                result.unwrap_or_else(|message| Some(format!("its replacement is rejected: {message}")));
-        }
-        if self.histories.get(key).is_some_and(|it| it.vacancies.is_empty() && it.disrupted.is_empty()) {
-            self.histories.remove(key);
+
+        if let Some(deleted) = self.deleted_pods.get_mut(key) {
+            deleted.reason = loss_reason;
+            if deleted.unreplaced.is_empty() && deleted.disrupted.is_empty() {
+                self.deleted_pods.remove(key);
+            }
         }
 
-        if round.changes.created.len() > created {
+        // A controller may create only some of its pods in one step, and a StatefulSet goes on once they are ready.
+        if round.changes.created.len() > created_before {
             self.queue.insert(key.clone());
-        } else if key.kind == "StatefulSet" {
-            let unplaced = pods.iter().filter(|pod| pod.node_name.is_none()).map(|pod| Arc::clone(&pod.key));
-            let unplaced = Some(Vec::from_iter(unplaced)).filter(|pods| !pods.is_empty());
-            self.waiting.get_or_insert_default().extend(unplaced.map(|pods| (key.clone(), pods)));
+        } else if key.is_stateful_set() {
+            self.wait_for_placement(key, &pods);
         }
     }
 
-    fn owner(&self, key: &OwnerKey) -> Arc<Owner> {
-        let objects = &self.input.objects;
-        let load = || {
-            let object =
-                self.added.get(key).cloned().or_else(|| objects.get(&key.kind, &key.namespace, &key.name));
-            Arc::new(Owner::new(key, object, self.loaded_members(key).len(), objects))
+    /// Creates and deletes the pods that an owner's controller asks for. Returns the reason if a Job has failed.
+    fn take_step(
+        &mut self,
+        round: &mut Round<'_>,
+        key: &OwnerKey,
+        owner: &Owner,
+        pods: &[Arc<PodInfo>],
+    ) -> Result<Option<String>, CreateError> {
+        let Some(workload) = &owner.workload else {
+            self.replace_with_copies(round, key)?;
+            return Ok(None);
         };
-        Arc::clone(lock(&self.input.owners).entry(key.clone()).or_insert_with(load))
-    }
 
-    pub(super) fn loaded_members(&self, key: &OwnerKey) -> &[Arc<str>] {
-        self.input.members.get().and_then(|members| members.get(key)).map_or(&[], Vec::as_slice)
-    }
-
-    fn pods_of(&self, round: &Round<'_>, key: &OwnerKey) -> Vec<Arc<PodInfo>> {
-        let keys = self.loaded_members(key).iter().chain(self.new_members.get(key).into_iter().flatten());
-        keys.filter_map(|key| round.pod(key)).cloned().collect()
-    }
-
-    fn warn_of_doubts(&self, cluster: &mut Simulation, key: &OwnerKey, owner: &Owner, pods: &[Arc<PodInfo>]) {
-        let is_rolling = self.input.rolling_replica_sets.contains(key);
-        let may_wait =
-            matches!(key.kind.as_str(), "StatefulSet" | "Job") && pods.iter().any(|pod| pod.is_terminating());
-        let doubts = [
-            owner.doubt,
-            is_rolling.then_some("the rollouts of Deployments do not proceed"),
-            may_wait.then_some("terminating pods never end, so their controllers may wait for them"),
-        ];
-        for doubt in doubts.into_iter().flatten() {
-            cluster.warn(doubt, &key.to_string());
+        let step = self.plan_step(round.cluster, key, workload, pods)?;
+        self.create_all(round, key, &step.create)?;
+        if owner.may_delete {
+            self.delete_all(round, key, &step.delete, pods);
         }
+        Ok(step.failure)
     }
 
-    fn step(
+    /// Asks the real controller for its next step.
+    fn plan_step(
         &self,
         cluster: &Simulation,
         key: &OwnerKey,
         workload: &Workload,
         pods: &[Arc<PodInfo>],
-    ) -> Result<Step, String> {
-        let disrupted = self.histories.get(key).into_iter().flat_map(|history| &history.disrupted);
-        let members: Vec<_> = disrupted
-            .map(|pod| member(pod, MemberState::Disrupted))
-            .chain(pods.iter().map(|pod| member(pod, state_of(cluster, pod))))
-            .collect();
-        workload.reconcile(&members, self.input.minor_version).map_err(|error| error.to_string())
+    ) -> serde_json::Result<Step> {
+        let mut members = Vec::new();
+        if let Some(deleted) = self.deleted_pods.get(key) {
+            members.extend(deleted.disrupted.iter().map(|pod| member(pod, MemberState::Disrupted)));
+        }
+        members.extend(pods.iter().map(|pod| member(pod, state_of(cluster, pod))));
+
+        workload.reconcile(&members, self.shared.minor_version)
     }
 
     fn delete_all(
@@ -149,35 +156,89 @@ impl Controllers {
         pods: &[Arc<PodInfo>],
     ) {
         for deletion in deletions {
-            let pod = match deletion {
-                Deletion::Named(name) => pods.iter().find(|pod| pod.name() == name),
-                Deletion::Surplus => None,
-            };
-            match pod {
-                Some(pod) => {
-                    self.vacate(pod);
-                    round.changes.deleted.push(Arc::clone(&pod.key));
-                }
-                None => round.cluster.warn("surplus pods are not deleted", &key.to_string()),
+            if let Deletion::Named(name) = deletion
+                && let Some(pod) = pods.iter().find(|pod| pod.name() == name)
+            {
+                self.record_deletion(pod);
+                round.changes.deleted.push(Arc::clone(&pod.key));
+            } else {
+                // The pods of a ReplicaSet are only counted, so it does not say which ones would go.
+                round.cluster.warn("surplus pods are not deleted", &key.to_string());
             }
+        }
+    }
+
+    /// Arranges that a StatefulSet is reconciled when one of its unplaced pods gets a node.
+    fn wait_for_placement(&mut self, key: &OwnerKey, pods: &[Arc<PodInfo>]) {
+        let unplaced: Vec<PodKey> =
+            pods.iter().filter(|pod| pod.node_name.is_none()).map(|pod| Arc::clone(&pod.key)).collect();
+        if !unplaced.is_empty() {
+            self.waiting.get_or_insert_default().insert(key.clone(), unplaced);
+        }
+    }
+
+    /// Returns an owner, which is decoded once for all forks.
+    fn owner(&self, key: &OwnerKey) -> Arc<Owner> {
+        let mut owners = lock(&self.shared.owners);
+        let owner = owners.entry(key.clone()).or_insert_with(|| Arc::new(self.load_owner(key)));
+        Arc::clone(owner)
+    }
+
+    fn load_owner(&self, key: &OwnerKey) -> Owner {
+        let objects = &self.shared.objects;
+        let object = match self.added_owners.get(key) {
+            Some(added) => Some(added.object.clone()),
+            None => objects.get(&key.kind, &key.namespace, &key.name),
+        };
+        Owner::new(key, object, self.loaded_pods(key).len(), objects)
+    }
+
+    /// Returns the placed and pending pods of an owner.
+    fn current_pods(&self, round: &Round<'_>, key: &OwnerKey) -> Vec<Arc<PodInfo>> {
+        let mut pods: Vec<_> =
+            self.loaded_pods(key).iter().filter_map(|pod| round.pod(pod)).cloned().collect();
+        if let Some(new_pods) = self.new_pods.get(key) {
+            pods.extend(new_pods.iter().filter_map(|pod| round.pod(pod)).cloned());
+        }
+        pods
+    }
+
+    /// Warns of each reason why a cluster may replace the owner's pods in another way than the simulation.
+    fn warn_of_inexact_replacement(
+        &self,
+        cluster: &mut Simulation,
+        key: &OwnerKey,
+        owner: &Owner,
+        pods: &[Arc<PodInfo>],
+    ) {
+        if let Some(warning) = owner.warning {
+            cluster.warn(warning, &key.to_string());
+        }
+        if self.shared.rolling_replica_sets.contains(key) {
+            cluster.warn("the rollouts of Deployments do not proceed", &key.to_string());
+        }
+        if (key.is_stateful_set() || key.is_job()) && pods.iter().any(|pod| pod.is_terminating()) {
+            cluster
+                .warn("terminating pods never end, so their controllers may wait for them", &key.to_string());
         }
     }
 }
 
 impl Round<'_> {
+    /// Returns a placed or pending pod, as it was at the start of the round.
     pub(super) fn pod(&self, key: &str) -> Option<&Arc<PodInfo>> {
         self.cluster.snapshot().pod(key).or_else(|| self.pending.get(key))
     }
 }
 
-fn by_owner<'a>(pods: impl Iterator<Item = &'a Arc<PodInfo>>) -> BTreeMap<OwnerKey, Vec<Arc<str>>> {
-    let mut members = BTreeMap::<_, Vec<_>>::new();
+fn group_by_owner<'a>(pods: impl Iterator<Item = &'a Arc<PodInfo>>) -> BTreeMap<OwnerKey, Vec<PodKey>> {
+    let mut by_owner = BTreeMap::<_, Vec<_>>::new();
     for pod in pods {
         if let Some(owner) = OwnerKey::of_pod(pod) {
-            members.entry(owner).or_default().push(Arc::clone(&pod.key));
+            by_owner.entry(owner).or_default().push(Arc::clone(&pod.key));
         }
     }
-    members
+    by_owner
 }
 
 fn member(pod: &PodInfo, state: MemberState) -> Member<'_> {

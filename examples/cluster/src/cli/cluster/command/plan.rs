@@ -1,7 +1,9 @@
 //! The `cluster plan` subcommand, which answers capacity questions by simulation.
 
 mod input;
+mod json;
 mod output;
+mod text;
 
 #[cfg(test)]
 mod tests;
@@ -77,16 +79,22 @@ pub(super) enum PlanCommand {
 impl PlanCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let output = self.answer().await?;
-        Progress::new().say(&match self.flags().output {
+        let printed = match self.flags().output {
             OutputFormat::Text => output.lines.join("\n"),
             OutputFormat::Json => format!("{:#}", output.json),
-        });
-        output.failure.map_or(Ok(()), |cause| Err(cause.into()))
+        };
+        Progress::new().say(&printed);
+
+        match output.failure {
+            Some(failure) => Err(failure.into()),
+            None => Ok(()),
+        }
     }
 
     fn flags(&self) -> &PlanFlags {
-        let (Self::Fit { flags, .. } | Self::Drain { flags, .. } | Self::Consolidate { flags, .. }) = self;
-        flags
+        match self {
+            Self::Fit { flags, .. } | Self::Drain { flags, .. } | Self::Consolidate { flags, .. } => flags,
+        }
     }
 
     async fn answer(&self) -> Result<Output, Failure> {
@@ -100,17 +108,17 @@ impl PlanCommand {
             Self::Fit { file, max, .. } => {
                 let max = *max as usize;
                 let report = planner.fit(Source::path(file), max).await?;
-                Ok(Output::fit(&report.answer, max).with_context(&report))
+                Ok(Output::fit(&report, max)?)
             }
             Self::Drain { nodes, zone, .. } => {
+                // `kubectl get nodes -o name` prints each name with this prefix.
                 let names = nodes.iter().map(|name| name.trim_start_matches("node/").to_owned()).collect();
                 let report = planner.drain(NodeSelection { names, zones: zone.clone() }).await?;
-                let (nodes, drain) = &report.answer;
-                Ok(Output::drain(nodes, drain).with_context(&report))
+                Ok(Output::drain(&report)?)
             }
             Self::Consolidate { .. } => {
                 let report = planner.consolidate().await?;
-                Ok(Output::consolidation(&report.answer).with_context(&report))
+                Ok(Output::consolidation(&report)?)
             }
         }
     }

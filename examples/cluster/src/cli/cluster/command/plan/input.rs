@@ -45,8 +45,8 @@ impl InputFlags {
             planner.namespace.clone_from(namespace);
         }
         if let Some(path) = &self.scheduler_config {
-            let in_file = |error: Failure| format!("{}: {}", path.display(), explained(&*error));
-            planner.profiles = read_profiles(path).map_err(in_file)?;
+            planner.profiles =
+                read_profiles(path).map_err(|error| format!("{}: {}", path.display(), explained(&*error)))?;
         }
         Ok(planner)
     }
@@ -73,8 +73,11 @@ fn read_profiles(path: &Path) -> Result<Vec<Profile>, Failure> {
     Ok(settings.scheduler.profiles)
 }
 
-/// Parses the minor version of `1.35`, `v1.35.2` and the like.
+/// Parses the minor version of `1.35`, `v1.35.2` and the like. The error is the message that clap shows.
 fn parse_minor(text: &str) -> Result<u32, &'static str> {
-    let rest = text.trim_start_matches('v').strip_prefix("1.");
-    rest.and_then(|rest| rest.split('.').next()?.parse().ok()).ok_or("expected a version such as 1.35")
+    const EXPECTED: &str = "expected a version such as 1.35";
+
+    let rest = text.trim_start_matches('v').strip_prefix("1.").ok_or(EXPECTED)?;
+    let minor = rest.split_once('.').map_or(rest, |(minor, _patch)| minor);
+    minor.parse().map_err(|_| EXPECTED)
 }
