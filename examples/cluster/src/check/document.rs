@@ -2,6 +2,7 @@
 //!
 //! Like kubectl, this splits before it parses, so that one malformed document does not hide the others.
 
+use std::fmt::Display;
 use std::sync::{Arc, OnceLock};
 
 use kube_api_schema::decode::{MediaType, decode};
@@ -19,72 +20,79 @@ pub(super) struct Document {
     pub(super) line_offset: usize,
     text: String,
     media_type: MediaType,
-    /// Built on demand, since most documents have no finding.
+    /// The outline is built on demand, since most documents have no finding.
     outline: OnceLock<Outline>,
 }
 
 /// The contents of a document.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    /// No value, if the document has only comments.
+    /// The document's value. There is none if the document has only comments.
     pub(super) values: Vec<Value>,
     /// The paths of the keys that are set more than once.
     pub(super) duplicates: Vec<String>,
 }
 
-impl Document {
-    pub(super) fn split(file: &Arc<str>, text: &str) -> Vec<Self> {
-        let mut line_offset = 0;
-        let parts = split_yaml(text).into_iter().flat_map(|part| match split_json(part) {
-            Some(values) => values.into_iter().map(|value| (value, MediaType::Json)).collect(),
-            None => vec![(part, MediaType::Yaml)],
-        });
+/// The reason why text cannot be decoded. It becomes a finding.
+#[derive(Debug)]
+pub(super) struct SyntaxError {
+    /// The one-based line, counted from the start of the text.
+    pub(super) line: usize,
+    /// The message, which may quote the input.
+    pub(super) cause: String,
+}
 
-        let documents = parts.map(|(part, media_type)| {
-            let text = part.to_owned();
-            let document =
-                Self { file: file.clone(), line_offset, text, media_type, outline: OnceLock::new() };
+impl Document {
+    /// Splits the text of a file into its documents.
+    pub(super) fn split(file: &Arc<str>, text: &str) -> Vec<Self> {
+        let mut parts = Vec::new();
+        for part in split_yaml(text) {
+            match split_json(part) {
+                Some(values) => parts.extend(values.into_iter().map(|value| (value, MediaType::Json))),
+                None => parts.push((part, MediaType::Yaml)),
+            }
+        }
+
+        let mut documents = Vec::new();
+        let mut line_offset = 0;
+        for (part, media_type) in parts {
+            documents.push(Self {
+                file: Arc::clone(file),
+                line_offset,
+                text: part.to_owned(),
+                media_type,
+                outline: OnceLock::new(),
+            });
             line_offset += part.matches('\n').count();
-            document
-        });
-        documents.collect()
+        }
+        documents
     }
 
-    /// Decodes the document. An error may start with `line N: `, which counts from the start of the document.
-    pub(super) fn decode(&self, aliases: &mut AliasBudget) -> Result<Contents, String> {
+    /// Decodes the document, and charges its YAML aliases to the budget.
+    pub(super) fn decode(&self, aliases: &mut AliasBudget) -> Result<Contents, SyntaxError> {
         if self.media_type == MediaType::Json {
-            let mut decoded =
-                decode(self.text.as_bytes(), MediaType::Json).map_err(|error| error.to_string())?;
+            let mut decoded = decode(self.text.as_bytes(), MediaType::Json).map_err(SyntaxError::new)?;
             normalize_numbers(&mut decoded.value);
             return Ok(Contents { values: vec![decoded.value], duplicates: decoded.duplicates });
         }
-        self.decode_yaml(aliases).map_err(|error| self.likely_cause().unwrap_or_else(|| error.to_string()))
+
+        self.decode_yaml(aliases)
+            .map_err(|error| self.find_paste_artifact().unwrap_or_else(|| SyntaxError::new(error)))
     }
 
     /// Returns the line in the file of a field, or of its closest ancestor.
     pub(super) fn line(&self, path: &str) -> usize {
-        self.line_offset + self.outline.get_or_init(|| Outline::parse(&self.text)).line(path)
-    }
-
-    /// Explains a syntax error by the traces of copying from a web page, which the parser's message does not name.
-    fn likely_cause(&self) -> Option<String> {
-        self.text.lines().zip(1..).find_map(|(line, number)| {
-            let cause = match line {
-                _ if line.starts_with("```") => "a Markdown code fence: remove the line",
-                _ if line.starts_with("//") => "neither JSON nor YAML has // comments",
-                _ if line.trim_start_matches(' ').starts_with('\u{a0}') || line.contains(":\u{a0}") => {
-                    "a no-break space (U+00A0): replace it by a space"
-                }
-                _ => return None,
-            };
-            Some(format!("line {number}: {cause}"))
-        })
+        let outline = self.outline.get_or_init(|| Outline::parse(&self.text));
+        self.line_offset + outline.line(path)
     }
 
     fn decode_yaml(&self, aliases: &mut AliasBudget) -> Result<Contents, yaml::Error> {
         let mut contents = Contents::default();
         for document in yaml::Document::all_within(&self.text, aliases)? {
             contents.values.push(document.decode()?);
+
+            // The YAML parser reports only the first duplicate key, but the server's decoder has the paths of all.
+            // If that decoder fails, only warnings are lost.
             if document.strict().is_err() {
                 let decoded = decode(self.text.as_bytes(), MediaType::Yaml);
                 contents.duplicates = decoded.map(|decoded| decoded.duplicates).unwrap_or_default();
@@ -92,15 +100,57 @@ impl Document {
         }
         Ok(contents)
     }
+
+    /// Explains a syntax error by the traces of copying from a web page, which the parser's message does not name.
+    fn find_paste_artifact(&self) -> Option<SyntaxError> {
+        for (index, line) in self.text.lines().enumerate() {
+            let cause = if line.starts_with("```") {
+                "a Markdown code fence: remove the line"
+            } else if line.starts_with("//") {
+                "neither JSON nor YAML has // comments"
+            } else if line.trim_start_matches(' ').starts_with('\u{a0}') || line.contains(":\u{a0}") {
+                "a no-break space (U+00A0): replace it by a space"
+            } else {
+                continue;
+            };
+            return Some(SyntaxError { line: index + 1, cause: cause.to_owned() });
+        }
+        None
+    }
+}
+
+impl SyntaxError {
+    /// Converts the error of a decoder. The decoders give a position only as the prefix `line N: ` of their message.
+    pub(super) fn new(error: impl Display) -> Self {
+        let message = error.to_string();
+        if let Some(rest) = message.strip_prefix("line ")
+            && let Some((number, cause)) = rest.split_once(": ")
+            && let Ok(line) = number.parse()
+        {
+            return Self { line, cause: cause.to_owned() };
+        }
+        Self { line: 1, cause: message }
+    }
 }
 
 /// Turns `80.0` into `80`, as kubectl does by decoding and encoding it, and as the YAML parser does.
 fn normalize_numbers(value: &mut Value) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(normalize_numbers),
-        Value::Object(fields) => fields.values_mut().for_each(normalize_numbers),
+        Value::Array(items) => {
+            for item in items {
+                normalize_numbers(item);
+            }
+        }
+        Value::Object(fields) => {
+            for field in fields.values_mut() {
+                normalize_numbers(field);
+            }
+        }
         Value::Number(number) if number.is_f64() => {
-            if let Some(whole) = number.as_f64().and_then(|float| float.to_string().parse::<i64>().ok()) {
+            // Rust prints a whole float without a fraction, so only that parses as an integer.
+            if let Some(float) = number.as_f64()
+                && let Ok(whole) = float.to_string().parse::<i64>()
+            {
                 *number = whole.into();
             }
         }
@@ -122,6 +172,8 @@ fn split_yaml(text: &str) -> Vec<&str> {
             parts.push(&text[start..end]);
             start = end;
         }
+
+        // A directive comes before the `---` of its own document.
         has_directive = line.starts_with('%') || (has_directive && !is_start);
         has_ended = is_marker(line, "...");
         end += line.len();
@@ -131,6 +183,7 @@ fn split_yaml(text: &str) -> Vec<&str> {
     parts
 }
 
+/// Returns whether a line starts with `marker` as a word of its own.
 fn is_marker(line: &str, marker: &str) -> bool {
     line.strip_prefix(marker).is_some_and(|rest| rest.chars().next().is_none_or(|c| c.is_ascii_whitespace()))
 }
@@ -145,8 +198,14 @@ fn split_json(text: &str) -> Option<Vec<&str>> {
     let mut parts = Vec::new();
     let mut start = 0;
     while let Some(value) = values.next() {
-        value.ok()?;
-        let end = text.len() - text[values.byte_offset()..].trim_ascii_start().len();
+        // A YAML mapping in flow style starts with a brace too.
+        if value.is_err() {
+            return None;
+        }
+
+        // The whitespace after a value belongs to it, so that the next document starts at its own first line.
+        let rest = text[values.byte_offset()..].trim_ascii_start();
+        let end = text.len() - rest.len();
         parts.push(&text[start..end]);
         start = end;
     }

@@ -1,4 +1,8 @@
 //! Sends the objects of the input to the server, and collects the findings.
+//!
+//! The objects go in [stages](Stage), so that each is judged by the limits and policies of the whole input. An object
+//! that the input refers to but lacks gets a stand-in. For a workload, the objects that its controller would create
+//! are sent too.
 
 use std::collections::HashSet;
 
@@ -9,7 +13,7 @@ use serde_json::Value;
 use super::manifests::Manifest;
 use super::order::{Identity, Order, Stage};
 use super::reference::{Reference, references};
-use super::verdict::Message;
+use super::verdict::{Message, Verdict};
 use super::{AdmissionServer, Config, Finding, Manifests, Report, Severity, WriteMode, object};
 
 /// The user who sends the input. Policies often exempt `system:masters`, so it is in no such group.
@@ -29,27 +33,24 @@ pub async fn run(manifests: &Manifests, config: &Config) -> Result<Report> {
         server: AdmissionServer::start(config).await?,
         order: Order::new(&manifests.objects, &config.namespace),
         user: User::new(USER, ["system:authenticated"]),
-        resolved: HashSet::new(),
+        sent_stand_ins: HashSet::new(),
         findings: manifests.findings.clone(),
     };
     driver.check_all().await?;
 
+    // The objects that come before the policies are sent twice, which repeats their findings.
     let mut findings = driver.findings;
-    findings.sort_by(|a, b| order_key(a).cmp(&order_key(b)));
+    findings.sort_by(|a, b| sort_key(a).cmp(&sort_key(b)));
     findings.dedup();
-    Ok(Report { emulated_version: config.level.to_string(), objects: manifests.objects.len(), findings })
-}
 
-fn order_key(finding: &Finding) -> impl Ord {
-    (&finding.file, finding.line, &finding.name, &finding.field, &finding.message)
+    Ok(Report { emulated_version: config.level.to_string(), objects: manifests.objects.len(), findings })
 }
 
 struct Driver<'m> {
     server: AdmissionServer,
     order: Order<'m>,
     user: User,
-    /// The references that need no further attention.
-    resolved: HashSet<Identity>,
+    sent_stand_ins: HashSet<Identity>,
     findings: Vec<Finding>,
 }
 
@@ -61,7 +62,7 @@ impl Driver<'_> {
         for manifest in self.order.stages(Stage::Limits..) {
             let mut missing = self.references(manifest);
             missing.retain(|reference| self.order.definition(&reference.stand_in).is_none());
-            self.assume(manifest, missing).await;
+            self.create_stand_ins(manifest, missing).await;
         }
 
         self.check_each(&self.order.stages(Stage::Limits..=Stage::Policies)).await;
@@ -72,6 +73,7 @@ impl Driver<'_> {
 
     /// Puts the policies in force, and applies them to the objects that had to come before them.
     async fn enforce_policies(&mut self) -> Result<()> {
+        // A policy has no effect without a binding.
         let policies = self.order.stages(Stage::Policies..=Stage::Policies);
         if !policies.iter().any(|manifest| object::is_binding(&manifest.object)) {
             return Ok(());
@@ -87,31 +89,38 @@ impl Driver<'_> {
 
     async fn check_each(&mut self, manifests: &[&Manifest]) {
         for manifest in manifests {
-            // A rejected namespace or ServiceAccount is assumed too, or its one error would hide all others.
-            self.assume(manifest, self.references(manifest)).await;
+            // A rejected namespace or ServiceAccount gets a stand-in too, or its one error would hide all others.
+            let references = self.references(manifest);
+            self.create_stand_ins(manifest, references).await;
             self.check(manifest).await;
         }
     }
 
     async fn check(&mut self, manifest: &Manifest) {
-        let successor = self.order.definition(&manifest.object).filter(|last| !std::ptr::eq(*last, manifest));
-        let mode = if successor.is_some() { WriteMode::DryRun } else { WriteMode::Apply };
+        // Of several objects with the same name, only the last stays in a cluster. The others are only validated.
+        let replacement =
+            self.order.definition(&manifest.object).filter(|last| !std::ptr::eq(*last, manifest));
+        let mode = if replacement.is_some() { WriteMode::DryRun } else { WriteMode::Apply };
+
         let verdict = self.server.admit(&manifest.object, mode, &self.user).await;
-        let workload = object::is_workload(&manifest.object).then(|| verdict.object()).flatten();
+        let workload = admitted_workload(&manifest.object, &verdict);
         let mut messages = verdict.messages;
 
         if let Some(workload) = workload {
-            let is_charged = successor.is_none() && self.order.has_quota(&manifest.object);
+            // Pods have to be stored only if a quota counts them.
+            let is_charged = replacement.is_none() && self.order.has_quota(&manifest.object);
             let mode = if is_charged { WriteMode::Create } else { WriteMode::DryRun };
             let mut found = self.check_workload(&workload, mode).await;
+
+            // A warning about the template would be repeated for its pod, with a prefix.
             found.retain(|new| !messages.iter().any(|known| new.text.ends_with(&known.text)));
             messages.extend(found);
         }
 
-        messages.extend(successor.map(|last| {
-            let text = format!("replaced by the object of the same name at {}", last.position());
-            Message::new(Severity::Warning, "metadata.name", text)
-        }));
+        if let Some(replacement) = replacement {
+            let text = format!("replaced by the object of the same name at {}", replacement.position());
+            messages.push(Message::new(Severity::Warning, "metadata.name", text));
+        }
         self.report(manifest, messages);
     }
 
@@ -119,15 +128,24 @@ impl Driver<'_> {
     async fn check_workload(&mut self, workload: &Value, mode: WriteMode) -> Vec<Message> {
         let Replicas { desired, mode } = Replicas::of(workload, mode);
         let count = if mode == WriteMode::DryRun { 1 } else { desired.min(MAX_REPLICAS) };
-        let mut messages = Vec::new();
 
+        let mut messages = Vec::new();
         for replica in 0..count {
             let mut found = self.check_replica(workload, replica, mode).await;
             // The later replicas would repeat the warnings of the first.
-            found.retain(|message| replica == 0 || message.severity == Severity::Error);
+            if replica > 0 {
+                found.retain(Message::is_error);
+            }
             messages.extend(found);
-            if messages.iter().any(|message| message.severity == Severity::Error) {
-                return if desired == 0 { messages.into_iter().map(as_warning).collect() } else { messages };
+
+            if messages.iter().any(Message::is_error) {
+                // A workload without replicas fails only once it is scaled up.
+                if desired == 0 {
+                    for message in &mut messages {
+                        message.severity = Severity::Warning;
+                    }
+                }
+                return messages;
             }
         }
 
@@ -138,52 +156,56 @@ impl Driver<'_> {
         messages
     }
 
+    /// Checks the objects that a controller creates for the replica with this zero-based index.
     async fn check_replica(&mut self, workload: &Value, replica: i32, mode: WriteMode) -> Vec<Message> {
         let Ok(dependents) = workload::dependents(workload, replica) else {
-            return vec![Message::new(
-                Severity::Unchecked,
-                "spec",
-                "the controller cannot decode the workload",
-            )];
+            let text = "the controller cannot decode the workload";
+            return vec![Message::new(Severity::Unchecked, "spec", text)];
         };
 
         let mut messages = Vec::new();
         for dependent in dependents {
             let verdict = self.server.admit(&dependent.object, mode, &controller_user(&dependent)).await;
-            let nested = object::is_workload(&dependent.object).then(|| verdict.object()).flatten();
-            let mut found: Vec<_> = verdict
+            let nested_workload = admitted_workload(&dependent.object, &verdict);
+            let mut found: Vec<Message> = verdict
                 .messages
                 .into_iter()
-                .map(|message| attributed(message, &dependent, replica))
+                .map(|message| name_dependent(message, &dependent, replica))
                 .collect();
 
-            if let Some(nested) = nested {
-                found.extend(Box::pin(self.check_workload(&nested, mode)).await);
+            // A Deployment's ReplicaSet and a CronJob's Job have dependents of their own.
+            if let Some(nested_workload) = nested_workload {
+                found.extend(Box::pin(self.check_workload(&nested_workload, mode)).await);
             }
-            messages.extend(found.into_iter().map(|message| Message {
-                field: object::join(&dependent.template_path, &message.field),
-                ..message
-            }));
+
+            // The user has written only the workload, so a message must point into its template.
+            for mut message in found {
+                message.field = object::join(&dependent.template_path, &message.field);
+                messages.push(message);
+            }
         }
         messages
     }
 
     fn references(&self, manifest: &Manifest) -> Vec<Reference> {
-        let namespace = self.server.namespace_of(&manifest.object);
-        namespace.map(|namespace| references(&manifest.object, namespace)).unwrap_or_default()
+        match self.server.namespace_of(&manifest.object) {
+            Some(namespace) => references(&manifest.object, namespace),
+            None => Vec::new(),
+        }
     }
 
-    /// Creates a stand-in for each reference whose object does not exist.
-    async fn assume(&mut self, manifest: &Manifest, references: Vec<Reference>) {
+    /// Creates a stand-in for each reference whose object does not exist, and reports that as an assumption.
+    async fn create_stand_ins(&mut self, manifest: &Manifest, references: Vec<Reference>) {
         for reference in references {
-            if !self.resolved.insert(Identity::of(&reference.stand_in, "")) {
+            let stand_in = &reference.stand_in;
+            let is_new = self.sent_stand_ins.insert(Identity::of(stand_in, ""));
+            if !is_new {
                 continue;
             }
 
-            let verdict = self.server.admit(&reference.stand_in, WriteMode::Create, &self.user).await;
+            let verdict = self.server.admit(stand_in, WriteMode::Create, &self.user).await;
             if verdict.is_admitted() && !verdict.already_exists && !reference.is_always_present() {
-                let (_, kind) = object::group_kind(&reference.stand_in);
-                let text = format!("{kind} {:?} exists", object::name(&reference.stand_in));
+                let text = format!("{} {:?} exists", object::kind(stand_in), object::name(stand_in));
                 self.report(manifest, vec![Message::new(Severity::Assumed, reference.field, text)]);
             }
         }
@@ -194,7 +216,7 @@ impl Driver<'_> {
     }
 }
 
-/// The number of a workload's own dependents, and whether they stay.
+/// The number of a workload's direct dependents, and the mode in which they are sent.
 struct Replicas {
     desired: i32,
     mode: WriteMode,
@@ -203,29 +225,37 @@ struct Replicas {
 impl Replicas {
     fn of(workload: &Value, mode: WriteMode) -> Self {
         let replicas = workload["spec"]["replicas"].as_i64().and_then(|count| i32::try_from(count).ok());
-        match (object::group_kind(workload).1, replicas.unwrap_or(1)) {
+        let desired = replicas.unwrap_or(1);
+
+        match object::kind(workload) {
             // A Deployment has one ReplicaSet, however many replicas that has.
-            ("Deployment", _) => Self { desired: 1, mode },
+            "Deployment" => Self { desired: 1, mode },
             // The pods of a Job end, and so hold no quota for long.
-            ("Job" | "CronJob", desired) | (_, desired @ 0) => Self { desired, mode: WriteMode::DryRun },
-            (_, desired) => Self { desired, mode },
+            "Job" | "CronJob" => Self { desired, mode: WriteMode::DryRun },
+            _ if desired == 0 => Self { desired, mode: WriteMode::DryRun },
+            _ => Self { desired, mode },
         }
     }
 }
 
-/// A workload without replicas fails only once it is scaled up.
-fn as_warning(message: Message) -> Message {
-    Message { severity: Severity::Warning, ..message }
+/// Returns the user as whom a controller creates a dependent.
+pub(crate) fn controller_user(dependent: &Dependent) -> User {
+    let name = format!("system:serviceaccount:kube-system:{}", dependent.service_account);
+    User::new(name, ["system:serviceaccounts", "system:serviceaccounts:kube-system"])
 }
 
-/// Says which dependent a message is about.
-fn attributed(message: Message, dependent: &Dependent, replica: i32) -> Message {
-    let (_, kind) = object::group_kind(&dependent.object);
+/// Returns the object with its defaults, if it is a workload and was admitted.
+fn admitted_workload(sent: &Value, verdict: &Verdict) -> Option<Value> {
+    if object::is_workload(sent) { verdict.object() } else { None }
+}
+
+/// Prefixes a message with the dependent that it is about, as in `its Pod for replica 2: `.
+fn name_dependent(message: Message, dependent: &Dependent, replica: i32) -> Message {
+    let kind = object::kind(&dependent.object);
     let number = if replica == 0 { String::new() } else { format!(" for replica {}", replica + 1) };
     Message { text: format!("its {kind}{number}: {}", message.text), ..message }
 }
 
-pub(crate) fn controller_user(dependent: &Dependent) -> User {
-    let name = format!("system:serviceaccount:kube-system:{}", dependent.service_account);
-    User::new(name, ["system:serviceaccounts", "system:serviceaccounts:kube-system"])
+fn sort_key(finding: &Finding) -> impl Ord {
+    (&finding.file, finding.line, &finding.name, &finding.field, &finding.message)
 }

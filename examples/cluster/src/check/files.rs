@@ -28,7 +28,11 @@ pub(crate) fn contents(path: &Path, limit: u64) -> Result<Vec<u8>> {
     bounded::read(path, limit)
 }
 
-/// Links to directories are not followed, because they may form a loop.
+/// Puts a path before the text of an error, and keeps its kind.
+pub(super) fn with_path(path: &Path, error: &Error) -> Error {
+    Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
 fn manifest_files(dir: &Path) -> Result<BTreeSet<PathBuf>> {
     let mut files = BTreeSet::new();
     for entry in dir.read_dir()? {
@@ -38,12 +42,12 @@ fn manifest_files(dir: &Path) -> Result<BTreeSet<PathBuf>> {
             continue;
         }
 
+        // `file_type` does not follow a link to a directory, which may form a loop.
         if entry.file_type()?.is_dir() {
             files.extend(manifest_files(&path)?);
         } else if has_manifest_extension(&path) {
             // A pipe that is found in a directory has no writer, so reading it would hang.
-            bounded::ensure_regular(&path)
-                .map_err(|error| Error::new(error.kind(), format!("{}: {error}", path.display())))?;
+            bounded::ensure_regular(&path).map_err(|error| with_path(&path, &error))?;
             files.insert(path);
         }
     }
@@ -51,5 +55,6 @@ fn manifest_files(dir: &Path) -> Result<BTreeSet<PathBuf>> {
 }
 
 fn has_manifest_extension(path: &Path) -> bool {
-    path.extension().is_some_and(|end| EXTENSIONS.iter().any(|known| end.eq_ignore_ascii_case(known)))
+    let Some(extension) = path.extension() else { return false };
+    EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known))
 }

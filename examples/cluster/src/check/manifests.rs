@@ -1,4 +1,4 @@
-//! The input of a check.
+//! The input of a check: the objects of its files, each with its position.
 
 use std::io;
 use std::path::Path;
@@ -8,9 +8,10 @@ use kube_api_values::yaml::AliasBudget;
 use kube_shared_base::memory_limit;
 use serde_json::Value;
 
-use super::document::Document;
+use super::document::{Document, SyntaxError};
+use super::files::{self, with_path};
 use super::verdict::Message;
-use super::{Finding, Severity, files, object, redact};
+use super::{Finding, Severity, object, redact};
 
 /// The limit for all files together, in bytes. Their objects take about ten times as much memory.
 const MAX_INPUT_BYTES: u64 = 256 << 20;
@@ -49,12 +50,13 @@ impl Manifests {
     }
 
     pub(super) fn read_within(&mut self, path: &Path, limit: u64) -> io::Result<()> {
-        for file in files::find(path).map_err(|error| in_file(path, &error))? {
-            let contents = files::contents(&file, limit).map_err(|error| in_file(&file, &error))?;
+        for file in files::find(path).map_err(|error| with_path(path, &error))? {
+            let contents = files::contents(&file, limit).map_err(|error| with_path(&file, &error))?;
+
             self.read_bytes += contents.len() as u64;
             if self.read_bytes > limit {
                 let cause = format!("the files together are larger than the limit of {} MiB", limit >> 20);
-                return Err(in_file(&file, &io::Error::new(io::ErrorKind::FileTooLarge, cause)));
+                return Err(with_path(&file, &io::Error::new(io::ErrorKind::FileTooLarge, cause)));
             }
 
             let name =
@@ -66,11 +68,18 @@ impl Manifests {
 
     /// Adds the contents of a file. `file` is its name in findings.
     pub fn add(&mut self, file: &str, contents: impl Into<Vec<u8>>) {
-        let text = match kube_shared_base::text::decode(contents) {
-            Ok(text) if text.contains('\n') => text,
-            Ok(text) => text.replace('\r', "\n"),
-            Err(error) => return self.findings.push(syntax_error(file, 0, &error.to_string())),
+        let mut text = match kube_shared_base::text::decode(contents) {
+            Ok(text) => text,
+            Err(error) => {
+                self.findings.push(syntax_finding(file, 0, &SyntaxError::new(error)));
+                return;
+            }
         };
+
+        // Documents are split and lines are counted at `\n`, but YAML also allows lines that end with `\r` alone.
+        if !text.contains('\n') {
+            text = text.replace('\r', "\n");
+        }
 
         for document in Document::split(&file.into(), &text) {
             self.add_document(&Arc::new(document));
@@ -86,30 +95,30 @@ impl Manifests {
         let contents = match document.decode(&mut self.aliases) {
             Ok(contents) => contents,
             Err(error) => {
-                return self.findings.push(syntax_error(&document.file, document.line_offset, &error));
+                self.findings.push(syntax_finding(&document.file, document.line_offset, &error));
+                return;
             }
         };
 
         for object in contents.values {
-            let manifest = Manifest { object, document: document.clone(), path: String::new() };
-            // kubectl drops the earlier value before the server can object, so this is no error.
-            let duplicates = contents.duplicates.iter().map(|path| {
-                Message::new(
-                    Severity::Warning,
-                    redact::field(path),
-                    "duplicate field: the last value is used",
-                )
-            });
-            self.findings.extend(duplicates.map(|message| manifest.finding(message)));
+            let manifest = Manifest { object, document: Arc::clone(document), path: String::new() };
+
+            // kubectl drops the earlier value before the server can object, so a duplicate is no error.
+            for path in &contents.duplicates {
+                let text = "duplicate field: the last value is used";
+                let message = Message::new(Severity::Warning, redact::field(path), text);
+                self.findings.push(manifest.finding(message));
+            }
             self.add_value(manifest);
         }
     }
 
+    /// Adds an object, or each item of a List.
     fn add_value(&mut self, mut manifest: Manifest) {
         if let Some(items) = take_items(&mut manifest.object) {
             for (index, object) in items.into_iter().enumerate() {
                 let path = object::join(&manifest.path, &format!("items[{index}]"));
-                self.add_value(Manifest { object, document: manifest.document.clone(), path });
+                self.add_value(Manifest { object, document: Arc::clone(&manifest.document), path });
             }
             return;
         }
@@ -122,16 +131,18 @@ impl Manifests {
 }
 
 impl Manifest {
-    /// Locates a message about this object.
+    /// Turns a message about this object into a finding, with the line of its field.
     pub(super) fn finding(&self, message: Message) -> Finding {
-        let metadata = |key| self.object["metadata"][key].as_str().map(str::to_owned);
+        let metadata = &self.object["metadata"];
+        let name = metadata["name"].as_str().or(metadata["generateName"].as_str());
+
         Finding {
             severity: message.severity,
             file: self.document.file.to_string(),
             line: self.document.line(&object::join(&self.path, &message.field)),
-            kind: object::group_kind(&self.object).1.to_owned(),
-            namespace: metadata("namespace").unwrap_or_default(),
-            name: metadata("name").or_else(|| metadata("generateName")).unwrap_or_default(),
+            kind: object::kind(&self.object).to_owned(),
+            namespace: object::namespace(&self.object, "").to_owned(),
+            name: name.unwrap_or_default().to_owned(),
             field: message.field,
             message: message.text,
         }
@@ -143,51 +154,49 @@ impl Manifest {
     }
 }
 
-/// Takes the items of a list. The API omits their type in a list such as `ConfigMapList`, so this adds it.
+/// Takes the items of a List, or returns `None` if the value is none.
 fn take_items(list: &mut Value) -> Option<Vec<Value>> {
-    let kind = list["kind"].as_str()?.strip_suffix("List")?.to_owned();
+    let item_kind = object::kind(list).strip_suffix("List")?.to_owned();
     let mut items = match list.get_mut("items")? {
         Value::Array(items) => std::mem::take(items),
         Value::Null => Vec::new(),
         _ => return None,
     };
 
-    for item in items.iter_mut().filter_map(Value::as_object_mut).filter(|_| !kind.is_empty()) {
-        item.entry("kind").or_insert_with(|| kind.as_str().into());
-        item.entry("apiVersion").or_insert_with(|| list["apiVersion"].clone());
+    // The API omits the type of the items in a typed list, such as a `ConfigMapList`.
+    if !item_kind.is_empty() {
+        for item in items.iter_mut().filter_map(Value::as_object_mut) {
+            item.entry("kind").or_insert_with(|| item_kind.as_str().into());
+            item.entry("apiVersion").or_insert_with(|| list["apiVersion"].clone());
+        }
     }
     Some(items)
 }
 
-/// Returns why no request can be made for a value.
+/// Returns the error for a value that has no `apiVersion` or no `kind`, without which no request can be made.
 fn type_error(value: &Value) -> Option<Message> {
     if !value.is_object() {
         return Some(Message::new(Severity::Error, "", "expected an object with apiVersion and kind"));
     }
 
-    let is_missing = |key: &&str| value[*key].as_str().is_none_or(str::is_empty);
-    let missing = ["apiVersion", "kind"].into_iter().find(is_missing)?;
-    Some(Message::new(Severity::Error, missing, "Required value"))
+    for field in ["apiVersion", "kind"] {
+        if value[field].as_str().is_none_or(str::is_empty) {
+            return Some(Message::new(Severity::Error, field, "Required value"));
+        }
+    }
+    None
 }
 
-/// Converts an error that may start with `line N: `.
-fn syntax_error(file: &str, line_offset: usize, error: &str) -> Finding {
-    let numbered = error.strip_prefix("line ").and_then(|rest| rest.split_once(": "));
-    let numbered = numbered.and_then(|(line, cause)| Some((line.parse().ok()?, cause)));
-    let (line, cause) = numbered.unwrap_or((1, error));
-
+/// Converts an error in the text that follows the first `line_offset` lines of a file.
+fn syntax_finding(file: &str, line_offset: usize, error: &SyntaxError) -> Finding {
     Finding {
         severity: Severity::Error,
         file: file.to_owned(),
-        line: line_offset + line,
+        line: line_offset + error.line,
         kind: String::new(),
         namespace: String::new(),
         name: String::new(),
         field: String::new(),
-        message: redact::syntax_error(cause),
+        message: redact::syntax_error(&error.cause),
     }
-}
-
-fn in_file(path: &Path, error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }

@@ -1,6 +1,7 @@
-//! Decides in which order the objects are sent.
+//! Decides in which order the objects are sent, so that the verdicts do not depend on the order of the input.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::RangeBounds;
 
 use serde_json::Value;
 
@@ -25,16 +26,27 @@ pub(super) enum Stage {
     Workloads,
 }
 
-/// The API group, kind, namespace and name of an object.
+/// Identifies an object in a cluster, whatever its API version.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Identity([String; 4]);
+pub(super) struct Identity {
+    group: String,
+    kind: String,
+    namespace: String,
+    name: String,
+}
 
 impl Identity {
     pub(super) fn of(object: &Value, default_namespace: &str) -> Self {
         let (group, kind) = object::group_kind(object);
         let is_cluster_scoped = matches!(kind, "Namespace" | "CustomResourceDefinition") || is_class(object);
         let namespace = if is_cluster_scoped { "" } else { object::namespace(object, default_namespace) };
-        Self([group, kind, namespace, object::name(object)].map(str::to_owned))
+
+        Self {
+            group: group.to_owned(),
+            kind: kind.to_owned(),
+            namespace: namespace.to_owned(),
+            name: object::name(object).to_owned(),
+        }
     }
 }
 
@@ -50,26 +62,29 @@ pub(super) struct Order<'m> {
 
 impl<'m> Order<'m> {
     pub(super) fn new(manifests: &'m [Manifest], default_namespace: &'m str) -> Self {
-        let objects = || manifests.iter().map(|manifest| &manifest.object);
-        let param_kinds: HashSet<_> = objects().filter_map(object::param_kind).collect();
-        let mut stages = BTreeMap::<_, Vec<_>>::new();
-        for manifest in manifests {
-            stages.entry(stage(&manifest.object, &param_kinds)).or_default().push(manifest);
-        }
+        let param_kinds: HashSet<_> =
+            manifests.iter().filter_map(|manifest| object::param_kind(&manifest.object)).collect();
 
-        let named = manifests.iter().filter(|manifest| !object::name(&manifest.object).is_empty());
-        let definitions = named.map(|manifest| (Identity::of(&manifest.object, default_namespace), manifest));
-        let quotas = objects().filter(|object| object::group_kind(object) == ("", "ResourceQuota"));
-        Self {
-            stages,
-            definitions: definitions.collect(),
-            namespaces_with_quota: quotas.map(|quota| object::namespace(quota, default_namespace)).collect(),
-            default_namespace,
+        let mut stages = BTreeMap::<_, Vec<_>>::new();
+        let mut definitions = HashMap::new();
+        let mut namespaces_with_quota = HashSet::new();
+        for manifest in manifests {
+            let object = &manifest.object;
+            stages.entry(stage(object, &param_kinds)).or_default().push(manifest);
+
+            // An object with only a `generateName` replaces no other.
+            if !object::name(object).is_empty() {
+                definitions.insert(Identity::of(object, default_namespace), manifest);
+            }
+            if object::group_kind(object) == ("", "ResourceQuota") {
+                namespaces_with_quota.insert(object::namespace(object, default_namespace));
+            }
         }
+        Self { stages, definitions, namespaces_with_quota, default_namespace }
     }
 
     /// Returns the objects of a range of stages.
-    pub(super) fn stages(&self, range: impl std::ops::RangeBounds<Stage>) -> Vec<&'m Manifest> {
+    pub(super) fn stages(&self, range: impl RangeBounds<Stage>) -> Vec<&'m Manifest> {
         self.stages.range(range).flat_map(|(_, manifests)| manifests).copied().collect()
     }
 
@@ -78,11 +93,13 @@ impl<'m> Order<'m> {
         self.definitions.get(&Identity::of(object, self.default_namespace)).copied()
     }
 
+    /// Returns whether the input has a ResourceQuota in the namespace of `object`.
     pub(super) fn has_quota(&self, object: &Value) -> bool {
         self.namespaces_with_quota.contains(object::namespace(object, self.default_namespace))
     }
 }
 
+/// Returns an object's stage. `param_kinds` has the API groups and kinds that policies take as parameters.
 fn stage(object: &Value, param_kinds: &HashSet<(&str, &str)>) -> Stage {
     match object::group_kind(object) {
         ("", "Namespace") | ("apiextensions.k8s.io", "CustomResourceDefinition") => Stage::Scopes,
@@ -107,8 +124,8 @@ fn is_class(object: &Value) -> bool {
     )
 }
 
+/// Returns whether the spec of a Service asks for a particular cluster IP or node port.
 fn requests_allocation(spec: &Value) -> bool {
-    let mut ports = spec["ports"].as_array().into_iter().flatten();
-    ["clusterIP", "clusterIPs", "healthCheckNodePort"].iter().any(|key| !spec[key].is_null())
-        || ports.any(|port| !port["nodePort"].is_null())
+    ["clusterIP", "clusterIPs", "healthCheckNodePort"].iter().any(|field| !spec[field].is_null())
+        || object::items(&spec["ports"]).iter().any(|port| !port["nodePort"].is_null())
 }

@@ -1,4 +1,6 @@
 //! Finds the line of a field in a YAML or JSON document.
+//!
+//! A decoded value has no positions, so the document is parsed again into a tree of keys and lines.
 
 use granit_parser::{Event, Parser};
 
@@ -14,6 +16,7 @@ pub(super) struct Outline {
     children: Vec<(String, Outline)>,
 }
 
+/// The parser's events, each with its line.
 type Events<'e, 't> = &'e mut dyn Iterator<Item = (Event<'t>, usize)>;
 
 impl Outline {
@@ -35,20 +38,29 @@ impl Outline {
         self.descend(&path).line.max(1)
     }
 
-    /// A key may contain dots, so the longest match wins. Among equal keys the last one does, as in decoding.
+    /// Returns the deepest descendant along a dotted path.
     fn descend(&self, path: &str) -> &Self {
-        let matches = self.children.iter().filter_map(|(key, child)| {
-            let rest = path.strip_prefix(key.as_str())?;
-            let rest = if rest.is_empty() { rest } else { rest.strip_prefix('.')? };
-            Some((key.len(), child, rest))
-        });
-        matches.max_by_key(|(length, ..)| *length).map_or(self, |(_, child, rest)| child.descend(rest))
+        // A key may contain dots, so the longest match wins. Among equal keys the last one does, as in decoding.
+        let matches = self.children.iter().filter(|(key, _)| starts_with_key(path, key));
+        match matches.max_by_key(|(key, _)| key.len()) {
+            Some((key, child)) => child.descend(path[key.len()..].trim_prefix('.')),
+            None => self,
+        }
     }
 }
 
-/// Returns `None` at the end of a collection or of the document.
+/// Returns whether `key` is the whole path, or is followed by a dot in it.
+fn starts_with_key(path: &str, key: &str) -> bool {
+    path.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+/// Reads the next value. Returns `None` at the end of a collection or of the document, and below [`MAX_DEPTH`].
 fn read_value(events: Events<'_, '_>, depth: usize) -> Option<Outline> {
-    let (event, line) = events.next().filter(|_| depth <= MAX_DEPTH)?;
+    let (event, line) = events.next()?;
+    if depth > MAX_DEPTH {
+        return None;
+    }
+
     let mut outline = Outline { line, ..Outline::default() };
     match event {
         Event::Scalar { value, .. } => outline.scalar = value.into(),
@@ -61,15 +73,22 @@ fn read_value(events: Events<'_, '_>, depth: usize) -> Option<Outline> {
 }
 
 fn read_items(events: Events<'_, '_>, depth: usize) -> Vec<(String, Outline)> {
-    let items = std::iter::from_fn(|| read_value(events, depth));
-    items.enumerate().map(|(index, item)| (index.to_string(), item)).collect()
+    let mut items = Vec::new();
+    while let Some(item) = read_value(events, depth) {
+        let index = items.len();
+        items.push((index.to_string(), item));
+    }
+    items
 }
 
 fn read_entries(events: Events<'_, '_>, depth: usize) -> Vec<(String, Outline)> {
-    let read_entry = || {
-        let key = read_value(events, depth)?;
-        let value = read_value(events, depth)?;
-        Some((key.scalar, Outline { line: key.line, scalar: String::new(), children: value.children }))
-    };
-    std::iter::from_fn(read_entry).collect()
+    let mut entries = Vec::new();
+    while let Some(key) = read_value(events, depth) {
+        let Some(value) = read_value(events, depth) else { break };
+
+        // A field has the line of its key, although its value may start on a later one.
+        entries
+            .push((key.scalar, Outline { line: key.line, scalar: String::new(), children: value.children }));
+    }
+    entries
 }

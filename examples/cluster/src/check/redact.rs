@@ -34,21 +34,26 @@ pub(super) fn about_secret(message: &mut Message) {
 
 /// Redacts a message about any object, for a server on which a policy has Secrets as its parameters.
 pub(super) fn with_secret_params(message: &mut Message) {
-    message.text = match starts_with_any(&message.text, &POLICY_PREFIXES) {
-        true => without_details(&message.text),
-        false => without_value(&message.text),
+    message.text = if starts_with_any(&message.text, &POLICY_PREFIXES) {
+        without_details(&message.text)
+    } else {
+        without_value(&message.text)
     };
 }
 
-/// Cuts a path at a character that no key of a Secret has. `{password:value}` is a key, for want of a space.
+/// Cuts a field path before the first key that no Secret can have.
+///
+/// Such a key may hold a value: without a space after the colon, `{password:value}` is a single key in YAML.
 pub(super) fn field(path: &str) -> String {
-    let is_foreign = |c: char| !c.is_ascii_alphanumeric() && !"-_./[]".contains(c);
-    let Some((start, _)) = path.split_once(is_foreign) else { return path.to_owned() };
-    start.rsplit_once(['[', '.']).map_or("", |(parent, _)| parent).to_owned()
+    let Some((valid_start, _)) = path.split_once(|character| !is_path_character(character)) else {
+        return path.to_owned();
+    };
+    valid_start.rsplit_once(['[', '.']).map_or("", |(parent, _)| parent).to_owned()
 }
 
 /// Drops the input that a YAML error quotes. The kind of a malformed document is unknown, so any may be a Secret.
 pub(super) fn syntax_error(cause: &str) -> String {
+    // The parser quotes input in backticks, except for a number that JSON cannot hold.
     match cause.split_once('`') {
         Some(("cannot decode ", _)) => "the value does not match its tag".to_owned(),
         Some((start, _)) => start.trim_end_matches([' ', ':']).to_owned(),
@@ -57,21 +62,31 @@ pub(super) fn syntax_error(cause: &str) -> String {
     }
 }
 
+/// Drops everything after the first colon.
 fn without_details(text: &str) -> String {
-    text.split_once(": ").map_or_else(|| text.to_owned(), |(start, _)| format!("{start} {WITHHELD}"))
+    match text.split_once(": ") {
+        Some((start, _)) => format!("{start} {WITHHELD}"),
+        None => text.to_owned(),
+    }
 }
 
+/// Drops the value from a field error such as `Invalid value: "value": explanation`.
 fn without_value(text: &str) -> String {
-    let Some((prefix, rest)) = text.split_once(": ").filter(|(start, _)| VALUE_PREFIXES.contains(start))
-    else {
+    let Some((prefix, rest)) = text.split_once(": ") else { return text.to_owned() };
+    if !VALUE_PREFIXES.contains(&prefix) {
         return text.to_owned();
-    };
+    }
 
+    // The value may contain colons, so parsing it is the only way to find its end.
     let mut values = serde_json::Deserializer::from_str(rest).into_iter::<Value>();
     match values.next() {
         Some(Ok(value)) if value != REDACTED => format!("{prefix}{}", &rest[values.byte_offset()..]),
         _ => without_details(text),
     }
+}
+
+fn is_path_character(character: char) -> bool {
+    character.is_ascii_alphanumeric() || "-_./[]".contains(character)
 }
 
 fn starts_with_any(text: &str, prefixes: &[&str]) -> bool {

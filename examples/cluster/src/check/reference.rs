@@ -1,4 +1,7 @@
 //! The objects that another one refers to, and the stand-ins for those that are missing.
+//!
+//! Manifests often rely on a namespace, a ServiceAccount or a class that their cluster has already. Without a stand-in,
+//! admission would reject them for that, and their real errors would stay hidden.
 
 use serde_json::{Value, json};
 
@@ -14,76 +17,117 @@ pub(super) struct Reference {
 }
 
 impl Reference {
-    /// Whether a controller creates the object in every cluster, so that it is no assumption.
+    /// Returns whether a controller creates the object in every cluster, so that it is no assumption.
     pub(super) fn is_always_present(&self) -> bool {
-        self.stand_in["kind"] == "ServiceAccount" && object::name(&self.stand_in) == "default"
+        object::kind(&self.stand_in) == "ServiceAccount" && object::name(&self.stand_in) == "default"
     }
 }
 
-/// Returns the references of an object in `namespace`, the namespace first.
+/// Returns the references of an object in `namespace`. The namespace comes first, since a ServiceAccount needs it.
 pub(super) fn references(object: &Value, namespace: &str) -> Vec<Reference> {
     let stand_in = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
-    let mut all = vec![Reference { field: "metadata.namespace".to_owned(), stand_in }];
+    let mut references = vec![Reference { field: "metadata.namespace".to_owned(), stand_in }];
 
     if let Some(path) = object::pod_spec_path(object) {
         let spec = at(object, path);
-        all.push(service_account(spec, path, namespace));
-        all.extend(priority_class(spec, path));
-        all.extend(runtime_class(spec, path));
+        references.push(service_account(spec, path, namespace));
+        if let Some(class) = priority_class(spec, path) {
+            references.push(class);
+        }
+        if let Some(class) = runtime_class(spec, path) {
+            references.push(class);
+        }
     }
 
+    let spec = &object["spec"];
     match object::group_kind(object) {
-        ("", "PersistentVolumeClaim") => all.extend(storage_class(&object["spec"], "spec")),
-        ("networking.k8s.io", "Ingress") => all.extend(ingress_class(&object["spec"])),
+        ("", "PersistentVolumeClaim") if let Some(class) = storage_class(spec, "spec") => {
+            references.push(class)
+        }
+        ("networking.k8s.io", "Ingress") if let Some(class) = ingress_class(spec) => references.push(class),
         ("apps", "StatefulSet") => {
-            let claims = object["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten();
-            all.extend(claims.enumerate().filter_map(|(index, claim)| {
-                storage_class(&claim["spec"], &format!("spec.volumeClaimTemplates[{index}].spec"))
-            }));
+            for (index, claim) in object::items(&spec["volumeClaimTemplates"]).iter().enumerate() {
+                let path = format!("spec.volumeClaimTemplates[{index}].spec");
+                if let Some(class) = storage_class(&claim["spec"], &path) {
+                    references.push(class);
+                }
+            }
         }
         _ => {}
     }
-    all
+    references
 }
 
-fn service_account(spec: &Value, path: &str, namespace: &str) -> Reference {
-    let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"namespace": namespace}});
-    let given = ["serviceAccountName", "serviceAccount"];
-    given.into_iter().find_map(|key| named(spec, path, key, account.clone())).unwrap_or_else(|| {
-        let mut stand_in = account;
-        stand_in["metadata"]["name"] = "default".into();
-        Reference { field: path.to_owned(), stand_in }
-    })
-}
+fn service_account(pod_spec: &Value, path: &str, namespace: &str) -> Reference {
+    // `serviceAccount` is the deprecated alias of `serviceAccountName`.
+    let (field, name) = if let Some(name) = name_in(pod_spec, "serviceAccountName") {
+        (join(path, "serviceAccountName"), name)
+    } else if let Some(name) = name_in(pod_spec, "serviceAccount") {
+        (join(path, "serviceAccount"), name)
+    } else {
+        (path.to_owned(), "default")
+    };
 
-/// An exported pod has the values of its class, and admission requires that they match.
-fn priority_class(spec: &Value, path: &str) -> Option<Reference> {
-    let class = json!({
-        "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
-        "value": spec["priority"], "preemptionPolicy": spec["preemptionPolicy"],
+    let stand_in = json!({
+        "apiVersion": "v1",
+        "kind": "ServiceAccount",
+        "metadata": {"namespace": namespace, "name": name},
     });
-    named(spec, path, "priorityClassName", class)
+    Reference { field, stand_in }
 }
 
-fn runtime_class(spec: &Value, path: &str) -> Option<Reference> {
-    let overhead = spec.get("overhead").map(|overhead| json!({"podFixed": overhead}));
-    let class = json!({"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "handler": "assumed", "overhead": overhead});
-    named(spec, path, "runtimeClassName", class)
+fn priority_class(pod_spec: &Value, path: &str) -> Option<Reference> {
+    let name = name_in(pod_spec, "priorityClassName")?;
+
+    // An exported pod has the values of its class, and admission requires that they match.
+    let stand_in = json!({
+        "apiVersion": "scheduling.k8s.io/v1",
+        "kind": "PriorityClass",
+        "metadata": {"name": name},
+        "value": pod_spec["priority"],
+        "preemptionPolicy": pod_spec["preemptionPolicy"],
+    });
+    Some(Reference { field: join(path, "priorityClassName"), stand_in })
 }
 
-fn storage_class(spec: &Value, path: &str) -> Option<Reference> {
-    let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "provisioner": "assumed"});
-    named(spec, path, "storageClassName", class)
+fn runtime_class(pod_spec: &Value, path: &str) -> Option<Reference> {
+    let name = name_in(pod_spec, "runtimeClassName")?;
+
+    // The overhead of an exported pod must match that of its class too.
+    let overhead = pod_spec.get("overhead").map(|overhead| json!({"podFixed": overhead}));
+    let stand_in = json!({
+        "apiVersion": "node.k8s.io/v1",
+        "kind": "RuntimeClass",
+        "metadata": {"name": name},
+        "handler": "assumed",
+        "overhead": overhead,
+    });
+    Some(Reference { field: join(path, "runtimeClassName"), stand_in })
 }
 
-fn ingress_class(spec: &Value) -> Option<Reference> {
-    let class_spec = json!({"controller": "example.com/assumed"});
-    let class = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "spec": class_spec});
-    named(spec, "spec", "ingressClassName", class)
+fn storage_class(claim_spec: &Value, path: &str) -> Option<Reference> {
+    let name = name_in(claim_spec, "storageClassName")?;
+    let stand_in = json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": name},
+        "provisioner": "assumed",
+    });
+    Some(Reference { field: join(path, "storageClassName"), stand_in })
 }
 
-/// Gives `stand_in` the name in the field `key` of `spec`, if that is set.
-fn named(spec: &Value, path: &str, key: &str, mut stand_in: Value) -> Option<Reference> {
-    stand_in["metadata"]["name"] = spec[key].as_str().filter(|name| !name.is_empty())?.into();
-    Some(Reference { field: join(path, key), stand_in })
+fn ingress_class(ingress_spec: &Value) -> Option<Reference> {
+    let name = name_in(ingress_spec, "ingressClassName")?;
+    let stand_in = json!({
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "IngressClass",
+        "metadata": {"name": name},
+        "spec": {"controller": "example.com/assumed"},
+    });
+    Some(Reference { field: "spec.ingressClassName".to_owned(), stand_in })
+}
+
+/// Returns the name in a field of `spec`, unless it is absent or empty.
+fn name_in<'s>(spec: &'s Value, field: &str) -> Option<&'s str> {
+    spec[field].as_str().filter(|name| !name.is_empty())
 }

@@ -16,8 +16,12 @@ use kube_store::MemoryStore;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
+use super::object::{self, ADMISSION_GROUP};
 use super::verdict::{Message, Verdict};
-use super::{Config, Severity, object, redact};
+use super::{Config, Severity, redact};
+
+/// The API group and the kind of a Secret.
+const SECRET: (&str, &str) = ("", "Secret");
 
 /// An API server over a memory store, with upstream's default admission plugins and no controllers.
 ///
@@ -45,7 +49,7 @@ pub enum WriteMode {
     Apply,
 }
 
-/// A request for one object.
+/// The write of one object, which may take several requests.
 struct Write<'w> {
     kind: &'w Kind,
     object: &'w Value,
@@ -82,40 +86,51 @@ impl AdmissionServer {
         let Some(kind) = self.kind_of(object) else {
             return Verdict::of_unknown_kind(object, &self.api.kinds(), self.config.level);
         };
-
         let mut verdict = self.write_without_activating(Write { kind: &kind, object, mode, user }).await;
-        if object::group_kind(object) == ("", "Secret") {
-            verdict.messages.iter_mut().for_each(redact::about_secret);
-        } else if self.has_secret_params {
-            verdict.messages.iter_mut().for_each(redact::with_secret_params);
+
+        let is_secret = object::group_kind(object) == SECRET;
+        for message in &mut verdict.messages {
+            if is_secret {
+                redact::about_secret(message);
+            } else if self.has_secret_params {
+                redact::with_secret_params(message);
+            }
         }
 
-        self.has_secret_params |= object::param_kind(object) == Some(("", "Secret"));
+        if object::param_kind(object) == Some(SECRET) {
+            self.has_secret_params = true;
+        }
         verdict
     }
 
     /// Returns the namespace that an object is sent to, or `None` if its kind is cluster-scoped or unknown.
     pub(super) fn namespace_of<'o>(&'o self, object: &'o Value) -> Option<&'o str> {
-        self.kind_of(object)?.is_namespaced().then(|| object::namespace(object, &self.config.namespace))
+        let kind = self.kind_of(object)?;
+        if kind.is_namespaced() { Some(object::namespace(object, &self.config.namespace)) } else { None }
     }
 
     fn kind_of(&self, object: &Value) -> Option<Arc<Kind>> {
-        self.api.kinds().of_object(object["apiVersion"].as_str()?, object["kind"].as_str()?).cloned()
+        let api_version = object["apiVersion"].as_str()?;
+        let kind = object["kind"].as_str()?;
+        self.api.kinds().of_object(api_version, kind).cloned()
     }
 
-    /// Validates an object that would make the server call another one, and stores only what is harmless.
+    /// Writes an object. One that would make the server call another is only validated.
     async fn write_without_activating(&self, write: Write<'_>) -> Verdict {
-        let Some(unchecked) = callout(write.object) else { return self.write(&write).await };
+        let Some(unchecked) = unchecked_callout(write.object) else { return self.write(&write).await };
+
         let mut verdict = self.write(&Write { mode: WriteMode::DryRun, ..write }).await;
         if !verdict.is_admitted() {
             return verdict;
         }
 
+        // A CRD is needed to check its custom resources, so it is stored without its conversion webhook.
         if write.kind.kind == "CustomResourceDefinition" && write.mode != WriteMode::DryRun {
             let mut object = write.object.clone();
             object["spec"]["conversion"] = Value::Null;
             verdict = self.write(&Write { object: &object, ..write }).await;
         }
+
         verdict.messages.push(unchecked);
         verdict
     }
@@ -128,32 +143,30 @@ impl AdmissionServer {
         created
     }
 
-    /// Strict validation stops at unknown fields. A second request without it finds the object's other errors.
     async fn send_strictly(&self, write: &Write<'_>, method: &Method) -> Verdict {
         let strict = self.send(write, method, "Strict").await;
         if !strict.has_unknown_fields() {
             return strict;
         }
 
+        // Strict validation stops at unknown fields. A second request without it finds the object's other errors.
         let mut lenient = self.send(write, method, "Ignore").await;
         lenient.messages.splice(..0, strict.messages);
         lenient
     }
 
-    async fn send(&self, write: &Write<'_>, method: &Method, validation: &str) -> Verdict {
-        let response = async {
-            let request = self.request(write, method, validation)?;
-            let Ok(response) = self.api.as_component(write.user.clone()).call(request).await;
-            Ok::<_, Error>(collect(response).await)
+    async fn send(&self, write: &Write<'_>, method: &Method, field_validation: &str) -> Verdict {
+        let request = match self.request(write, method, field_validation) {
+            Ok(request) => request,
+            Err(error) => return Verdict::of_message(Message::error("", error.to_string())),
         };
 
-        match response.await {
-            Ok(response) => Verdict::of_response(response, write.kind, write.object),
-            Err(error) => Verdict::of_message(Message::new(Severity::Error, "", error.to_string())),
-        }
+        let Ok(response) = self.api.as_component(write.user.clone()).call(request).await;
+        let response = read_body(response).await;
+        Verdict::of_response(response, write.kind, write.object)
     }
 
-    fn request(&self, write: &Write<'_>, method: &Method, validation: &str) -> Result<Request<Body>> {
+    fn request(&self, write: &Write<'_>, method: &Method, field_validation: &str) -> Result<Request<Body>> {
         let mut path = collection_path(write.kind, object::namespace(write.object, &self.config.namespace));
         let mut content_type = "application/json";
         if method == Method::PATCH {
@@ -162,11 +175,12 @@ impl AdmissionServer {
         }
 
         let dry_run = if write.mode == WriteMode::DryRun { "&dryRun=All" } else { "" };
-        let request = Request::builder()
+        Request::builder()
             .method(method)
-            .uri(format!("{path}?fieldManager=cluster-check&fieldValidation={validation}{dry_run}"))
-            .header(header::CONTENT_TYPE, content_type);
-        request.body(encode(write.object).into()).map_err(Error::bad_request)
+            .uri(format!("{path}?fieldManager=cluster-check&fieldValidation={field_validation}{dry_run}"))
+            .header(header::CONTENT_TYPE, content_type)
+            .body(encode(write.object).into())
+            .map_err(Error::bad_request)
     }
 }
 
@@ -184,13 +198,12 @@ async fn start_api(store: &Arc<MemoryStore>, config: &Config) -> Result<ApiServe
         .map_err(Error::internal)
 }
 
-/// Returns what stays unchecked, if an object registers a server that the API server would call.
-fn callout(object: &Value) -> Option<Message> {
+/// Returns a message about what stays unchecked, if an object registers a server that the API server would call.
+fn unchecked_callout(object: &Value) -> Option<Message> {
     let (field, text) = match object::group_kind(object) {
-        (
-            "admissionregistration.k8s.io",
-            "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration",
-        ) => ("webhooks", "the webhooks are not called"),
+        (ADMISSION_GROUP, "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration") => {
+            ("webhooks", "the webhooks are not called")
+        }
         ("apiregistration.k8s.io", "APIService") => ("spec", "the API is not served"),
         ("apiextensions.k8s.io", "CustomResourceDefinition")
             if object["spec"]["conversion"]["strategy"] == "Webhook" =>
@@ -204,14 +217,15 @@ fn callout(object: &Value) -> Option<Message> {
 
 fn collection_path(kind: &Kind, namespace: &str) -> String {
     let root = if kind.group.is_empty() { "api" } else { "apis" };
-    let scope = match kind.is_namespaced() {
-        true => format!("/namespaces/{}", utf8_percent_encode(namespace, NON_ALPHANUMERIC)),
-        false => String::new(),
+    let scope = if kind.is_namespaced() {
+        format!("/namespaces/{}", utf8_percent_encode(namespace, NON_ALPHANUMERIC))
+    } else {
+        String::new()
     };
     format!("/{root}/{}{scope}/{}", kind.api_version(), kind.plural)
 }
 
-/// Drops the `resourceVersion` of an exported object, as `kubectl create` does.
+/// Encodes an object. Like `kubectl create`, this drops the `resourceVersion` of an exported one.
 fn encode(object: &Value) -> String {
     if !object["metadata"]["resourceVersion"].is_string() {
         return object.to_string();
@@ -222,7 +236,7 @@ fn encode(object: &Value) -> String {
     object.to_string()
 }
 
-async fn collect(response: Response<Body>) -> Response<Bytes> {
+async fn read_body(response: Response<Body>) -> Response<Bytes> {
     let (head, mut body) = response.into_parts();
     let mut bytes = Vec::new();
     // The server's bodies cannot fail.

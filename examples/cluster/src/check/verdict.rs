@@ -1,4 +1,7 @@
 //! Interprets the API server's response to a write.
+//!
+//! The server answers as upstream's does. Where upstream gives a field only within the text of a message, it is parsed
+//! from there.
 
 use kube_api::bytes::Bytes;
 use kube_api::http::Response;
@@ -10,7 +13,9 @@ use super::misspelling::is_misspelt_group;
 use super::{Severity, object};
 
 const UNKNOWN_FIELD: &str = "unknown field";
+/// Strict validation reports `strict decoding error: unknown field "a", unknown field "b"`.
 const STRICT_PREFIX: &str = "strict decoding error: unknown field \"";
+const STRICT_SEPARATOR: &str = "\", unknown field \"";
 
 /// The API server's answer for one object.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,12 +45,20 @@ impl Message {
     pub(super) fn new(severity: Severity, field: impl Into<String>, text: impl Into<String>) -> Self {
         Self { severity, field: field.into(), text: text.into() }
     }
+
+    pub(super) fn error(field: impl Into<String>, text: impl Into<String>) -> Self {
+        Self::new(Severity::Error, field, text)
+    }
+
+    pub(super) fn is_error(&self) -> bool {
+        self.severity == Severity::Error
+    }
 }
 
 impl Verdict {
     /// Returns whether the object was rejected.
     pub fn has_errors(&self) -> bool {
-        self.messages.iter().any(|message| message.severity == Severity::Error)
+        self.messages.iter().any(Message::is_error)
     }
 
     /// Returns the object with its defaults and mutations, if it was admitted. An object whose only errors are unknown
@@ -67,85 +80,132 @@ impl Verdict {
     }
 
     pub(super) fn of_response(response: Response<Bytes>, kind: &Kind, sent: &Value) -> Self {
-        let warnings = response.headers().get_all(http::header::WARNING).iter().filter_map(warning);
+        let warnings = response.headers().get_all(http::header::WARNING).iter().filter_map(parse_warning);
         let mut verdict = Self { messages: warnings.collect(), ..Self::default() };
 
         if response.status().is_success() {
             verdict.body = Some(response.into_body());
         } else {
+            // A body that is no Status still gives an error, although one without text.
             let status: Value = serde_json::from_slice(response.body()).unwrap_or_default();
-            verdict.already_exists = status["reason"] == "AlreadyExists";
-            verdict.messages.extend(errors(&status, kind, sent));
+            if status["reason"] == "AlreadyExists" {
+                verdict.already_exists = true;
+            } else {
+                verdict.messages.extend(status_errors(&status, kind, sent));
+            }
         }
 
-        for message in verdict.messages.iter_mut().filter(|message| is_pod_security(message)) {
-            object::pod_spec_path(sent).unwrap_or_default().clone_into(&mut message.field);
+        // Pod Security names no field, so its messages point at the pod spec.
+        for message in &mut verdict.messages {
+            if is_about_pod_security(message) {
+                message.field = object::pod_spec_path(sent).unwrap_or_default().to_owned();
+            }
         }
         verdict
     }
 
     /// Judges an object whose kind is not served. It is an error unless a missing CRD may provide the kind.
     pub(super) fn of_unknown_kind(sent: &Value, served: &Kinds, level: Level) -> Self {
-        let api_version = object::text(sent, "/apiVersion");
-        let (group, name) = object::group_kind(sent);
-        let built_in = Kinds::at(level);
-        let is_misspelt = !served.iter().any(|kind| kind.group == group)
-            && built_in.iter().any(|kind| kind.kind == name && is_misspelt_group(group, &kind.group));
-        let is_built_in =
-            is_misspelt || !group.contains('.') || built_in.iter().any(|kind| kind.group == group);
-        let successor = served.iter().find(|kind| kind.kind == name && (is_built_in || kind.group == group));
-        let is_in = |level: &&Level| Kinds::at(**level).of_object(api_version, name).is_some();
-
-        let missing = format!("no matches for kind {name:?} in version {api_version:?}");
-        let error = |field, text| Message::new(Severity::Error, field, text);
-        Self::of_message(match (Level::ALL.iter().find(is_in), successor) {
-            (Some(other), _) => error("apiVersion", format!("{missing}: it is in Kubernetes {other}")),
-            (None, Some(kind)) => error("apiVersion", format!("{missing}: use {}", kind.api_version())),
-            (None, None) if is_built_in => error("kind", missing),
-            (None, None) => {
-                let text = format!("the input has no valid CRD for {name} in {api_version}");
-                Message::new(Severity::Unchecked, "kind", text)
-            }
-        })
+        Self::of_message(explain_unknown_kind(sent, served, level))
     }
 }
 
-fn is_pod_security(message: &Message) -> bool {
-    ["violates PodSecurity ", "would violate PodSecurity "]
-        .iter()
-        .any(|start| message.text.starts_with(start))
+fn explain_unknown_kind(sent: &Value, served: &Kinds, level: Level) -> Message {
+    let api_version = object::text(sent, "/apiVersion");
+    let (group, name) = object::group_kind(sent);
+    let no_match = format!("no matches for kind {name:?} in version {api_version:?}");
+
+    let other_level =
+        Level::ALL.iter().find(|other| Kinds::at(**other).of_object(api_version, name).is_some());
+    if let Some(other) = other_level {
+        return Message::error("apiVersion", format!("{no_match}: it is in Kubernetes {other}"));
+    }
+
+    // A custom kind may have the name of a built-in one, so only its own group can have its successor.
+    let is_built_in = is_meant_as_built_in(group, name, served, level);
+    let successor = served.iter().find(|kind| kind.kind == name && (is_built_in || kind.group == group));
+    if let Some(successor) = successor {
+        return Message::error("apiVersion", format!("{no_match}: use {}", successor.api_version()));
+    }
+
+    if is_built_in {
+        return Message::error("kind", no_match);
+    }
+    Message::new(
+        Severity::Unchecked,
+        "kind",
+        format!("the input has no valid CRD for {name} in {api_version}"),
+    )
 }
 
-/// Parses `299 - "text"`, where the text may start with a field.
-fn warning(header: &http::HeaderValue) -> Option<Message> {
-    let text: String = serde_json::from_slice(header.as_bytes().strip_prefix(b"299 - ")?).ok()?;
-    let is_path = |start: &str| !start.contains(' ') && (start == "spec" || start.contains(['.', '[']));
-    let (field, text) = text.split_once(": ").filter(|(start, _)| is_path(start)).unwrap_or(("", &text));
-    Some(Message::new(Severity::Warning, field, text))
+/// Returns whether a kind that is not served cannot be a custom resource.
+fn is_meant_as_built_in(group: &str, name: &str, served: &Kinds, level: Level) -> bool {
+    // The group of a CRD must have a dot.
+    let built_in = Kinds::at(level);
+    if !group.contains('.') || built_in.iter().any(|kind| kind.group == group) {
+        return true;
+    }
+
+    // A group that the input defines is no typo.
+    let is_served = served.iter().any(|kind| kind.group == group);
+    !is_served && built_in.iter().any(|kind| kind.kind == name && is_misspelt_group(group, &kind.group))
 }
 
-fn errors(status: &Value, kind: &Kind, sent: &Value) -> Vec<Message> {
-    let error = |field: &str, text: &str| Message::new(Severity::Error, field, text);
+fn is_about_pod_security(message: &Message) -> bool {
+    message.text.starts_with("violates PodSecurity ")
+        || message.text.starts_with("would violate PodSecurity ")
+}
+
+/// Parses a `Warning` header of the form `299 - "text"`, where the text may start with a field.
+fn parse_warning(header: &http::HeaderValue) -> Option<Message> {
+    let quoted = header.as_bytes().strip_prefix(b"299 - ")?;
+    let text: String = serde_json::from_slice(quoted).ok()?;
+
+    match text.split_once(": ") {
+        Some((field, rest)) if is_field_path(field) => Some(Message::new(Severity::Warning, field, rest)),
+        _ => Some(Message::new(Severity::Warning, "", text)),
+    }
+}
+
+fn is_field_path(text: &str) -> bool {
+    !text.contains(' ') && (text == "spec" || text.contains(['.', '[']))
+}
+
+/// Returns the errors in the Status of a rejected request.
+fn status_errors(status: &Value, kind: &Kind, sent: &Value) -> Vec<Message> {
+    // Validation gives one cause for each field.
+    let causes = object::items(&status["details"]["causes"]);
+    if !causes.is_empty() {
+        return causes.iter().map(cause_error).collect();
+    }
+
     let text = object::text(status, "/message");
-    let causes = status["details"]["causes"].as_array().map_or(&[][..], Vec::as_slice);
     let decoding_prefix =
         format!("{0} in version {1:?} cannot be handled as a {0}: ", kind.kind, kind.version);
+    if let Some(cause) = text.strip_prefix(&decoding_prefix) {
+        return decoding_errors(cause, kind, sent);
+    }
 
-    if status["reason"] == "AlreadyExists" {
-        Vec::new()
-    } else if !causes.is_empty() {
-        let field =
-            |cause| Some(object::text(cause, "/field")).filter(|field| *field != "<nil>").unwrap_or("");
-        causes.iter().map(|cause| error(field(cause), object::text(cause, "/message"))).collect()
-    } else if let Some(cause) = text.strip_prefix(&decoding_prefix) {
-        match cause.strip_circumfix(STRICT_PREFIX, '"') {
-            Some(paths) => {
-                paths.split("\", unknown field \"").map(|path| error(path, UNKNOWN_FIELD)).collect()
-            }
-            None => vec![error(&first_mismatch(kind, sent), cause)],
+    // Admission starts its message with the object, which a finding names anyway.
+    let cause = text.split_once(" is forbidden: ").map_or(text, |(_, cause)| cause);
+    vec![Message::error("", cause)]
+}
+
+fn cause_error(cause: &Value) -> Message {
+    // Go prints an absent field path as `<nil>`.
+    let field = match object::text(cause, "/field") {
+        "<nil>" => "",
+        field => field,
+    };
+    Message::error(field, object::text(cause, "/message"))
+}
+
+fn decoding_errors(cause: &str, kind: &Kind, sent: &Value) -> Vec<Message> {
+    match cause.strip_circumfix(STRICT_PREFIX, '"') {
+        Some(paths) => {
+            paths.split(STRICT_SEPARATOR).map(|path| Message::error(path, UNKNOWN_FIELD)).collect()
         }
-    } else {
-        vec![error("", text.split_once(" is forbidden: ").map_or(text, |(_, cause)| cause))]
+        None => vec![Message::error(first_mismatch(kind, sent), cause)],
     }
 }
 
