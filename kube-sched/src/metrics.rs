@@ -12,7 +12,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::exponential_buckets;
-use prometheus_client::registry::{Metric, Registry};
+use prometheus_client::registry::Registry;
 
 use crate::framework::Code;
 use crate::internal::{QueueArrival, QueueSizes};
@@ -20,27 +20,17 @@ use crate::internal::{QueueArrival, QueueSizes};
 use alpha::AlphaMetrics;
 pub(crate) use alpha::{ApiCallType, CacheSizes};
 
-/// A metric label value. Profile names are shared to avoid an allocation for every pod.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-enum MetricLabel {
-    Static(&'static str),
-    Shared(Arc<str>),
-}
+/// The `status` label value for success.
+pub(crate) const SUCCESS: &str = "Success";
+/// The `status` label value for a pod that waits on Permit.
+pub(crate) const WAIT: &str = "Wait";
+/// The `status` label value for an error.
+pub(crate) const ERROR: &str = "Error";
 
-impl EncodeLabelValue for MetricLabel {
-    fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> std::fmt::Result {
-        match self {
-            Self::Static(text) => text.encode(encoder),
-            Self::Shared(text) => (&**text).encode(encoder),
-        }
-    }
-}
-
-type MetricLabelSet<const N: usize> = [(&'static str, MetricLabel); N];
-
-fn labels<const N: usize>(labels: [(&'static str, &'static str); N]) -> MetricLabelSet<N> {
-    labels.map(|(name, value)| (name, MetricLabel::Static(value)))
-}
+/// The values of the `attempts` label. Larger numbers share one value, which bounds the number of series.
+const ATTEMPT_LABELS: [&str; 16] =
+    ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15"];
+const MANY_ATTEMPTS_LABEL: &str = "16+";
 
 /// The scheduler's Prometheus metrics. Clones share their values; [`register`](Metrics::register) exposes them.
 ///
@@ -57,6 +47,7 @@ pub struct Metrics(Arc<MetricFamilies>);
 
 #[derive(Debug)]
 struct MetricFamilies {
+    /// The interned profile names: see [`Metrics::profile_label`].
     profiles: RwLock<Vec<Arc<str>>>,
     attempts: Family<MetricLabelSet<2>, Counter>,
     attempt_duration: Family<MetricLabelSet<2>, Histogram>,
@@ -73,40 +64,6 @@ struct MetricFamilies {
     tasks: Family<MetricLabelSet<1>, Gauge>,
     informer_versions: Family<MetricLabelSet<4>, Gauge>,
     alpha: AlphaMetrics,
-}
-
-/// The result of a scheduling attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SchedulingAttemptResult {
-    Scheduled,
-    Unschedulable,
-    Error,
-}
-
-impl SchedulingAttemptResult {
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::Scheduled => "scheduled",
-            Self::Unschedulable => "unschedulable",
-            Self::Error => "error",
-        }
-    }
-}
-
-fn latency_histogram() -> Histogram {
-    Histogram::new(exponential_buckets(0.001, 2.0, 15))
-}
-
-fn pod_latency_histogram() -> Histogram {
-    Histogram::new(exponential_buckets(0.01, 2.0, 20))
-}
-
-fn extension_point_histogram() -> Histogram {
-    Histogram::new(exponential_buckets(0.0001, 2.0, 12))
-}
-
-fn plugin_histogram() -> Histogram {
-    Histogram::new(exponential_buckets(0.000_01, 1.5, 20))
 }
 
 impl Default for MetricFamilies {
@@ -135,62 +92,101 @@ impl Default for MetricFamilies {
 impl Metrics {
     /// Registers all scheduler metrics. Counters get the suffix `_total` when they are encoded.
     pub fn register(&self, registry: &mut Registry) {
-        let help = "The resource version that an informer has reached";
-        registry.register("informer_store_resource_version", help, self.0.informer_versions.clone());
+        let families = &*self.0;
+        registry.register(
+            "informer_store_resource_version",
+            "The resource version that an informer has reached",
+            families.informer_versions.clone(),
+        );
+
         let registry = registry.sub_registry_with_prefix("scheduler");
-        let all = &*self.0;
-        let mut add = MetricRegistrar(registry);
-        add.add("schedule_attempts", "Attempts to schedule pods, by result", &all.attempts);
-        add.add(
+        registry.register(
+            "schedule_attempts",
+            "Attempts to schedule pods, by result",
+            families.attempts.clone(),
+        );
+        registry.register(
             "scheduling_attempt_duration_seconds",
             "Latency of an attempt, with its binding",
-            &all.attempt_duration,
+            families.attempt_duration.clone(),
         );
-        add.add("scheduling_algorithm_duration_seconds", "Latency of a decision", &all.algorithm_duration);
-        add.add(
+        registry.register(
+            "scheduling_algorithm_duration_seconds",
+            "Latency of a decision",
+            families.algorithm_duration.clone(),
+        );
+        registry.register(
             "pod_scheduling_sli_duration_seconds",
             "From a pod's entry into the queue to its binding, over all attempts",
-            &all.pod_duration,
+            families.pod_duration.clone(),
         );
-        add.add("pod_scheduling_attempts", "Attempts that successful pods took", &all.pod_attempts);
-        add.add("pending_pods", "Pending pods, by queue", &all.pending);
-        add.add("queue_incoming_pods", "Pods added to the queues, by event and queue", &all.incoming);
-        add.add(
+        registry.register(
+            "pod_scheduling_attempts",
+            "Attempts that successful pods took",
+            families.pod_attempts.clone(),
+        );
+        registry.register("pending_pods", "Pending pods, by queue", families.pending.clone());
+        registry.register(
+            "queue_incoming_pods",
+            "Pods added to the queues, by event and queue",
+            families.incoming.clone(),
+        );
+        registry.register(
             "framework_extension_point_duration_seconds",
             "Latency of all plugins of an extension point",
-            &all.point_duration,
+            families.point_duration.clone(),
         );
-        add.add(
+        registry.register(
             "plugin_execution_duration_seconds",
             "Latency of a plugin at an extension point",
-            &all.plugin_duration,
+            families.plugin_duration.clone(),
         );
-        add.add("permit_wait_duration_seconds", "Waiting on permit", &all.permit_wait);
-        add.add("preemption_attempts", "Preemptions attempted", &all.preemption_attempts);
-        add.add("preemption_victims", "Victims of a preemption", &all.preemption_victims);
-        add.add("goroutines", "Tasks under way, by what they do", &all.tasks);
-        all.alpha.register(&mut add);
+        registry.register("permit_wait_duration_seconds", "Waiting on permit", families.permit_wait.clone());
+        registry.register(
+            "preemption_attempts",
+            "Preemptions attempted",
+            families.preemption_attempts.clone(),
+        );
+        registry.register(
+            "preemption_victims",
+            "Victims of a preemption",
+            families.preemption_victims.clone(),
+        );
+        registry.register("goroutines", "Tasks under way, by what they do", families.tasks.clone());
+
+        families.alpha.register(registry);
     }
 
     /// Returns the gauge for the resource version of the watch of an API path, such as `/apis/apps/v1/replicasets`.
     pub(crate) fn informer_version(&self, path: &'static str) -> Gauge {
-        let mut parts = path.rsplit('/');
-        let [resource, version, group] = std::array::from_fn(|_| parts.next().unwrap_or_default());
-        let group = if group == "api" { "" } else { group };
-        let all =
-            [("name", "kube-scheduler"), ("group", group), ("version", version), ("resource", resource)];
-        self.0.informer_versions.get_or_create(&labels(all)).clone()
+        let mut segments = path.rsplit('/');
+        let resource = segments.next().unwrap_or_default();
+        let version = segments.next().unwrap_or_default();
+        let group = match segments.next() {
+            // The core group has no name, and is served at `/api`.
+            Some("api") | None => "",
+            Some(group) => group,
+        };
+
+        let labels = labels([
+            ("name", "kube-scheduler"),
+            ("group", group),
+            ("version", version),
+            ("resource", resource),
+        ]);
+        self.0.informer_versions.get_or_create(&labels).clone()
     }
 
     /// Interns a profile name as a label value. There are few profiles, so a linear search suffices.
     fn profile_label(&self, name: &str) -> MetricLabel {
-        let find = |names: &[Arc<str>]| names.iter().find(|interned| ***interned == *name).cloned();
-        if let Some(interned) = find(&self.0.profiles.read()) {
-            return MetricLabel::Shared(interned);
+        let known = self.0.profiles.read().iter().find(|profile| profile.as_ref() == name).cloned();
+        if let Some(profile) = known {
+            return MetricLabel::Shared(profile);
         }
-        let new: Arc<str> = name.into();
-        self.0.profiles.write().push(Arc::clone(&new));
-        MetricLabel::Shared(new)
+
+        let profile: Arc<str> = name.into();
+        self.0.profiles.write().push(Arc::clone(&profile));
+        MetricLabel::Shared(profile)
     }
 
     pub(crate) fn record_attempt(&self, result: SchedulingAttemptResult, profile: &str, duration: Duration) {
@@ -206,29 +202,21 @@ impl Metrics {
 
     /// Records a bound pod's number of attempts and its latency since entering the queue.
     pub(crate) fn record_pod_scheduled(&self, attempts: u32, duration: Duration) {
-        let number =
-            usize::try_from(attempts).ok().and_then(|number| ATTEMPT_LABELS.get(number)).unwrap_or(&"16+");
-        let labels = labels([("attempts", *number)]);
-        self.0.pod_duration.get_or_create(&labels).observe(duration.as_secs_f64());
+        let label = ATTEMPT_LABELS.get(attempts as usize).copied().unwrap_or(MANY_ATTEMPTS_LABEL);
+        self.0.pod_duration.get_or_create(&labels([("attempts", label)])).observe(duration.as_secs_f64());
         self.0.pod_attempts.observe(attempts.into());
     }
 
     pub(crate) fn set_pending_pods(&self, sizes: QueueSizes) {
-        let queues = [
-            ("active", sizes.active),
-            ("backoff", sizes.backoff),
-            ("unschedulable", sizes.unschedulable),
-            ("gated", sizes.gated),
-        ];
-        for (queue, size) in queues {
-            let gauge = self.0.pending.get_or_create(&labels([("queue", queue)]));
-            gauge.set(i64::try_from(size).unwrap_or(i64::MAX));
-        }
+        set_gauge(&self.0.pending, labels([("queue", "active")]), sizes.active);
+        set_gauge(&self.0.pending, labels([("queue", "backoff")]), sizes.backoff);
+        set_gauge(&self.0.pending, labels([("queue", "unschedulable")]), sizes.unschedulable);
+        set_gauge(&self.0.pending, labels([("queue", "gated")]), sizes.gated);
     }
 
-    pub(crate) fn add_incoming_pods(&self, arrival: QueueArrival, number: u64) {
+    pub(crate) fn add_incoming_pods(&self, arrival: QueueArrival, count: u64) {
         let labels = labels([("event", arrival.cause), ("queue", arrival.queue)]);
-        self.0.incoming.get_or_create(&labels).inc_by(number);
+        self.0.incoming.get_or_create(&labels).inc_by(count);
     }
 
     pub(crate) fn record_extension_point(
@@ -257,8 +245,8 @@ impl Metrics {
         self.0.plugin_duration.get_or_create(&labels).observe(duration.as_secs_f64());
     }
 
-    pub(crate) fn record_permit_wait(&self, success: bool, duration: Duration) {
-        let status = if success { SUCCESS } else { status(Some(Code::Unschedulable)) };
+    pub(crate) fn record_permit_wait(&self, is_allowed: bool, duration: Duration) {
+        let status = if is_allowed { SUCCESS } else { status_label(Some(Code::Unschedulable)) };
         self.0.permit_wait.get_or_create(&labels([("result", status)])).observe(duration.as_secs_f64());
     }
 
@@ -269,33 +257,31 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn set_active_bindings(&self, number: usize) {
-        let gauge = self.0.tasks.get_or_create(&labels([("operation", "binding")]));
-        gauge.set(i64::try_from(number).unwrap_or(i64::MAX));
+    pub(crate) fn set_active_bindings(&self, count: usize) {
+        set_gauge(&self.0.tasks, labels([("operation", "binding")]), count);
     }
 }
 
-struct MetricRegistrar<'a>(&'a mut Registry);
-
-impl MetricRegistrar<'_> {
-    fn add(&mut self, name: &str, help: &str, metric: &(impl Metric + Clone)) {
-        self.0.register(name, help, metric.clone());
-    }
+/// The result of a scheduling attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SchedulingAttemptResult {
+    Scheduled,
+    Unschedulable,
+    Error,
 }
 
-/// The values of the `attempts` label.
-const ATTEMPT_LABELS: [&str; 16] =
-    ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15"];
-
-/// The `status` label value for success.
-pub(crate) const SUCCESS: &str = "Success";
-/// The `status` label value for a pod that waits on Permit.
-pub(crate) const WAIT: &str = "Wait";
-/// The `status` label value for an error.
-pub(crate) const ERROR: &str = "Error";
+impl SchedulingAttemptResult {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Scheduled => "scheduled",
+            Self::Unschedulable => "unschedulable",
+            Self::Error => "error",
+        }
+    }
+}
 
 /// Returns upstream's `status` label value for the result of a plugin or extension point.
-pub(crate) fn status(verdict: Option<Code>) -> &'static str {
+pub(crate) fn status_label(verdict: Option<Code>) -> &'static str {
     match verdict {
         None => SUCCESS,
         Some(Code::Unschedulable) => "Unschedulable",
@@ -303,4 +289,56 @@ pub(crate) fn status(verdict: Option<Code>) -> &'static str {
         Some(Code::Pending) => "Pending",
         Some(Code::Error) => ERROR,
     }
+}
+
+/// A metric label value. Profile names are shared to avoid an allocation for every pod.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+enum MetricLabel {
+    Static(&'static str),
+    Shared(Arc<str>),
+}
+
+impl EncodeLabelValue for MetricLabel {
+    fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> std::fmt::Result {
+        match self {
+            Self::Static(text) => text.encode(encoder),
+            Self::Shared(text) => (&**text).encode(encoder),
+        }
+    }
+}
+
+/// The names and values of a metric's `N` labels.
+type MetricLabelSet<const N: usize> = [(&'static str, MetricLabel); N];
+
+/// Builds a label set whose values are all static.
+fn labels<const N: usize>(labels: [(&'static str, &'static str); N]) -> MetricLabelSet<N> {
+    labels.map(|(name, value)| (name, MetricLabel::Static(value)))
+}
+
+fn set_gauge<const N: usize>(
+    gauges: &Family<MetricLabelSet<N>, Gauge>,
+    labels: MetricLabelSet<N>,
+    value: usize,
+) {
+    gauges.get_or_create(&labels).set(i64::try_from(value).unwrap_or(i64::MAX));
+}
+
+/// Buckets from 1 ms to 16 s.
+fn latency_histogram() -> Histogram {
+    Histogram::new(exponential_buckets(0.001, 2.0, 15))
+}
+
+/// Buckets from 10 ms to 87 min.
+fn pod_latency_histogram() -> Histogram {
+    Histogram::new(exponential_buckets(0.01, 2.0, 20))
+}
+
+/// Buckets from 0.1 ms to 205 ms.
+fn extension_point_histogram() -> Histogram {
+    Histogram::new(exponential_buckets(0.0001, 2.0, 12))
+}
+
+/// Buckets from 0.01 ms to 22 ms.
+fn plugin_histogram() -> Histogram {
+    Histogram::new(exponential_buckets(0.000_01, 1.5, 20))
 }

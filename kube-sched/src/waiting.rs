@@ -42,14 +42,29 @@ pub(crate) struct PermitRejection {
 struct WaitingPodEntry {
     pod: Arc<PodInfo>,
     node: Arc<str>,
-    pending: Vec<(&'static str, Instant)>,
+    pending: Vec<PendingPermit>,
     verdict: oneshot::Sender<Result<(), PermitRejection>>,
+}
+
+impl WaitingPodEntry {
+    /// Ends the wait of the pod's binding cycle.
+    fn finish(self, verdict: Result<(), PermitRejection>) {
+        // Ignore the send error: the receiver is dropped if the pod's binding was cancelled.
+        _ = self.verdict.send(verdict);
+    }
+}
+
+/// A plugin that has yet to allow a pod, and the time at which the pod is rejected if it has not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct PendingPermit {
+    plugin: &'static str,
+    deadline: Instant,
 }
 
 /// The handle through which a binding cycle waits for the Permit result.
 #[derive(Debug)]
 pub(crate) struct PermitWaiter {
-    pods: WaitingPods,
+    waiting: WaitingPods,
     key: Arc<str>,
     uid: Arc<str>,
     verdict: oneshot::Receiver<Result<(), PermitRejection>>,
@@ -65,7 +80,7 @@ impl WaitingPods {
             .map(|entry| WaitingPod {
                 pod: Arc::clone(&entry.pod),
                 node: Arc::clone(&entry.node),
-                pending: entry.pending.iter().map(|(plugin, _)| *plugin).collect(),
+                pending: entry.pending.iter().map(|permit| permit.plugin).collect(),
             })
             .collect();
         list.sort_unstable_by(|a, b| a.pod.key.cmp(&b.pod.key));
@@ -81,23 +96,24 @@ impl WaitingPods {
     pub fn allow(&self, key: &str, plugin: &str) -> bool {
         let mut pods = self.pods.lock();
         let Some(entry) = pods.get_mut(key) else { return false };
-        let before = entry.pending.len();
-        entry.pending.retain(|(other, _)| *other != plugin);
-        let waited = entry.pending.len() < before;
+
+        let pending_before = entry.pending.len();
+        entry.pending.retain(|permit| permit.plugin != plugin);
+        let was_pending = entry.pending.len() < pending_before;
+
         if entry.pending.is_empty()
             && let Some(entry) = pods.remove(key)
         {
-            // Ignore the send error: the receiver is dropped if the pod's binding was cancelled.
-            _ = entry.verdict.send(Ok(()));
+            entry.finish(Ok(()));
         }
-        waited
+        was_pending
     }
 
     /// Rejects the pod with this key on behalf of `plugin`: it releases its node and is requeued. Returns whether the
     /// pod was waiting.
     pub fn reject(&self, key: &str, plugin: &'static str, reason: impl Into<String>) -> bool {
         let Some(entry) = self.pods.lock().remove(key) else { return false };
-        _ = entry.verdict.send(Err(PermitRejection { plugin, reason: reason.into() }));
+        entry.finish(Err(PermitRejection { plugin, reason: reason.into() }));
         true
     }
 
@@ -109,46 +125,57 @@ impl WaitingPods {
         plugins: &[(&'static str, Duration)],
         now: Instant,
     ) -> PermitWaiter {
-        let (verdict, receiver) = oneshot::channel();
-        let pending = plugins
-            .iter()
-            .map(|(plugin, timeout)| (*plugin, now + (*timeout).min(MAX_PERMIT_TIMEOUT)))
-            .collect();
         let key = Arc::clone(&pod.key);
         let uid = Arc::clone(&pod.uid);
-        self.pods.lock().insert(Arc::clone(&key), WaitingPodEntry { pod, node, pending, verdict });
-        PermitWaiter { pods: self.clone(), key, uid, verdict: receiver }
+        let pending = plugins
+            .iter()
+            .map(|&(plugin, timeout)| PendingPermit {
+                plugin,
+                deadline: now + timeout.min(MAX_PERMIT_TIMEOUT),
+            })
+            .collect();
+
+        let (sender, receiver) = oneshot::channel();
+        self.pods.lock().insert(Arc::clone(&key), WaitingPodEntry { pod, node, pending, verdict: sender });
+        PermitWaiter { waiting: self.clone(), key, uid, verdict: receiver }
     }
 
-    /// Returns the pending plugin with the earliest deadline, and that deadline.
-    fn deadline(&self, key: &str) -> Option<(&'static str, Instant)> {
+    /// Returns the pod's pending plugin with the earliest deadline.
+    fn first_to_time_out(&self, key: &str) -> Option<PendingPermit> {
         let pods = self.pods.lock();
-        pods.get(key)?.pending.iter().copied().min_by_key(|(_, deadline)| *deadline)
+        pods.get(key)?.pending.iter().copied().min_by_key(|permit| permit.deadline)
     }
 }
 
 impl PermitWaiter {
     /// Waits until all plugins allow the pod, one rejects it, or one times out.
     pub(crate) async fn wait(mut self) -> Result<(), PermitRejection> {
-        let name = self.key.rsplit('/').next().unwrap_or_default().to_owned();
-        let failed = |plugin, cause: &str| PermitRejection {
-            plugin,
-            reason: format!("pod {name:?} rejected while waiting on permit: {cause}"),
-        };
-        loop {
-            let Some((plugin, deadline)) = self.pods.deadline(&self.key) else {
-                return (&mut self.verdict).await.unwrap_or_else(|_| Err(failed("", "replaced")));
+        let verdict = loop {
+            // Without a pending plugin, the verdict has already been decided.
+            let Some(first) = self.waiting.first_to_time_out(&self.key) else {
+                break (&mut self.verdict).await;
             };
             tokio::select! {
                 biased;
-                verdict = &mut self.verdict => return verdict.unwrap_or_else(|_| Err(failed("", "replaced"))),
-                () = sleep_until(deadline) => {}
+                verdict = &mut self.verdict => break verdict,
+                () = sleep_until(first.deadline) => {}
             }
+
             // The plugin that timed out may have allowed the pod in the meantime, leaving another plugin pending.
-            if self.pods.deadline(&self.key) == Some((plugin, deadline)) {
-                self.pods.reject(&self.key, plugin, failed(plugin, "timeout").reason);
+            if self.waiting.first_to_time_out(&self.key) == Some(first) {
+                self.waiting.reject(&self.key, first.plugin, self.rejection_message("timeout"));
             }
-        }
+        };
+
+        // The sender is dropped without a verdict when a newer pod of the same name replaces the entry.
+        verdict.unwrap_or_else(|_| {
+            Err(PermitRejection { plugin: "", reason: self.rejection_message("replaced") })
+        })
+    }
+
+    fn rejection_message(&self, cause: &str) -> String {
+        let name = self.key.rsplit('/').next().unwrap_or_default();
+        format!("pod {name:?} rejected while waiting on permit: {cause}")
     }
 }
 
@@ -156,7 +183,7 @@ impl Drop for PermitWaiter {
     /// Removes the waiting pod when its binding is cancelled, unless the entry belongs to a newer pod with
     /// the same name.
     fn drop(&mut self) {
-        let mut pods = self.pods.pods.lock();
+        let mut pods = self.waiting.pods.lock();
         if pods.get(&self.key).is_some_and(|entry| entry.pod.uid == self.uid) {
             pods.remove(&self.key);
         }

@@ -60,29 +60,31 @@ impl<S> ObjectWithSelector<S> {
     }
 }
 
-/// Defines the handlers for storage objects, any change of which may make a pod schedulable.
-macro_rules! storage {
-    ($($take_in:ident $kind:ident $upsert:ident $remove:ident),+ $(,)?) => {
-        $(pub(super) fn $take_in(snapshot: &mut Snapshot, key: &str, object: Option<$kind>) -> Option<ClusterEvent> {
+/// Defines the handler for a kind of storage object, any change of which may make a pod schedulable.
+macro_rules! storage_handler {
+    ($name:ident, $kind:ty, $upsert:ident, $remove:ident) => {
+        pub(super) fn $name(
+            snapshot: &mut Snapshot,
+            key: &str,
+            object: Option<$kind>,
+        ) -> Option<ClusterEvent> {
             match object {
                 Some(object) => snapshot.storage_mut().$upsert(object),
                 None => snapshot.storage_mut().$remove(key),
             }
             Some(ClusterEvent::StorageChanged { claim: None })
-        })+
+        }
     };
 }
 
-storage! {
-    volume PersistentVolume upsert_volume remove_volume,
-    class StorageClass upsert_class remove_class,
-    csi_node CSINode upsert_csi_node remove_csi_node,
-    csi_driver CSIDriver upsert_csi_driver remove_csi_driver,
-    capacity CSIStorageCapacity upsert_capacity remove_capacity,
-}
+storage_handler!(volume, PersistentVolume, upsert_volume, remove_volume);
+storage_handler!(storage_class, StorageClass, upsert_class, remove_class);
+storage_handler!(csi_node, CSINode, upsert_csi_node, remove_csi_node);
+storage_handler!(csi_driver, CSIDriver, upsert_csi_driver, remove_csi_driver);
+storage_handler!(storage_capacity, CSIStorageCapacity, upsert_capacity, remove_capacity);
 
 /// Handles a PVC change, which affects only the pods that use the PVC.
-pub(super) fn claim(
+pub(super) fn volume_claim(
     snapshot: &mut Snapshot,
     key: &str,
     claim: Option<PersistentVolumeClaim>,
@@ -95,28 +97,33 @@ pub(super) fn claim(
 }
 
 /// Handles a ResourceClaim change, which may unblock pods waiting for the claim or for devices that it
-/// released. A deletion matters only if the claim still held devices, or was left over from an attempt to
-/// schedule a pod with extended resources.
-pub(super) fn device_claim(
+/// released.
+pub(super) fn resource_claim(
     snapshot: &mut Snapshot,
     key: &str,
     claim: Option<ResourceClaim>,
 ) -> Option<ClusterEvent> {
-    let Some(claim) = claim else {
-        let old = snapshot.devices().claim(key);
-        let unblocks =
-            old.is_some_and(|old| allocation(old).is_some() || extended_claim_owner(old).is_some());
-        snapshot.devices_mut().remove_claim(key);
-        return unblocks.then(|| ClusterEvent::ClaimChanged {
-            key: key.into(),
-            created: false,
-            deallocated: true,
-            status: true,
-        });
-    };
+    let Some(claim) = claim else { return remove_resource_claim(snapshot, key) };
+
     let ResourceClaimChange { created, deallocated, status } = apply_claim(snapshot, claim);
-    let changed = created || deallocated || status;
-    changed.then(|| ClusterEvent::ClaimChanged { key: key.into(), created, deallocated, status })
+    if !(created || deallocated || status) {
+        return None;
+    }
+    Some(ClusterEvent::ClaimChanged { key: key.into(), created, deallocated, status })
+}
+
+fn remove_resource_claim(snapshot: &mut Snapshot, key: &str) -> Option<ClusterEvent> {
+    // A deletion matters only if the claim still held devices, or was left over from an attempt to schedule a pod with
+    // extended resources.
+    let old = snapshot.devices().claim(key);
+    let may_unblock_pods =
+        old.is_some_and(|old| allocation(old).is_some() || extended_claim_owner(old).is_some());
+
+    snapshot.devices_mut().remove_claim(key);
+    if !may_unblock_pods {
+        return None;
+    }
+    Some(ClusterEvent::ClaimChanged { key: key.into(), created: false, deallocated: true, status: true })
 }
 
 pub(super) fn device_class(
@@ -133,7 +140,7 @@ pub(super) fn device_class(
 }
 
 /// Handles a ResourceSlice change. Even a deletion can make its pool complete or valid.
-pub(super) fn device_slice(
+pub(super) fn resource_slice(
     snapshot: &mut Snapshot,
     name: &str,
     slice: Option<ResourceSlice>,
@@ -165,13 +172,17 @@ pub(super) fn namespace(
     name: &str,
     namespace: Option<Namespace>,
 ) -> Option<ClusterEvent> {
-    let labels = namespace.map(|namespace| namespace.metadata.labels.unwrap_or_default());
-    let before = snapshot.namespace_labels(name).cloned();
-    match labels {
-        Some(labels) => snapshot.upsert_namespace(name, labels),
+    let old_labels = snapshot.namespace_labels(name).cloned();
+    match namespace {
+        Some(namespace) => snapshot.upsert_namespace(name, namespace.metadata.labels.unwrap_or_default()),
         None => snapshot.remove_namespace(name),
     }
-    (snapshot.namespace_labels(name) != before.as_ref()).then_some(ClusterEvent::Unknown)
+
+    if snapshot.namespace_labels(name) == old_labels.as_ref() {
+        return None;
+    }
+    // There is no kind of event for namespaces, so this is the wildcard.
+    Some(ClusterEvent::Unknown)
 }
 
 pub(super) fn budget(
@@ -208,7 +219,8 @@ pub(super) fn replica_set(
     key: &str,
     set: Option<ObjectWithSelector<LabelSelector>>,
 ) -> Option<ClusterEvent> {
-    upsert_selector(snapshot, SelectingKind::ReplicaSet, key, set.and_then(ObjectWithSelector::into_selector))
+    let selector = set.and_then(ObjectWithSelector::into_selector);
+    upsert_selector(snapshot, SelectingKind::ReplicaSet, key, selector)
 }
 
 pub(super) fn stateful_set(
@@ -216,12 +228,8 @@ pub(super) fn stateful_set(
     key: &str,
     set: Option<ObjectWithSelector<LabelSelector>>,
 ) -> Option<ClusterEvent> {
-    upsert_selector(
-        snapshot,
-        SelectingKind::StatefulSet,
-        key,
-        set.and_then(ObjectWithSelector::into_selector),
-    )
+    let selector = set.and_then(ObjectWithSelector::into_selector);
+    upsert_selector(snapshot, SelectingKind::StatefulSet, key, selector)
 }
 
 fn upsert_match_labels(

@@ -13,8 +13,16 @@ use crate::PodInfo;
 pub(super) struct PendingEvictions {
     /// The outstanding victims, by preemptor key.
     victims: HashMap<Arc<str>, PendingVictims>,
-    /// The victim's UID and its preemptor's key, by victim key.
-    preemptors: HashMap<Arc<str>, (Arc<str>, Arc<str>)>,
+    /// The preemptor of each victim, by victim key.
+    preemptors: HashMap<Arc<str>, VictimOwner>,
+}
+
+/// The preemptor that a victim belongs to.
+#[derive(Debug)]
+struct VictimOwner {
+    preemptor: Arc<str>,
+    /// Tells the victim from a later pod of the same name.
+    victim_uid: Arc<str>,
 }
 
 /// The victims that one preemptor is waiting for.
@@ -42,15 +50,24 @@ impl PendingEvictions {
         now: Instant,
     ) -> Vec<UnblockedPreemptor> {
         self.forget(preemptor);
-        let mut released = Vec::new();
+
+        let mut unblocked = Vec::new();
         for victim in victims {
-            released.extend(self.mark_evicted(&victim.key));
-            self.preemptors.insert(Arc::clone(&victim.key), (Arc::clone(&victim.uid), Arc::clone(preemptor)));
-            let pending = || PendingVictims { victims: HashSet::new(), since: now };
-            let pending = self.victims.entry(Arc::clone(preemptor)).or_insert_with(pending);
+            // For an earlier preemptor of this victim, losing it is the same as seeing it evicted.
+            if let Some(other) = self.mark_evicted(&victim.key) {
+                unblocked.push(other);
+            }
+
+            let owner = VictimOwner { preemptor: Arc::clone(preemptor), victim_uid: Arc::clone(&victim.uid) };
+            self.preemptors.insert(Arc::clone(&victim.key), owner);
+
+            let pending = self
+                .victims
+                .entry(Arc::clone(preemptor))
+                .or_insert_with(|| PendingVictims { victims: HashSet::new(), since: now });
             pending.victims.insert(Arc::clone(&victim.key));
         }
-        released
+        unblocked
     }
 
     /// Whether the preemptor is waiting for victims to be evicted.
@@ -61,26 +78,27 @@ impl PendingEvictions {
     /// Whether this pod update shows that a victim is terminating, has finished, or was replaced by a pod
     /// with a new UID.
     pub(super) fn is_evicted(&self, pod: &PodInfo) -> bool {
-        let victim = self.preemptors.get(&pod.key);
-        victim.is_some_and(|(uid, _)| pod.is_terminating() || pod.is_finished() || *uid != pod.uid)
+        let Some(owner) = self.preemptors.get(&pod.key) else { return false };
+        pod.is_terminating() || pod.is_finished() || pod.uid != owner.victim_uid
     }
 
     /// Records a victim's eviction. Returns its preemptor if this was the last victim.
     pub(super) fn mark_evicted(&mut self, victim: &str) -> Option<UnblockedPreemptor> {
-        let (_, preemptor) = self.preemptors.remove(victim)?;
+        let preemptor = self.preemptors.remove(victim)?.preemptor;
         let pending = self.victims.get_mut(&preemptor)?;
         pending.victims.remove(victim);
         if !pending.victims.is_empty() {
             return None;
         }
-        let since = self.victims.remove(&preemptor)?.since;
+
+        let since = pending.since;
+        self.victims.remove(&preemptor);
         Some(UnblockedPreemptor { preemptor, since })
     }
 
     /// Records a failed eviction. Returns the victim's preemptor, which stops waiting for its other victims too.
     pub(super) fn mark_failed(&mut self, victim: &str) -> Option<UnblockedPreemptor> {
-        let (_, preemptor) = self.preemptors.get(victim)?;
-        let preemptor = Arc::clone(preemptor);
+        let preemptor = Arc::clone(&self.preemptors.get(victim)?.preemptor);
         let since = self.victims.get(&preemptor)?.since;
         self.forget(&preemptor);
         Some(UnblockedPreemptor { preemptor, since })
@@ -88,8 +106,8 @@ impl PendingEvictions {
 
     /// Stops tracking the preemptor's victims.
     pub(super) fn forget(&mut self, preemptor: &str) {
-        let pending = self.victims.remove(preemptor);
-        for victim in pending.into_iter().flat_map(|pending| pending.victims) {
+        let Some(pending) = self.victims.remove(preemptor) else { return };
+        for victim in pending.victims {
             self.preemptors.remove(&victim);
         }
     }

@@ -1,14 +1,15 @@
 //! Cached metric handles for event handling latency and plugin evaluation counts.
+//!
+//! These metrics are updated for every event or plugin, where a lookup by labels would cost more than the update.
 
 use kube_shared_telemetry::prometheus::SharedHistogram as Histogram;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
-use crate::framework::{CycleExtensionPoint, Profile};
+use crate::framework::{CycleExtensionPoint, EnabledPlugin, Profile};
 use crate::metrics::Metrics;
 
-/// Event handling histograms, by event label. There are few, and a lookup in the metrics registry costs more
-/// than the observation.
+/// Event handling histograms, by event label. There are few labels, so a linear search suffices.
 #[derive(Debug, Default)]
 pub(super) struct EventLatencies(Vec<(&'static str, Histogram)>);
 
@@ -31,7 +32,27 @@ impl EventLatencies {
 #[derive(Debug)]
 pub(super) struct ProfileEvaluationCounters(Vec<PluginEvaluationCounters>);
 
-#[derive(Debug)]
+impl ProfileEvaluationCounters {
+    pub(super) fn new(metrics: &Metrics, profile: &Profile) -> Self {
+        let counters = profile
+            .plugins
+            .iter()
+            .map(|enabled| PluginEvaluationCounters::new(metrics, enabled, &profile.scheduler_name));
+        Self(counters.collect())
+    }
+
+    /// Counts that the plugin at `index` was evaluated `times` times at an extension point.
+    pub(super) fn count(&self, point: CycleExtensionPoint, index: usize, times: usize) {
+        if let Some(counters) = self.0.get(index)
+            && let Some(counter) = counters.at(point)
+        {
+            counter.inc_by(times as u64);
+        }
+    }
+}
+
+/// The counters of one plugin. Creating a counter exports it, so there is none for a point at which the plugin never runs.
+#[derive(Debug, Default)]
 struct PluginEvaluationCounters {
     pre_filter: Option<Counter>,
     filter: Option<Counter>,
@@ -39,39 +60,33 @@ struct PluginEvaluationCounters {
     score: Option<Counter>,
 }
 
-impl ProfileEvaluationCounters {
-    pub(super) fn new(metrics: &Metrics, profile: &Profile) -> Self {
-        let counters = profile.plugins.iter().map(|enabled| {
-            let plugin = &enabled.plugin;
-            let counter = |is_enabled: bool, point| {
-                is_enabled.then(|| metrics.evaluation_counter(plugin.name(), point, &profile.scheduler_name))
-            };
-            let filters = plugin.as_filter().is_some();
-            let scores = plugin.as_score().is_some() && enabled.weight != 0;
-            PluginEvaluationCounters {
-                pre_filter: counter(
-                    filters || plugin.as_pre_filter().is_some(),
-                    CycleExtensionPoint::PreFilter,
-                ),
-                filter: counter(filters, CycleExtensionPoint::Filter),
-                pre_score: counter(scores, CycleExtensionPoint::PreScore),
-                score: counter(scores, CycleExtensionPoint::Score),
-            }
-        });
-        Self(counters.collect())
+impl PluginEvaluationCounters {
+    fn new(metrics: &Metrics, enabled: &EnabledPlugin, profile: &str) -> Self {
+        let plugin = &enabled.plugin;
+        let counter = |point| metrics.evaluation_counter(plugin.name(), point, profile);
+        let mut counters = Self::default();
+
+        // Compiling a plugin's filter counts as PreFilter, and compiling its scorer as PreScore.
+        if plugin.as_filter().is_some() || plugin.as_pre_filter().is_some() {
+            counters.pre_filter = Some(counter(CycleExtensionPoint::PreFilter));
+        }
+        if plugin.as_filter().is_some() {
+            counters.filter = Some(counter(CycleExtensionPoint::Filter));
+        }
+        if plugin.as_score().is_some() && enabled.weight != 0 {
+            counters.pre_score = Some(counter(CycleExtensionPoint::PreScore));
+            counters.score = Some(counter(CycleExtensionPoint::Score));
+        }
+        counters
     }
 
-    pub(super) fn count(&self, point: CycleExtensionPoint, index: usize, times: usize) {
-        let counters = self.0.get(index);
-        let counter = counters.and_then(|counters| match point {
-            CycleExtensionPoint::PreFilter => counters.pre_filter.as_ref(),
-            CycleExtensionPoint::Filter => counters.filter.as_ref(),
-            CycleExtensionPoint::PreScore => counters.pre_score.as_ref(),
-            CycleExtensionPoint::Score => counters.score.as_ref(),
+    fn at(&self, point: CycleExtensionPoint) -> Option<&Counter> {
+        match point {
+            CycleExtensionPoint::PreFilter => self.pre_filter.as_ref(),
+            CycleExtensionPoint::Filter => self.filter.as_ref(),
+            CycleExtensionPoint::PreScore => self.pre_score.as_ref(),
+            CycleExtensionPoint::Score => self.score.as_ref(),
             CycleExtensionPoint::PostFilter | CycleExtensionPoint::NormalizeScore => None,
-        });
-        if let Some(counter) = counter {
-            counter.inc_by(times as u64);
         }
     }
 }

@@ -1,5 +1,11 @@
 //! A queue of API writes that must not be lost. It keeps the latest write for each pod and retries it until
 //! it succeeds or becomes obsolete.
+//!
+//! [`OutboxState`] has the rules, without a clock or a lock. [`Outbox`] shares it between the scheduling loop, which
+//! queues the writes, and the reporter, which sends them.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -16,40 +22,19 @@ use crate::internal::claim_key;
 /// The backoff after the first failed write; it doubles with each further failure.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
-/// The least backoff of a condition for each queued one, which allows 100 retries a second when all are refused.
+/// A condition backs off for at least this long per queued condition. That limits the retries to 100 a second when the
+/// server refuses all of them.
 const BACKOFF_PER_CONDITION: Duration = Duration::from_millis(10);
 
 /// A pending write to the API server.
 #[derive(Debug, Clone)]
 pub(super) enum ApiWrite {
     /// Sets the pod's `PodScheduled` condition to false, with a reason.
-    Condition { pod: Arc<PodInfo>, reason: &'static str, message: String, nomination: NominatedNodeUpdate },
+    Condition { pod: Arc<PodInfo>, reason: FailureReason, message: String, nomination: NominatedNodeUpdate },
     /// Evicts a preemption victim from its node.
-    Eviction { victim: Arc<PodInfo>, by: Arc<PodInfo>, node: Arc<str> },
+    Eviction { victim: Arc<PodInfo>, preemptor: Arc<PodInfo>, node: Arc<str> },
     /// Deallocates a ResourceClaim. Its key in the write queue cannot collide with a pod's key.
     Deallocation { key: Arc<str>, claim: Arc<ResourceClaim> },
-}
-
-/// The change to a pod's `nominatedNodeName`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum NominatedNodeUpdate {
-    /// Leave `nominatedNodeName` unchanged.
-    Keep,
-    /// Clear `nominatedNodeName`.
-    Clear,
-    /// Set `nominatedNodeName` to this node.
-    Node(Arc<str>),
-}
-
-impl NominatedNodeUpdate {
-    /// Returns the `nominatedNodeName` to write, given the `current` one; `None` if no change is needed.
-    pub(super) fn change(&self, current: Option<&str>) -> Option<Option<&str>> {
-        match self {
-            Self::Node(node) if current != Some(&**node) => Some(Some(node)),
-            Self::Clear if current.is_some() => Some(None),
-            _ => None,
-        }
-    }
 }
 
 impl ApiWrite {
@@ -75,6 +60,46 @@ impl ApiWrite {
     }
 }
 
+/// The reason of a `PodScheduled` condition that is false.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FailureReason {
+    /// The pod fits no node, or a plugin rejected it.
+    Unschedulable,
+    /// A plugin, an extender or a request failed.
+    SchedulerError,
+}
+
+impl FailureReason {
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::Unschedulable => "Unschedulable",
+            Self::SchedulerError => "SchedulerError",
+        }
+    }
+}
+
+/// The change to a pod's `nominatedNodeName`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum NominatedNodeUpdate {
+    /// Leave `nominatedNodeName` unchanged.
+    Keep,
+    /// Clear `nominatedNodeName`.
+    Clear,
+    /// Set `nominatedNodeName` to this node.
+    Node(Arc<str>),
+}
+
+impl NominatedNodeUpdate {
+    /// Returns the `nominatedNodeName` that results from applying this update to the `current` one.
+    pub(super) fn apply<'a>(&'a self, current: Option<&'a str>) -> Option<&'a str> {
+        match self {
+            Self::Keep => current,
+            Self::Clear => None,
+            Self::Node(node) => Some(node),
+        }
+    }
+}
+
 /// The outcome of one attempt at an API write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WriteOutcome {
@@ -90,6 +115,7 @@ pub(super) enum WriteOutcome {
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     state: Mutex<OutboxState>,
+    /// Wakes the task in [`next`](Outbox::next).
     changed: Notify,
     /// Wakes the tasks in [`wait_until_idle`](Outbox::wait_until_idle) when a write finishes.
     write_finished: Notify,
@@ -126,6 +152,7 @@ impl Outbox {
     /// Supports only one consumer.
     pub(super) async fn next(&self) -> Option<ApiWrite> {
         loop {
+            // The result is bound first, so that the lock is not held across an await.
             let next = self.state.lock().next(Instant::now());
             match next {
                 OutboxPollResult::Write(write) => return Some(write),
@@ -150,12 +177,14 @@ impl Outbox {
     /// later one, and leave a bound pod marked as unscheduled.
     pub(super) async fn wait_until_idle(&self, key: &str) {
         loop {
-            let mut ended = std::pin::pin!(self.write_finished.notified());
-            ended.as_mut().enable();
+            // Register before the check, so that a write that finishes in between is not missed.
+            let mut finished = std::pin::pin!(self.write_finished.notified());
+            finished.as_mut().enable();
+
             if !self.state.lock().in_flight.contains_key(key) {
                 return;
             }
-            ended.await;
+            finished.await;
         }
     }
 
@@ -167,6 +196,7 @@ impl Outbox {
             self.eviction_failed.notify_one();
         }
         drop(state);
+
         self.changed.notify_one();
         self.write_finished.notify_waiters();
     }
@@ -186,27 +216,39 @@ impl Outbox {
 /// The next step for the task that sends the queued API writes.
 #[derive(Debug)]
 enum OutboxPollResult {
+    /// Send this write.
     Write(ApiWrite),
+    /// Wait until this time, or until the outbox changes.
     Until(Instant),
+    /// Wait until the outbox changes.
     Wait,
+    /// The outbox is closed and drained.
     End,
+}
+
+/// A write's position in the queue: by time, and then by insertion order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Due {
+    at: Instant,
+    sequence: u64,
 }
 
 #[derive(Debug)]
 struct QueuedWrite {
     write: ApiWrite,
+    /// The number of attempts that have failed so far.
     failures: u32,
-    due: (Instant, u64),
+    due: Due,
 }
 
 #[derive(Debug, Default)]
 struct OutboxState {
     queued: HashMap<Arc<str>, QueuedWrite>,
     /// The keys of `queued`, ordered by due time.
-    due: BTreeMap<(Instant, u64), Arc<str>>,
+    due: BTreeMap<Due, Arc<str>>,
     /// The writes in flight; `None` for a write that was cancelled since. Each pod has at most one request in
     /// flight, so a stale state never overwrites a newer one.
-    in_flight: HashMap<Arc<str>, Option<(ApiWrite, u32)>>,
+    in_flight: HashMap<Arc<str>, Option<QueuedWrite>>,
     /// The victims whose eviction failed permanently. The scheduling loop drains this list on every iteration.
     failed_evictions: Vec<Arc<str>>,
     /// The number of `PodScheduled` condition updates in `queued`.
@@ -216,76 +258,106 @@ struct OutboxState {
 }
 
 impl OutboxState {
+    /// Queues a write that is due `at` a time, after it has failed `failures` times.
     fn put(&mut self, write: ApiWrite, failures: u32, at: Instant) {
+        // An eviction keeps the queue position of the eviction that it replaces, so that a repeatedly requested one
+        // does not starve.
         if let Some(old) = self.queued.get_mut(write.key())
             && old.write.is_eviction()
             && write.is_eviction()
         {
-            // The new write keeps the queue position of the write that it replaces, so that a repeatedly
-            // requested eviction does not starve.
             old.write = write;
             return;
         }
+
         let key = Arc::clone(write.key());
-        let due = (at, self.next_sequence);
+        let due = Due { at, sequence: self.next_sequence };
         self.next_sequence += 1;
         self.due.insert(due, Arc::clone(&key));
-        self.conditions += usize::from(write.is_condition());
-        if let Some(old) = self.queued.insert(key, QueuedWrite { write, failures, due }) {
-            self.conditions -= usize::from(old.write.is_condition());
-            self.due.remove(&old.due);
+        if write.is_condition() {
+            self.conditions += 1;
+        }
+
+        if let Some(replaced) = self.queued.insert(key, QueuedWrite { write, failures, due }) {
+            self.unlink(&replaced);
         }
     }
 
-    fn cancel(&mut self, key: &str, is_obsolete: impl Fn(&ApiWrite) -> bool) {
-        if self.queued.get(key).is_some_and(|entry| is_obsolete(&entry.write))
-            && let Some(entry) = self.queued.remove(key)
-        {
-            self.conditions -= usize::from(entry.write.is_condition());
-            self.due.remove(&entry.due);
+    /// Updates the order and the count of conditions for a write that has left `queued`.
+    fn unlink(&mut self, entry: &QueuedWrite) {
+        self.due.remove(&entry.due);
+        if entry.write.is_condition() {
+            self.conditions -= 1;
         }
-        if let Some(writing) = self.in_flight.get_mut(key) {
-            writing.take_if(|(write, _)| is_obsolete(write));
+    }
+
+    /// Removes an object's write from the queue.
+    fn dequeue(&mut self, key: &str) -> Option<QueuedWrite> {
+        let entry = self.queued.remove(key)?;
+        self.unlink(&entry);
+        Some(entry)
+    }
+
+    fn cancel(&mut self, key: &str, is_obsolete: impl Fn(&ApiWrite) -> bool) {
+        if self.queued.get(key).is_some_and(|entry| is_obsolete(&entry.write)) {
+            self.dequeue(key);
+        }
+
+        // A request cannot be recalled. Its key stays until it finishes, but it is not retried.
+        if let Some(in_flight) = self.in_flight.get_mut(key)
+            && in_flight.as_ref().is_some_and(|entry| is_obsolete(&entry.write))
+        {
+            *in_flight = None;
         }
     }
 
     fn next(&mut self, now: Instant) -> OutboxPollResult {
-        let first = self.due.iter().find(|(_, key)| !self.in_flight.contains_key(*key));
-        let Some((due, key)) = first.map(|(due, key)| (*due, Arc::clone(key))) else {
-            let ends = self.closed && self.due.is_empty() && self.in_flight.is_empty();
-            return if ends { OutboxPollResult::End } else { OutboxPollResult::Wait };
+        let Some((due, key)) = self.due.iter().find(|(_, key)| !self.in_flight.contains_key(*key)) else {
+            // A write in flight may still fail and come back, so it keeps a closed outbox from ending.
+            let is_drained = self.due.is_empty() && self.in_flight.is_empty();
+            return if self.closed && is_drained { OutboxPollResult::End } else { OutboxPollResult::Wait };
         };
-        if due.0 > now {
-            return OutboxPollResult::Until(due.0);
+        if due.at > now {
+            return OutboxPollResult::Until(due.at);
         }
-        self.due.remove(&due);
-        let Some(QueuedWrite { write, failures, .. }) = self.queued.remove(&key) else {
-            return OutboxPollResult::Wait;
-        };
-        self.conditions -= usize::from(write.is_condition());
-        self.in_flight.insert(key, Some((write.clone(), failures)));
+
+        let key = Arc::clone(key);
+        let Some(entry) = self.dequeue(&key) else { return OutboxPollResult::Wait };
+        let write = entry.write.clone();
+        self.in_flight.insert(key, Some(entry));
         OutboxPollResult::Write(write)
     }
 
     fn finished(&mut self, key: &str, outcome: WriteOutcome, now: Instant) {
-        let Some((write, failures)) = self.in_flight.remove(key).flatten() else { return };
+        let Some(QueuedWrite { write, failures, .. }) = self.in_flight.remove(key).flatten() else { return };
+
         match outcome {
-            WriteOutcome::TransientError if !self.queued.contains_key(key) => {
-                let factor = 1_u32.checked_shl(failures).unwrap_or(u32::MAX);
-                let mut backoff = INITIAL_BACKOFF.saturating_mul(factor).min(MAX_BACKOFF);
-                if write.is_condition() {
-                    let conditions = u32::try_from(self.conditions).unwrap_or(u32::MAX);
-                    backoff = backoff.max(BACKOFF_PER_CONDITION.saturating_mul(conditions));
+            WriteOutcome::Done => {}
+            WriteOutcome::TransientError => {
+                // A newer write for the same object supersedes the retry.
+                if !self.queued.contains_key(key) {
+                    let retry_at = now + self.backoff(&write, failures);
+                    self.put(write, failures.saturating_add(1), retry_at);
                 }
-                self.put(write, failures.saturating_add(1), now + backoff);
             }
-            WriteOutcome::PermanentError if write.is_eviction() => {
-                self.failed_evictions.push(Arc::clone(write.key()))
+            WriteOutcome::PermanentError => {
+                // The preemptor is parked until its victims go, so the scheduling loop must learn of this.
+                if write.is_eviction() {
+                    self.failed_evictions.push(Arc::clone(write.key()));
+                }
             }
-            _ => {}
         }
     }
-}
 
-#[cfg(test)]
-mod tests;
+    /// Returns the delay before a write is retried, given its number of earlier failures.
+    fn backoff(&self, write: &ApiWrite, failures: u32) -> Duration {
+        let factor = 1_u32.checked_shl(failures).unwrap_or(u32::MAX);
+        let backoff = INITIAL_BACKOFF.saturating_mul(factor).min(MAX_BACKOFF);
+        if !write.is_condition() {
+            return backoff;
+        }
+
+        let conditions = u32::try_from(self.conditions).unwrap_or(u32::MAX);
+        backoff.max(BACKOFF_PER_CONDITION.saturating_mul(conditions))
+    }
+}

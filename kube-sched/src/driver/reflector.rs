@@ -13,8 +13,10 @@ use tokio::sync::mpsc;
 use super::watches::{DecodedObject, WatchedChange, WatchedKind, WatchedResource};
 use crate::internal::Interners;
 
-/// The discovery retry intervals: when the server does not serve the kind, and after a failed request.
-const DISCOVERY_RETRY_INTERVALS: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(1)];
+/// How often discovery is polled while the server does not serve the kind.
+const DISCOVERY_POLL_INTERVAL: Duration = Duration::from_secs(60);
+/// The delay after a failed discovery request. It is short, because scheduling does not begin without an answer.
+const DISCOVERY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sends the changes to the objects of one kind to the scheduling loop.
 ///
@@ -63,49 +65,68 @@ impl Reflector {
 
     /// Runs until the receiver is dropped.
     pub(super) async fn run(mut self) {
-        if self.resource.kind == WatchedKind::TaintRule && self.wait_until_served().await.is_err() {
-            return;
-        }
+        // The only error is that the scheduling loop has ended, which is how a reflector is meant to stop.
+        let _: Result<(), ChannelClosed> = self.list_and_watch().await;
+    }
+
+    async fn list_and_watch(&mut self) -> Result<(), ChannelClosed> {
         let resource = self.resource;
-        let mut shared = Interners::default();
-        let mut events =
-            self.source.clone().events_from_text(move |text| (resource.decode)(text, &mut shared));
-        while let Some(event) = events.next().await {
-            if self.handle_event(event).await.is_err() {
-                return;
-            }
+        if resource.kind == WatchedKind::DeviceTaintRule {
+            self.wait_until_served().await?;
         }
+
+        let mut interners = Interners::default();
+        let mut events =
+            self.source.clone().events_from_text(move |text| (resource.decode)(text, &mut interners));
+        while let Some(event) = events.next().await {
+            self.handle_event(event).await?;
+        }
+        Ok(())
     }
 
     /// Polls discovery until the server serves the kind. The scheduler's RBAC role covers a kind only from
     /// the release that serves it, so an older server forbids the list, which would block startup. Discovery
     /// is open to all clients.
     async fn wait_until_served(&self) -> Result<(), ChannelClosed> {
-        let (group, plural) =
-            self.resource.path.trim_start_matches("/apis/").rsplit_once('/').unwrap_or_default();
         loop {
-            match self.client.list_api_group_resources(group).await {
-                Ok(list) if list.resources.iter().any(|kind| kind.name == plural) => return Ok(()),
-                Ok(_) | Err(kube::Error::SerdeError(_)) => {}
-                Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {}
-                Err(_) => {
-                    tokio::time::sleep(DISCOVERY_RETRY_INTERVALS[1]).await;
-                    continue;
+            match self.is_served().await {
+                Ok(true) => return Ok(()),
+                Ok(false) => {
+                    // The kind counts as synced and empty meanwhile, so that scheduling can begin.
+                    self.send(WatchedChange::Synced(self.resource.kind)).await?;
+                    tokio::time::sleep(DISCOVERY_POLL_INTERVAL).await;
+                }
+                Err(error) => {
+                    tracing::debug!(%error, path = self.resource.path, "discovery failed, retrying");
+                    tokio::time::sleep(DISCOVERY_RETRY_INTERVAL).await;
                 }
             }
-            self.send(WatchedChange::Synced(self.resource.kind)).await?;
-            tokio::time::sleep(DISCOVERY_RETRY_INTERVALS[0]).await;
+        }
+    }
+
+    /// Asks discovery whether the server serves the kind. Fails only if a retry may give an answer.
+    async fn is_served(&self) -> Result<bool, kube::Error> {
+        let (group_version, plural) =
+            self.resource.path.trim_start_matches("/apis/").rsplit_once('/').unwrap_or_default();
+
+        match self.client.list_api_group_resources(group_version).await {
+            Ok(list) => Ok(list.resources.iter().any(|resource| resource.name == plural)),
+            Err(kube::Error::SerdeError(_)) => Ok(false),
+            Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(false),
+            Err(error) => Err(error),
         }
     }
 
     async fn handle_event(&mut self, event: Event<DecodedObject>) -> Result<(), ChannelClosed> {
         self.record_version(&event);
+
         match event {
             Event::Begun => self.listed = Some(HashSet::new()),
-            Event::Applied(DecodedObject { key, observed, .. }) => {
+            Event::Applied(DecodedObject { key, change, .. }) => {
                 self.record_key(key);
-                self.send(observed).await?;
+                self.send(change).await?;
             }
+            // The object still exists, so the end of a list must not report it as deleted.
             Event::Unreadable(object) => self.record_key(object.key().to_string()),
             Event::Deleted(metadata) => {
                 let key = Key::from(&*metadata).to_string();
@@ -125,6 +146,7 @@ impl Reflector {
 
     fn record_version(&self, event: &Event<DecodedObject>) {
         let version = match event {
+            // The items of a list are not ordered by version, so only the list's own version counts.
             Event::Applied(object) if self.listed.is_none() => object.version(),
             Event::Deleted(metadata) => metadata.resource_version.as_deref(),
             Event::Listed(version) | Event::Bookmark(version) => Some(version.as_str()),
@@ -142,19 +164,22 @@ impl Reflector {
         self.keys.insert(key);
     }
 
+    /// Reports the known objects that a completed list lacks as deleted.
     async fn delete_unlisted(&mut self) -> Result<(), ChannelClosed> {
         let listed = self.listed.take().unwrap_or_default();
         let mut deleted: Vec<_> = self.keys.difference(&listed).cloned().collect();
-        deleted.sort_unstable();
         self.keys = listed;
+
+        // The order of a hash set is random, and a run must be reproducible.
+        deleted.sort_unstable();
         for key in deleted {
             self.send((self.resource.on_delete)(key)).await?;
         }
         Ok(())
     }
 
-    async fn send(&self, observed: WatchedChange) -> Result<(), ChannelClosed> {
-        self.changes.send(observed).await.map_err(|_| ChannelClosed)
+    async fn send(&self, change: WatchedChange) -> Result<(), ChannelClosed> {
+        self.changes.send(change).await.map_err(|_| ChannelClosed)
     }
 }
 

@@ -1,9 +1,12 @@
 //! Writes Events, pod conditions and evictions: all API writes other than bindings.
+//!
+//! The reporter has two inputs. Events come through a bounded channel, and are dropped when it is full. The writes that
+//! must not be lost come from the [`Outbox`], which retries them.
 
 use std::sync::Arc;
 
 use futures::{StreamExt, future, stream};
-use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::api::core::v1::{ObjectReference, PodCondition};
 use k8s_openapi::api::resource::v1::ResourceClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::Client;
@@ -17,10 +20,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::outbox::{ApiWrite, NominatedNodeUpdate, Outbox, WriteOutcome};
-use crate::Clock;
-use crate::PodInfo;
 use crate::internal::{UntypedApi, extended_claim_owner};
 use crate::metrics::{ApiCallType, Metrics};
+use crate::{Clock, Config, PodInfo};
 
 /// The maximum number of concurrent requests.
 const CONCURRENCY: usize = 16;
@@ -32,154 +34,173 @@ const MAX_PREEMPTED_EVENTS: usize = 1024;
 pub(super) enum SchedulingEvent {
     Scheduled { pod: Arc<PodInfo>, node: Arc<str> },
     FailedScheduling { pod: Arc<PodInfo>, message: String },
+    Preempted { victim: Arc<PodInfo>, preemptor: Arc<PodInfo>, node: Arc<str> },
 }
 
-/// Records Events and sends the API writes queued in the outbox.
-#[derive(Debug)]
-pub(super) struct Reporter {
-    pub(super) client: DebuggableClient,
-    pub(super) clock: Clock,
-    pub(super) instance: String,
-    pub(super) events: EventLog,
-    pub(super) max_bindings: usize,
-    pub(super) outbox: Arc<Outbox>,
-    pub(super) metrics: Metrics,
-    /// Ends the retries of Events, so that they do not delay a shutdown.
-    pub(super) shutdown: CancellationToken,
-    /// Logs the writes that are retried once for all pods.
-    pub(super) outage: Mutex<Outage>,
-}
-
-/// A `Client` wrapper that implements `Debug`.
-#[derive(Clone)]
-pub(super) struct DebuggableClient(pub(super) Client);
-
-impl std::fmt::Debug for DebuggableClient {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Client")
+impl SchedulingEvent {
+    fn into_record(self) -> EventRecord {
+        match self {
+            Self::Scheduled { pod, node } => {
+                let note = format!("Successfully assigned {} to {node}", pod.key);
+                let mut record = pod_event(&pod, Severity::Normal, "Scheduled", note);
+                record.action = "Binding".into();
+                record
+            }
+            Self::FailedScheduling { pod, message } => {
+                let mut record = pod_event(&pod, Severity::Warning, "FailedScheduling", message);
+                record.action = "Scheduling".into();
+                record
+            }
+            Self::Preempted { victim, preemptor, node } => {
+                let note = format!("Preempted by pod {} on node {node}", preemptor.uid);
+                let mut record = pod_event(&victim, Severity::Normal, "Preempted", note);
+                record.action = "Preempting".into();
+                record.related = Some(object_reference(&preemptor));
+                record
+            }
+        }
     }
 }
 
+/// Records Events and sends the API writes queued in the outbox.
+pub(super) struct Reporter {
+    client: Client,
+    clock: Clock,
+    /// The `reportingInstance` of Events.
+    instance: String,
+    event_log: EventLog,
+    max_bindings: usize,
+    outbox: Arc<Outbox>,
+    metrics: Metrics,
+    /// Ends the retries of Events, so that they do not delay a shutdown.
+    shutdown: CancellationToken,
+    /// Logs an outage of the API server once, instead of once for each write that is retried.
+    outage: Mutex<Outage>,
+}
+
 impl Reporter {
+    pub(super) fn new(
+        client: Client,
+        config: &Config,
+        outbox: Arc<Outbox>,
+        shutdown: CancellationToken,
+    ) -> Self {
+        Self {
+            event_log: EventLog::in_series(client.clone(), config.clock),
+            client,
+            clock: config.clock,
+            instance: config.reporting_instance.clone(),
+            max_bindings: config.max_bindings,
+            outbox,
+            metrics: config.metrics.clone(),
+            shutdown,
+            outage: Mutex::default(),
+        }
+    }
+
     /// Runs until the event channel is closed and the outbox is closed and drained, or until `abort` is cancelled.
     pub(super) async fn run(
         self,
-        reports: mpsc::Receiver<(SchedulingEvent, Instant)>,
+        events: mpsc::Receiver<(SchedulingEvent, Instant)>,
         abort: CancellationToken,
     ) {
-        let recorder = Arc::new(self);
-        let writing = Arc::clone(&recorder).send_all();
-        let recording = recorder.record_all(reports);
+        let reporter = Arc::new(self);
+        let writing = Arc::clone(&reporter).send_all();
+        let recording = reporter.record_all(events);
         abort.run_until_cancelled(future::join(recording, writing)).await;
+    }
+
+    /// Records Events until the channel is closed.
+    async fn record_all(self: Arc<Self>, mut events: mpsc::Receiver<(SchedulingEvent, Instant)>) {
+        let mut in_flight = JoinSet::new();
+        while let Some((event, at)) = events.recv().await {
+            let reporter = Arc::clone(&self);
+            in_flight.spawn(async move { reporter.record(event, at).await });
+
+            while in_flight.len() >= self.event_concurrency(&events) {
+                in_flight.join_next().await;
+            }
+        }
+
+        // Dropping the set would abort the last requests.
+        while in_flight.join_next().await.is_some() {}
+    }
+
+    /// Returns how many Events may be in flight. Bindings take precedence until the channel is half full; then Events
+    /// get the same concurrency, so that it does not overflow.
+    fn event_concurrency(&self, events: &mpsc::Receiver<(SchedulingEvent, Instant)>) -> usize {
+        let is_half_full = events.len() > events.max_capacity() / 2;
+        if is_half_full { CONCURRENCY.saturating_add(self.max_bindings) } else { CONCURRENCY }
+    }
+
+    /// Records an Event that happened `at` a time.
+    async fn record(&self, event: SchedulingEvent, at: Instant) {
+        let mut record = event.into_record();
+        record.at = Some(at);
+        record.instance = self.instance.clone().into();
+        self.event_log.write(&record, &self.shutdown).await;
     }
 
     /// Sends the outbox's writes, and records an Event after each eviction.
     fn send_all(self: Arc<Self>) -> future::BoxFuture<'static, ()> {
-        let outbox = Arc::clone(&self.outbox);
-        let writes = stream::unfold(outbox, |outbox| async move { Some((outbox.next().await?, outbox)) });
-
-        let writer = Arc::clone(&self);
-        let attempts = writes.map(move |write: ApiWrite| {
-            let writer = Arc::clone(&writer);
-            async move {
-                let outcome = writer.send_write(&write).await;
-                (outcome, write)
-            }
+        let writes = stream::unfold(Arc::clone(&self.outbox), |outbox| async move {
+            let write = outbox.next().await?;
+            Some((write, outbox))
         });
 
-        let record = move |attempt: (WriteOutcome, ApiWrite)| {
-            let recorder = Arc::clone(&self);
-            async move {
-                if let (WriteOutcome::Done, ApiWrite::Eviction { victim, by, node }) = &attempt {
-                    recorder.record_preempted(victim, by, node).await;
-                }
-            }
-        };
-        Box::pin(attempts.buffer_unordered(CONCURRENCY).for_each_concurrent(MAX_PREEMPTED_EVENTS, record))
-    }
+        let sender = Arc::clone(&self);
+        let events = writes
+            .map(move |write| Arc::clone(&sender).send_write(write))
+            .buffer_unordered(CONCURRENCY)
+            .filter_map(future::ready);
 
-    /// Records Events until the channel is closed. Bindings take precedence until it is half full; then Events are
-    /// written with the same concurrency, so that it does not overflow.
-    async fn record_all(self: Arc<Self>, mut reports: mpsc::Receiver<(SchedulingEvent, Instant)>) {
-        let mut in_flight = JoinSet::new();
-        while let Some((report, at)) = reports.recv().await {
+        Box::pin(events.for_each_concurrent(MAX_PREEMPTED_EVENTS, move |event: SchedulingEvent| {
             let reporter = Arc::clone(&self);
-            in_flight.spawn(async move { reporter.record(report, at).await });
-
-            while in_flight.len() >= self.event_concurrency(&reports) {
-                in_flight.join_next().await;
-            }
-        }
-        while in_flight.join_next().await.is_some() {}
+            async move { reporter.record(event, Instant::now()).await }
+        }))
     }
 
-    fn event_concurrency(&self, reports: &mpsc::Receiver<(SchedulingEvent, Instant)>) -> usize {
-        let is_half_full = reports.len() > reports.max_capacity() / 2;
-        if is_half_full { CONCURRENCY.saturating_add(self.max_bindings) } else { CONCURRENCY }
-    }
-
-    async fn record(&self, report: SchedulingEvent, at: Instant) {
-        match report {
-            SchedulingEvent::Scheduled { pod, node } => {
-                let note = format!("Successfully assigned {} to {node}", pod.key);
-                self.record_event(&pod, None, (Severity::Normal, "Scheduled", "Binding"), note, at).await;
-            }
-            SchedulingEvent::FailedScheduling { pod, message } => {
-                self.record_event(
-                    &pod,
-                    None,
-                    (Severity::Warning, "FailedScheduling", "Scheduling"),
-                    message,
-                    at,
-                )
-                .await;
-            }
-        }
-    }
-
-    async fn send_write(&self, write: &ApiWrite) -> WriteOutcome {
-        let result = match write {
+    /// Makes one attempt at a write, and reports the outcome to the outbox. Returns the Event for a victim that was
+    /// evicted.
+    async fn send_write(self: Arc<Self>, write: ApiWrite) -> Option<SchedulingEvent> {
+        let result = match &write {
             ApiWrite::Condition { pod, reason, message, nomination } => {
-                self.update_condition(pod, reason, message, nomination).await
+                self.update_condition(pod, reason.as_str(), message, nomination).await
             }
-            ApiWrite::Eviction { victim, by, .. } => self.evict(victim, by).await,
+            ApiWrite::Eviction { victim, preemptor, .. } => self.evict(victim, preemptor).await,
             ApiWrite::Deallocation { claim, .. } => self.deallocate(claim).await,
         };
-        let attempt = match &result {
-            Ok(()) => WriteOutcome::Done,
-            Err(error) if is_retryable(error) => WriteOutcome::TransientError,
-            Err(_) => WriteOutcome::PermanentError,
-        };
-        match result {
-            Ok(()) => self.outage.lock().recovered(),
-            Err(error) if attempt == WriteOutcome::TransientError => {
-                outage::record_failure(&mut self.outage.lock(), "update the status of pending pods", &error);
+
+        let outcome = self.classify_and_log(write.key(), result);
+        self.outbox.finished(write.key(), outcome);
+
+        match write {
+            ApiWrite::Eviction { victim, preemptor, node } if outcome == WriteOutcome::Done => {
+                Some(SchedulingEvent::Preempted { victim, preemptor, node })
             }
-            Err(kube::Error::Api(status)) if status.code == 404 => {
-                tracing::debug!(pod = %write.key(), "object deleted before its status update");
-            }
-            Err(error) => tracing::warn!(%error, pod = %write.key(), "failed to update pod status"),
+            _ => None,
         }
-        self.outbox.finished(write.key(), attempt);
-        attempt
     }
 
-    /// Records an Event about a pod, with its type, reason and action.
-    async fn record_event(
-        &self,
-        pod: &PodInfo,
-        related: Option<&PodInfo>,
-        (severity, reason, action): (Severity, &'static str, &'static str),
-        note: String,
-        at: Instant,
-    ) {
-        let component = pod.scheduler_name().to_owned();
-        let mut event = EventRecord::new(component, object_reference(pod), severity, reason, note);
-        event.related = related.map(object_reference);
-        event.at = Some(at);
-        event.action = action.into();
-        event.instance = self.instance.clone().into();
-        self.events.write(&event, &self.shutdown).await;
+    fn classify_and_log(&self, key: &str, result: Result<(), kube::Error>) -> WriteOutcome {
+        match result {
+            Ok(()) => {
+                self.outage.lock().recovered();
+                WriteOutcome::Done
+            }
+            Err(error) if is_retryable(&error) => {
+                outage::record_failure(&mut self.outage.lock(), "update the status of pending pods", &error);
+                WriteOutcome::TransientError
+            }
+            Err(kube::Error::Api(status)) if status.code == 404 => {
+                tracing::debug!(pod = %key, "object deleted before its status update");
+                WriteOutcome::PermanentError
+            }
+            Err(error) => {
+                tracing::warn!(%error, pod = %key, "failed to update pod status; the write is not retried");
+                WriteOutcome::PermanentError
+            }
+        }
     }
 
     /// Sets `PodScheduled` to false, unless the condition and the nominated node are already up to date.
@@ -190,100 +211,118 @@ impl Reporter {
         message: &str,
         nomination: &NominatedNodeUpdate,
     ) -> Result<(), kube::Error> {
-        let conditions = pod.status.as_ref().and_then(|s| s.conditions.as_deref()).unwrap_or_default();
-        let old = conditions
-            .iter()
-            .find(|condition| condition.type_ == "PodScheduled")
-            .filter(|old| old.status == "False");
-        let same = old.is_some_and(|old| {
+        let old = unscheduled_condition(pod);
+        let is_same_condition = old.is_some_and(|old| {
             old.reason.as_deref() == Some(reason) && old.message.as_deref() == Some(message)
         });
-        let nominated = nomination.change(pod.nominated_node());
-        if same && nominated.is_none() {
+        let nominated_node = nomination.apply(pod.nominated_node());
+        let is_same_nomination = nominated_node == pod.nominated_node();
+        if is_same_condition && is_same_nomination {
             return Ok(());
         }
-        let since =
+
+        // A new reason or message is no transition: the condition was false before, too.
+        let last_transition_time =
             old.and_then(|old| old.last_transition_time.clone()).unwrap_or_else(|| Time(self.clock.now()));
-        let mut status = json!({"conditions": [{
-            "type": "PodScheduled", "status": "False", "reason": reason, "message": message,
-            "lastProbeTime": null, "lastTransitionTime": since, "observedGeneration": pod.generation,
-        }]});
-        if let Some(node) = nominated {
-            status["nominatedNodeName"] = node.into();
+        let mut status = json!({
+            "conditions": [{
+                "type": "PodScheduled",
+                "status": "False",
+                "reason": reason,
+                "message": message,
+                "lastProbeTime": null,
+                "lastTransitionTime": last_transition_time,
+                "observedGeneration": pod.generation,
+            }],
+        });
+        if !is_same_nomination {
+            // `None` becomes `null`, which clears the field.
+            status["nominatedNodeName"] = nominated_node.into();
         }
+
         let start = Instant::now();
-        let patched = self.patch_status(pod, &status).await;
-        self.metrics.record_api_call(ApiCallType::StatusPatch, patched.is_ok(), start.elapsed());
-        patched
+        let result = self.patch_status(pod, &status).await;
+        self.metrics.record_api_call(ApiCallType::StatusPatch, result.is_ok(), start.elapsed());
+        result
     }
 
-    /// Adds the `DisruptionTarget` condition to a victim and deletes it. A 404 counts as success.
+    /// Evicts a preemption victim. One that is already gone counts as evicted.
     async fn evict(&self, victim: &PodInfo, preemptor: &PodInfo) -> Result<(), kube::Error> {
+        match self.mark_and_delete(victim, preemptor).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Adds the `DisruptionTarget` condition to a victim and deletes it.
+    async fn mark_and_delete(&self, victim: &PodInfo, preemptor: &PodInfo) -> Result<(), kube::Error> {
         let message =
             format!("{}: preempting to accommodate a higher priority pod", preemptor.scheduler_name());
-        let status = json!({"conditions": [{
-            "type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler", "message": message,
-            "lastProbeTime": null, "lastTransitionTime": Time(self.clock.now()),
-        }]});
-        let pods = UntypedApi::pods(&self.client.0, victim.namespace());
-        let evicted = async {
-            self.patch_status(victim, &status).await?;
-            pods.delete(victim.name(), &victim.uid).await
-        };
-        match evicted.await {
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-            response => response,
-        }
-    }
+        let status = json!({
+            "conditions": [{
+                "type": "DisruptionTarget",
+                "status": "True",
+                "reason": "PreemptionByScheduler",
+                "message": message,
+                "lastProbeTime": null,
+                "lastTransitionTime": Time(self.clock.now()),
+            }],
+        });
 
-    async fn record_preempted(&self, victim: &PodInfo, preemptor: &PodInfo, node: &str) {
-        let note = format!("Preempted by pod {} on node {node}", preemptor.uid);
-        self.record_event(
-            victim,
-            Some(preemptor),
-            (Severity::Normal, "Preempted", "Preempting"),
-            note,
-            Instant::now(),
-        )
-        .await;
+        self.patch_status(victim, &status).await?;
+        UntypedApi::pods(&self.client, victim.namespace()).delete(victim.name(), &victim.uid).await
     }
 
     /// Clears a ResourceClaim's allocation, unless its resourceVersion has changed. A claim for extended resources
     /// is also removed from its pod's status and deleted, because its requests depend on the node.
     async fn deallocate(&self, claim: &ResourceClaim) -> Result<(), kube::Error> {
         let metadata = &claim.metadata;
+        let namespace = metadata.namespace.as_deref().unwrap_or_default();
+        let name = metadata.name.as_deref().unwrap_or_default();
+        let claims = UntypedApi::device_claims(&self.client, namespace);
+
         let patch = json!({
             "metadata": {"uid": metadata.uid, "resourceVersion": metadata.resource_version},
             "status": {"allocation": null, "devices": null, "reservedFor": null},
         });
-        let [namespace, name, uid] = [&metadata.namespace, &metadata.name, &metadata.uid]
-            .map(|part| part.as_deref().unwrap_or_default());
-        let claims = UntypedApi::device_claims(&self.client.0, namespace);
         match claims.merge_patch_status(name, patch).await {
+            Ok(_) => {}
+            // The claim has changed since the decision, so a retry of this patch could never succeed.
             Err(kube::Error::Api(status)) if status.code == 409 => return Ok(()),
-            response => drop(response?),
+            Err(error) => return Err(error),
         }
+
         let Some((pod, pod_uid)) = extended_claim_owner(claim) else { return Ok(()) };
         let patch = json!({"metadata": {"uid": pod_uid}, "status": {"extendedResourceClaimStatus": null}});
-        UntypedApi::pods(&self.client.0, namespace).patch_status(pod, patch).await?;
-        claims.delete(name, uid).await
+        UntypedApi::pods(&self.client, namespace).patch_status(pod, patch).await?;
+        claims.delete(name, metadata.uid.as_deref().unwrap_or_default()).await
     }
 
+    /// Patches a pod's status. The UID in the patch protects a newer pod of the same name.
     async fn patch_status(&self, pod: &PodInfo, status: &Value) -> Result<(), kube::Error> {
         let patch = json!({"metadata": {"uid": *pod.uid}, "status": status});
-        UntypedApi::pods(&self.client.0, pod.namespace()).patch_status(pod.name(), patch).await
+        UntypedApi::pods(&self.client, pod.namespace()).patch_status(pod.name(), patch).await
     }
+}
+
+/// Returns the pod's `PodScheduled` condition, if it is false.
+fn unscheduled_condition(pod: &PodInfo) -> Option<&PodCondition> {
+    let conditions = pod.status.as_ref()?.conditions.as_ref()?;
+    let condition = conditions.iter().find(|condition| condition.type_ == "PodScheduled");
+    condition.filter(|condition| condition.status == "False")
 }
 
 /// Whether the request should be retried. A 409 is retried because it may be transient; if the pod's UID has
 /// changed instead, a watch event soon cancels the write.
 fn is_retryable(error: &kube::Error) -> bool {
-    match error {
-        kube::Error::Api(status) => {
-            !(400..500).contains(&status.code) || matches!(status.code, 408 | 409 | 429)
-        }
-        _ => true,
-    }
+    let kube::Error::Api(status) = error else { return true };
+    let is_client_error = (400..500).contains(&status.code);
+    !is_client_error || matches!(status.code, 408 | 409 | 429)
+}
+
+/// Creates an Event about a pod, with the pod's scheduler as the reporting component.
+fn pod_event(pod: &PodInfo, severity: Severity, reason: &'static str, note: String) -> EventRecord {
+    EventRecord::new(pod.scheduler_name().to_owned(), object_reference(pod), severity, reason, note)
 }
 
 fn object_reference(pod: &PodInfo) -> ObjectReference {
@@ -309,18 +348,8 @@ mod tests {
     use super::*;
 
     fn reporter(client: Client, max_bindings: usize) -> Reporter {
-        let crate::Config { clock, metrics, .. } = crate::Config::default();
-        Reporter {
-            outage: Mutex::default(),
-            events: EventLog::in_series(client.clone(), clock),
-            client: DebuggableClient(client),
-            clock,
-            instance: String::new(),
-            max_bindings,
-            outbox: Arc::default(),
-            metrics,
-            shutdown: CancellationToken::new(),
-        }
+        let config = Config { max_bindings, ..Config::default() };
+        Reporter::new(client, &config, Arc::default(), CancellationToken::new())
     }
 
     fn pod() -> Arc<PodInfo> {

@@ -12,26 +12,34 @@ use crate::snapshot::Snapshot;
 
 /// How often the cached version is checked, and a failed request is retried.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// The minor version that the cache returns for a server that does not tell its own.
+const UNKNOWN_VERSION: u32 = 0;
 
 /// Sends the server's minor version whenever it changes, until the receiver is dropped.
 pub(super) async fn follow(client: Client, changes: mpsc::Sender<WatchedChange>) {
     let cache = ServerVersionCache::default();
-    let mut sent = 0;
+    let mut last_sent = UNKNOWN_VERSION;
+
     loop {
-        let minor = cache.minor(&client).await.unwrap_or(sent);
-        if minor != sent && minor != 0 {
-            let change = ObjectChange::new(String::new(), Some(minor), apply);
+        let minor = cache.minor(&client).await.unwrap_or_else(|error| {
+            tracing::debug!(%error, "failed to read the API server's version, keeping the last one");
+            last_sent
+        });
+
+        if minor != last_sent && minor != UNKNOWN_VERSION {
+            let change = ObjectChange::from_fn(move |snapshot| set_version(snapshot, minor));
             if changes.send(WatchedChange::Object(change)).await.is_err() {
                 return;
             }
-            sent = minor;
+            last_sent = minor;
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
-/// A raised version may give DeviceClasses their implicit resource names.
-fn apply(snapshot: &mut Snapshot, _: &str, minor: Option<u32>) -> Option<ClusterEvent> {
-    let before = snapshot.set_minor_version(minor?);
-    before.is_some().then_some(ClusterEvent::DeviceClassChanged)
+fn set_version(snapshot: &mut Snapshot, minor: u32) -> Option<ClusterEvent> {
+    // An upgrade may give DeviceClasses their implicit resource names. The first version cannot, since a snapshot
+    // without one has the features of the latest release.
+    let previous = snapshot.set_minor_version(minor);
+    if previous.is_some() { Some(ClusterEvent::DeviceClassChanged) } else { None }
 }

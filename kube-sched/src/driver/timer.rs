@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 use super::metric_handles::ProfileEvaluationCounters;
 use crate::framework::{Code, CycleExtensionPoint, Observer};
-use crate::metrics::{Metrics, status};
+use crate::metrics::{Metrics, status_label};
 
 /// Plugins are timed in one out of this many cycles: two clock reads per node would cost more than some plugins do.
 const PLUGIN_SAMPLE_INTERVAL: u64 = 10;
@@ -53,12 +53,8 @@ impl Observer for CycleTimer<'_> {
     }
 
     fn point_ends(&mut self, point: CycleExtensionPoint, verdict: Option<Code>) {
-        self.metrics.record_extension_point(
-            point.as_str(),
-            status(verdict),
-            self.profile,
-            self.point_start.elapsed(),
-        );
+        let duration = self.point_start.elapsed();
+        self.metrics.record_extension_point(point.as_str(), status_label(verdict), self.profile, duration);
     }
 
     fn evaluated(&mut self, point: CycleExtensionPoint, index: usize, times: usize) {
@@ -70,6 +66,7 @@ impl Observer for CycleTimer<'_> {
     }
 
     fn plugin_ends(&mut self, point: CycleExtensionPoint, plugin: &'static str, verdict: Option<Code>) {
-        self.metrics.record_plugin(plugin, point.as_str(), status(verdict), self.plugin_start.elapsed());
+        let duration = self.plugin_start.elapsed();
+        self.metrics.record_plugin(plugin, point.as_str(), status_label(verdict), duration);
     }
 }

@@ -1,71 +1,51 @@
-//! The table of resources that the scheduler watches.
+//! The resources that the scheduler watches.
+//!
+//! [`WATCHED_RESOURCES`] has a row for each kind. Each row gets a reflector task, which decodes objects into
+//! [`WatchedChange`]s and sends them to the scheduling loop through one shared channel.
+
+mod decode;
 
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use fastrand::Rng;
-use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::resource::v1::ResourceSlice;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Client;
-use kube_ctrl_informer::JsonProjection::{self, Mentioning, Nothing, Within};
-use kube_ctrl_informer::{Key, ReadError, Versioned};
-use serde::de::DeserializeOwned;
+use kube_ctrl_informer::ReadError;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinSet};
 
-use super::event_handlers;
+pub(super) use self::decode::DecodedObject;
+use self::decode::{decode_lean_pod, decode_node, decode_object, decode_pod};
 use super::reflector::Reflector;
-use crate::Config;
-use crate::NodeInfo;
-use crate::PodInfo;
+use super::{event_handlers, server_version};
 use crate::framework::{ClusterEvent, Registry};
-use crate::internal::{HasMetadata, Interners, TaintRule, parse_node, parse_pod, preserve_workload_ref};
+use crate::internal::{Interners, TaintRule};
 use crate::snapshot::Snapshot;
+use crate::{Config, NodeInfo, PodInfo};
 
 /// The capacity of the channel of decoded changes. Watches block when it is full.
 const CHANNEL_CAPACITY: usize = 256;
-
-/// Drops `managedFields`, which the scheduler does not use and which can be larger than the rest of the object.
-const METADATA: (&str, JsonProjection) = ("metadata", Within(&[("managedFields", Nothing)]));
-const ANY: JsonProjection = Within(&[METADATA]);
-/// Drops the parts of a pod's status that do not affect scheduling.
-const POD: JsonProjection = Within(&[METADATA, ("status", POD_STATUS)]);
-/// Like [`POD`], and drops the largest fields that no built-in plugin reads. Decoded, an environment variable takes ten
-/// times its JSON.
-const LEAN_POD: JsonProjection = Within(&[
-    ("metadata", Within(&[("annotations", Nothing), ("managedFields", Nothing)])),
-    ("spec", Within(&[("containers", LEAN_CONTAINER), ("initContainers", LEAN_CONTAINER)])),
-    ("status", POD_STATUS),
-]);
-const LEAN_CONTAINER: JsonProjection =
-    Within(&[("args", Nothing), ("command", Nothing), ("env", Nothing), ("envFrom", Nothing)]);
-const POD_STATUS: JsonProjection = Within(&[
-    ("conditions", Mentioning(&["PodScheduled", "DisruptionTarget", "PodResizePending"])),
-    ("containerStatuses", Mentioning(&["requests", "allocatedResources"])),
-    ("hostIPs", Nothing),
-    ("podIPs", Nothing),
-]);
 
 /// A watched kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum WatchedKind {
     Node,
     Pod,
-    Claim,
-    Volume,
-    Class,
+    PersistentVolumeClaim,
+    PersistentVolume,
+    StorageClass,
     CsiNode,
     CsiDriver,
-    Capacity,
-    DeviceClaim,
+    CsiStorageCapacity,
+    ResourceClaim,
     DeviceClass,
-    DeviceSlice,
-    TaintRule,
+    ResourceSlice,
+    DeviceTaintRule,
     Workload,
     Namespace,
-    Budget,
+    PodDisruptionBudget,
     Service,
     ReplicationController,
     ReplicaSet,
@@ -84,57 +64,72 @@ pub(super) struct WatchedResource {
     pub(super) on_delete: fn(String) -> WatchedChange,
 }
 
-macro_rules! rows {
-    ($($kind:ident $path:literal $take_in:path),+ $(,)?) => {
-        /// All watched resources.
-        pub(super) static WATCHED_RESOURCES: &[WatchedResource] = &[
-            WatchedResource { kind: WatchedKind::Node, path: "/api/v1/nodes", decode: decode_node, on_delete: WatchedChange::NodeDeleted },
-            WatchedResource { kind: WatchedKind::Pod, path: "/api/v1/pods", decode: decode_pod, on_delete: WatchedChange::PodDeleted },
-            $(WatchedResource {
-                kind: WatchedKind::$kind,
-                path: $path,
-                decode: |text, _| decode_object(text, |key, object| object_change(key, Some(object), $take_in)),
-                on_delete: |key| object_change(key, None, $take_in),
-            },)+
-            WatchedResource {
-                kind: WatchedKind::DeviceSlice,
-                path: "/apis/resource.k8s.io/v1/resourceslices",
-                decode: |text, _| decode_object(text, |key, slice| WatchedChange::Slice(key, Some(Box::new(slice)))),
-                on_delete: |key| WatchedChange::Slice(key, None),
+/// Builds the row of a kind whose changes a function of [`event_handlers`] applies to the snapshot. A generic function
+/// could not, because a function pointer cannot capture the handler.
+macro_rules! handled_by {
+    ($handler:ident, $kind:ident, $path:literal) => {
+        WatchedResource {
+            kind: WatchedKind::$kind,
+            path: $path,
+            decode: |text, _| {
+                decode_object(text, |key, object| object_change(key, Some(object), event_handlers::$handler))
             },
-            WatchedResource {
-                kind: WatchedKind::TaintRule,
-                path: "/apis/resource.k8s.io/v1/devicetaintrules",
-                decode: |text, _| decode_object(text, |key, rule| WatchedChange::TaintRule(key, Some(Box::new(rule)))),
-                on_delete: |key| WatchedChange::TaintRule(key, None),
-            },
-        ];
+            on_delete: |key| object_change(key, None, event_handlers::$handler),
+        }
     };
 }
 
-rows! {
-    Claim "/api/v1/persistentvolumeclaims" event_handlers::claim,
-    Volume "/api/v1/persistentvolumes" event_handlers::volume,
-    Class "/apis/storage.k8s.io/v1/storageclasses" event_handlers::class,
-    CsiNode "/apis/storage.k8s.io/v1/csinodes" event_handlers::csi_node,
-    CsiDriver "/apis/storage.k8s.io/v1/csidrivers" event_handlers::csi_driver,
-    Capacity "/apis/storage.k8s.io/v1/csistoragecapacities" event_handlers::capacity,
-    DeviceClaim "/apis/resource.k8s.io/v1/resourceclaims" event_handlers::device_claim,
-    DeviceClass "/apis/resource.k8s.io/v1/deviceclasses" event_handlers::device_class,
-    Workload "/apis/scheduling.k8s.io/v1alpha1/workloads" event_handlers::workload,
-    Namespace "/api/v1/namespaces" event_handlers::namespace,
-    Budget "/apis/policy/v1/poddisruptionbudgets" event_handlers::budget,
-    Service "/api/v1/services" event_handlers::service,
-    ReplicationController "/api/v1/replicationcontrollers" event_handlers::replication_controller,
-    ReplicaSet "/apis/apps/v1/replicasets" event_handlers::replica_set,
-    StatefulSet "/apis/apps/v1/statefulsets" event_handlers::stateful_set,
-}
+/// All watched resources.
+pub(super) static WATCHED_RESOURCES: &[WatchedResource] = &[
+    WatchedResource {
+        kind: WatchedKind::Node,
+        path: "/api/v1/nodes",
+        decode: decode_node,
+        on_delete: WatchedChange::NodeDeleted,
+    },
+    WatchedResource {
+        kind: WatchedKind::Pod,
+        path: "/api/v1/pods",
+        decode: decode_pod,
+        on_delete: WatchedChange::PodDeleted,
+    },
+    handled_by!(volume_claim, PersistentVolumeClaim, "/api/v1/persistentvolumeclaims"),
+    handled_by!(volume, PersistentVolume, "/api/v1/persistentvolumes"),
+    handled_by!(storage_class, StorageClass, "/apis/storage.k8s.io/v1/storageclasses"),
+    handled_by!(csi_node, CsiNode, "/apis/storage.k8s.io/v1/csinodes"),
+    handled_by!(csi_driver, CsiDriver, "/apis/storage.k8s.io/v1/csidrivers"),
+    handled_by!(storage_capacity, CsiStorageCapacity, "/apis/storage.k8s.io/v1/csistoragecapacities"),
+    handled_by!(resource_claim, ResourceClaim, "/apis/resource.k8s.io/v1/resourceclaims"),
+    handled_by!(device_class, DeviceClass, "/apis/resource.k8s.io/v1/deviceclasses"),
+    handled_by!(workload, Workload, "/apis/scheduling.k8s.io/v1alpha1/workloads"),
+    handled_by!(namespace, Namespace, "/api/v1/namespaces"),
+    handled_by!(budget, PodDisruptionBudget, "/apis/policy/v1/poddisruptionbudgets"),
+    handled_by!(service, Service, "/api/v1/services"),
+    handled_by!(replication_controller, ReplicationController, "/api/v1/replicationcontrollers"),
+    handled_by!(replica_set, ReplicaSet, "/apis/apps/v1/replicasets"),
+    handled_by!(stateful_set, StatefulSet, "/apis/apps/v1/statefulsets"),
+    // These two reach the snapshot through the scheduling loop, which adds the rules' taints to the slices.
+    WatchedResource {
+        kind: WatchedKind::ResourceSlice,
+        path: "/apis/resource.k8s.io/v1/resourceslices",
+        decode: |text, _| decode_object(text, |key, slice| WatchedChange::Slice(key, Some(Box::new(slice)))),
+        on_delete: |key| WatchedChange::Slice(key, None),
+    },
+    WatchedResource {
+        kind: WatchedKind::DeviceTaintRule,
+        path: "/apis/resource.k8s.io/v1/devicetaintrules",
+        decode: |text, _| {
+            decode_object(text, |key, rule| WatchedChange::TaintRule(key, Some(Box::new(rule))))
+        },
+        on_delete: |key| WatchedChange::TaintRule(key, None),
+    },
+];
 
 /// Replaces the row of pods in a scheduler that has neither extenders nor other plugins than the built-in ones.
 static LEAN_PODS: WatchedResource = WatchedResource {
     kind: WatchedKind::Pod,
     path: "/api/v1/pods",
-    decode: |text, shared| decode_projected_pod(&LEAN_POD, text, shared),
+    decode: decode_lean_pod,
     on_delete: WatchedChange::PodDeleted,
 };
 
@@ -146,8 +141,11 @@ pub(super) enum WatchedChange {
     NodeDeleted(String),
     Pod(Arc<PodInfo>),
     PodDeleted(String),
+    /// A ResourceSlice by name; `None` if it was deleted.
     Slice(String, Option<Box<ResourceSlice>>),
+    /// A DeviceTaintRule by name; `None` if it was deleted.
     TaintRule(String, Option<Box<TaintRule>>),
+    /// A change of any other kind.
     Object(ObjectChange),
     /// The list of this kind has completed, so its cache is synced.
     Synced(WatchedKind),
@@ -156,10 +154,10 @@ pub(super) enum WatchedChange {
 /// Applies an object to the snapshot, given its key and current state (`None` if deleted).
 type ObjectEventHandler<K> = fn(&mut Snapshot, &str, Option<K>) -> Option<ClusterEvent>;
 
+type SnapshotUpdateFn = dyn FnOnce(&mut Snapshot) -> Option<ClusterEvent> + Send;
+
 /// A watch event for an object, as a closure that applies it directly to the snapshot.
 pub(super) struct ObjectChange(Box<SnapshotUpdateFn>);
-
-type SnapshotUpdateFn = dyn FnOnce(&mut Snapshot) -> Option<ClusterEvent> + Send;
 
 impl ObjectChange {
     pub(super) fn new<K: Send + 'static>(
@@ -167,12 +165,24 @@ impl ObjectChange {
         object: Option<K>,
         handler: ObjectEventHandler<K>,
     ) -> Self {
-        Self(Box::new(move |snapshot| handler(snapshot, &key, object)))
+        Self::from_fn(move |snapshot| handler(snapshot, &key, object))
+    }
+
+    pub(super) fn from_fn(
+        update: impl FnOnce(&mut Snapshot) -> Option<ClusterEvent> + Send + 'static,
+    ) -> Self {
+        Self(Box::new(update))
     }
 
     /// Applies the change, and returns a cluster event if it may make pending pods schedulable.
     pub(super) fn apply(self, snapshot: &mut Snapshot) -> Option<ClusterEvent> {
         (self.0)(snapshot)
+    }
+}
+
+impl Debug for ObjectChange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ObjectChange").finish_non_exhaustive()
     }
 }
 
@@ -182,74 +192,6 @@ fn object_change<K: Send + 'static>(
     handler: ObjectEventHandler<K>,
 ) -> WatchedChange {
     WatchedChange::Object(ObjectChange::new(key, object, handler))
-}
-
-impl Debug for ObjectChange {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ObjectChange").finish_non_exhaustive()
-    }
-}
-
-/// A decoded object, with its key and resourceVersion.
-#[derive(Debug)]
-pub(super) struct DecodedObject {
-    pub(super) key: String,
-    version: Option<String>,
-    pub(super) observed: WatchedChange,
-}
-
-impl Versioned for DecodedObject {
-    fn version(&self) -> Option<&str> {
-        self.version.as_deref()
-    }
-}
-
-/// Returns an object's key and resourceVersion.
-fn key_and_version(metadata: &ObjectMeta) -> (String, Option<String>) {
-    (Key::from(metadata).to_string(), metadata.resource_version.clone())
-}
-
-/// Decodes with this crate's own copy of the decoder, since the shared one is optimized for size.
-fn decode_fast<K: DeserializeOwned>(projection: &JsonProjection, text: &str) -> Result<K, ReadError> {
-    let decoded = projection.sift(text).and_then(|text| serde_json::from_str(&text).ok());
-    decoded.map_or_else(|| projection.decode(text), Ok)
-}
-
-fn decode_node(text: &str, shared: &mut Interners) -> Result<DecodedObject, ReadError> {
-    let node: Node = decode_fast(&ANY, text)?;
-    let (key, version) = key_and_version(&node.metadata);
-    let info = parse_node(&node, shared)?;
-    Ok(DecodedObject {
-        key,
-        version,
-        observed: WatchedChange::Node(Arc::new(info), serde_json::from_str(text)?),
-    })
-}
-
-fn decode_pod(text: &str, shared: &mut Interners) -> Result<DecodedObject, ReadError> {
-    decode_projected_pod(&POD, text, shared)
-}
-
-fn decode_projected_pod(
-    projection: &JsonProjection,
-    text: &str,
-    shared: &mut Interners,
-) -> Result<DecodedObject, ReadError> {
-    let mut pod: Pod = decode_fast(projection, text)?;
-    preserve_workload_ref(&mut pod, text);
-    let (key, version) = key_and_version(&pod.metadata);
-    let info = parse_pod(pod, shared)?;
-    Ok(DecodedObject { key, version, observed: WatchedChange::Pod(Arc::new(info)) })
-}
-
-fn decode_object<K>(text: &str, observed: fn(String, K) -> WatchedChange) -> Result<DecodedObject, ReadError>
-where
-    K: HasMetadata + DeserializeOwned,
-{
-    let mut object: K = ANY.decode(text)?;
-    let (key, version) = key_and_version(object.object_meta_mut());
-    let observed = observed(key.clone(), object);
-    Ok(DecodedObject { key, version, observed })
 }
 
 /// The running watches of all resources, which stop when this value is dropped.
@@ -265,14 +207,18 @@ impl ResourceWatches {
     pub(super) fn start(client: &Client, config: &Config, rng: &mut Rng) -> Self {
         let (sender, changes) = mpsc::channel(CHANNEL_CAPACITY);
         let mut tasks = JoinSet::new();
+
         for mut resource in WATCHED_RESOURCES {
             if resource.kind == WatchedKind::Pod && !needs_whole_pods(config) {
                 resource = &LEAN_PODS;
             }
-            let reflector = Reflector::new(client.clone(), resource, sender.clone(), rng.u64(..));
-            tasks.spawn(reflector.with_version_gauge(config.metrics.informer_version(resource.path)).run());
+            let seed = rng.u64(..);
+            let reflector = Reflector::new(client.clone(), resource, sender.clone(), seed)
+                .with_version_gauge(config.metrics.informer_version(resource.path));
+            tasks.spawn(reflector.run());
         }
-        tasks.spawn(super::server_version::follow(client.clone(), sender));
+        tasks.spawn(server_version::follow(client.clone(), sender));
+
         Self { changes, tasks }
     }
 
@@ -281,7 +227,7 @@ impl ResourceWatches {
         self.changes.try_recv().ok()
     }
 
-    /// Waits for the next change. Panics if a watch has, since its kind would silently stay as it was.
+    /// Waits for the next change. Panics if a watch has panicked, since its kind would otherwise silently go stale.
     pub(super) async fn next(&mut self) -> Option<WatchedChange> {
         loop {
             tokio::select! {
@@ -302,7 +248,7 @@ pub(super) fn resume_panic(ended: Result<(), JoinError>) {
     }
 }
 
-/// Whether code from elsewhere may read any field of a pod.
+/// Whether the scheduler has an extender or an out-of-tree plugin, which may read any field of a pod.
 fn needs_whole_pods(config: &Config) -> bool {
     let built_in = Registry::default();
     let mut plugins = config.profiles.iter().flat_map(|profile| &profile.plugins);
@@ -311,6 +257,8 @@ fn needs_whole_pods(config: &Config) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use kube_ctrl_informer::Versioned;
+
     use super::*;
 
     #[test]
@@ -337,9 +285,10 @@ mod tests {
     #[test]
     fn watch_decode_drops_managed_fields() {
         let object = r#"{"metadata":{"namespace":"ns","name":"web","managedFields":[{"manager":"m"}]}}"#;
-        let resource = WATCHED_RESOURCES.iter().find(|resource| resource.kind == WatchedKind::Claim).unwrap();
+        let kind = WatchedKind::PersistentVolumeClaim;
+        let resource = WATCHED_RESOURCES.iter().find(|resource| resource.kind == kind).unwrap();
         let decoded = (resource.decode)(object, &mut Interners::default()).unwrap();
-        let WatchedChange::Object(change) = decoded.observed else { panic!("an object") };
+        let WatchedChange::Object(change) = decoded.change else { panic!("an object") };
         let mut snapshot = Snapshot::new();
         change.apply(&mut snapshot);
         assert_eq!(
@@ -362,7 +311,7 @@ mod tests {
             "conditions": conditions.map(|(kind, reason)| condition(kind, reason)),
             "containerStatuses": [{"name": "c", "resources": cpu("2")}]}});
         let WatchedChange::Pod(read) =
-            decode_pod(&whole.to_string(), &mut Interners::default()).unwrap().observed
+            decode_pod(&whole.to_string(), &mut Interners::default()).unwrap().change
         else {
             panic!("a pod")
         };
@@ -377,7 +326,7 @@ mod tests {
         let text = r#"{"metadata": {"name": "p", "annotations": {"a": "b"}}, "spec": {"containers": [
             {"name": "c", "env": [{"name": "A"}], "resources": {"requests": {"cpu": "2"}}}]}}"#;
         let decoded = (LEAN_PODS.decode)(text, &mut Interners::default()).unwrap();
-        let WatchedChange::Pod(pod) = decoded.observed else { panic!("a pod") };
+        let WatchedChange::Pod(pod) = decoded.change else { panic!("a pod") };
         assert_eq!((&pod.annotations, &pod.spec().unwrap().containers[0].env), (&None, &None));
         assert_eq!(pod.requests.base.milli_cpu, 2000);
     }

@@ -1,6 +1,7 @@
 //! The HTTP client for scheduler extenders.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use kube::Client;
 use kube::config::{KubeConfigOptions, Kubeconfig};
@@ -81,12 +82,18 @@ impl Extender {
         let node_cache_capable = self.config.node_cache_capable;
         let args = ExtenderArgs::new(pod, nodes, node_cache_capable);
         let response: ExtenderFilterResult = self.send(&self.config.filter_verb, &args).await?;
-        let filtered = response.into_result(node_cache_capable).map_err(|reason| self.error(reason))?;
-        match filtered.feasible.iter().find(|name| !nodes.iter().any(|node| node.name == **name)) {
-            Some(name) => Err(self
-                .error(format!("claims a filtered node {name:?} which is not found in the input node list"))),
-            None => Ok(filtered),
+        self.check_reported_error(response.error.as_deref())?;
+
+        // An extender may only narrow the nodes down; it cannot bring back one that a plugin has rejected.
+        let filtered = response.into_nodes(node_cache_capable);
+        for name in &filtered.feasible {
+            if !nodes.iter().any(|node| node.name == name.as_str()) {
+                let reason =
+                    format!("claims a filtered node {name:?} which is not found in the input node list");
+                return Err(self.error(reason));
+            }
         }
+        Ok(filtered)
     }
 
     /// Calls the prioritize verb, and returns scores from 0 to 10 by node name. Omitted nodes score 0.
@@ -108,8 +115,10 @@ impl Extender {
     ) -> Result<BTreeMap<String, Vec<String>>, Error> {
         let args = ExtenderPreemptionArgs::new(pod, candidates, self.config.node_cache_capable);
         let response: ExtenderPreemptionResult = self.send(&self.config.preempt_verb, &args).await?;
+
+        // A node without victims is an error. From an ignorable extender, it only drops that node.
         let mut accepted = BTreeMap::new();
-        for (node, victims) in response.nodenametometavictims.unwrap_or_default() {
+        for (node, victims) in response.node_name_to_meta_victims.unwrap_or_default() {
             let uids = victims.unwrap_or_default().into_uids();
             if !uids.is_empty() {
                 accepted.insert(node, uids);
@@ -129,31 +138,43 @@ impl Extender {
             node: binding.node,
         };
         let response: ExtenderBindingResult = self.send(&self.config.bind_verb, &args).await?;
-        match response.error.filter(|error| !error.is_empty()) {
-            Some(reason) => Err(self.error(reason)),
-            None => Ok(()),
-        }
+        self.check_reported_error(response.error.as_deref())
     }
 
+    /// Posts `args` to a verb as JSON, and decodes the response.
     async fn send<T: DeserializeOwned>(&self, verb: &str, args: &impl Serialize) -> Result<T, Error> {
-        let body = serde_json::to_vec(args).map_err(|error| self.error(error.to_string()))?;
+        let body = serde_json::to_vec(args).map_err(|error| self.error(error))?;
         let text = self.post(verb, body).await?;
-        let response = serde_json::from_str(&text).map(lowercase_keys).and_then(serde_json::from_value);
-        response.map_err(|error| self.error(error.to_string()))
+
+        let response = serde_json::from_str(&text).map_err(|error| self.error(error))?;
+        serde_json::from_value(lowercase_keys(response)).map_err(|error| self.error(error))
     }
 
     async fn post(&self, verb: &str, body: Vec<u8>) -> Result<String, Error> {
         let request = http::Request::post(format!("/{verb}"))
             .header(http::header::CONTENT_TYPE, "application/json")
             .body(body)
-            .map_err(|error| self.error(error.to_string()))?;
+            .map_err(|error| self.error(error))?;
+
         match timeout(self.config.http_timeout, self.client.request_text(request)).await {
-            Ok(response) => response.map_err(|error| self.error(error.to_string())),
-            Err(_) => Err(self.error("request timed out".to_owned())),
+            Ok(response) => response.map_err(|error| self.error(error)),
+            Err(_) => Err(self.error("request timed out")),
         }
     }
 
-    fn error(&self, reason: String) -> Error {
-        Error::Extender { url: self.config.url_prefix.clone(), reason }
+    /// Fails if the `Error` field of a response has a message.
+    fn check_reported_error(&self, message: Option<&str>) -> Result<(), Error> {
+        match message {
+            None | Some("") => Ok(()),
+            Some(message) => Err(self.error(message)),
+        }
     }
+
+    fn error(&self, reason: impl Display) -> Error {
+        Error::Extender { url: self.config.url_prefix.clone(), reason: reason.to_string() }
+    }
+}
+
+fn config_error(config: &ExtenderConfig, error: impl Display) -> Error {
+    Error::Config(format!("extender {}: {error}", config.url_prefix))
 }

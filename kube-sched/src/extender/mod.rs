@@ -13,4 +13,4 @@ mod tests;
 
 pub use client::Extender;
 pub use config::{ExtenderConfig, ExtenderTls};
-pub(crate) use wire::{ExtenderNode, NodePreemptionVictims};
+pub(crate) use wire::{ExtenderNode, ExtenderVictim, FilteredNodes, NodePreemptionVictims};

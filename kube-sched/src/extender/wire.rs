@@ -1,5 +1,8 @@
-//! The extender's request and response types. Upstream's decoder matches field names case-insensitively, and
-//! extenders rely on that.
+//! The extender's request and response types.
+//!
+//! Upstream's decoder matches field names case-insensitively, and extenders rely on that. A response therefore passes
+//! through [`lowercase_keys`] first, and its top-level fields have lowercase serde names. Go encodes an empty list or
+//! map as `null`, so those fields are optional.
 
 use std::collections::BTreeMap;
 
@@ -36,28 +39,32 @@ impl<'a> ExtenderArgs<'a> {
     /// Builds a request with only node names if the extender is `nodeCacheCapable`, and with Node objects
     /// otherwise.
     pub(super) fn new(pod: &'a RawValue, nodes: &[ExtenderNode<'a>], node_cache_capable: bool) -> Self {
-        let names = nodes.iter().map(|node| node.name);
-        let objects = nodes.iter().filter_map(|node| node.object);
-        Self {
-            pod,
-            nodes: (!node_cache_capable)
-                .then(|| NodeList { metadata: EmptyListMeta {}, items: objects.collect() }),
-            node_names: node_cache_capable.then(|| names.collect()),
+        if node_cache_capable {
+            let names = nodes.iter().map(|node| node.name).collect();
+            Self { pod, nodes: None, node_names: Some(names) }
+        } else {
+            let items = nodes.iter().filter_map(|node| node.object).collect();
+            Self { pod, nodes: Some(NodeList { metadata: EmptyListMeta {}, items }), node_names: None }
         }
     }
 }
 
 /// The response of the filter verb.
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase", default)]
+#[serde(default)]
 pub(super) struct ExtenderFilterResult {
     nodes: Option<PartialNodeList>,
-    nodenames: Option<Vec<String>>,
-    failednodes: Option<BTreeMap<String, String>>,
-    failedandunresolvablenodes: Option<BTreeMap<String, String>>,
-    error: Option<String>,
+    #[serde(rename = "nodenames")]
+    node_names: Option<Vec<String>>,
+    #[serde(rename = "failednodes")]
+    failed_nodes: Option<BTreeMap<String, String>>,
+    #[serde(rename = "failedandunresolvablenodes")]
+    failed_and_unresolvable_nodes: Option<BTreeMap<String, String>>,
+    /// The extender's error message; empty or absent on success.
+    pub(super) error: Option<String>,
 }
 
+/// A `NodeList`, reduced to the names of its nodes.
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 struct PartialNodeList {
@@ -74,6 +81,12 @@ struct NodeMetadata {
     name: String,
 }
 
+impl PartialNodeList {
+    fn into_names(self) -> Vec<String> {
+        self.items.unwrap_or_default().into_iter().map(|node| node.metadata.name).collect()
+    }
+}
+
 /// The nodes that passed an extender's filter, and the reasons for those that failed. Nodes missing from the
 /// response are filtered out too.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -85,21 +98,20 @@ pub(crate) struct FilteredNodes {
 }
 
 impl ExtenderFilterResult {
-    /// Returns the filtered nodes, or the error in the response.
-    pub(super) fn into_result(self, node_cache_capable: bool) -> Result<FilteredNodes, String> {
-        if let Some(error) = self.error.filter(|error| !error.is_empty()) {
-            return Err(error);
-        }
-        let from_list =
-            |list: PartialNodeList| list.items.into_iter().flatten().map(|node| node.metadata.name).collect();
-        let feasible = match self.nodenames.filter(|_| node_cache_capable) {
-            Some(names) => names,
-            None => self.nodes.map(from_list).unwrap_or_default(),
+    /// Returns the filtered nodes of a response without an error.
+    pub(super) fn into_nodes(self, node_cache_capable: bool) -> FilteredNodes {
+        // Only a `nodeCacheCapable` extender may answer with names, but it may also answer with objects.
+        let feasible = match self.node_names {
+            Some(names) if node_cache_capable => names,
+            _ => self.nodes.map_or_default(PartialNodeList::into_names),
         };
-        let unresolvable = self.failedandunresolvablenodes.unwrap_or_default();
-        let mut failed = self.failednodes.unwrap_or_default();
+
+        // A node that is in both maps counts as unresolvable.
+        let unresolvable = self.failed_and_unresolvable_nodes.unwrap_or_default();
+        let mut failed = self.failed_nodes.unwrap_or_default();
         failed.retain(|name, _| !unresolvable.contains_key(name));
-        Ok(FilteredNodes { feasible, failed, unresolvable })
+
+        FilteredNodes { feasible, failed, unresolvable }
     }
 }
 
@@ -114,10 +126,28 @@ pub(super) struct HostPriority {
 #[derive(Debug, Clone)]
 pub(crate) struct NodePreemptionVictims<'a> {
     pub(crate) node: &'a str,
-    /// Each victim's UID, and its raw object for extenders that are not `nodeCacheCapable`.
-    pub(crate) pods: Vec<(&'a str, Option<&'a RawValue>)>,
+    pub(crate) pods: Vec<ExtenderVictim<'a>>,
     /// The number of victims whose eviction violates a PDB.
     pub(crate) violations: usize,
+}
+
+/// A victim sent to an extender: its UID, and the raw object for extenders that are not `nodeCacheCapable`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ExtenderVictim<'a> {
+    pub(crate) uid: &'a str,
+    pub(crate) object: Option<&'a RawValue>,
+}
+
+impl<'a> NodePreemptionVictims<'a> {
+    fn as_objects(&self) -> Victims<&'a RawValue> {
+        let pods = self.pods.iter().filter_map(|pod| pod.object).collect();
+        Victims { pods, violations: self.violations }
+    }
+
+    fn as_uids(&self) -> Victims<MetaPod<'a>> {
+        let pods = self.pods.iter().map(|pod| MetaPod { uid: pod.uid }).collect();
+        Victims { pods, violations: self.violations }
+    }
 }
 
 /// The request body of the preempt verb.
@@ -125,22 +155,15 @@ pub(crate) struct NodePreemptionVictims<'a> {
 #[serde(rename_all = "PascalCase")]
 pub(super) struct ExtenderPreemptionArgs<'a> {
     pod: &'a RawValue,
-    node_name_to_victims: Option<BTreeMap<&'a str, PodVictims<'a>>>,
-    node_name_to_meta_victims: Option<BTreeMap<&'a str, MetaVictims<'a>>>,
+    node_name_to_victims: Option<BTreeMap<&'a str, Victims<&'a RawValue>>>,
+    node_name_to_meta_victims: Option<BTreeMap<&'a str, Victims<MetaPod<'a>>>>,
 }
 
+/// Upstream's `Victims` and `MetaVictims`, which differ only in how they represent a pod.
 #[derive(Debug, Serialize)]
-struct PodVictims<'a> {
+struct Victims<P> {
     #[serde(rename = "Pods")]
-    pods: Vec<&'a RawValue>,
-    #[serde(rename = "NumPDBViolations")]
-    violations: usize,
-}
-
-#[derive(Debug, Serialize)]
-struct MetaVictims<'a> {
-    #[serde(rename = "Pods")]
-    pods: Vec<MetaPod<'a>>,
+    pods: Vec<P>,
     #[serde(rename = "NumPDBViolations")]
     violations: usize,
 }
@@ -152,25 +175,20 @@ struct MetaPod<'a> {
 }
 
 impl<'a> ExtenderPreemptionArgs<'a> {
+    /// Builds a request with only the victims' UIDs if the extender is `nodeCacheCapable`, and with Pod objects
+    /// otherwise.
     pub(super) fn new(
         pod: &'a RawValue,
         candidates: &[NodePreemptionVictims<'a>],
         node_cache_capable: bool,
     ) -> Self {
-        let full = |candidate: &NodePreemptionVictims<'a>| PodVictims {
-            pods: candidate.pods.iter().filter_map(|(_, object)| *object).collect(),
-            violations: candidate.violations,
-        };
-        let meta = |candidate: &NodePreemptionVictims<'a>| MetaVictims {
-            pods: candidate.pods.iter().map(|(uid, _)| MetaPod { uid }).collect(),
-            violations: candidate.violations,
-        };
-        Self {
-            pod,
-            node_name_to_victims: (!node_cache_capable)
-                .then(|| candidates.iter().map(|candidate| (candidate.node, full(candidate))).collect()),
-            node_name_to_meta_victims: node_cache_capable
-                .then(|| candidates.iter().map(|candidate| (candidate.node, meta(candidate))).collect()),
+        if node_cache_capable {
+            let victims = candidates.iter().map(|candidate| (candidate.node, candidate.as_uids())).collect();
+            Self { pod, node_name_to_victims: None, node_name_to_meta_victims: Some(victims) }
+        } else {
+            let victims =
+                candidates.iter().map(|candidate| (candidate.node, candidate.as_objects())).collect();
+            Self { pod, node_name_to_victims: Some(victims), node_name_to_meta_victims: None }
         }
     }
 }
@@ -179,7 +197,8 @@ impl<'a> ExtenderPreemptionArgs<'a> {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct ExtenderPreemptionResult {
-    pub(super) nodenametometavictims: Option<BTreeMap<String, Option<AcceptedVictims>>>,
+    #[serde(rename = "nodenametometavictims")]
+    pub(super) node_name_to_meta_victims: Option<BTreeMap<String, Option<AcceptedVictims>>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -197,7 +216,7 @@ struct AcceptedVictim {
 
 impl AcceptedVictims {
     pub(super) fn into_uids(self) -> Vec<String> {
-        self.pods.into_iter().flatten().map(|pod| pod.uid).collect()
+        self.pods.unwrap_or_default().into_iter().map(|pod| pod.uid).collect()
     }
 }
 
@@ -216,17 +235,16 @@ pub(super) struct ExtenderBindingArgs<'a> {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct ExtenderBindingResult {
+    /// The extender's error message; empty or absent on success.
     pub(super) error: Option<String>,
 }
 
 /// Lowercases the top-level field names of a response, or of each object in an array.
 pub(super) fn lowercase_keys(response: Value) -> Value {
     match response {
-        Value::Object(fields) => fields
-            .into_iter()
-            .map(|(name, value)| (name.to_lowercase(), value))
-            .collect::<serde_json::Map<_, _>>()
-            .into(),
+        Value::Object(fields) => {
+            Value::Object(fields.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect())
+        }
         Value::Array(items) => items.into_iter().map(lowercase_keys).collect(),
         other => other,
     }

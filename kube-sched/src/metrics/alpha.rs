@@ -6,10 +6,11 @@ use kube_shared_telemetry::prometheus::SharedHistogram as Histogram;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
 
 use super::{
-    MetricLabel, MetricLabelSet, MetricRegistrar, Metrics, extension_point_histogram, labels,
-    latency_histogram, plugin_histogram, pod_latency_histogram,
+    MetricLabel, MetricLabelSet, Metrics, extension_point_histogram, labels, latency_histogram,
+    plugin_histogram, pod_latency_histogram, set_gauge,
 };
 use crate::framework::{CycleExtensionPoint, Hint};
 use crate::internal::HintMetrics;
@@ -72,53 +73,76 @@ impl Default for AlphaMetrics {
 }
 
 impl AlphaMetrics {
-    pub(super) fn register(&self, add: &mut MetricRegistrar<'_>) {
-        add.add("cache_size", "Nodes, pods, and assumed pods in the scheduler's cache", &self.cache);
-        let help =
-            "Unschedulable pods, by the plugins that refused them; a pod counts for each of its plugins";
-        add.add("unschedulable_pods", help, &self.unschedulable);
-        let help = "Evaluations by each plugin in PreFilter, Filter, PreScore and Score";
-        add.add("plugin_evaluation", help, &self.evaluations);
-        add.add("event_handling_duration_seconds", "Latency of handling an event", &self.event_handling);
-        let help = "Events that the queue keeps while pods are being scheduled";
-        add.add("inflight_events", help, &self.in_flight);
-        let help = "Latency of a plugin's queueing hint";
-        add.add("queueing_hint_execution_duration_seconds", help, &self.hints);
-        let help = "From the decision to preempt until all victims go";
-        add.add("preemption_goroutines_duration_seconds", help, &self.preemption_duration);
-        add.add("preemption_goroutines_execution", "Preemptions carried out", &self.preemptions);
-        let help = "Latency of a request that scheduling does not wait for";
-        add.add("async_api_call_execution_duration_seconds", help, &self.call_duration);
-        let help = "Requests that scheduling does not wait for";
-        add.add("async_api_call_execution", help, &self.calls);
-        add.add("pending_async_api_calls", "Such requests that have not been sent yet", &self.pending_calls);
+    pub(super) fn register(&self, registry: &mut Registry) {
+        registry.register(
+            "cache_size",
+            "Nodes, pods, and assumed pods in the scheduler's cache",
+            self.cache.clone(),
+        );
+        registry.register(
+            "unschedulable_pods",
+            "Unschedulable pods, by the plugins that refused them; a pod counts for each of its plugins",
+            self.unschedulable.clone(),
+        );
+        registry.register(
+            "plugin_evaluation",
+            "Evaluations by each plugin in PreFilter, Filter, PreScore and Score",
+            self.evaluations.clone(),
+        );
+        registry.register(
+            "event_handling_duration_seconds",
+            "Latency of handling an event",
+            self.event_handling.clone(),
+        );
+        registry.register(
+            "inflight_events",
+            "Events that the queue keeps while pods are being scheduled",
+            self.in_flight.clone(),
+        );
+        registry.register(
+            "queueing_hint_execution_duration_seconds",
+            "Latency of a plugin's queueing hint",
+            self.hints.clone(),
+        );
+        registry.register(
+            "preemption_goroutines_duration_seconds",
+            "From the decision to preempt until all victims go",
+            self.preemption_duration.clone(),
+        );
+        registry.register(
+            "preemption_goroutines_execution",
+            "Preemptions carried out",
+            self.preemptions.clone(),
+        );
+        registry.register(
+            "async_api_call_execution_duration_seconds",
+            "Latency of a request that scheduling does not wait for",
+            self.call_duration.clone(),
+        );
+        registry.register(
+            "async_api_call_execution",
+            "Requests that scheduling does not wait for",
+            self.calls.clone(),
+        );
+        registry.register(
+            "pending_async_api_calls",
+            "Such requests that have not been sent yet",
+            self.pending_calls.clone(),
+        );
     }
-}
-
-fn result_label(success: bool) -> &'static str {
-    if success { "success" } else { "error" }
-}
-
-fn set_gauge(
-    gauges: &Family<MetricLabelSet<1>, Gauge>,
-    label: [(&'static str, &'static str); 1],
-    value: usize,
-) {
-    gauges.get_or_create(&labels(label)).set(i64::try_from(value).unwrap_or(i64::MAX));
 }
 
 impl Metrics {
     pub(crate) fn set_cache_sizes(&self, sizes: CacheSizes) {
-        let kinds = [("nodes", sizes.nodes), ("pods", sizes.pods), ("assumed_pods", sizes.assumed)];
-        for (kind, size) in kinds {
-            set_gauge(&self.0.alpha.cache, [("type", kind)], size);
-        }
+        let gauges = &self.0.alpha.cache;
+        set_gauge(gauges, labels([("type", "nodes")]), sizes.nodes);
+        set_gauge(gauges, labels([("type", "pods")]), sizes.pods);
+        set_gauge(gauges, labels([("type", "assumed_pods")]), sizes.assumed);
     }
 
     pub(crate) fn set_unschedulable_pods(&self, plugin: &'static str, profile: &str, pods: usize) {
         let labels = [("plugin", MetricLabel::Static(plugin)), ("profile", self.profile_label(profile))];
-        let gauge = self.0.alpha.unschedulable.get_or_create(&labels);
-        gauge.set(i64::try_from(pods).unwrap_or(i64::MAX));
+        set_gauge(&self.0.alpha.unschedulable, labels, pods);
     }
 
     /// Returns the evaluation counter of a plugin at an extension point.
@@ -141,25 +165,35 @@ impl Metrics {
         self.0.alpha.event_handling.get_or_create(&labels([("event", event)])).clone()
     }
 
-    pub(crate) fn set_in_flight_events(&self, event: &'static str, number: usize) {
-        set_gauge(&self.0.alpha.in_flight, [("event", event)], number);
+    pub(crate) fn set_in_flight_events(&self, event: &'static str, count: usize) {
+        set_gauge(&self.0.alpha.in_flight, labels([("event", event)]), count);
     }
 
-    /// Records the end of a preemption: either all victims were evicted, or an eviction failed.
-    pub(crate) fn record_preemption_result(&self, success: bool, duration: Duration) {
-        let labels = labels([("result", result_label(success))]);
+    /// Records a preemption that has no victims left to wait for.
+    pub(crate) fn record_preemption_success(&self, duration: Duration) {
+        self.record_preemption("success", duration);
+    }
+
+    /// Records a preemption that ended because an eviction failed.
+    pub(crate) fn record_preemption_failure(&self, duration: Duration) {
+        self.record_preemption("error", duration);
+    }
+
+    fn record_preemption(&self, result: &'static str, duration: Duration) {
+        let labels = labels([("result", result)]);
         self.0.alpha.preemptions.get_or_create(&labels).inc();
         self.0.alpha.preemption_duration.get_or_create(&labels).observe(duration.as_secs_f64());
     }
 
     pub(crate) fn record_api_call(&self, call: ApiCallType, success: bool, duration: Duration) {
-        let labels = labels([("call_type", call.as_str()), ("result", result_label(success))]);
+        let result = if success { "success" } else { "error" };
+        let labels = labels([("call_type", call.as_str()), ("result", result)]);
         self.0.alpha.calls.get_or_create(&labels).inc();
         self.0.alpha.call_duration.get_or_create(&labels).observe(duration.as_secs_f64());
     }
 
-    pub(crate) fn set_pending_api_calls(&self, call: ApiCallType, number: usize) {
-        set_gauge(&self.0.alpha.pending_calls, [("call_type", call.as_str())], number);
+    pub(crate) fn set_pending_api_calls(&self, call: ApiCallType, count: usize) {
+        set_gauge(&self.0.alpha.pending_calls, labels([("call_type", call.as_str())]), count);
     }
 }
 

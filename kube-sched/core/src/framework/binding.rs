@@ -297,6 +297,7 @@ pub trait Bind: Send + Sync {
 ///
 /// impl PostBind for Announce {
 ///     fn post_bind(&self, binding: &Binding<'_>) {
+///         // A plugin must not block, so the message is dropped if the channel is full.
 ///         let _ = self.0.try_send(format!("{} is on {}", binding.pod.name(), binding.node));
 ///     }
 /// }

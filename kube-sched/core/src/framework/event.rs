@@ -108,6 +108,7 @@ pub enum EventKind {
 
 impl EventKind {
     /// All event kinds.
+    // A new variant must be added here: the scheduling queue has an array of this length, indexed by discriminant.
     pub const ALL: &[Self] = &[
         Self::NodeAdded,
         Self::NodeUpdated,

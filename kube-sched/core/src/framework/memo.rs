@@ -11,11 +11,13 @@ pub struct PluginCache(Option<Box<dyn Any + Send + Sync>>);
 impl PluginCache {
     /// The cached value; a default value if the cache is empty or holds another type.
     pub fn get<T: Default + Send + Sync + 'static>(&mut self) -> &mut T {
-        if !self.0.as_ref().is_some_and(|cached| cached.is::<T>()) {
+        let holds_type = self.0.as_ref().is_some_and(|cached| cached.is::<T>());
+        if !holds_type {
             self.0 = Some(Box::<T>::default());
         }
+
         let cached = self.0.as_mut().and_then(|cached| cached.downcast_mut());
-        cached.expect("it is there, and of this type")
+        cached.expect("the cache holds a value of type `T`")
     }
 }
 

@@ -119,17 +119,14 @@ impl<'o, O: Observer + ?Sized> ObserverHandle<'o, O> {
         Self { observes_plugins: observer.observes_plugins(), observer }
     }
 
-    /// Runs `work` between the observer's begin and end callbacks for an extension point.
-    pub(crate) fn run_point<T>(
-        &mut self,
-        point: CycleExtensionPoint,
-        work: impl FnOnce(&mut Self) -> T,
-        verdict: impl FnOnce(&T) -> Option<Code>,
-    ) -> T {
+    /// Reports that an extension point begins. Every path from here must reach [`point_ends`](Self::point_ends).
+    pub(crate) fn point_begins(&mut self, point: CycleExtensionPoint) {
         self.observer.point_begins(point);
-        let result = work(self);
-        self.observer.point_ends(point, verdict(&result));
-        result
+    }
+
+    /// Reports that an extension point has ended; a `verdict` of `None` is success.
+    pub(crate) fn point_ends(&mut self, point: CycleExtensionPoint, verdict: Option<Code>) {
+        self.observer.point_ends(point, verdict);
     }
 
     /// Reports a plugin's evaluation count to the observer.
@@ -150,9 +147,21 @@ impl<'o, O: Observer + ?Sized> ObserverHandle<'o, O> {
         if !self.observes_plugins {
             return work();
         }
+
         self.observer.plugin_begins(point, plugin);
         let result = work();
         self.observer.plugin_ends(point, plugin, verdict(&result));
         result
+    }
+
+    /// Like [`run_plugin`](Self::run_plugin), for work that is always reported as a success.
+    #[inline]
+    pub(crate) fn run_infallible_plugin<T>(
+        &mut self,
+        point: CycleExtensionPoint,
+        plugin: &'static str,
+        work: impl FnOnce() -> T,
+    ) -> T {
+        self.run_plugin(point, plugin, work, |_| None)
     }
 }

@@ -8,6 +8,10 @@ use super::{
     Reserve, Score,
 };
 
+/// Defines [`Plugin`] with one `as_*` accessor for each extension point, and the types that `takes_part!` expands to.
+///
+/// A `dyn Plugin` cannot be asked which other traits its type implements. `takes_part!` therefore finds out at compile
+/// time, where the concrete type is known, and the accessors read its result.
 macro_rules! points {
     ($($(#[$doc:meta])* $method:ident: $point:ident),+ $(,)?) => {
         /// A scheduling plugin: a name and the extension points that it implements.
@@ -62,9 +66,14 @@ macro_rules! points {
                 None
             }
 
-            $($(#[$doc])* fn $method(&self) -> Option<&dyn $point> { self.implemented_points().$method })+
+            $(
+                $(#[$doc])*
+                fn $method(&self) -> Option<&dyn $point> {
+                    self.implemented_points().$method
+                }
+            )+
 
-            /// Written by `takes_part!`.
+            /// Returns the extension points that the plugin's type implements. `takes_part!` generates this method.
             #[doc(hidden)]
             fn implemented_points(&self) -> ImplementedPoints<'_> {
                 ImplementedPoints::default()
@@ -90,9 +99,14 @@ macro_rules! points {
             }
         })+
 
-        /// The answers of a [`Probe`] for the extension points that its type lacks.
+        /// The fallback methods of a [`Probe`], for the extension points that its type does not implement.
         pub trait NotImplemented<'a> {
-            $($(#[$doc])* fn $method(&self) -> Option<&'a dyn $point> { None })+
+            $(
+                $(#[$doc])*
+                fn $method(&self) -> Option<&'a dyn $point> {
+                    None
+                }
+            )+
         }
 
         impl<'a, T> NotImplemented<'a> for Probe<'a, T> {}
@@ -153,7 +167,7 @@ macro_rules! takes_part {
     };
 }
 
-/// Why a plugin that [takes no part](has_extension_point) is refused; follows its name.
+/// The error message for a plugin [without an extension point](has_extension_point). It follows the plugin's name.
 pub(crate) const NO_EXTENSION_POINT: &str =
     "runs at no extension point; implement one, and write `takes_part!();` in its `impl Plugin`";
 
@@ -179,6 +193,7 @@ pub fn fork_plugin(plugin: &Arc<dyn Plugin>) -> Option<Arc<dyn Plugin>> {
         return Some(forked);
     }
 
+    // A plugin may change its state only in Reserve and Permit, and needs a field to keep it in.
     let has_fields = size_of_val(&**plugin) > 0;
     let changes_state = plugin.as_reserve().is_some() || plugin.as_permit().is_some();
     if has_fields && changes_state { None } else { Some(Arc::clone(plugin)) }

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use super::plugin::{NO_EXTENSION_POINT, has_extension_point};
-use super::{Plugin, PluginArgs, QueueSort, Registry};
+use super::{Plugin, PluginArgs, QueueSort, QueueingHints, Registry, Status};
 use crate::Error;
+use crate::pod::PodInfo;
+use crate::snapshot::GateView;
 
 /// A plugin in a profile.
 #[derive(Debug, Clone)]
@@ -59,12 +61,15 @@ impl Profile {
         registry: &Registry,
         plugins: &[(&str, i64)],
     ) -> Result<Self, Error> {
-        let enable = |(name, weight): &(&str, i64)| {
-            Ok(EnabledPlugin { plugin: registry.build(name, &PluginArgs::Null)?, weight: *weight })
-        };
+        let mut enabled = Vec::with_capacity(plugins.len());
+        for &(name, weight) in plugins {
+            let plugin = registry.build(name, &PluginArgs::Null)?;
+            enabled.push(EnabledPlugin { plugin, weight });
+        }
+
         Ok(Self {
             scheduler_name: scheduler_name.into(),
-            plugins: plugins.iter().map(enable).collect::<Result<_, Error>>()?,
+            plugins: enabled,
             percentage_of_nodes_to_score: None,
         })
     }
@@ -83,21 +88,24 @@ impl Profile {
     /// and each plugin has an extension point.
     pub fn validate(&self) -> Result<(), Error> {
         if let Some(plugin) = self.plugin_without_extension_point() {
-            let profile = &self.scheduler_name;
-            return Err(Error::Config(format!("profile {profile}: plugin {plugin:?} {NO_EXTENSION_POINT}")));
+            return Err(self.config_error(&format!("plugin {plugin:?} {NO_EXTENSION_POINT}")));
         }
 
-        let count = |has: fn(&dyn Plugin) -> bool| self.plugins.iter().filter(|p| has(&*p.plugin)).count();
-        let reason = if count(|p| p.as_queue_sort().is_some()) != 1 {
-            "needs exactly one plugin that sorts the queue"
-        } else if count(|p| p.as_bind().is_some()) == 0 {
-            "needs a plugin that binds"
-        } else if self.percentage_of_nodes_to_score.is_some_and(|percent| percent > 100) {
-            "percentage of nodes to score must be at most 100"
-        } else {
-            return Ok(());
-        };
-        Err(Error::Config(format!("profile {}: {reason}", self.scheduler_name)))
+        let queue_sorts = self.plugins.iter().filter_map(|enabled| enabled.plugin.as_queue_sort());
+        if queue_sorts.count() != 1 {
+            return Err(self.config_error("needs exactly one plugin that sorts the queue"));
+        }
+        if !self.plugins.iter().any(|enabled| enabled.plugin.as_bind().is_some()) {
+            return Err(self.config_error("needs a plugin that binds"));
+        }
+        if self.percentage_of_nodes_to_score.is_some_and(|percentage| percentage > 100) {
+            return Err(self.config_error("percentage of nodes to score must be at most 100"));
+        }
+        Ok(())
+    }
+
+    fn config_error(&self, reason: &str) -> Error {
+        Error::Config(format!("profile {}: {reason}", self.scheduler_name))
     }
 
     /// Looks up an enabled plugin by name.
@@ -106,6 +114,28 @@ impl Profile {
         self.plugins.iter().map(|enabled| &enabled.plugin).find(|plugin| plugin.name() == name)
     }
 
+    /// Runs the PreEnqueue plugins. The error is the name and status of the first one that gates the pod.
+    pub(crate) fn run_pre_enqueue(
+        &self,
+        pod: &PodInfo,
+        view: &GateView,
+    ) -> Result<(), (&'static str, Status)> {
+        for enabled in &self.plugins {
+            if let Some(pre_enqueue) = enabled.plugin.as_pre_enqueue()
+                && let Err(status) = pre_enqueue.pre_enqueue(pod, view)
+            {
+                return Err((enabled.plugin.name(), status));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the queueing hints of the plugin with this name, if it is enabled and has any.
+    pub(crate) fn queueing_hints(&self, plugin: &str) -> Option<&dyn QueueingHints> {
+        self.plugin(plugin)?.as_queueing_hints()
+    }
+
+    /// Returns the name of the first plugin that would never be called.
     pub(crate) fn plugin_without_extension_point(&self) -> Option<&'static str> {
         let enabled = self.plugins.iter().find(|enabled| !has_extension_point(&*enabled.plugin))?;
         Some(enabled.plugin.name())

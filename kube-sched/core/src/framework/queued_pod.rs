@@ -23,3 +23,10 @@ pub struct QueuedPod {
     /// The plugins that rejected the pod in its last attempt; empty after an error.
     pub rejected_by: Vec<&'static str>,
 }
+
+impl QueuedPod {
+    /// A pod that enters the queue for the first time, and so has no backoff.
+    pub(crate) fn new(pod: Arc<PodInfo>, now: Instant) -> Self {
+        Self { pod, attempts: 0, added_at: now, queued_at: now, backoff_until: now, rejected_by: Vec::new() }
+    }
+}

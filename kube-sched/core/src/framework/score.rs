@@ -41,7 +41,8 @@ pub const MAX_NODE_SCORE: i64 = 100;
 /// impl NodeScore for HasLabel<'_> {
 ///     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]) {
 ///         for (id, score) in nodes.iter().zip(scores) {
-///             *score = self.snapshot.view(*id).label(self.key).map_or(0, |_| MAX_NODE_SCORE);
+///             let has_label = self.snapshot.view(*id).label(self.key).is_some();
+///             *score = if has_label { MAX_NODE_SCORE } else { 0 };
 ///         }
 ///     }
 /// }

@@ -10,16 +10,20 @@ use crate::framework::queued_pod::QueuedPod;
 #[derive(Debug)]
 pub(super) struct ActiveQueueEntry {
     pub(super) queued: QueuedPod,
+    /// The pod's sequence number when it was pushed. It breaks ties, and tells whether the entry is stale.
     pub(super) sequence: u64,
+    /// The profile whose QueueSort plugin orders the heap, which cannot take a comparison function.
     pub(super) profile: Arc<Profile>,
 }
 
 impl Ord for ActiveQueueEntry {
     fn cmp(&self, other: &Self) -> Ordering {
-        let order = self
-            .profile
-            .as_queue_sort()
-            .map_or(Ordering::Equal, |sort| sort.compare(&self.queued, &other.queued));
+        let order = match self.profile.as_queue_sort() {
+            Some(queue_sort) => queue_sort.compare(&self.queued, &other.queued),
+            None => Ordering::Equal,
+        };
+
+        // QueueSort schedules the least pod first, but the heap pops the greatest.
         order.then(self.sequence.cmp(&other.sequence)).reverse()
     }
 }

@@ -1,5 +1,6 @@
 //! The pods that are ready to be scheduled.
 
+use std::collections::binary_heap::PeekMut;
 use std::collections::{BinaryHeap, HashSet};
 use std::time::Duration;
 
@@ -41,23 +42,15 @@ impl ActiveQueue {
     }
 
     pub(super) fn pop(&mut self) -> Option<ActiveQueueEntry> {
-        while !self.deferred_namespaces.is_empty()
-            && let Some(head) = self.regular.peek()
-            && self.deferred_namespaces.contains(head.queued.pod.namespace())
-            && let Some(head) = self.regular.pop()
-        {
-            self.deferred.push(head);
+        if !self.deferred_namespaces.is_empty() {
+            self.move_deferred_heads();
         }
 
-        self.was_last_pop_deferred = match (self.regular.peek(), self.deferred.peek()) {
-            (Some(regular), Some(deferred)) => {
-                let may_overtake = regular.queued.pod.priority >= deferred.queued.pod.priority;
-                deferred > regular && !(may_overtake && self.was_last_pop_deferred)
-            }
-            (_, deferred) => deferred.is_some(),
-        };
-        let entry = if self.was_last_pop_deferred { self.deferred.pop() } else { self.regular.pop() };
+        let pops_deferred = self.is_deferred_next();
+        let entry = if pops_deferred { self.deferred.pop() } else { self.regular.pop() };
+        self.was_last_pop_deferred = pops_deferred;
 
+        // The backlog is gone, so no namespace delays another one any more.
         if self.is_empty() {
             self.streak = None;
             self.deferred_namespaces.clear();
@@ -65,7 +58,30 @@ impl ActiveQueue {
         entry
     }
 
-    /// Records that the attempt to schedule a pod of `namespace` has failed.
+    /// Moves pods of deferred namespaces out of `regular`, until its head belongs to another namespace.
+    fn move_deferred_heads(&mut self) {
+        while let Some(head) = self.regular.peek_mut() {
+            if !self.deferred_namespaces.contains(head.queued.pod.namespace()) {
+                break;
+            }
+            self.deferred.push(PeekMut::pop(head));
+        }
+    }
+
+    /// Whether the next pod comes from `deferred` instead of `regular`.
+    fn is_deferred_next(&self) -> bool {
+        let Some(deferred) = self.deferred.peek() else { return false };
+        let Some(regular) = self.regular.peek() else { return true };
+
+        // A regular pod gets every second turn, but never overtakes a pod of higher priority.
+        if self.was_last_pop_deferred && regular.queued.pod.priority >= deferred.queued.pod.priority {
+            return false;
+        }
+        deferred > regular
+    }
+
+    /// Records that the attempt to schedule a pod of `namespace` has failed. The namespace is deferred once its pods
+    /// have been failing for [`MAX_FAILURE_STREAK`] while other pods were waiting.
     pub(super) fn record_failure(&mut self, namespace: &str, now: Instant) {
         if self.is_empty() || self.deferred_namespaces.contains(namespace) {
             return;

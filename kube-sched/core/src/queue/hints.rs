@@ -12,6 +12,7 @@ const HINT_SAMPLE_INTERVAL: u32 = 10;
 
 /// Receives the sampled latencies.
 pub trait HintMetrics: std::fmt::Debug + Send + Sync {
+    /// Records how long `plugin` took to give `hint` for the event with this label.
     fn record_hint(&self, plugin: &'static str, event: &'static str, hint: Hint, duration: Duration);
 }
 
@@ -35,6 +36,7 @@ impl QueueingHintTimer {
         hint: impl FnOnce() -> Hint,
     ) -> Hint {
         let Some(metrics) = &self.metrics else { return hint() };
+
         // The scheduling queue is never used concurrently, so incrementing the counter with a load and a
         // store loses no updates, and is cheaper than `fetch_add`.
         let calls = self.calls.load(Ordering::Relaxed);
@@ -42,6 +44,7 @@ impl QueueingHintTimer {
         if !calls.is_multiple_of(HINT_SAMPLE_INTERVAL) {
             return hint();
         }
+
         let start = Instant::now();
         let result = hint();
         metrics.record_hint(plugin, event.label(), result, start.elapsed());

@@ -6,10 +6,12 @@ mod active_entry;
 mod active_queue;
 pub(crate) mod arrivals;
 mod config;
-#[expect(missing_docs, reason = "internal")]
+mod event_index;
 pub(crate) mod hints;
+mod in_flight;
 pub(crate) mod rejections;
 pub(crate) mod scheduling_queue;
+mod timed_queue;
 
 #[cfg(test)]
 mod tests;

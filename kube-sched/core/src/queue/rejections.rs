@@ -1,6 +1,6 @@
 //! Counts unschedulable pods by plugin, for the `unschedulable_pods` metric.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 
 /// The number of queued pods that one plugin of a profile rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,6 +16,7 @@ pub struct RejectedPods {
 /// The counts of rejected pods by profile and plugin; bounded by the number of those pairs.
 #[derive(Debug, Default)]
 pub(super) struct UnschedulablePodCounts {
+    /// The counts by profile index and plugin name. An entry stays at zero, so that its gauge is reset too.
     pods: BTreeMap<(usize, &'static str), usize>,
     changed: bool,
 }
@@ -42,8 +43,9 @@ impl UnschedulablePodCounts {
     /// Returns the unschedulable pod counts of all plugins, including zeros, if any has changed since the
     /// last call.
     pub(super) fn take_changed(&mut self) -> impl Iterator<Item = RejectedPods> {
-        let changed = std::mem::take(&mut self.changed);
-        let all = self.pods.iter().filter(move |_| changed);
-        all.map(|((profile, plugin), pods)| RejectedPods { profile: *profile, plugin, pods: *pods })
+        let counts = if self.changed { self.pods.iter() } else { btree_map::Iter::default() };
+        self.changed = false;
+
+        counts.map(|(&(profile, plugin), &pods)| RejectedPods { profile, plugin, pods })
     }
 }

@@ -1,19 +1,25 @@
-//! The implementation of [`SchedulingQueue`].
+//! The scheduling queue, which decides when each pending pod is tried.
+//!
+//! A pending pod is either in flight, or in exactly one [`SubQueue`]. A new pod is active, unless a PreEnqueue plugin
+//! gates it. After a failed attempt it waits among the unschedulable pods for a cluster event that may help it, then
+//! backs off, and becomes active again. The queue has no clock: its callers pass the time.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
 use super::active_entry::ActiveQueueEntry;
 use super::active_queue::ActiveQueue;
-use super::arrivals::IncomingPodCounts;
-use super::arrivals::QueueArrival;
+use super::arrivals::{IncomingPodCounts, QueueArrival};
+use super::event_index::EventIndex;
 use super::hints::{HintMetrics, QueueingHintTimer};
+use super::in_flight::{InFlightPod, InFlightPods};
 use super::rejections::{RejectedPods, UnschedulablePodCounts};
+use super::timed_queue::TimedQueue;
 use super::{QueueConfig, QueuedPod};
 use crate::framework::event::POD_ADDED;
-use crate::framework::{ClusterEvent, EventKind, Hint, Profile};
+use crate::framework::{ClusterEvent, Hint, Profile};
 use crate::pod::PodInfo;
 use crate::snapshot::GateView;
 
@@ -21,20 +27,27 @@ use crate::snapshot::GateView;
 const SCHEDULE_ATTEMPT_FAILURE: &str = "ScheduleAttemptFailure";
 /// Upstream's event label for a preemptor that is requeued once it stops waiting for its victims.
 const FORCE_ACTIVATE: &str = "ForceActivate";
+/// Upstream's event label for a pod whose backoff has expired.
+const BACKOFF_COMPLETE: &str = "BackoffComplete";
+/// Upstream's event label for a pod that has been unschedulable for too long.
+const UNSCHEDULABLE_TIMEOUT: &str = "UnschedulableTimeout";
 
-/// The sub-queue that a pending pod is in. The instants are part of the keys of the ordered maps.
+/// The sub-queue that a pending pod is in, with the time under which a [`TimedQueue`] has it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum SubQueue {
+    /// The pod is ready to be scheduled.
     Active,
     /// The pod was requeued by an event before its backoff expired. It is popped early when the active queue
     /// is empty.
-    Backoff(Instant),
+    Backoff { until: Instant },
     /// The pod is backing off after an error. It is never popped early, because an immediate retry would
     /// repeat the error.
-    ErrorBackoff(Instant),
-    Unschedulable(Instant),
+    ErrorBackoff { until: Instant },
+    /// The pod was rejected, and waits for a cluster event.
+    Unschedulable { since: Instant },
     /// The pod is waiting for its preemption victims to be evicted: see [`SchedulingQueue::hold`].
-    Held(Instant),
+    Held { since: Instant },
+    /// A PreEnqueue plugin holds the pod back.
     Gated,
 }
 
@@ -43,15 +56,15 @@ impl SubQueue {
     fn name(self) -> &'static str {
         match self {
             Self::Active => "active",
-            Self::Backoff(_) | Self::ErrorBackoff(_) => "backoff",
-            Self::Unschedulable(_) | Self::Held(_) => "unschedulable",
+            Self::Backoff { .. } | Self::ErrorBackoff { .. } => "backoff",
+            Self::Unschedulable { .. } | Self::Held { .. } => "unschedulable",
             Self::Gated => "gated",
         }
     }
 
     /// Whether cluster events can requeue a pod in this state.
     fn waits_for_events(self) -> bool {
-        matches!(self, Self::Unschedulable(_) | Self::Gated)
+        matches!(self, Self::Unschedulable { .. } | Self::Gated)
     }
 }
 
@@ -59,15 +72,8 @@ impl SubQueue {
 struct QueueEntry {
     queued: QueuedPod,
     sub_queue: SubQueue,
+    /// A number that is unique to this stay in a sub-queue, and grows in insertion order.
     sequence: u64,
-}
-
-/// A popped pod whose scheduling result has not been reported yet.
-#[derive(Debug)]
-struct InFlightPod {
-    pod: Arc<PodInfo>,
-    /// The sequence number of the first event after the pod was popped.
-    since: u64,
 }
 
 /// The number of pods in each part of the scheduling queue.
@@ -94,94 +100,83 @@ pub struct QueueSizes {
 pub struct SchedulingQueue {
     config: QueueConfig,
     profiles: Vec<Arc<Profile>>,
+    /// All pods that are not in flight, by key. The sub-queues and the event index refer to these entries.
     pods: HashMap<Arc<str>, QueueEntry>,
     /// The active queue. May hold stale entries, whose sequence number is not the pod's current one.
     active: ActiveQueue,
-    backoff: BTreeMap<(Instant, u64), Arc<str>>,
-    error_backoff: BTreeMap<(Instant, u64), Arc<str>>,
-    unschedulable: BTreeMap<(Instant, u64), Arc<str>>,
-    gated: usize,
-    /// The pods waiting for events, by the index of each relevant `EventKind` and then by sequence number.
-    /// Every assigned pod causes an event, so unaffected pods must not be scanned.
-    pods_by_event_kind: [BTreeMap<u64, Arc<str>>; EventKind::ALL.len()],
-    in_flight: HashMap<Arc<str>, InFlightPod>,
-    events: VecDeque<ClusterEvent>,
-    /// The sequence number of the event at the front of `events`.
-    first_event: u64,
+    backoff: TimedQueue,
+    error_backoff: TimedQueue,
+    /// The unschedulable and the held pods, which have the same time limit.
+    unschedulable: TimedQueue,
+    gated_count: usize,
+    event_index: EventIndex,
+    in_flight: InFlightPods,
     next_sequence: u64,
     arrivals: IncomingPodCounts,
     rejections: UnschedulablePodCounts,
-    hints: QueueingHintTimer,
+    hint_timer: QueueingHintTimer,
     /// The cluster state that PreEnqueue plugins can read.
-    view: GateView,
+    gate_view: GateView,
 }
 
 impl SchedulingQueue {
     /// An empty queue for the pods of `profiles`.
     pub fn new(config: QueueConfig, profiles: impl IntoIterator<Item = Arc<Profile>>) -> Self {
         Self {
+            in_flight: InFlightPods::new(config.max_events),
             config,
             profiles: profiles.into_iter().collect(),
             pods: HashMap::new(),
             active: ActiveQueue::default(),
-            backoff: BTreeMap::new(),
-            error_backoff: BTreeMap::new(),
-            unschedulable: BTreeMap::new(),
-            gated: 0,
-            pods_by_event_kind: Default::default(),
-            in_flight: HashMap::new(),
-            events: VecDeque::new(),
-            first_event: 0,
+            backoff: TimedQueue::default(),
+            error_backoff: TimedQueue::default(),
+            unschedulable: TimedQueue::default(),
+            gated_count: 0,
+            event_index: EventIndex::default(),
             next_sequence: 0,
             arrivals: IncomingPodCounts::default(),
             rejections: UnschedulablePodCounts::default(),
-            hints: QueueingHintTimer::default(),
-            view: GateView::default(),
+            hint_timer: QueueingHintTimer::default(),
+            gate_view: GateView::default(),
         }
     }
 
     /// Records the latency of queueing hints in `metrics`.
     pub fn with_metrics(self, metrics: Box<dyn HintMetrics>) -> Self {
-        Self { hints: QueueingHintTimer::new(metrics), ..self }
+        Self { hint_timer: QueueingHintTimer::new(metrics), ..self }
     }
 
     /// Sets the DRA and gang scheduling state that PreEnqueue plugins read. Gated pods are re-evaluated
     /// against it only when an event requeues them.
     pub fn set_gate_view(&mut self, view: GateView) {
-        self.view = view;
+        self.gate_view = view;
     }
 
     /// Adds or updates a pending pod; returns whether it is new.
     pub fn upsert(&mut self, pod: Arc<PodInfo>, now: Instant) -> bool {
-        if let Some(flight) = self.in_flight.get_mut(&pod.key) {
-            let old = std::mem::replace(&mut flight.pod, Arc::clone(&pod));
-            self.record_in_flight_event(ClusterEvent::PodUpdated { old, new: pod });
+        if self.in_flight.contains(&pod.key) {
+            self.in_flight.update(pod);
             return false;
         }
         let Some(entry) = self.pods.get_mut(&pod.key) else {
-            let queued = QueuedPod {
-                pod,
-                attempts: 0,
-                added_at: now,
-                queued_at: now,
-                backoff_until: now,
-                rejected_by: Vec::new(),
-            };
-            self.enqueue(queued, POD_ADDED, now);
+            self.enqueue(QueuedPod::new(pod, now), POD_ADDED, now);
             return true;
         };
+
         let old = std::mem::replace(&mut entry.queued.pod, Arc::clone(&pod));
         let sub_queue = entry.sub_queue;
         let mut queued = entry.queued.clone();
         let event = ClusterEvent::PodUpdated { old: Arc::clone(&old), new: pod };
-        let moves = match sub_queue {
+
+        let should_requeue = match sub_queue {
             // The heap is ordered by priority, so a pod whose priority changed is reinserted.
             SubQueue::Active => old.priority != queued.pod.priority,
-            SubQueue::Backoff(_) | SubQueue::ErrorBackoff(_) | SubQueue::Held(_) => false,
-            SubQueue::Unschedulable(_) => self.is_worth_requeuing(&queued, &event),
+            SubQueue::Backoff { .. } | SubQueue::ErrorBackoff { .. } | SubQueue::Held { .. } => false,
+            SubQueue::Unschedulable { .. } => self.is_worth_requeuing(&queued, &event),
+            // The update may have removed a gate, which only the PreEnqueue plugins can tell.
             SubQueue::Gated => true,
         };
-        if moves {
+        if should_requeue {
             self.take(&old.key);
             if sub_queue == SubQueue::Gated {
                 // Time spent gated does not count towards scheduling latency.
@@ -202,56 +197,81 @@ impl SchedulingQueue {
     /// Pops the next pod. Its outcome must be reported with [`done`](Self::done) or [`fail`](Self::fail).
     pub fn pop(&mut self, now: Instant) -> Option<QueuedPod> {
         self.flush(now);
-        let key =
-            self.pop_active().or_else(|| self.backoff.first_key_value().map(|(_, key)| Arc::clone(key)))?;
+
+        // A scheduler that would otherwise be idle ends a pod's backoff early.
+        let key = self.pop_active().or_else(|| self.backoff.first_key())?;
         let mut queued = self.take(&key)?.queued;
         queued.attempts += 1;
-        let since = self.first_event + self.events.len() as u64;
-        self.in_flight.insert(key, InFlightPod { pod: Arc::clone(&queued.pod), since });
+        self.in_flight.insert(key, Arc::clone(&queued.pod));
         Some(queued)
     }
 
     /// Pops the key of the first active pod, skipping stale heap entries.
     fn pop_active(&mut self) -> Option<Arc<str>> {
-        loop {
-            let ActiveQueueEntry { queued, sequence, .. } = self.active.pop()?;
+        while let Some(ActiveQueueEntry { queued, sequence, .. }) = self.active.pop() {
             if self.pods.get(&queued.pod.key).is_some_and(|entry| entry.sequence == sequence) {
                 return Some(Arc::clone(&queued.pod.key));
             }
         }
+        None
     }
 
     /// Reports that a popped pod was scheduled.
     pub fn done(&mut self, key: &str) {
-        if self.in_flight.remove(key).is_some() {
-            self.drop_seen_events();
+        let was_in_flight = self.in_flight.remove(key).is_some();
+        if was_in_flight {
+            self.in_flight.drop_unneeded_events();
         }
     }
 
     /// Reports that a popped pod was not scheduled: it waits for an event relevant to one of `rejected_by` or, if that
     /// is empty, for its backoff to expire. A pod that was removed in the meantime is dropped.
     #[doc(alias = "AddUnschedulableIfNotPresent")]
-    pub fn fail(&mut self, queued: QueuedPod, rejected_by: Vec<&'static str>, now: Instant) {
-        let Some((queued, since)) = self.finish_attempt(queued, rejected_by, now) else { return };
-        let missed = since < self.first_event;
-        let seen = usize::try_from(since.saturating_sub(self.first_event)).unwrap_or(usize::MAX);
-        let should_requeue =
-            missed || self.events.iter().skip(seen).any(|event| self.is_worth_requeuing(&queued, event));
-        if queued.rejected_by.is_empty() || should_requeue {
+    pub fn fail(&mut self, mut queued: QueuedPod, rejected_by: Vec<&'static str>, now: Instant) {
+        let Some(InFlightPod { pod, first_event }) = self.in_flight.remove(&queued.pod.key) else { return };
+        self.record_failed_attempt(&mut queued, pod, rejected_by, now);
+
+        let missed_helpful_event = match self.in_flight.events_from(first_event) {
+            Some(mut events) => events.any(|event| self.is_worth_requeuing(&queued, event)),
+            // Some events were dropped, and any of them might have helped.
+            None => true,
+        };
+        if queued.rejected_by.is_empty() || missed_helpful_event {
             self.enqueue(queued, SCHEDULE_ATTEMPT_FAILURE, now);
         } else {
-            self.put(queued, SubQueue::Unschedulable(now), SCHEDULE_ATTEMPT_FAILURE);
+            self.put(queued, SubQueue::Unschedulable { since: now }, SCHEDULE_ATTEMPT_FAILURE);
         }
-        self.drop_seen_events();
+        self.in_flight.drop_unneeded_events();
     }
 
     /// Parks a popped pod while its victims are preempted: it ignores all events until [`release`](Self::release).
     /// Otherwise each deleted victim would needlessly requeue every pod that is waiting for its own victims.
-    pub fn hold(&mut self, queued: QueuedPod, rejected_by: Vec<&'static str>, now: Instant) {
-        if let Some((queued, _)) = self.finish_attempt(queued, rejected_by, now) {
-            self.put(queued, SubQueue::Held(now), SCHEDULE_ATTEMPT_FAILURE);
-            self.drop_seen_events();
+    pub fn hold(&mut self, mut queued: QueuedPod, rejected_by: Vec<&'static str>, now: Instant) {
+        let Some(InFlightPod { pod, .. }) = self.in_flight.remove(&queued.pod.key) else { return };
+        self.record_failed_attempt(&mut queued, pod, rejected_by, now);
+
+        self.put(queued, SubQueue::Held { since: now }, SCHEDULE_ATTEMPT_FAILURE);
+        self.in_flight.drop_unneeded_events();
+    }
+
+    /// Starts the backoff of a pod whose attempt has failed, and brings it up to its `latest` version.
+    fn record_failed_attempt(
+        &mut self,
+        queued: &mut QueuedPod,
+        latest: Arc<PodInfo>,
+        rejected_by: Vec<&'static str>,
+        now: Instant,
+    ) {
+        // A pod that was recreated under the same name does not inherit the backoff.
+        if latest.uid != queued.pod.uid {
+            queued.attempts = 0;
         }
+        self.active.record_failure(latest.namespace(), now);
+
+        queued.pod = latest;
+        queued.queued_at = now;
+        queued.backoff_until = now + self.config.backoff(queued.attempts);
+        queued.rejected_by = rejected_by;
     }
 
     /// Requeues a preemptor that [`hold`](Self::hold) parked until its victims were evicted.
@@ -264,83 +284,74 @@ impl SchedulingQueue {
     /// Requeues a preemptor that [`hold`](Self::hold) parked, after its preemption failed. The pod is retried
     /// only after its backoff, even if no other pod is waiting.
     pub fn give_up(&mut self, key: &str, now: Instant) {
-        if self.is_held(key)
-            && let Some(QueueEntry { queued, .. }) = self.take(key)
-        {
-            self.enqueue(QueuedPod { rejected_by: Vec::new(), ..queued }, SCHEDULE_ATTEMPT_FAILURE, now);
+        if !self.is_held(key) {
+            return;
         }
+        let Some(QueueEntry { queued, .. }) = self.take(key) else { return };
+
+        // A pod that no plugin rejected gets the error backoff, which never ends early.
+        self.enqueue(QueuedPod { rejected_by: Vec::new(), ..queued }, SCHEDULE_ATTEMPT_FAILURE, now);
     }
 
     fn is_held(&self, key: &str) -> bool {
-        self.pods.get(key).is_some_and(|entry| matches!(entry.sub_queue, SubQueue::Held(_)))
+        self.pods.get(key).is_some_and(|entry| matches!(entry.sub_queue, SubQueue::Held { .. }))
     }
 
-    /// Ends a pod's in-flight state and starts its backoff. Returns the pod and the sequence number of the
-    /// first event since it was popped; `None` if it was removed in the meantime.
-    fn finish_attempt(
-        &mut self,
-        mut queued: QueuedPod,
-        rejected_by: Vec<&'static str>,
-        now: Instant,
-    ) -> Option<(QueuedPod, u64)> {
-        let InFlightPod { pod, since } = self.in_flight.remove(&queued.pod.key)?;
-        if pod.uid != queued.pod.uid {
-            queued.attempts = 0;
-        }
-        self.active.record_failure(pod.namespace(), now);
-        queued.pod = pod;
-        queued.queued_at = now;
-        queued.backoff_until = now + self.config.backoff(queued.attempts);
-        queued.rejected_by = rejected_by;
-        Some((queued, since))
-    }
-
-    /// Requeues a pod whose binding failed, with backoff.
+    /// Requeues a pod whose binding failed, with backoff, unless the queue has a pod with its key by now.
     pub fn retry(&mut self, queued: QueuedPod, now: Instant) {
-        if !self.pods.contains_key(&queued.pod.key) && !self.in_flight.contains_key(&queued.pod.key) {
-            let backoff_until = now + self.config.backoff(queued.attempts);
-            let queued = QueuedPod { queued_at: now, backoff_until, rejected_by: Vec::new(), ..queued };
-            self.enqueue(queued, SCHEDULE_ATTEMPT_FAILURE, now);
+        if self.pods.contains_key(&queued.pod.key) || self.in_flight.contains(&queued.pod.key) {
+            return;
         }
+
+        let backoff_until = now + self.config.backoff(queued.attempts);
+        let queued = QueuedPod { queued_at: now, backoff_until, rejected_by: Vec::new(), ..queued };
+        self.enqueue(queued, SCHEDULE_ATTEMPT_FAILURE, now);
     }
 
-    /// Requeues the pods that `event` may make schedulable.
+    /// Requeues the pods that `event` may make schedulable, in insertion order across all sub-queues.
     #[doc(alias = "MoveAllToActiveOrBackoffQueue")]
     pub fn on_event(&mut self, event: &ClusterEvent, now: Instant) {
-        let waiting = self.pods_by_event_kind.get(event.kind() as usize).into_iter().flatten();
-        let should_requeue =
-            |key| self.pods.get(key).is_some_and(|entry| self.is_worth_requeuing(&entry.queued, event));
-        // Requeue the affected pods in insertion order, across all sub-queues.
-        let to_requeue: Vec<_> =
-            waiting.map(|(_, key)| key).filter(|key| should_requeue(*key)).cloned().collect();
+        // The keys are collected first, because requeuing a pod changes the index.
+        let mut to_requeue = Vec::new();
+        for key in self.event_index.pods(event.kind()) {
+            if let Some(entry) = self.pods.get(key)
+                && self.is_worth_requeuing(&entry.queued, event)
+            {
+                to_requeue.push(Arc::clone(key));
+            }
+        }
         for key in to_requeue {
             self.requeue(&key, event.label(), now);
         }
+
         if !self.in_flight.is_empty() {
-            self.record_in_flight_event(event.clone());
+            self.in_flight.record_event(event.clone());
         }
     }
 
     /// Requeues pods whose backoff has expired, and pods that have been unschedulable for too long.
     pub fn flush(&mut self, now: Instant) {
-        while let Some(key) = first_due(&self.backoff, now).or_else(|| first_due(&self.error_backoff, now)) {
-            self.requeue(&key, "BackoffComplete", now);
+        while let Some(key) = self.backoff.first_due(now) {
+            self.requeue(&key, BACKOFF_COMPLETE, now);
         }
+        while let Some(key) = self.error_backoff.first_due(now) {
+            self.requeue(&key, BACKOFF_COMPLETE, now);
+        }
+
         // If the scheduler's clock started less than `max_unschedulable` ago, no pod can have been
         // unschedulable for that long.
-        let Some(since) = now.checked_sub(self.config.max_unschedulable) else { return };
-        while let Some(key) = first_due(&self.unschedulable, since) {
-            self.requeue(&key, "UnschedulableTimeout", now);
+        let Some(cutoff) = now.checked_sub(self.config.max_unschedulable) else { return };
+        while let Some(key) = self.unschedulable.first_due(cutoff) {
+            self.requeue(&key, UNSCHEDULABLE_TIMEOUT, now);
         }
     }
 
     /// The next time at which [`flush`](Self::flush) has a pod to requeue.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
-        let first =
-            |queue: &BTreeMap<(Instant, u64), _>| queue.first_key_value().map(|((until, _), _)| *until);
-        let leftover = first(&self.unschedulable).map(|since| since + self.config.max_unschedulable);
-        [first(&self.backoff), first(&self.error_backoff), leftover].into_iter().flatten().min()
+        let timeout = self.unschedulable.first_time().map(|since| since + self.config.max_unschedulable);
+        let deadlines = [self.backoff.first_time(), self.error_backoff.first_time(), timeout];
+        deadlines.into_iter().flatten().min()
     }
 
     /// The number of pods in each part of the queue.
@@ -348,7 +359,8 @@ impl SchedulingQueue {
     pub fn sizes(&self) -> QueueSizes {
         let backoff = self.backoff.len() + self.error_backoff.len();
         let unschedulable = self.unschedulable.len();
-        let gated = self.gated;
+        let gated = self.gated_count;
+        // The active queue's own length would include its stale entries.
         let active = self.pods.len() - backoff - unschedulable - gated;
         QueueSizes { active, backoff, unschedulable, gated, in_flight: self.in_flight.len() }
     }
@@ -371,7 +383,7 @@ impl SchedulingQueue {
 
     /// The names of the events kept for in-flight pods, one per event.
     pub fn kept_events(&self) -> impl Iterator<Item = &'static str> {
-        self.events.iter().map(ClusterEvent::label)
+        self.in_flight.events().map(ClusterEvent::label)
     }
 
     fn requeue(&mut self, key: &str, cause: &'static str, now: Instant) {
@@ -382,128 +394,100 @@ impl SchedulingQueue {
 
     /// Adds a pod to the gated, backoff or active queue, depending on the PreEnqueue plugins and its backoff.
     fn enqueue(&mut self, mut queued: QueuedPod, cause: &'static str, now: Instant) {
-        let gate = self.profile_of(&queued.pod).and_then(|profile| {
-            let mut plugins = profile.plugins.iter().map(|enabled| &enabled.plugin);
-            plugins
-                .find(|plugin| {
-                    plugin
-                        .as_pre_enqueue()
-                        .is_some_and(|gate| gate.pre_enqueue(&queued.pod, &self.view).is_err())
-                })
-                .map(|plugin| plugin.name())
-        });
-        let sub_queue = match gate {
-            Some(plugin) => {
-                queued.rejected_by = vec![plugin];
-                SubQueue::Gated
-            }
-            None if queued.backoff_until <= now => SubQueue::Active,
-            None if queued.rejected_by.is_empty() => SubQueue::ErrorBackoff(queued.backoff_until),
-            None => SubQueue::Backoff(queued.backoff_until),
+        let Some(index) = self.profile_index(&queued.pod) else { return };
+
+        if let Err((plugin, _)) = self.profiles[index].run_pre_enqueue(&queued.pod, &self.gate_view) {
+            // The queueing hints of the gating plugin decide which events check the pod again.
+            queued.rejected_by = vec![plugin];
+            self.put(queued, SubQueue::Gated, cause);
+            return;
+        }
+
+        let until = queued.backoff_until;
+        let sub_queue = if until <= now {
+            SubQueue::Active
+        } else if queued.rejected_by.is_empty() {
+            SubQueue::ErrorBackoff { until }
+        } else {
+            SubQueue::Backoff { until }
         };
         self.put(queued, sub_queue, cause);
     }
 
+    /// Adds a pod to a sub-queue, and to the index and counts that go with it. [`take`](Self::take) undoes this.
     fn put(&mut self, queued: QueuedPod, sub_queue: SubQueue, cause: &'static str) {
-        let Some((number, profile)) = self.indexed_profile(&queued.pod) else { return };
-        let profile = Arc::clone(profile);
-        self.rejections.increment(number, &queued.rejected_by);
-        self.arrivals.increment(sub_queue.name(), cause);
+        let Some(index) = self.profile_index(&queued.pod) else { return };
+        let profile = &self.profiles[index];
+        let key = Arc::clone(&queued.pod.key);
         let sequence = self.next_sequence;
         self.next_sequence += 1;
-        let key = Arc::clone(&queued.pod.key);
+
+        self.rejections.increment(index, &queued.rejected_by);
+        self.arrivals.increment(sub_queue.name(), cause);
         if sub_queue.waits_for_events() {
-            for kind in registered_events(&profile, &queued) {
-                if let Some(pods) = self.pods_by_event_kind.get_mut(kind as usize) {
-                    pods.insert(sequence, Arc::clone(&key));
-                }
-            }
+            self.event_index.insert(sequence, &queued, profile);
         }
+
         match sub_queue {
             SubQueue::Active => {
-                self.active.push(ActiveQueueEntry { queued: queued.clone(), sequence, profile })
+                let profile = Arc::clone(profile);
+                self.active.push(ActiveQueueEntry { queued: queued.clone(), sequence, profile });
             }
-            SubQueue::Backoff(until) => drop(self.backoff.insert((until, sequence), Arc::clone(&key))),
-            SubQueue::ErrorBackoff(until) => {
-                drop(self.error_backoff.insert((until, sequence), Arc::clone(&key)))
+            SubQueue::Backoff { until } => self.backoff.insert(until, sequence, &key),
+            SubQueue::ErrorBackoff { until } => self.error_backoff.insert(until, sequence, &key),
+            SubQueue::Unschedulable { since } | SubQueue::Held { since } => {
+                self.unschedulable.insert(since, sequence, &key);
             }
-            SubQueue::Unschedulable(since) | SubQueue::Held(since) => {
-                self.unschedulable.insert((since, sequence), Arc::clone(&key));
-            }
-            SubQueue::Gated => self.gated += 1,
+            SubQueue::Gated => self.gated_count += 1,
         }
         self.pods.insert(key, QueueEntry { queued, sub_queue, sequence });
     }
 
+    /// Removes a pod from whichever sub-queue it is in.
     fn take(&mut self, key: &str) -> Option<QueueEntry> {
         let entry = self.pods.remove(key)?;
-        let was_rejected = !entry.queued.rejected_by.is_empty();
-        if let (true, Some((number, _))) = (was_rejected, self.indexed_profile(&entry.queued.pod)) {
-            self.rejections.decrement(number, &entry.queued.rejected_by);
-        }
-        match entry.sub_queue {
-            SubQueue::Backoff(until) => drop(self.backoff.remove(&(until, entry.sequence))),
-            SubQueue::ErrorBackoff(until) => drop(self.error_backoff.remove(&(until, entry.sequence))),
-            SubQueue::Unschedulable(since) | SubQueue::Held(since) => {
-                self.unschedulable.remove(&(since, entry.sequence));
-            }
-            SubQueue::Gated => self.gated -= 1,
-            SubQueue::Active => {}
+
+        if !entry.queued.rejected_by.is_empty()
+            && let Some(index) = self.profile_index(&entry.queued.pod)
+        {
+            self.rejections.decrement(index, &entry.queued.rejected_by);
         }
         if entry.sub_queue.waits_for_events() {
-            self.pods_by_event_kind.iter_mut().for_each(|pods| drop(pods.remove(&entry.sequence)));
+            self.event_index.remove(entry.sequence);
+        }
+
+        match entry.sub_queue {
+            // A heap cannot remove an entry cheaply, so it stays until `pop_active` skips it.
+            SubQueue::Active => {}
+            SubQueue::Backoff { until } => self.backoff.remove(until, entry.sequence),
+            SubQueue::ErrorBackoff { until } => self.error_backoff.remove(until, entry.sequence),
+            SubQueue::Unschedulable { since } | SubQueue::Held { since } => {
+                self.unschedulable.remove(since, entry.sequence);
+            }
+            SubQueue::Gated => self.gated_count -= 1,
         }
         Some(entry)
     }
 
-    fn profile_of(&self, pod: &PodInfo) -> Option<&Arc<Profile>> {
-        self.indexed_profile(pod).map(|(_, profile)| profile)
-    }
-
-    fn indexed_profile(&self, pod: &PodInfo) -> Option<(usize, &Arc<Profile>)> {
-        let mut profiles = self.profiles.iter().enumerate();
-        profiles.find(|(_, profile)| profile.scheduler_name == pod.scheduler_name())
+    fn profile_index(&self, pod: &PodInfo) -> Option<usize> {
+        self.profiles.iter().position(|profile| profile.scheduler_name == pod.scheduler_name())
     }
 
     /// Whether the queueing hint of any plugin that rejected the pod says that `event` may help it.
     fn is_worth_requeuing(&self, queued: &QueuedPod, event: &ClusterEvent) -> bool {
-        let Some(profile) = self.profile_of(&queued.pod) else { return false };
-        let hints_queue = |name: &&'static str| {
-            let hints = profile.plugin(name).and_then(|plugin| plugin.as_queueing_hints());
-            hints.is_none_or(|hints| {
-                self.hints.time(name, event, || hints.hint(&queued.pod, event)) == Hint::Queue
-            })
-        };
-        queued.rejected_by.is_empty() || queued.rejected_by.iter().any(hints_queue)
-    }
-
-    fn record_in_flight_event(&mut self, event: ClusterEvent) {
-        self.events.push_back(event);
-        if self.events.len() > self.config.max_events {
-            self.events.pop_front();
-            self.first_event += 1;
+        let Some(index) = self.profile_index(&queued.pod) else { return false };
+        if queued.rejected_by.is_empty() {
+            return true;
         }
-    }
 
-    fn drop_seen_events(&mut self) {
-        let end = self.first_event + self.events.len() as u64;
-        let needed = self.in_flight.values().map(|flight| flight.since).min().unwrap_or(end);
-        while self.first_event < needed && self.events.pop_front().is_some() {
-            self.first_event += 1;
+        for plugin in &queued.rejected_by {
+            // Without hints, any event may help.
+            let Some(hints) = self.profiles[index].queueing_hints(plugin) else { return true };
+            let hint = self.hint_timer.time(plugin, event, || hints.hint(&queued.pod, event));
+            if hint == Hint::Queue {
+                return true;
+            }
         }
+        false
     }
-}
-
-/// Returns the first pod of a time-ordered queue, if it is due at `now`.
-fn first_due(queue: &BTreeMap<(Instant, u64), Arc<str>>, now: Instant) -> Option<Arc<str>> {
-    queue.first_key_value().filter(|((until, _), _)| *until <= now).map(|(_, key)| Arc::clone(key))
-}
-
-/// Returns the event kinds registered by the plugins that rejected the pod, possibly with duplicates.
-fn registered_events(profile: &Profile, queued: &QueuedPod) -> impl Iterator<Item = EventKind> {
-    let events_of = move |name: &&'static str| {
-        let hints = profile.plugin(name).and_then(|plugin| plugin.as_queueing_hints());
-        hints.map_or(EventKind::ALL, |hints| hints.events())
-    };
-    queued.rejected_by.iter().flat_map(events_of).copied()
 }

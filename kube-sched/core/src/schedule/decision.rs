@@ -124,6 +124,8 @@ impl Decision {
         Self { refused, feasible, scores, totals, ..Self::new(total_nodes) }
     }
 
+    /// Records that PreFilter ended the cycle. A rejection leaves the pod unschedulable, so that PostFilter still runs;
+    /// an error fails the cycle.
     pub(super) fn record_pre_filter_failure(&mut self, plugin: &'static str, status: Status) {
         if status.is_rejection() {
             self.refused_pod = Some((plugin, status));
@@ -151,11 +153,12 @@ impl Decision {
     #[doc(alias = "UnschedulablePlugins")]
     #[must_use]
     pub fn rejected_by(&self) -> Vec<&'static str> {
-        let nodes = self.refused.iter().map(|refused| refused.plugin);
-        let mut plugins: Vec<_> = nodes
-            .chain(self.refused_pod.iter().map(|(plugin, _)| *plugin))
-            .chain(self.narrowed_by.iter().copied())
-            .collect();
+        let filter_plugins = self.refused.iter().map(|refused| refused.plugin);
+        let mut plugins: Vec<_> = filter_plugins.chain(self.narrowed_by.iter().copied()).collect();
+        if let Some((plugin, _)) = self.refused_pod {
+            plugins.push(plugin);
+        }
+
         plugins.sort_unstable();
         plugins.dedup();
         plugins
@@ -166,28 +169,34 @@ impl Decision {
     #[doc(alias = "FitError")]
     #[must_use]
     pub fn message(&self) -> String {
-        if let Some(node) = self.node() {
-            return format!("fits on node {node}");
+        match &self.outcome {
+            Outcome::Node(node) => format!("fits on node {node}"),
+            Outcome::Unschedulable => self.unschedulable_message(),
+            Outcome::Failed { stage, plugin, status } => {
+                let text = status.message();
+                match stage {
+                    FailedAt::Filter => format!("running {plugin:?} filter plugin: {text}"),
+                    FailedAt::Profile | FailedAt::Extender => text,
+                    stage => format!("running {stage:?} plugin {plugin:?}: {text}"),
+                }
+            }
         }
-        if let Outcome::Failed { stage, plugin, status } = &self.outcome {
-            let text = status.message();
-            return match stage {
-                FailedAt::Filter => format!("running {plugin:?} filter plugin: {text}"),
-                FailedAt::Profile | FailedAt::Extender => text,
-                stage => format!("running {stage:?} plugin {plugin:?}: {text}"),
-            };
-        }
+    }
+
+    fn unschedulable_message(&self) -> String {
         if self.total_nodes == 0 {
             return "no nodes available to schedule pods".to_owned();
         }
+
         let mut message = format!("0/{} nodes are available:", self.total_nodes);
         let cause = match &self.refused_pod {
             Some((_, status)) => status.message(),
-            None => self.reason_summary(),
+            None => self.summarize_node_reasons(),
         };
         if !cause.is_empty() {
             message = format!("{message} {cause}.");
         }
+
         if !self.post_filter.is_empty() {
             let reasons: Vec<_> = self.post_filter.iter().map(Reason::to_string).collect();
             message = format!("{message} {}", reasons.join(", "));
@@ -195,15 +204,20 @@ impl Decision {
         message
     }
 
-    fn reason_summary(&self) -> String {
+    /// Formats the number of nodes that were rejected for each reason.
+    fn summarize_node_reasons(&self) -> String {
         let reasons =
             self.refused.iter().flat_map(|refused| refused.status.reasons()).map(|reason| (reason, 1));
-        let absent = self.total_nodes.saturating_sub(self.refused.len());
-        let mut narrowed_by = self.narrowed_by.clone();
-        narrowed_by.sort_unstable();
-        let narrowed = Reason::from(format!("node(s) didn't satisfy plugin(s) [{}]", narrowed_by.join(" ")));
-        let ruled_out = (!self.narrowed_by.is_empty()).then_some((&narrowed, absent));
-        count_reasons(reasons.chain(ruled_out))
+        if self.narrowed_by.is_empty() {
+            return count_reasons(reasons);
+        }
+
+        // The nodes that PreFilter ruled out were never tried, so they have no reason of their own.
+        let ruled_out = self.total_nodes.saturating_sub(self.refused.len());
+        let mut plugins = self.narrowed_by.clone();
+        plugins.sort_unstable();
+        let reason = Reason::from(format!("node(s) didn't satisfy plugin(s) [{}]", plugins.join(" ")));
+        count_reasons(reasons.chain([(&reason, ruled_out)]))
     }
 }
 
@@ -213,6 +227,7 @@ pub(crate) fn count_reasons<'a>(reasons: impl Iterator<Item = (&'a Reason, usize
     for (reason, count) in reasons {
         *counts.entry(reason).or_default() += count;
     }
+
     let mut texts: Vec<_> = counts
         .iter()
         .filter(|(_, count)| **count > 0)

@@ -1,4 +1,7 @@
 //! The scheduling cycle from PreFilter to Permit, with the state that it changes.
+//!
+//! For each pod, a caller looks up its profile with [`Engine::profile_index`], chooses a node with
+//! [`Engine::decide`], claims it with [`Engine::reserve`], and hands the decision back to [`Engine::recycle`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +10,7 @@ use fastrand::Rng;
 
 use super::plugin_forker::PluginForker;
 use super::{Decision, EquivalenceCache, FailedAt, Outcome};
-use crate::framework::{Binding, Code, NodeStatus, Observer, PermitDecision, Profile, Reserve, Status};
+use crate::framework::{Binding, Code, NodeStatus, Observer, PermitDecision, Profile, Status};
 use crate::pod::PodInfo;
 use crate::snapshot::{DevicePlan, PodVolumeBindings, Snapshot};
 
@@ -26,23 +29,24 @@ pub struct Engine {
 #[derive(Debug)]
 pub struct ProfileWithCache {
     pub profile: Arc<Profile>,
-    pub reuse: EquivalenceCache,
+    pub cache: EquivalenceCache,
 }
 
 /// The Permit plugins that delay a pod, each with its timeout.
 pub type PermitTimeouts = Vec<(&'static str, Duration)>;
 
-/// The progress of [`Engine::reserve`].
+/// The progress of [`Engine::reserve`]. A status code of `None` is success.
 #[derive(Debug)]
 pub enum ReserveEvent<'a> {
     /// The Reserve plugins have run.
     Reserved(Option<Code>),
     /// A Permit plugin allows another pod that waits for it.
     Allowed { pod: &'a str, plugin: &'static str },
-    /// The Permit plugins have run.
+    /// The Permit plugins have run. `waits` tells whether any of them delays the pod.
     Permitted { verdict: Option<Code>, waits: bool },
 }
 
+/// A rejection or error of a Reserve or Permit plugin.
 struct PluginFailure {
     stage: FailedAt,
     plugin: &'static str,
@@ -68,20 +72,23 @@ impl Engine {
     /// Chooses a node or preemption victims. The observer is not generic, so that the loops over nodes are compiled
     /// in this crate, where the snapshot's accessors are inlined.
     pub fn decide(&mut self, index: usize, pod: &PodInfo, observer: &mut dyn Observer) -> Decision {
-        let ProfileWithCache { profile, reuse } = &mut self.profiles[index];
-        reuse.schedule_dequeued(&self.snapshot, pod, profile, &mut self.rng, observer)
+        let ProfileWithCache { profile, cache } = &mut self.profiles[index];
+        cache.schedule_dequeued(&self.snapshot, pod, profile, &mut self.rng, observer)
     }
 
     /// Returns the decision for a cycle that panicked, and drops the results that it may have left half updated.
     pub fn recover_from_panic(&mut self, index: usize, message: &str) -> Decision {
-        self.profiles[index].reuse = EquivalenceCache::default();
+        self.profiles[index].cache = EquivalenceCache::default();
+
         let status = Status::error(format!("the scheduling cycle panicked: {message}"));
         let outcome = Outcome::Failed { stage: FailedAt::Filter, plugin: "unknown", status };
         Decision { outcome, ..Decision::new(self.snapshot.node_count()) }
     }
 
-    /// Runs Reserve and Permit on the chosen node, and returns it for the caller to assign the pod. If a plugin
-    /// refuses, nothing stays reserved, and `decision` gets the cause.
+    /// Runs Reserve and Permit on the chosen node, and returns it for the caller to assign the pod.
+    ///
+    /// Returns `None` if the decision has no node, or if a plugin refuses. Nothing stays reserved then, and `decision`
+    /// gets the cause.
     pub fn reserve(
         &mut self,
         index: usize,
@@ -94,7 +101,7 @@ impl Engine {
         let binding = Binding { pod, node: &node, volumes: None, devices: None };
 
         match reserve_and_permit(&mut self.snapshot, profile, &binding, report) {
-            Ok(waits) => Some((node, waits)),
+            Ok(timeouts) => Some((node, timeouts)),
             Err(failure) => {
                 self.unreserve(&Arc::clone(profile), &binding);
                 self.record_failure(decision, &node, failure);
@@ -103,8 +110,13 @@ impl Engine {
         }
     }
 
+    /// Rolls back every Reserve plugin of the profile, including those that never reserved anything for the pod.
     pub fn unreserve(&mut self, profile: &Profile, binding: &Binding<'_>) {
-        reserve_plugins(profile).for_each(|(_, plugin)| plugin.unreserve(&mut self.snapshot, binding));
+        for enabled in &profile.plugins {
+            if let Some(reserve) = enabled.plugin.as_reserve() {
+                reserve.unreserve(&mut self.snapshot, binding);
+            }
+        }
     }
 
     /// Returns the volume bindings that Reserve has planned for a pod.
@@ -119,6 +131,7 @@ impl Engine {
 
     /// Forgets the volume bindings and device allocations that were planned for a pod, once they are written.
     pub fn drop_plans(&mut self, pod: &str) {
+        // Mutable access copies state that is shared, so it is taken only for a pod that has a plan.
         if self.snapshot.storage().plan(pod).is_some() {
             self.snapshot.storage_mut().drop_plan(pod);
         }
@@ -129,7 +142,7 @@ impl Engine {
 
     /// Keeps the allocations of a finished cycle's decision for the next cycle.
     pub fn recycle(&mut self, index: usize, decision: Decision) {
-        self.profiles[index].reuse.recycle(decision);
+        self.profiles[index].cache.recycle(decision);
     }
 
     fn record_failure(&self, decision: &mut Decision, node: &str, failure: PluginFailure) {
@@ -139,7 +152,8 @@ impl Engine {
             return;
         }
 
-        let node = self.snapshot.node(node).map(|view| view.id()).unwrap_or_default();
+        // Only the chosen node was tried, so the message reads "0/1 nodes are available".
+        let node = self.snapshot.node(node).map_or_default(|view| view.id());
         decision.outcome = Outcome::Unschedulable;
         decision.total_nodes = 1;
         decision.refused = vec![NodeStatus { node, plugin, status }];
@@ -147,13 +161,13 @@ impl Engine {
 }
 
 impl ProfileWithCache {
-    /// Prepares the cache for a caller that runs the phases of a cycle separately.
-    pub fn prepare(&mut self, snapshot: &Snapshot, pod: &PodInfo) {
-        self.reuse.prepare(snapshot, pod, &self.profile);
+    fn new(profile: Arc<Profile>) -> Self {
+        Self { profile, cache: EquivalenceCache::default() }
     }
 
-    fn new(profile: Arc<Profile>) -> Self {
-        Self { profile, reuse: EquivalenceCache::default() }
+    /// Prepares the cache for a caller that runs the phases of a cycle separately.
+    pub fn prepare(&mut self, snapshot: &Snapshot, pod: &PodInfo) {
+        self.cache.prepare(snapshot, pod, &self.profile);
     }
 }
 
@@ -161,9 +175,13 @@ impl Clone for Engine {
     /// Forks the snapshot and the plugins. The caches start empty, which gives the same decisions.
     fn clone(&self) -> Self {
         let mut forker = PluginForker::default();
-        let profiles = self.profiles.iter().map(|state| forker.fork_profile(&state.profile));
+        let mut profiles = Vec::with_capacity(self.profiles.len());
+        for state in &self.profiles {
+            profiles.push(ProfileWithCache::new(forker.fork_profile(&state.profile)));
+        }
+
         Self {
-            profiles: profiles.map(ProfileWithCache::new).collect(),
+            profiles,
             snapshot: self.snapshot.fork(),
             rng: self.rng.clone(),
             shared_plugin: self.shared_plugin.or(forker.shared_plugin),
@@ -177,23 +195,33 @@ fn reserve_and_permit(
     binding: &Binding<'_>,
     report: &mut dyn FnMut(ReserveEvent<'_>),
 ) -> Result<PermitTimeouts, PluginFailure> {
-    let code = |failure: &PluginFailure| failure.status.code;
+    if let Err(failure) = run_reserve_plugins(snapshot, profile, binding) {
+        report(ReserveEvent::Reserved(Some(failure.status.code)));
+        return Err(failure);
+    }
+    report(ReserveEvent::Reserved(None));
 
-    let reserved = reserve_plugins(profile).try_for_each(|(plugin, reserve)| {
-        let failure = |status| PluginFailure { stage: FailedAt::Reserve, plugin, status };
-        reserve.reserve(snapshot, binding).map_err(failure)
-    });
-    report(ReserveEvent::Reserved(reserved.as_ref().err().map(code)));
-    reserved?;
-
-    let permitted = run_permit_plugins(snapshot, profile, binding, report);
-    let waits = permitted.as_ref().is_ok_and(|waits| !waits.is_empty());
-    report(ReserveEvent::Permitted { verdict: permitted.as_ref().err().map(code), waits });
-    permitted
+    let result = run_permit_plugins(snapshot, profile, binding, report);
+    let event = match &result {
+        Ok(timeouts) => ReserveEvent::Permitted { verdict: None, waits: !timeouts.is_empty() },
+        Err(failure) => ReserveEvent::Permitted { verdict: Some(failure.status.code), waits: false },
+    };
+    report(event);
+    result
 }
 
-fn reserve_plugins(profile: &Profile) -> impl Iterator<Item = (&'static str, &dyn Reserve)> {
-    profile.plugins.iter().filter_map(|enabled| Some((enabled.plugin.name(), enabled.plugin.as_reserve()?)))
+fn run_reserve_plugins(
+    snapshot: &mut Snapshot,
+    profile: &Profile,
+    binding: &Binding<'_>,
+) -> Result<(), PluginFailure> {
+    for enabled in &profile.plugins {
+        let Some(reserve) = enabled.plugin.as_reserve() else { continue };
+        if let Err(status) = reserve.reserve(snapshot, binding) {
+            return Err(PluginFailure { stage: FailedAt::Reserve, plugin: enabled.plugin.name(), status });
+        }
+    }
+    Ok(())
 }
 
 fn run_permit_plugins(
@@ -202,19 +230,22 @@ fn run_permit_plugins(
     binding: &Binding<'_>,
     report: &mut dyn FnMut(ReserveEvent<'_>),
 ) -> Result<PermitTimeouts, PluginFailure> {
-    let mut waits = PermitTimeouts::new();
+    let mut timeouts = PermitTimeouts::new();
+
     for enabled in &profile.plugins {
         let Some(permit) = enabled.plugin.as_permit() else { continue };
         let plugin = enabled.plugin.name();
-        let failure = |status| PluginFailure { stage: FailedAt::Permit, plugin, status };
 
-        match permit.permit(snapshot, binding).map_err(failure)? {
-            PermitDecision::Allow => {}
-            PermitDecision::AllowTogether(others) => {
-                others.iter().for_each(|pod| report(ReserveEvent::Allowed { pod, plugin }));
+        match permit.permit(snapshot, binding) {
+            Ok(PermitDecision::Allow) => {}
+            Ok(PermitDecision::AllowTogether(others)) => {
+                for pod in &others {
+                    report(ReserveEvent::Allowed { pod, plugin });
+                }
             }
-            PermitDecision::Wait(limit) => waits.push((plugin, limit)),
+            Ok(PermitDecision::Wait(timeout)) => timeouts.push((plugin, timeout)),
+            Err(status) => return Err(PluginFailure { stage: FailedAt::Permit, plugin, status }),
         }
     }
-    Ok(waits)
+    Ok(timeouts)
 }

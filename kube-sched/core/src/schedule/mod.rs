@@ -1,4 +1,8 @@
 //! The scheduling cycle: a pure function of a snapshot, a pod, a profile and a seeded RNG.
+//!
+//! [`schedule()`] filters the nodes, and then scores the feasible ones or, if there are none, looks for a preemption.
+//! It returns a [`Decision`] with the outcome and the reasons behind it, and reserves nothing. An [`EquivalenceCache`]
+//! gives the same decisions faster for a series of equivalent pods.
 
 pub(crate) mod cycle;
 mod decision;

@@ -19,6 +19,7 @@ struct PluginCopy {
 }
 
 impl PluginForker {
+    /// Returns the profile for a fork. It is the same `Arc` if none of its plugins is copied.
     pub(super) fn fork_profile(&mut self, profile: &Arc<Profile>) -> Arc<Profile> {
         let mut forked = Arc::clone(profile);
         for (index, enabled) in profile.plugins.iter().enumerate() {
@@ -39,9 +40,11 @@ impl PluginForker {
             self.shared_plugin.get_or_insert(plugin.name());
             return None;
         };
+        // A plugin without state is its own fork.
         if Arc::ptr_eq(&copy, plugin) {
             return None;
         }
+
         self.copies.push(PluginCopy { original: Arc::clone(plugin), copy: Arc::clone(&copy) });
         Some(copy)
     }

@@ -27,8 +27,12 @@ impl Decision {
     #[must_use]
     pub fn rejections(&self, snapshot: &Snapshot) -> Vec<Rejection> {
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+
+        // A rejection of the pod itself came before any node was tried, so its groups have no nodes.
         if let Some((plugin, status)) = &self.refused_pod {
-            groups.extend(status.reasons().iter().map(|reason| ((reason, *plugin), Vec::new())));
+            for reason in status.reasons() {
+                groups.insert((reason, *plugin), Vec::new());
+            }
         }
 
         for refused in &self.refused {

@@ -1,14 +1,17 @@
 //! Caches filter and score results between consecutive equivalent pods.
+//!
+//! Each result is stored with the generation (`stamp`) that its node had at the time. The snapshot renews that
+//! generation whenever the node or its pods change, so a stale result is recognized without any notification.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use fastrand::Rng;
 
-use super::cycle::decide;
+use super::cycle::{decide, run_pre_enqueue};
 use super::filters::PluginRejection;
 use super::{Decision, PluginScores};
-use crate::framework::{Observer, ObserverHandle, Plugin, PluginCache, Profile};
+use crate::framework::{NodeScore, Observer, ObserverHandle, Plugin, PluginCache, Profile};
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeId, NodeView, Snapshot};
 
@@ -21,14 +24,15 @@ use crate::snapshot::{NodeId, NodeView, Snapshot};
 #[derive(Debug, Default)]
 pub struct EquivalenceCache {
     key: Option<ResultCacheKey>,
+    /// The results of the node-local filters, by node index.
     verdicts: Vec<CachedFilterResult>,
     /// The filter results with nominated pods added, for the nodes that have nominated pods.
     nominated_verdicts: HashMap<NodeId, CachedFilterResult>,
-    /// The cached raw scores, by plugin index and node. Each entry is the node's generation and the score.
-    scores: Vec<Vec<(u64, i64)>>,
+    /// The raw scores, by plugin index and then by node index.
+    scores: Vec<Vec<CachedScore>>,
     /// Each plugin's own cache, by plugin index.
-    memos: Vec<PluginCache>,
-    scratch: StaleNodeScoreBuffers,
+    plugin_caches: Vec<PluginCache>,
+    stale: StaleScores,
     recycled: ResultBufferPool,
     /// The number of nodes rejected for the previous pod, used to preallocate the next pod's list.
     pub(super) last_rejected_count: usize,
@@ -52,13 +56,25 @@ struct CachedFilterResult {
     verdict: Result<(), PluginRejection>,
 }
 
-/// Scratch buffers for scoring the nodes whose cached score is stale: the nodes, their indices and their new
-/// scores.
+impl CachedFilterResult {
+    /// An entry that is valid for no node, because generations start at 1.
+    const EMPTY: Self = Self { stamp: 0, verdict: Ok(()) };
+}
+
+/// A cached raw score, valid while the node's generation equals `stamp`. The default is valid for no node.
+#[derive(Debug, Clone, Copy, Default)]
+struct CachedScore {
+    stamp: u64,
+    score: i64,
+}
+
+/// Scratch buffers for the nodes whose cached score is stale. They are parallel vectors, because a scorer takes slices.
 #[derive(Debug, Default)]
-struct StaleNodeScoreBuffers {
-    indices: Vec<usize>,
+struct StaleScores {
+    /// Each node's position among the feasible nodes.
+    positions: Vec<usize>,
     nodes: Vec<NodeId>,
-    scores: Vec<i64>,
+    new_scores: Vec<i64>,
 }
 
 /// Vector allocations from earlier scheduling cycles, kept for reuse.
@@ -91,8 +107,10 @@ impl EquivalenceCache {
         rng: &mut Rng,
         observer: &mut (impl Observer + ?Sized),
     ) -> Decision {
-        super::cycle::run_pre_enqueue(snapshot, pod, profile)
-            .unwrap_or_else(|| self.schedule_dequeued(snapshot, pod, profile, rng, observer))
+        if let Some(decision) = run_pre_enqueue(snapshot, pod, profile) {
+            return decision;
+        }
+        self.schedule_dequeued(snapshot, pod, profile, rng, observer)
     }
 
     /// Schedules a pod from the scheduling queue, which has run the PreEnqueue plugins.
@@ -110,22 +128,24 @@ impl EquivalenceCache {
 
     /// Recycles a decision that is no longer needed: the next one reuses its allocations.
     pub fn recycle(&mut self, mut decision: Decision) {
+        // A cycle takes at most one pair of buffers for each plugin, so more are never needed.
         self.recycled.scores.append(&mut decision.scores);
         self.recycled.scores.truncate(self.scores.len());
         self.recycled.decision = Some(decision);
     }
 
-    pub(super) fn new_decision(&mut self, nodes: usize) -> Decision {
+    /// Returns an empty decision, with recycled allocations if there are any.
+    pub(super) fn new_decision(&mut self, total_nodes: usize) -> Decision {
         match self.recycled.decision.take() {
-            Some(recycled) => Decision::from_recycled(recycled, nodes),
-            None => Decision::new(nodes),
+            Some(recycled) => Decision::from_recycled(recycled, total_nodes),
+            None => Decision::new(total_nodes),
         }
     }
 
     /// Returns two empty buffers, for raw and weighted scores.
     pub(super) fn take_score_buffers(&mut self) -> (Vec<i64>, Vec<i64>) {
         let Some(PluginScores { mut raw, mut weighted, .. }) = self.recycled.scores.pop() else {
-            return Default::default();
+            return (Vec::new(), Vec::new());
         };
         raw.clear();
         weighted.clear();
@@ -133,28 +153,24 @@ impl EquivalenceCache {
     }
 
     /// Returns the cache of the plugin at this index in the profile.
-    pub(super) fn memo(&mut self, plugin: usize) -> Option<&mut PluginCache> {
-        self.memos.get_mut(plugin)
+    pub(super) fn plugin_cache(&mut self, plugin: usize) -> Option<&mut PluginCache> {
+        self.plugin_caches.get_mut(plugin)
     }
 
     /// Drops the results that do not apply to this cycle.
     pub(super) fn prepare(&mut self, snapshot: &Snapshot, pod: &PodInfo, profile: &Profile) {
-        if !self.key.as_ref().is_some_and(|key| key.is_valid_for(snapshot, pod, profile)) {
+        let is_valid = self.key.as_ref().is_some_and(|key| key.is_valid_for(snapshot, pod, profile));
+        if !is_valid {
             self.verdicts.clear();
             self.nominated_verdicts.clear();
             self.scores.clear();
-            self.memos.clear();
-            let plugins = profile.plugins.iter().map(|enabled| Arc::clone(&enabled.plugin)).collect();
-            self.key = Some(ResultCacheKey {
-                pod: pod.clone(),
-                plugins,
-                node_properties_stamp: snapshot.node_properties_stamp(),
-                device_classes_stamp: snapshot.device_classes_stamp(),
-            });
+            self.plugin_caches.clear();
+            self.key = Some(ResultCacheKey::new(snapshot, pod, profile));
         }
-        self.verdicts.resize(snapshot.slot_bound(), CachedFilterResult { stamp: 0, verdict: Ok(()) });
+
+        self.verdicts.resize(snapshot.slot_bound(), CachedFilterResult::EMPTY);
         self.scores.resize(profile.plugins.len(), Vec::new());
-        self.memos.resize_with(profile.plugins.len(), PluginCache::default);
+        self.plugin_caches.resize_with(profile.plugins.len(), PluginCache::default);
     }
 
     /// Returns the cached result of the filters that depend on this node alone, evaluating them again if the
@@ -166,8 +182,9 @@ impl EquivalenceCache {
     ) -> &Result<(), PluginRejection> {
         let index = node.id().index();
         if index >= self.verdicts.len() {
-            self.verdicts.resize(index + 1, CachedFilterResult { stamp: 0, verdict: Ok(()) });
+            self.verdicts.resize(index + 1, CachedFilterResult::EMPTY);
         }
+
         let cached = &mut self.verdicts[index];
         if cached.stamp != node.stamp() {
             *cached = CachedFilterResult { stamp: node.stamp(), verdict: evaluate() };
@@ -175,67 +192,93 @@ impl EquivalenceCache {
         &cached.verdict
     }
 
-    /// Returns the cached filter result for a node with its nominated pods added, if it was computed at the
-    /// node generation `stamp`.
-    pub(super) fn nominated_verdict(&self, node: NodeId, stamp: u64) -> Option<&Result<(), PluginRejection>> {
-        self.nominated_verdicts
-            .get(&node)
-            .filter(|cached| cached.stamp == stamp)
-            .map(|cached| &cached.verdict)
+    /// Returns the cached filter result for a node with its nominated pods added, unless the node has changed since.
+    pub(super) fn nominated_verdict(&self, node: NodeView<'_>) -> Option<&Result<(), PluginRejection>> {
+        match self.nominated_verdicts.get(&node.id()) {
+            Some(cached) if cached.stamp == node.stamp() => Some(&cached.verdict),
+            _ => None,
+        }
     }
 
     /// Caches the filter result for a node with its nominated pods added. The result must depend only on that node.
-    pub(super) fn cache_nominated_verdict(
+    pub(super) fn insert_nominated_verdict(
         &mut self,
-        node: NodeId,
-        stamp: u64,
+        node: NodeView<'_>,
         verdict: Result<(), PluginRejection>,
     ) {
-        self.nominated_verdicts.insert(node, CachedFilterResult { stamp, verdict });
+        self.nominated_verdicts.insert(node.id(), CachedFilterResult { stamp: node.stamp(), verdict });
     }
 
-    /// Fills in the raw scores of the plugin at this index, calling `score` only for changed nodes.
-    pub(super) fn scores(
+    /// Writes the raw scores of the plugin at index `plugin` to `raw`. Only the nodes that have changed are passed to
+    /// `scorer`; returns their number.
+    pub(super) fn fill_raw_scores(
         &mut self,
         plugin: usize,
+        scorer: &mut dyn NodeScore,
         snapshot: &Snapshot,
         nodes: &[NodeId],
         raw: &mut [i64],
-        score: impl FnOnce(&[NodeId], &mut [i64]),
-    ) {
-        let Some(cached) = self.scores.get_mut(plugin) else { return score(nodes, raw) };
-        cached.resize(snapshot.slot_bound(), (0, 0));
-        let StaleNodeScoreBuffers { indices, nodes: changed, scores } = &mut self.scratch;
-        indices.clear();
-        changed.clear();
-        for (index, (node, raw)) in nodes.iter().zip(raw.iter_mut()).enumerate() {
-            let (stamp, score) = cached.get(node.index()).copied().unwrap_or_default();
-            *raw = score;
-            if stamp != snapshot.view(*node).stamp() {
-                indices.push(index);
-                changed.push(*node);
+    ) -> usize {
+        let Some(cached_scores) = self.scores.get_mut(plugin) else {
+            scorer.score(nodes, raw);
+            return nodes.len();
+        };
+        cached_scores.resize(snapshot.slot_bound(), CachedScore::default());
+
+        // Every cached score is copied; the stale ones are overwritten below.
+        let stale = &mut self.stale;
+        stale.positions.clear();
+        stale.nodes.clear();
+        for (position, (&node, raw)) in nodes.iter().zip(raw.iter_mut()).enumerate() {
+            let cached = cached_scores.get(node.index()).copied().unwrap_or_default();
+            *raw = cached.score;
+            if cached.stamp != snapshot.view(node).stamp() {
+                stale.positions.push(position);
+                stale.nodes.push(node);
             }
         }
-        scores.clear();
-        scores.resize(changed.len(), 0);
-        score(changed, scores);
-        for ((index, node), score) in indices.iter().zip(changed.iter()).zip(scores.iter()) {
-            if let (Some(raw), Some(cached)) = (raw.get_mut(*index), cached.get_mut(node.index())) {
-                *raw = *score;
-                *cached = (snapshot.view(*node).stamp(), *score);
+
+        stale.new_scores.clear();
+        stale.new_scores.resize(stale.nodes.len(), 0);
+        scorer.score(&stale.nodes, &mut stale.new_scores);
+
+        for (&position, &score) in stale.positions.iter().zip(&stale.new_scores) {
+            let node = nodes[position];
+            if let Some(cached) = cached_scores.get_mut(node.index()) {
+                raw[position] = score;
+                *cached = CachedScore { stamp: snapshot.view(node).stamp(), score };
             }
         }
+        stale.nodes.len()
     }
 }
 
 impl ResultCacheKey {
+    fn new(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile) -> Self {
+        Self {
+            pod: pod.clone(),
+            plugins: profile.plugins.iter().map(|enabled| Arc::clone(&enabled.plugin)).collect(),
+            node_properties_stamp: snapshot.node_properties_stamp(),
+            device_classes_stamp: snapshot.device_classes_stamp(),
+        }
+    }
+
     fn is_valid_for(&self, snapshot: &Snapshot, pod: &PodInfo, profile: &Profile) -> bool {
-        let plugins = || self.plugins.iter().zip(&profile.plugins);
         self.node_properties_stamp == snapshot.node_properties_stamp()
             && self.device_classes_stamp == snapshot.device_classes_stamp()
-            && self.plugins.len() == profile.plugins.len()
-            && plugins().all(|(plugin, enabled)| Arc::ptr_eq(plugin, &enabled.plugin))
+            && self.has_same_plugins(profile)
             && are_equivalent(&self.pod, pod)
+    }
+
+    /// Compares plugin instances instead of names, because two instances of a plugin may have different arguments.
+    fn has_same_plugins(&self, profile: &Profile) -> bool {
+        if self.plugins.len() != profile.plugins.len() {
+            return false;
+        }
+        self.plugins
+            .iter()
+            .zip(&profile.plugins)
+            .all(|(cached, enabled)| Arc::ptr_eq(cached, &enabled.plugin))
     }
 }
 

@@ -1,4 +1,7 @@
 //! The PreScore and Score phases of the scheduling cycle.
+//!
+//! Each plugin scores all feasible nodes in one call. Its raw scores are normalized to `0..=MAX_NODE_SCORE`,
+//! multiplied by its weight, and added to each node's total.
 
 use super::filters::{PluginRejection, rejection_code};
 use super::{Decision, EquivalenceCache, PluginScores};
@@ -6,106 +9,144 @@ use crate::framework::{
     Cycle, CycleExtensionPoint, EnabledPlugin, MAX_NODE_SCORE, NodeScore, Observer, ObserverHandle, Profile,
     ResultDependencies, Status,
 };
-use crate::snapshot::NodeId;
+use crate::snapshot::{NodeId, Snapshot};
 
 /// A Score plugin, compiled for one pod.
 struct CompiledScorePlugin<'a> {
     /// The plugin's index in the profile.
     index: usize,
     enabled: &'a EnabledPlugin,
-    score: Box<dyn NodeScore + 'a>,
+    scorer: Box<dyn NodeScore + 'a>,
 }
 
-/// Scores the feasible nodes. Scoring is skipped if there is only one. Fails if a normalized score is out of range.
+/// Scores the feasible nodes, and fills in the decision's scores and totals. Fails if a normalized score is out of
+/// range.
 pub(super) fn score_nodes<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
-    mut reuse: Option<&mut EquivalenceCache>,
+    cache: Option<&mut EquivalenceCache>,
     decision: &mut Decision,
     observer: &mut ObserverHandle<'_, O>,
 ) -> Result<(), PluginRejection> {
-    let Decision { feasible: nodes, scores, totals, .. } = decision;
-    totals.clear();
-    totals.resize(nodes.len(), 0);
-    if nodes.len() < 2 {
+    decision.totals.clear();
+    decision.totals.resize(decision.feasible.len(), 0);
+
+    // A single feasible node wins whatever its score.
+    if decision.feasible.len() < 2 {
         return Ok(());
     }
 
-    let prepare = |observer: &mut ObserverHandle<'_, O>| compile(cycle, profile, nodes, observer);
-    let compiled = observer.run_point(CycleExtensionPoint::PreScore, prepare, |_| None);
+    observer.point_begins(CycleExtensionPoint::PreScore);
+    let plugins = compile_score_plugins(cycle, profile, &decision.feasible, observer);
+    observer.point_ends(CycleExtensionPoint::PreScore, None);
 
-    let score = |observer: &mut ObserverHandle<'_, O>| {
-        for mut compiled in compiled {
-            let plugin_scores = compiled.apply(cycle, nodes, reuse.as_deref_mut(), observer)?;
-            totals.iter_mut().zip(&plugin_scores.weighted).for_each(|(total, score)| *total += score);
-            scores.push(plugin_scores);
-        }
-        Ok(())
-    };
-    observer.run_point(CycleExtensionPoint::Score, score, rejection_code)
+    observer.point_begins(CycleExtensionPoint::Score);
+    let result = run_score_plugins(cycle, plugins, cache, decision, observer);
+    observer.point_ends(CycleExtensionPoint::Score, rejection_code(&result));
+    result
 }
 
-fn compile<'a, O: Observer + ?Sized>(
+/// Adds the weighted scores of one plugin or extender to the total of each node.
+#[inline]
+pub(super) fn add_to_totals(totals: &mut [i64], scores: &PluginScores) {
+    for (total, score) in totals.iter_mut().zip(&scores.weighted) {
+        *total += score;
+    }
+}
+
+/// Compiles the Score plugins that have a weight and apply to the pod.
+fn compile_score_plugins<'a, O: Observer + ?Sized>(
     cycle: &Cycle<'a>,
     profile: &'a Profile,
     nodes: &[NodeId],
     observer: &mut ObserverHandle<'_, O>,
 ) -> Vec<CompiledScorePlugin<'a>> {
     let mut compiled = Vec::with_capacity(profile.plugins.len());
-    for (index, enabled) in profile.plugins.iter().enumerate().filter(|(_, enabled)| enabled.weight != 0) {
+
+    for (index, enabled) in profile.plugins.iter().enumerate() {
+        if enabled.weight == 0 {
+            continue;
+        }
         let Some(score) = enabled.plugin.as_score() else { continue };
-        let compile = || score.compile(cycle, nodes);
-        let score =
-            observer.run_plugin(CycleExtensionPoint::PreScore, enabled.plugin.name(), compile, |_| None);
-        if let Some(score) = score {
+
+        let name = enabled.plugin.name();
+        let scorer = observer
+            .run_infallible_plugin(CycleExtensionPoint::PreScore, name, || score.compile(cycle, nodes));
+        if let Some(scorer) = scorer {
             observer.evaluated(CycleExtensionPoint::PreScore, index, 1);
-            compiled.push(CompiledScorePlugin { index, enabled, score });
+            compiled.push(CompiledScorePlugin { index, enabled, scorer });
         }
     }
     compiled
 }
 
+fn run_score_plugins<O: Observer + ?Sized>(
+    cycle: &Cycle<'_>,
+    plugins: Vec<CompiledScorePlugin<'_>>,
+    mut cache: Option<&mut EquivalenceCache>,
+    decision: &mut Decision,
+    observer: &mut ObserverHandle<'_, O>,
+) -> Result<(), PluginRejection> {
+    for mut plugin in plugins {
+        let scores = plugin.run(cycle, &decision.feasible, cache.as_deref_mut(), observer)?;
+        add_to_totals(&mut decision.totals, &scores);
+        decision.scores.push(scores);
+    }
+    Ok(())
+}
+
 impl CompiledScorePlugin<'_> {
-    fn apply<O: Observer + ?Sized>(
+    /// Returns the plugin's raw and weighted score for each of `nodes`.
+    fn run<O: Observer + ?Sized>(
         &mut self,
         cycle: &Cycle<'_>,
         nodes: &[NodeId],
-        mut reuse: Option<&mut EquivalenceCache>,
+        mut cache: Option<&mut EquivalenceCache>,
         observer: &mut ObserverHandle<'_, O>,
     ) -> Result<PluginScores, PluginRejection> {
-        let Self { index, enabled, score } = self;
-        let plugin = enabled.plugin.name();
-        let weight = enabled.weight;
-        let (mut raw, mut weighted) =
-            reuse.as_deref_mut().map_or_else(Default::default, EquivalenceCache::take_score_buffers);
+        let plugin = self.enabled.plugin.name();
+        let weight = self.enabled.weight;
+        let (mut raw, mut weighted) = match &mut cache {
+            Some(cache) => cache.take_score_buffers(),
+            None => (Vec::new(), Vec::new()),
+        };
+
         raw.resize(nodes.len(), 0);
+        let evaluations = observer.run_infallible_plugin(CycleExtensionPoint::Score, plugin, || {
+            self.fill_raw_scores(cycle.snapshot, nodes, &mut raw, cache)
+        });
+        observer.evaluated(CycleExtensionPoint::Score, self.index, evaluations);
 
-        let reach = score.reach();
-        let mut evaluations = 0;
-        let mut evaluate = |nodes: &[NodeId], raw: &mut [i64]| {
-            evaluations = nodes.len();
-            score.score(nodes, raw);
-        };
-        let run_score = || match reuse {
-            Some(reuse) if reach == ResultDependencies::Node => {
-                reuse.scores(*index, cycle.snapshot, nodes, &mut raw, &mut evaluate);
-            }
-            _ => evaluate(nodes, &mut raw),
-        };
-        observer.run_plugin(CycleExtensionPoint::Score, plugin, run_score, |()| None);
-        observer.evaluated(CycleExtensionPoint::Score, *index, evaluations);
-
+        // A copy is normalized, because the decision reports the raw scores too.
         weighted.extend_from_slice(&raw);
-        observer.run_plugin(
-            CycleExtensionPoint::NormalizeScore,
-            plugin,
-            || score.normalize(&mut weighted),
-            |()| None,
-        );
+        observer.run_infallible_plugin(CycleExtensionPoint::NormalizeScore, plugin, || {
+            self.scorer.normalize(&mut weighted);
+        });
         check_range(cycle, nodes, &weighted).map_err(|status| (plugin, status))?;
-        weighted.iter_mut().for_each(|score| *score *= weight);
 
+        for score in &mut weighted {
+            *score *= weight;
+        }
         Ok(PluginScores { plugin, weight, raw, weighted })
+    }
+
+    /// Writes the raw score of each node to `raw`, and returns for how many nodes the plugin had to be evaluated.
+    fn fill_raw_scores(
+        &mut self,
+        snapshot: &Snapshot,
+        nodes: &[NodeId],
+        raw: &mut [i64],
+        cache: Option<&mut EquivalenceCache>,
+    ) -> usize {
+        // The cache notices only that a node has changed, so it cannot keep a score that depends on other nodes' pods.
+        if let Some(cache) = cache
+            && self.scorer.reach() == ResultDependencies::Node
+        {
+            return cache.fill_raw_scores(self.index, &mut *self.scorer, snapshot, nodes, raw);
+        }
+
+        self.scorer.score(nodes, raw);
+        nodes.len()
     }
 }
 

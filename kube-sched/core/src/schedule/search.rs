@@ -1,4 +1,7 @@
 //! The Filter phase: searches for feasible nodes.
+//!
+//! A large cluster is not searched completely. The search starts at a random node, and stops once it has found
+//! enough feasible nodes to score.
 
 use fastrand::Rng;
 
@@ -9,8 +12,12 @@ use crate::snapshot::{NodeId, NodeView};
 
 /// The minimum number of feasible nodes to find. Clusters up to this size are always searched completely.
 const MIN_FEASIBLE_NODES: usize = 100;
-/// The lower bound of the adaptive `percentageOfNodesToScore`.
-const MIN_FEASIBLE_NODES_PERCENTAGE: usize = 5;
+/// The adaptive `percentageOfNodesToScore` starts at this value, and shrinks as the cluster grows.
+const MAX_ADAPTIVE_PERCENTAGE: usize = 50;
+/// The adaptive percentage drops by one point for each this many nodes.
+const NODES_PER_PERCENTAGE_POINT: usize = 125;
+/// The lower bound of the adaptive percentage.
+const MIN_ADAPTIVE_PERCENTAGE: usize = 5;
 
 /// The number of feasible nodes at which the search stops, given the profile's percentage and the number of
 /// `nodes` in the cluster.
@@ -19,115 +26,70 @@ pub(crate) fn feasible_nodes_to_find(percentage: Option<u8>, nodes: usize) -> us
     if nodes < MIN_FEASIBLE_NODES {
         return nodes;
     }
+
     let percentage = match percentage {
-        Some(percentage) if percentage > 0 => usize::from(percentage),
-        _ => 50_usize.saturating_sub(nodes / 125).max(MIN_FEASIBLE_NODES_PERCENTAGE),
+        Some(0) | None => {
+            let reduction = nodes / NODES_PER_PERCENTAGE_POINT;
+            MAX_ADAPTIVE_PERCENTAGE.saturating_sub(reduction).max(MIN_ADAPTIVE_PERCENTAGE)
+        }
+        Some(percentage) => usize::from(percentage),
     };
     (nodes * percentage / 100).max(MIN_FEASIBLE_NODES)
 }
 
 /// Runs the filters of one scheduling attempt, using cached results from earlier attempts.
-pub(super) struct FeasibleNodeFinder<'a, 'r> {
+pub(super) struct FeasibleNodeFinder<'a, 'c> {
     cycle: Cycle<'a>,
     profile: &'a Profile,
     filters: CompiledFilters<'a>,
-    reuse: Option<&'r mut EquivalenceCache>,
+    cache: Option<&'c mut EquivalenceCache>,
 }
 
-impl<'a, 'r> FeasibleNodeFinder<'a, 'r> {
+impl<'a, 'c> FeasibleNodeFinder<'a, 'c> {
     pub(super) fn new(
         cycle: &Cycle<'a>,
         profile: &'a Profile,
         filters: CompiledFilters<'a>,
-        reuse: Option<&'r mut EquivalenceCache>,
+        cache: Option<&'c mut EquivalenceCache>,
     ) -> Self {
-        Self { cycle: *cycle, profile, filters, reuse }
+        Self { cycle: *cycle, profile, filters, cache }
     }
 
-    /// Filters a node, both with and without its nominated pods.
-    fn check<O>(
-        &mut self,
-        node: NodeView<'_>,
-        observer: &mut ObserverHandle<'_, O>,
-    ) -> Result<(), PluginRejection>
-    where
-        O: Observer + ?Sized,
-    {
-        match &mut self.reuse {
-            Some(reuse) => {
-                let filters = &mut self.filters;
-                let node_local = reuse.verdict(node, || filters.check_node_local(node, observer));
-                self.filters.check_with_cached(node, node_local, observer)?;
-            }
-            None => self.filters.check(node, observer)?,
-        }
-        self.check_with_nominated(node)
-    }
-
-    /// Filters a node as if its nominated pods of equal or higher priority were already running on it.
-    fn check_with_nominated(&mut self, node: NodeView<'_>) -> Result<(), PluginRejection> {
-        let Cycle { snapshot, pod } = self.cycle;
-        if !snapshot.has_nominated(node.id()) {
-            return Ok(());
-        }
-
-        let stamp = (!snapshot.is_nominated(pod, node.id())).then(|| node.stamp());
-        let cached = self.reuse.as_ref().and_then(|reuse| reuse.nominated_verdict(node.id(), stamp?));
-        if let Some(verdict) = cached {
-            return verdict.clone();
-        }
-
-        let Some(fork) = snapshot.with_nominated(pod, node) else { return Ok(()) };
-        let mut no_observer = ();
-        let cycle = Cycle { snapshot: &fork, pod };
-        let observer = &mut ObserverHandle::new(&mut no_observer);
-        let mut filters = CompiledFilters::compile(&cycle, self.profile, observer);
-        let verdict = filters.check(fork.view(node.id()), observer);
-
-        if let (Some(reuse), Some(stamp), false) = (&mut self.reuse, stamp, filters.has_cluster_wide()) {
-            reuse.cache_nominated_verdict(node.id(), stamp, verdict.clone());
-        }
-        verdict
-    }
-
-    /// Reports the number of nodes that each filter was evaluated on.
-    pub(super) fn report_filter_evaluations<O: Observer + ?Sized>(
-        &self,
-        observer: &mut ObserverHandle<'_, O>,
-    ) {
-        self.filters.report_filter_evaluations(observer);
-    }
-
-    /// Filters nodes until enough are feasible. Fails only on a plugin error.
-    pub(super) fn search<O>(
+    /// Filters the `candidates`, or else all nodes, until enough are feasible. Each node that was tried is added to the
+    /// decision as feasible or refused. Fails only on a plugin error.
+    pub(super) fn search<O: Observer + ?Sized>(
         &mut self,
         candidates: Option<&[NodeId]>,
         rng: &mut Rng,
         decision: &mut Decision,
         observer: &mut ObserverHandle<'_, O>,
-    ) -> Result<(), PluginRejection>
-    where
-        O: Observer + ?Sized,
-    {
+    ) -> Result<(), PluginRejection> {
         let snapshot = self.cycle.snapshot;
-        if let Some(node) = self.cycle.pod.nominated_node().and_then(|name| snapshot.node(name))
+
+        // Room has been made for the pod on its nominated node, so no other node is tried if it fits there.
+        if let Some(name) = self.cycle.pod.nominated_node()
+            && let Some(node) = snapshot.node(name)
             && self.check(node, observer).is_ok()
         {
             decision.feasible.push(node.id());
             return Ok(());
         }
 
-        let nodes = candidates.map_or(decision.total_nodes, <[_]>::len);
-        let nodes_to_find = feasible_nodes_to_find(self.profile.percentage_of_nodes_to_score, nodes);
+        let node_count = match candidates {
+            Some(candidates) => candidates.len(),
+            None => decision.total_nodes,
+        };
+        let nodes_to_find = feasible_nodes_to_find(self.profile.percentage_of_nodes_to_score, node_count);
         decision.feasible.reserve(nodes_to_find);
-        if let Some(reuse) = &self.reuse {
-            decision.refused.reserve(reuse.last_rejected_count);
+        if let Some(cache) = &self.cache {
+            decision.refused.reserve(cache.last_rejected_count);
         }
 
-        let start = if nodes > nodes_to_find { rng.usize(..nodes) } else { 0 };
-        for position in (start..nodes).chain(0..start) {
+        // A search that may stop early starts at a random node, so that the first nodes are not preferred.
+        let start = if node_count > nodes_to_find { rng.usize(..node_count) } else { 0 };
+        for position in (start..node_count).chain(0..start) {
             let node = match candidates {
-                Some(list) => snapshot.view(list.get(position).copied().unwrap_or_default()),
+                Some(candidates) => snapshot.view(candidates[position]),
                 None => snapshot.at_position(position),
             };
             match self.check(node, observer) {
@@ -142,20 +104,66 @@ impl<'a, 'r> FeasibleNodeFinder<'a, 'r> {
             }
         }
 
-        if let Some(reuse) = &mut self.reuse {
-            reuse.last_rejected_count = decision.refused.len();
+        if let Some(cache) = &mut self.cache {
+            cache.last_rejected_count = decision.refused.len();
         }
         Ok(())
     }
-}
 
-/// Compiles all filters and runs them on one node.
-pub(super) fn check_filters(
-    cycle: &Cycle<'_>,
-    profile: &Profile,
-    node: NodeId,
-) -> Result<(), PluginRejection> {
-    let mut no_observer = ();
-    let observer = &mut ObserverHandle::new(&mut no_observer);
-    CompiledFilters::compile(cycle, profile, observer).check(cycle.snapshot.view(node), observer)
+    /// Reports the number of nodes that each filter was evaluated on.
+    pub(super) fn report_filter_evaluations<O: Observer + ?Sized>(
+        &self,
+        observer: &mut ObserverHandle<'_, O>,
+    ) {
+        self.filters.report_filter_evaluations(observer);
+    }
+
+    /// Filters a node, both without and with its nominated pods. It must pass both times: a nominated pod needs its
+    /// room, but may never arrive to satisfy this pod's affinity.
+    fn check<O: Observer + ?Sized>(
+        &mut self,
+        node: NodeView<'_>,
+        observer: &mut ObserverHandle<'_, O>,
+    ) -> Result<(), PluginRejection> {
+        match &mut self.cache {
+            Some(cache) => {
+                let node_local = cache.verdict(node, || self.filters.check_node_local(node, observer));
+                self.filters.check_with_cached(node, node_local, observer)?;
+            }
+            None => self.filters.check(node, observer)?,
+        }
+        self.check_with_nominated(node)
+    }
+
+    /// Filters a node as if its nominated pods of equal or higher priority were already running on it.
+    fn check_with_nominated(&mut self, node: NodeView<'_>) -> Result<(), PluginRejection> {
+        let Cycle { snapshot, pod } = self.cycle;
+        if !snapshot.has_nominated(node.id()) {
+            return Ok(());
+        }
+
+        // A pod does not compete with its own nomination, so there its result differs from that of equivalent pods.
+        let is_cacheable = !snapshot.is_nominated(pod, node.id());
+        if is_cacheable
+            && let Some(cache) = &self.cache
+            && let Some(verdict) = cache.nominated_verdict(node)
+        {
+            return verdict.clone();
+        }
+
+        // The filters are compiled again, because what they precompute depends on the pods in the snapshot.
+        let Some(fork) = snapshot.with_nominated(pod, node) else { return Ok(()) };
+        let mut no_observer = ();
+        let observer = &mut ObserverHandle::new(&mut no_observer);
+        let mut filters = CompiledFilters::compile(&Cycle { snapshot: &fork, pod }, self.profile, observer);
+        let verdict = filters.check(fork.view(node.id()), observer);
+
+        if is_cacheable
+            && !filters.has_cluster_wide()
+            && let Some(cache) = &mut self.cache
+        {
+            cache.insert_nominated_verdict(node, verdict.clone());
+        }
+        verdict
+    }
 }

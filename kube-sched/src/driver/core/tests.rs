@@ -1,8 +1,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::NodeId;
 use crate::framework::{Filter, NodeFilter, NodeScore, Plugin, Score};
+use crate::{NodeId, NodeInfo};
 
 /// A Filter plugin that panics on the pod `bad`.
 #[derive(Debug)]
@@ -78,6 +78,6 @@ fn score_out_of_range_is_a_scheduler_error() {
     core.pod_applied(Arc::new(PodInfo::builder("web").build().unwrap()), now);
 
     let Some(DriverCommand::HandleFailure(failure)) = core.schedule_one(now) else { panic!("no failure") };
-    assert_eq!(failure.reason, "SchedulerError");
+    assert_eq!(failure.reason.as_str(), "SchedulerError");
     assert!(failure.message.contains(r#"plugin "Huge": invalid score 4000"#), "{}", failure.message);
 }

@@ -11,14 +11,14 @@ fn pod(name: &str) -> Arc<PodInfo> {
 fn condition(name: &str, message: &str) -> ApiWrite {
     ApiWrite::Condition {
         pod: pod(name),
-        reason: "Unschedulable",
+        reason: FailureReason::Unschedulable,
         message: message.into(),
         nomination: NominatedNodeUpdate::Keep,
     }
 }
 
 fn eviction(name: &str) -> ApiWrite {
-    ApiWrite::Eviction { victim: pod(name), by: pod("by"), node: "n".into() }
+    ApiWrite::Eviction { victim: pod(name), preemptor: pod("by"), node: "n".into() }
 }
 
 fn describe(next: &OutboxPollResult, start: Instant) -> String {
@@ -144,5 +144,5 @@ fn outbox_paces_retries_of_many_conditions() {
     }
     assert_eq!(describe(&state.next(now), now), "0 full");
     state.finished("ns/0", WriteOutcome::TransientError, now);
-    assert_eq!(state.queued["ns/0"].due.0 - now, Duration::from_secs(3));
+    assert_eq!(state.queued["ns/0"].due.at - now, Duration::from_secs(3));
 }
