@@ -1,8 +1,13 @@
+//! The runtime parameters of a CNI operation, and their validation.
+
 use std::path::PathBuf;
 
 use serde_json::{Map, Value};
 
 use crate::{Error, Result};
+
+/// Linux's `IFNAMSIZ`, without the final NUL.
+const MAX_IFNAME_BYTES: usize = 15;
 
 /// One container's interface on one network: the runtime parameters of section 2 of the CNI specification.
 #[doc(alias = "RuntimeConf")]
@@ -44,25 +49,30 @@ impl Attachment {
     /// Validates the container ID, interface name and arguments against the CNI specification, before they
     /// are used in file paths and environment variables.
     pub(crate) fn validate(&self) -> Result<()> {
-        let invalid = |message: String| Err(Error::Invalid { message });
         if !is_identifier(&self.container_id) {
-            return invalid(format!(
+            return Err(Error::invalid(format!(
                 "container ID {:?} does not match [a-zA-Z0-9][a-zA-Z0-9_.-]*",
                 self.container_id
-            ));
+            )));
         }
-        let name = self.ifname.as_str();
-        let allowed = |c: char| c != '/' && c != ':' && !c.is_whitespace() && !c.is_control();
-        if name.is_empty() || name.len() > 15 || name == "." || name == ".." || !name.chars().all(allowed) {
-            return invalid(format!("invalid interface name {name:?}"));
+        if !is_interface_name(&self.ifname) {
+            return Err(Error::invalid(format!("invalid interface name {:?}", self.ifname)));
         }
-        let separable = |s: &str| !s.contains([';', '\0']);
-        match self.args.iter().find(|(key, value)| !separable(key) || key.contains('=') || !separable(value))
-        {
-            Some((key, _)) => invalid(format!("invalid CNI_ARGS entry {key:?}")),
-            None => Ok(()),
+
+        // `CNI_ARGS` has no escapes for its separators, and an environment variable cannot contain a NUL.
+        for (key, value) in &self.args {
+            if key.contains(['=', ';', '\0']) || value.contains([';', '\0']) {
+                return Err(Error::invalid(format!("invalid CNI_ARGS entry {key:?}")));
+            }
         }
+        Ok(())
     }
+}
+
+fn is_interface_name(name: &str) -> bool {
+    !matches!(name, "" | "." | "..")
+        && name.len() <= MAX_IFNAME_BYTES
+        && !name.contains(|c: char| c == '/' || c == ':' || c.is_whitespace() || c.is_control())
 }
 
 /// Returns whether `name` is a valid container ID or network name. Both are used in file names.

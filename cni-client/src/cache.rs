@@ -1,3 +1,5 @@
+//! The result cache: one file for each attachment, with the configuration, arguments and result of its `ADD`.
+
 mod list;
 
 use std::fs::File;
@@ -67,6 +69,7 @@ impl CacheRecord {
     }
 
     pub(crate) fn to_cached(&self) -> Option<CachedAttachment> {
+        // The `Null` of an unfinished `ADD` is not a result.
         let result = serde_json::from_value(self.result.clone()).ok();
         Some(CachedAttachment { network: self.network()?, attachment: self.attachment(), result })
     }
@@ -137,26 +140,26 @@ impl CacheFile {
     pub(crate) async fn write(&self, network: &NetworkList, result: &Value) -> Result<()> {
         let context = format!("caching the result in {}", self.path.display());
         let record = CacheRecord::new(network, &self.attachment, result.clone());
-        // Another attachment's legacy file may occupy this path; if so, move it to its own escaped name.
-        let other =
-            read(&self.path).await.filter(|other| other.belongs_to_other(&self.network, &self.attachment));
+        let foreign = self.read_foreign(&self.path).await;
+
         let path = self.path.clone();
-        let write = move || {
-            if let Some(other) = other {
-                let name = file_name(&other.network_name, &other.container_id, &other.if_name);
+        let task = tokio::task::spawn_blocking(move || {
+            // Another attachment's legacy file may occupy this path; if so, move it to its own escaped name.
+            if let Some(foreign) = foreign {
+                let name = file_name(&foreign.network_name, &foreign.container_id, &foreign.if_name);
                 std::fs::rename(&path, path.with_file_name(name))?;
             }
             write(&path, &serde_json::to_vec(&record)?)
-        };
-        let written = tokio::task::spawn_blocking(write).await.map_err(io::Error::other);
-        written.and_then(|done| done).map_err(Error::io(context))
+        });
+        let written = task.await.unwrap_or_else(|error| Err(io::Error::other(error)));
+        written.map_err(Error::io(context))
     }
 
     /// Returns the cached record, if a readable one exists.
     pub(crate) async fn read(&self) -> Option<CacheRecord> {
         for path in [&self.path, &self.legacy_path] {
-            if let Some(record) =
-                read(path).await.filter(|record| record.belongs_to(&self.network, &self.attachment))
+            if let Some(record) = read(path).await
+                && record.belongs_to(&self.network, &self.attachment)
             {
                 return Some(record);
             }
@@ -167,33 +170,50 @@ impl CacheFile {
     /// Removes the cached record, even if it is corrupt. Keeps a file that belongs to another attachment.
     pub(crate) async fn remove(&self) -> Result<()> {
         for path in [&self.path, &self.legacy_path] {
-            if read(path).await.is_some_and(|record| record.belongs_to_other(&self.network, &self.attachment))
-            {
+            if self.read_foreign(path).await.is_some() {
                 continue;
             }
-            match tokio::fs::remove_file(path).await {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(Error::io(format!("removing {}", path.display()))(error));
-                }
-                _ => {}
-            }
+
+            let removed = ignore_not_found(tokio::fs::remove_file(path).await);
+            removed.map_err(Error::io(format!("removing {}", path.display())))?;
         }
         Ok(())
     }
+
+    /// Returns the record at `path` if it belongs to another attachment, which legacy file names allow.
+    async fn read_foreign(&self, path: &Path) -> Option<CacheRecord> {
+        read(path).await.filter(|record| record.belongs_to_other(&self.network, &self.attachment))
+    }
 }
 
+/// Reads a record. An unreadable or corrupt one counts as missing, so that `DEL` can still run.
 async fn read(path: &Path) -> Option<CacheRecord> {
-    parse(path, &tokio::fs::read(path).await.ok()?)
+    let json = tokio::fs::read(path).await.ok()?;
+    parse(path, &json)
 }
 
 fn parse(path: &Path, json: &[u8]) -> Option<CacheRecord> {
-    let warn = |error: &serde_json::Error| tracing::warn!(path = %path.display(), %error, "ignoring corrupt cached CNI result");
-    serde_json::from_slice(json).inspect_err(warn).ok()
+    match serde_json::from_slice(json) {
+        Ok(record) => Some(record),
+        Err(error) => {
+            tracing::warn!(path = %path.display(), %error, "ignoring corrupt cached CNI result");
+            None
+        }
+    }
+}
+
+fn ignore_not_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     let dir = path.parent().unwrap_or(path);
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+
     // The temporary file cannot collide with a cache file, because no escaped file name ends with this suffix.
     let mut temp_path = path.as_os_str().to_owned();
     temp_path.push("%new");

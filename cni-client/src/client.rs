@@ -1,3 +1,5 @@
+//! Runs the operations of the CNI specification over the plugin chain of a network.
+
 mod inventory;
 
 use serde_json::{Value, json};
@@ -36,17 +38,25 @@ impl Client {
     pub async fn add(&self, network: &NetworkList, attachment: &Attachment) -> Result<AddResult> {
         attachment.validate()?;
         self.find_plugins(network)?;
+
         let entry = CacheFile::new(&self.config, &network.name, attachment);
         entry.write(network, &Value::Null).await?;
+
         let added = self.try_add(network, attachment, &entry).await;
         if added.is_err()
             && let Err(error) = self.del(network, attachment).await
         {
-            tracing::warn!(network = network.name, container = attachment.container_id, %error, "failed to roll back a failed CNI ADD");
+            tracing::warn!(
+                network = network.name,
+                container = attachment.container_id,
+                %error,
+                "failed to roll back a failed CNI ADD, so its resources stay until the next DEL"
+            );
         }
         added
     }
 
+    /// Runs `ADD` on the chain and caches the result, without a rollback.
     async fn try_add(
         &self,
         network: &NetworkList,
@@ -66,6 +76,8 @@ impl Client {
             if !output.is_object() {
                 return Err(run.invalid_output("output is not a JSON object".into()));
             }
+
+            // The next plugin and the cache get the JSON itself, with the fields that `AddResult` lacks.
             let output = convert_result(output, &network.cni_version);
             parsed = serde_json::from_value(output.clone())
                 .map_err(|e| run.invalid_output(format!("malformed result: {e}")))?;
@@ -88,22 +100,29 @@ impl Client {
         attachment.validate()?;
         let entry = CacheFile::new(&self.config, &network.name, attachment);
         match entry.read().await {
-            Some(record) => match restore_from_cache(&record, network, attachment) {
-                (network, attachment, Value::Null) => self.roll_back(&network, &attachment).await?,
-                (network, attachment, result) => self.detach(&network, &attachment, Some(&result)).await?,
-            },
+            Some(record) => {
+                let CachedAdd { network, attachment, result } =
+                    CachedAdd::restore(&record, network, attachment);
+                if result.is_null() {
+                    self.roll_back(&network, &attachment).await?;
+                } else {
+                    self.detach(&network, &attachment, Some(&result)).await?;
+                }
+            }
             None => self.detach(network, attachment, None).await?,
         }
         entry.remove().await
     }
 
+    /// Runs `DEL` on the chain in reverse order, and stops at the first failure.
     async fn detach(
         &self,
         network: &NetworkList,
         attachment: &Attachment,
         previous: Option<&Value>,
     ) -> Result<()> {
-        let previous = previous.filter(|_| network.is_version_at_least("0.4.0"));
+        // `DEL` has a `prevResult` only since version 0.4.0.
+        let previous = if network.is_version_at_least("0.4.0") { previous } else { None };
         for plugin in network.plugins.iter().rev() {
             let request = plugin.request(network, Some(attachment), previous);
             self.run(&plugin.kind, "DEL", Some(attachment), &request).await?;
@@ -111,13 +130,16 @@ impl Client {
         Ok(())
     }
 
+    /// Runs `DEL` on every plugin, even after a failure, and returns the first error.
     async fn roll_back(&self, network: &NetworkList, attachment: &Attachment) -> Result<()> {
-        let mut deleted = Ok(());
+        let mut first_error = None;
         for plugin in network.plugins.iter().rev() {
             let request = plugin.request(network, Some(attachment), None);
-            deleted = deleted.and(self.run(&plugin.kind, "DEL", Some(attachment), &request).await.map(drop));
+            if let Err(error) = self.run(&plugin.kind, "DEL", Some(attachment), &request).await {
+                first_error.get_or_insert(error);
+            }
         }
-        deleted
+        first_error.map_or(Ok(()), Err)
     }
 
     /// Runs `CHECK`: asks every plugin whether the attachment is still as `ADD` left it, using the
@@ -132,18 +154,25 @@ impl Client {
         if network.disable_check {
             return Ok(());
         }
+
         let record = CacheFile::new(&self.config, &network.name, attachment).read().await;
         let Some(record) = record.filter(|record| !record.result.is_null()) else {
-            return match network.is_version_at_least("0.4.0") {
-                false => Ok(()),
-                true => Err(Error::NotAttached {
-                    network: network.name.clone(),
-                    container_id: attachment.container_id.clone(),
-                }),
-            };
+            if !network.is_version_at_least("0.4.0") {
+                return Ok(());
+            }
+            return Err(Error::NotAttached {
+                network: network.name.clone(),
+                container_id: attachment.container_id.clone(),
+            });
         };
-        let (network, attachment, result) = restore_from_cache(&record, network, attachment);
-        for plugin in network.plugins.iter().filter(|_| network.is_version_at_least("0.4.0")) {
+
+        // The version of the `ADD` decides, which may differ from the current one.
+        let CachedAdd { network, attachment, result } = CachedAdd::restore(&record, network, attachment);
+        if !network.is_version_at_least("0.4.0") {
+            return Ok(());
+        }
+
+        for plugin in &network.plugins {
             let request = plugin.request(&network, Some(&attachment), Some(&result));
             self.run(&plugin.kind, "CHECK", Some(&attachment), &request).await?;
         }
@@ -156,7 +185,11 @@ impl Client {
     /// # Errors
     /// [`Error::Plugin`] from a plugin that is not ready.
     pub async fn status(&self, network: &NetworkList) -> Result<()> {
-        for plugin in network.plugins.iter().filter(|_| network.is_version_at_least("1.1.0")) {
+        if !network.is_version_at_least("1.1.0") {
+            return Ok(());
+        }
+
+        for plugin in &network.plugins {
             self.run(&plugin.kind, "STATUS", None, &plugin.request(network, None, None)).await?;
         }
         Ok(())
@@ -167,10 +200,10 @@ impl Client {
     /// # Errors
     /// [`Error::PluginMissing`] if a plugin binary is not found.
     pub fn find_plugins(&self, network: &NetworkList) -> Result<()> {
-        network
-            .plugins
-            .iter()
-            .try_for_each(|plugin| find_plugin(&self.config.plugin_dirs, &plugin.kind).map(drop))
+        for plugin in &network.plugins {
+            find_plugin(&self.config.plugin_dirs, &plugin.kind)?;
+        }
+        Ok(())
     }
 
     /// Returns the CNI versions that a plugin supports (`VERSION`).
@@ -195,14 +228,20 @@ impl Client {
     }
 }
 
-/// Returns the network, attachment and result as they were at `ADD`. Uses the current network namespace path,
-/// since the original namespace may be gone.
-fn restore_from_cache(
-    record: &CacheRecord,
-    network: &NetworkList,
-    attachment: &Attachment,
-) -> (NetworkList, Attachment, Value) {
-    let network = record.network().unwrap_or_else(|| network.clone());
-    let result = convert_result(record.result.clone(), &network.cni_version);
-    (network, record.restore_args(attachment), result)
+/// The parameters and the result of an earlier `ADD`.
+struct CachedAdd {
+    network: NetworkList,
+    attachment: Attachment,
+    /// `Null` if the `ADD` never succeeded.
+    result: Value,
+}
+
+impl CachedAdd {
+    /// Restores an `ADD` from its record. Uses the current network namespace path, since the original namespace
+    /// may be gone.
+    fn restore(record: &CacheRecord, network: &NetworkList, attachment: &Attachment) -> Self {
+        let network = record.network().unwrap_or_else(|| network.clone());
+        let result = convert_result(record.result.clone(), &network.cni_version);
+        Self { network, attachment: record.restore_args(attachment), result }
+    }
 }

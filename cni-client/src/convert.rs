@@ -1,31 +1,49 @@
+//! Converts results between versions of the CNI specification.
+
 use serde_json::{Map, Value};
+
+type Object = Map<String, Value>;
 
 /// Converts a CNI result to the spec version `version`, which plugins expect for `prevResult`. From 1.0 on,
 /// IPs have no `version` field, and interfaces may have fields beyond name, MAC and sandbox. A result without
 /// a `cniVersion` is assumed to have the target version.
 pub(crate) fn convert_result(mut result: Value, version: &str) -> Value {
     let Some(object) = result.as_object_mut() else { return result };
-    let from = object.get("cniVersion").and_then(Value::as_str).unwrap_or(version).to_owned();
-    let is_old = |version: &str| version.starts_with("0.");
-    match (is_old(&from), is_old(version)) {
-        (true, false) => for_each_item(object, "ips", |ip| drop(ip.remove("version"))),
-        (false, true) => {
-            for_each_item(object, "ips", |ip| {
-                let is_ipv6 = ip.get("address").and_then(Value::as_str).is_some_and(|ip| ip.contains(':'));
-                ip.insert("version".into(), if is_ipv6 { "6" } else { "4" }.into());
-            });
-            let known = |name: &str| matches!(name, "name" | "mac" | "sandbox");
-            for_each_item(object, "interfaces", |interface| interface.retain(|name, _| known(name)));
-        }
-        _ => {}
+    let source_version = object.get("cniVersion").and_then(Value::as_str).unwrap_or(version);
+
+    let is_source_v0 = source_version.starts_with("0.");
+    let is_target_v0 = version.starts_with("0.");
+    if is_source_v0 && !is_target_v0 {
+        upgrade_to_v1(object);
+    } else if !is_source_v0 && is_target_v0 {
+        downgrade_to_v0(object);
     }
+
     object.insert("cniVersion".into(), version.into());
     result
 }
 
-fn for_each_item(object: &mut Map<String, Value>, list: &str, change: impl Fn(&mut Map<String, Value>)) {
-    let items = object.get_mut(list).and_then(Value::as_array_mut);
-    items.into_iter().flatten().filter_map(Value::as_object_mut).for_each(change);
+fn upgrade_to_v1(result: &mut Object) {
+    for ip in objects_in(result.get_mut("ips")) {
+        ip.remove("version");
+    }
+}
+
+fn downgrade_to_v0(result: &mut Object) {
+    for ip in objects_in(result.get_mut("ips")) {
+        let address = ip.get("address").and_then(Value::as_str).unwrap_or_default();
+        let ip_version = if address.contains(':') { "6" } else { "4" };
+        ip.insert("version".into(), ip_version.into());
+    }
+
+    for interface in objects_in(result.get_mut("interfaces")) {
+        interface.retain(|field, _| matches!(field.as_str(), "name" | "mac" | "sandbox"));
+    }
+}
+
+/// Iterates over the objects in a JSON array. Any other value has none.
+fn objects_in(list: Option<&mut Value>) -> impl Iterator<Item = &mut Object> {
+    list.and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_object_mut)
 }
 
 #[cfg(test)]

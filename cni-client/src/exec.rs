@@ -1,3 +1,6 @@
+//! Executes one plugin: its parameters are environment variables, its configuration is on stdin, and its result
+//! or error is on stdout.
+
 use std::mem::DropGuard;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
@@ -12,6 +15,8 @@ use crate::{Attachment, Config, Error, Result};
 
 /// The maximum number of bytes read from a plugin's stdout or stderr.
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
+/// The maximum number of characters of that output that an error quotes.
+const MAX_EXCERPT_CHARS: usize = 500;
 
 /// One invocation of a CNI plugin binary.
 #[derive(Clone, Copy, Debug)]
@@ -29,15 +34,18 @@ impl PluginInvocation<'_> {
     pub(crate) async fn exec(self, request: &Value) -> Result<Value> {
         let binary = find_plugin(&self.config.plugin_dirs, self.plugin)?;
         let child = self.spawn(&binary).map_err(Error::io(format!("starting {}", binary.display())))?;
-        let finished =
-            tokio::time::timeout(self.config.plugin_timeout, communicate(child, request.to_string()));
-        let deadline = Error::Deadline {
-            plugin: self.plugin.into(),
-            command: self.command,
-            after: self.config.plugin_timeout,
+
+        let timeout = self.config.plugin_timeout;
+        let Ok(output) = tokio::time::timeout(timeout, communicate(child, request.to_string())).await else {
+            return Err(Error::Deadline {
+                plugin: self.plugin.into(),
+                command: self.command,
+                after: timeout,
+            });
         };
-        let output = finished.await.map_err(|_| deadline)?;
-        self.parse_output(&output.map_err(Error::io(format!("running {}", binary.display())))?)
+
+        let output = output.map_err(Error::io(format!("running {}", binary.display())))?;
+        self.parse_output(&output)
     }
 
     fn spawn(self, binary: &Path) -> std::io::Result<Child> {
@@ -51,6 +59,8 @@ impl PluginInvocation<'_> {
                 .env("CNI_IFNAME", &attachment.ifname)
                 .env("CNI_ARGS", attachment.cni_args());
         }
+
+        // The plugin leads a new process group, through which its children can be killed too.
         command.process_group(0);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()
     }
@@ -97,7 +107,8 @@ async fn communicate(mut child: Child, request: String) -> std::io::Result<Outpu
     let leader = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
     let kill_group = DropGuard::new(leader, |leader| {
         if let Some(leader) = leader {
-            let _already_gone = kill_process_group(leader, Signal::KILL);
+            // The group may have exited already.
+            let _ = kill_process_group(leader, Signal::KILL);
         }
     });
 
@@ -130,6 +141,7 @@ pub(crate) fn find_plugin(dirs: &[PathBuf], plugin: &str) -> Result<PathBuf> {
     found.ok_or_else(|| Error::PluginMissing { plugin: plugin.into(), dirs: dirs.to_vec() })
 }
 
+/// Returns the start of a plugin's output, for an error message.
 fn excerpt(output: &[u8]) -> String {
-    String::from_utf8_lossy(output).trim().chars().take(500).collect()
+    String::from_utf8_lossy(output).trim().chars().take(MAX_EXCERPT_CHARS).collect()
 }

@@ -1,7 +1,9 @@
+//! The connection to a container runtime, and one method for each of its RPCs.
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use futures::{Stream, StreamExt};
+use futures::{StreamExt, TryStreamExt};
 use hyper_util::rt::TokioIo;
 use tokio::net::UnixStream;
 use tonic::metadata::MetadataMap;
@@ -35,15 +37,14 @@ impl Client {
     /// [`Error::Unreachable`] if the socket does not accept connections.
     pub async fn connect(socket: impl AsRef<Path>, config: Config) -> Result<Self> {
         let socket = socket.as_ref().to_owned();
-        let unreachable = |source| Error::Unreachable { socket: socket.clone(), source };
+
         // The URI authority is a placeholder that is never resolved. The socket path cannot be used there,
         // because grpc-go rejects an authority that is a path.
         let endpoint = Endpoint::from_static("http://localhost").connect_timeout(config.request_timeout);
-        let channel = endpoint
-            .connect_with_connector(unix_connector(socket.clone()))
-            .await
-            .map_err(|e| unreachable(e.into()))?;
-        Ok(Self::from_channel(channel, config))
+        match endpoint.connect_with_connector(unix_connector(socket.clone())).await {
+            Ok(channel) => Ok(Self::from_channel(channel, config)),
+            Err(error) => Err(Error::Unreachable { socket, source: error.into() }),
+        }
     }
 
     fn from_channel(channel: Channel, config: Config) -> Self {
@@ -69,9 +70,13 @@ impl Client {
         request: &'static str,
         metadata: &mut MetadataMap,
     ) -> Option<Box<dyn CallObserver>> {
+        let observe = self.observe?;
         let service =
             if service == "images" { "runtime.v1.ImageService" } else { "runtime.v1.RuntimeService" };
-        let observer = self.observe?(service, request.trim_end_matches("Request"))?;
+        // Each request type is named after its method.
+        let method = request.trim_end_matches("Request");
+
+        let observer = observe(service, method)?;
         observer.add_metadata(metadata);
         Some(observer)
     }
@@ -83,23 +88,15 @@ impl Client {
     /// containers periodically in that case.
     pub async fn container_events(&self) -> Result<Events> {
         const RPC: &str = "get_container_events";
-        let after = self.config.request_timeout;
-        let failed = move |status: tonic::Status| Error::from_status(RPC, after, &status);
-        let call = self.runtime.clone();
-        let stream = call_with_timeout(RPC, after, None, async move {
-            { call }.get_container_events(v1::GetEventsRequest {}).await
-        });
-        Ok(map_stream(stream.await?, failed))
-    }
-}
 
-fn map_stream<T: Send + 'static>(
-    stream: tonic::Streaming<T>,
-    failed: impl Fn(tonic::Status) -> Error + Send + 'static,
-) -> futures::stream::BoxStream<'static, Result<T>> {
-    let stream: std::pin::Pin<Box<dyn Stream<Item = Result<T>> + Send>> =
-        Box::pin(stream.map(move |item| item.map_err(&failed)));
-    stream
+        // The timeout applies only to the subscription, not to the stream.
+        let timeout = self.config.request_timeout;
+        let mut service = self.runtime.clone();
+        let call = service.get_container_events(v1::GetEventsRequest {});
+        let events = call_with_timeout(RPC, timeout, None, call).await?;
+
+        Ok(events.map_err(move |status| Error::from_status(RPC, timeout, &status)).boxed())
+    }
 }
 
 fn unix_connector(
@@ -119,17 +116,17 @@ async fn call_with_timeout<T>(
     observer: Option<Box<dyn CallObserver>>,
     call: impl Future<Output = std::result::Result<tonic::Response<T>, tonic::Status>>,
 ) -> Result<T> {
-    match tokio::time::timeout(deadline, call).await {
-        Ok(response) => {
-            match (observer, &response) {
-                (Some(observer), Ok(_)) => observer.finish(tonic::Code::Ok, ""),
-                (Some(observer), Err(status)) => observer.finish(status.code(), status.message()),
-                (None, _) => {}
-            }
-            response.map(tonic::Response::into_inner).map_err(|s| Error::from_status(rpc, deadline, &s))
+    let Ok(response) = tokio::time::timeout(deadline, call).await else {
+        return Err(Error::Deadline { rpc, after: deadline });
+    };
+
+    if let Some(observer) = observer {
+        match &response {
+            Ok(_) => observer.finish(tonic::Code::Ok, ""),
+            Err(status) => observer.finish(status.code(), status.message()),
         }
-        Err(_) => Err(Error::Deadline { rpc, after: deadline }),
     }
+    response.map(tonic::Response::into_inner).map_err(|status| Error::from_status(rpc, deadline, &status))
 }
 
 /// Generates one client method per RPC from its service, name, message types, and a function that computes

@@ -13,7 +13,8 @@ impl Client {
     /// [`Error::Io`](crate::Error::Io) if the cache cannot be read.
     #[doc(alias = "GetCachedAttachments")]
     pub async fn cached(&self) -> Result<Vec<CachedAttachment>> {
-        Ok(cache::list_records(&self.config, None).await?.iter().filter_map(CacheRecord::to_cached).collect())
+        let records = cache::list_records(&self.config, None).await?;
+        Ok(records.iter().filter_map(CacheRecord::to_cached).collect())
     }
 
     /// Lists the cached attachments with the container ID and interface name of `attachment`, on any network.
@@ -21,11 +22,8 @@ impl Client {
     /// # Errors
     /// [`Error::Io`](crate::Error::Io) if the cache cannot be read.
     pub async fn cached_for(&self, attachment: &Attachment) -> Result<Vec<CachedAttachment>> {
-        Ok(cache::list_records(&self.config, Some(attachment))
-            .await?
-            .iter()
-            .filter_map(CacheRecord::to_cached)
-            .collect())
+        let records = cache::list_records(&self.config, Some(attachment)).await?;
+        Ok(records.iter().filter_map(CacheRecord::to_cached).collect())
     }
 
     /// Removes an attachment from the cache without running any plugin. Use it when `DEL` can never succeed.
@@ -46,15 +44,29 @@ impl Client {
         if network.disable_gc {
             return Ok(());
         }
-        let mut result = Ok(());
+
+        let mut first_error = None;
         for record in cache::list_records(&self.config, None).await? {
-            let stale = record.attachment();
-            let is_same = |a: &Attachment| a.container_id == stale.container_id && a.ifname == stale.ifname;
-            if record.network_name == network.name && !valid.iter().any(is_same) {
-                result = result.and(self.del(network, &stale).await);
+            let cached = record.attachment();
+            let is_valid = valid
+                .iter()
+                .any(|kept| kept.container_id == cached.container_id && kept.ifname == cached.ifname);
+            if record.network_name != network.name || is_valid {
+                continue;
+            }
+
+            tracing::debug!(
+                network = network.name,
+                container = cached.container_id,
+                "deleting a stale CNI attachment"
+            );
+            if let Err(error) = self.del(network, &cached).await {
+                first_error.get_or_insert(error);
             }
         }
-        result.and(self.gc_plugins(network, valid).await)
+
+        let collected = self.gc_plugins(network, valid).await;
+        first_error.map_or(collected, Err)
     }
 
     /// Sends `GC` to every plugin, which releases what it holds for attachments other than `valid`. No `ADD` or `DEL`
@@ -63,18 +75,26 @@ impl Client {
     /// # Errors
     /// Returns the first failure; the other plugins still run.
     pub async fn gc_plugins(&self, network: &NetworkList, valid: &[Attachment]) -> Result<()> {
-        let keep = |a: &Attachment| json!({"containerID": a.container_id, "ifname": a.ifname});
-        let valid = Value::Array(valid.iter().map(keep).collect());
-        let mut result = Ok(());
-        // Send the valid attachments under both the specification's key and the older key that libcni used.
-        let names = ["cni.dev/valid-attachments", "cni.dev/attachments"];
-        for plugin in
-            network.plugins.iter().filter(|_| network.is_version_at_least("1.1.0") && !network.disable_gc)
-        {
-            let mut request = plugin.request(network, None, None);
-            names.iter().for_each(|name| request[*name] = valid.clone());
-            result = result.and(self.run(&plugin.kind, "GC", None, &request).await.map(drop));
+        if network.disable_gc || !network.is_version_at_least("1.1.0") {
+            return Ok(());
         }
-        result
+
+        let valid: Value = valid
+            .iter()
+            .map(|attachment| json!({"containerID": attachment.container_id, "ifname": attachment.ifname}))
+            .collect();
+
+        let mut first_error = None;
+        for plugin in &network.plugins {
+            // Send the valid attachments under both the specification's key and the older key that libcni used.
+            let mut request = plugin.request(network, None, None);
+            request["cni.dev/valid-attachments"] = valid.clone();
+            request["cni.dev/attachments"] = valid.clone();
+
+            if let Err(error) = self.run(&plugin.kind, "GC", None, &request).await {
+                first_error.get_or_insert(error);
+            }
+        }
+        first_error.map_or(Ok(()), Err)
     }
 }

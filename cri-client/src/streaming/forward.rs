@@ -1,5 +1,6 @@
+//! Forwards one connection to a port of a sandbox, over its own SPDY session.
+
 use std::fmt;
-use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -15,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
 use super::session::authority;
-use super::spdy::{Reader, Session, Stream};
+use super::spdy::{Headers, Reader, Session, Stream};
 use crate::{Error, Result};
 
 /// The buffer size in each direction, in bytes.
@@ -63,15 +64,17 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let session = upgrade(connection, url).await?;
-    let to_error = |e| Error::stream(format!("forwarding port {port} through {url}"), e);
-    let port = port.to_string();
-    let headers = |kind| [("streamtype", kind), ("port", port.as_str()), ("requestid", "0")].into();
-    let (errors, error_writer) = session.open(headers("error")).await.map_err(to_error)?.split();
+    let to_error = |error| Error::stream(format!("forwarding port {port} through {url}"), error);
+
+    // A forwarded connection is a pair of streams. Only the runtime writes to the error stream.
+    let error_stream = session.open(stream_headers("error", port)).await.map_err(to_error)?;
+    let (errors, error_writer) = error_stream.split();
     error_writer.finish().await.map_err(to_error)?;
-    let stream = session.open(headers("data")).await.map_err(to_error)?;
+    let data_stream = session.open(stream_headers("data", port)).await.map_err(to_error)?;
+
     let (data, peer_end) = duplex(BUFFER_BYTES);
     let (drop_guard, dropped) = oneshot::channel();
-    tokio::spawn(copy_data_stream(session, stream, peer_end, dropped));
+    tokio::spawn(copy_data_stream(session, data_stream, peer_end, dropped));
     Ok(PortForwardStream {
         data,
         remote_error: Some(Box::pin(read_error_stream(errors))),
@@ -79,8 +82,14 @@ where
     })
 }
 
-/// Copies the data stream, and keeps the session open until the copy has ended and the `Forwarded` has been
-/// dropped.
+/// Returns the headers of a stream. The request ID pairs the two streams, and a session has only one pair.
+fn stream_headers(stream_type: &str, port: u16) -> Headers {
+    let port = port.to_string();
+    Headers::from([("streamtype", stream_type), ("port", port.as_str()), ("requestid", "0")])
+}
+
+/// Copies the data stream, and keeps the session open until the copy has ended and the [`PortForwardStream`] has
+/// been dropped.
 async fn copy_data_stream(
     session: Session,
     stream: Stream,
@@ -90,8 +99,14 @@ async fn copy_data_stream(
     let copying = stream.carry(peer_end);
     tokio::pin!(copying);
     tokio::select! {
-        _ = &mut copying => { let _dropped = dropped.await; }
-        _ = &mut dropped => { let _timed_out = tokio::time::timeout(LINGER, copying).await; }
+        _ = &mut copying => {
+            // The caller may still read the error stream. Nothing is sent, so this ends with the drop.
+            let _ = dropped.await;
+        }
+        _ = &mut dropped => {
+            // Nobody is left to hear whether the remaining data was sent.
+            let _ = tokio::time::timeout(LINGER, copying).await;
+        }
     }
     drop(session);
 }
@@ -101,16 +116,20 @@ async fn read_error_stream(mut errors: Reader) -> io::Result<()> {
     let mut message = Vec::new();
     let listen = async {
         while let Ok(Some(chunk)) = errors.next().await {
-            message.extend_from_slice(&chunk[..chunk.len().min(BUFFER_BYTES - message.len())]);
+            let length = chunk.len().min(BUFFER_BYTES - message.len());
+            message.extend_from_slice(&chunk[..length]);
         }
     };
-    let _timed_out = tokio::time::timeout(ERROR_STREAM_TIMEOUT, listen).await;
-    match message.is_empty() {
-        true => Ok(()),
-        false => Err(io::Error::other(String::from_utf8_lossy_owned(message))),
+    // After a timeout, the message is whatever has arrived.
+    let _ = tokio::time::timeout(ERROR_STREAM_TIMEOUT, listen).await;
+
+    if message.is_empty() {
+        return Ok(());
     }
+    Err(io::Error::other(String::from_utf8_lossy_owned(message)))
 }
 
+/// Upgrades an HTTP/1.1 connection to a SPDY session with the port-forward protocol.
 async fn upgrade<S>(connection: S, url: &str) -> Result<Session>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -125,9 +144,11 @@ where
         .header("x-stream-protocol-version", "portforward.k8s.io")
         .body(Empty::<Bytes>::new())
         .map_err(|e| Error::stream(context(), e))?;
+
     let http = hyper::client::conn::http1::handshake(TokioIo::new(connection)).await;
     let (mut sender, driver) = http.map_err(|e| Error::stream(context(), e))?;
     tokio::spawn(driver.with_upgrades());
+
     let response = sender.send_request(request).await.map_err(|e| Error::stream(context(), e))?;
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Err(Error::stream(context(), format!("runtime responded with {}", response.status())));
@@ -148,6 +169,8 @@ impl AsyncRead for PortForwardStream {
         if buf.filled().len() > before || room == 0 {
             return Poll::Ready(Ok(()));
         }
+
+        // The data has ended. The error stream tells a failure from a normal end.
         let Some(remote_error) = &mut self.remote_error else { return Poll::Ready(Ok(())) };
         let result = ready!(remote_error.as_mut().poll(cx));
         self.remote_error = None;

@@ -1,3 +1,5 @@
+//! The messages of Kubernetes' channel subprotocols. The first byte of each is its channel.
+
 use serde::{Deserialize, Serialize};
 
 use super::{Exit, TerminalSize};
@@ -12,6 +14,35 @@ pub(super) const CLOSE: u8 = 255;
 /// The supported WebSocket subprotocols, in order of preference.
 pub(super) const PROTOCOLS: &str = "v5.channel.k8s.io, v4.channel.k8s.io";
 
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ResizeMessage {
+    width: u16,
+    height: u16,
+}
+
+/// The fields of a Kubernetes `Status` that describe how a command ended.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct ExecStatus {
+    status: String,
+    message: String,
+    details: Option<ExecStatusDetails>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct ExecStatusDetails {
+    causes: Vec<ExecStatusCause>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct ExecStatusCause {
+    reason: String,
+    message: String,
+}
+
 pub(super) fn data(channel: u8, payload: &[u8]) -> Vec<u8> {
     let mut frame = Vec::with_capacity(payload.len() + 1);
     frame.push(channel);
@@ -20,45 +51,27 @@ pub(super) fn data(channel: u8, payload: &[u8]) -> Vec<u8> {
 }
 
 pub(super) fn resize(size: TerminalSize) -> Vec<u8> {
-    #[derive(Serialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct ResizeMessage {
-        width: u16,
-        height: u16,
-    }
-    let json = serde_json::to_vec(&ResizeMessage { width: size.width, height: size.height });
-    data(RESIZE, &json.unwrap_or_default())
+    let message = ResizeMessage { width: size.width, height: size.height };
+    // Serializing two integers cannot fail.
+    data(RESIZE, &serde_json::to_vec(&message).unwrap_or_default())
 }
 
 /// Parses the `Status` sent on channel 3 into success, an exit code from its causes, or an error message.
 pub(super) fn parse_exit_status(status: &[u8]) -> Exit {
-    #[derive(Deserialize, Default)]
-    #[serde(default)]
-    struct ExecStatus {
-        status: String,
-        message: String,
-        details: Option<ExecStatusDetails>,
-    }
-    #[derive(Deserialize, Default)]
-    #[serde(default)]
-    struct ExecStatusDetails {
-        causes: Vec<ExecStatusCause>,
-    }
-    #[derive(Deserialize, Default)]
-    #[serde(default)]
-    struct ExecStatusCause {
-        reason: String,
-        message: String,
-    }
     let Ok(status) = serde_json::from_slice::<ExecStatus>(status) else {
         return Exit::Failed(String::from_utf8_lossy(status).into_owned());
     };
     if status.status == "Success" {
         return Exit::Code(0);
     }
-    let causes = status.details.unwrap_or_default().causes;
-    let code = causes.iter().find(|c| c.reason == "ExitCode").and_then(|c| c.message.parse().ok());
-    code.map_or(Exit::Failed(status.message), Exit::Code)
+
+    if let Some(details) = &status.details
+        && let Some(cause) = details.causes.iter().find(|cause| cause.reason == "ExitCode")
+        && let Ok(code) = cause.message.parse()
+    {
+        return Exit::Code(code);
+    }
+    Exit::Failed(status.message)
 }
 
 #[cfg(test)]

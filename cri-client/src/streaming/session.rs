@@ -1,3 +1,5 @@
+//! Exec and attach sessions. A background task copies between the WebSocket and the pipes of a [`Session`].
+
 use futures::stream::{SplitSink, SplitStream};
 use futures::{SinkExt, StreamExt};
 use tokio::io::{
@@ -15,6 +17,10 @@ use crate::{Error, Result};
 
 /// The buffer size of each stream, in bytes. A slow reader applies backpressure instead of growing memory.
 const STREAM_BUFFER: usize = 64 << 10;
+/// The maximum amount of stdin in one message, in bytes.
+const STDIN_CHUNK_BYTES: usize = 16 << 10;
+/// The number of resize events that may wait.
+const RESIZE_QUEUE: usize = 4;
 
 /// A terminal's size in characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,16 +76,21 @@ pub async fn open_over<S>(connection: S, url: &str) -> Result<Session>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
+    // Only an `http` URL can be turned into a `ws` one.
     authority(url)?;
-    let handshake = |e| Error::stream(format!("upgrading {url}"), e);
-    let mut request = url.replacen("http", "ws", 1).into_client_request().map_err(handshake)?;
+
+    let to_error = |error| Error::stream(format!("upgrading {url}"), error);
+    let mut request = url.replacen("http", "ws", 1).into_client_request().map_err(to_error)?;
     request.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(frame::PROTOCOLS));
-    let (socket, response) = tokio_tungstenite::client_async(request, connection).await.map_err(handshake)?;
+    let (socket, response) = tokio_tungstenite::client_async(request, connection).await.map_err(to_error)?;
+
+    // Only version 5 has a message that closes a channel.
     let protocol = response.headers().get(SEC_WEBSOCKET_PROTOCOL);
-    let closes_stdin = protocol.is_some_and(|p| p.as_bytes().starts_with(b"v5."));
+    let closes_stdin = protocol.is_some_and(|protocol| protocol.as_bytes().starts_with(b"v5."));
     Ok(spawn(socket, closes_stdin))
 }
 
+/// Returns the `HOST:PORT` of an `http` URL.
 pub(super) fn authority(url: &str) -> Result<&str> {
     let authority = url.strip_prefix("http://").and_then(|rest| rest.split('/').next());
     authority.ok_or_else(|| Error::Stream { context: format!("{url} is not an http URL"), source: None })
@@ -92,7 +103,7 @@ fn spawn<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     let (stdin, stdin_end) = duplex(STREAM_BUFFER);
     let (stdout, stdout_end) = duplex(STREAM_BUFFER);
     let (stderr, stderr_end) = duplex(STREAM_BUFFER);
-    let (resize, sizes) = mpsc::channel(4);
+    let (resize, sizes) = mpsc::channel(RESIZE_QUEUE);
     let (exit_sender, exit) = oneshot::channel();
     let channels = SessionChannels {
         stdin: stdin_end,
@@ -122,23 +133,28 @@ async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send>(
 ) {
     let SessionChannels { stdin, sizes, stdout, stderr, mut exit } = channels;
     let (mut sink, stream) = socket.split();
+
+    // The unused direction of an output pipe ends when the caller drops it, even if there is no output.
     let (stdout_dropped, stdout) = split(stdout);
     let (stderr_dropped, stderr) = split(stderr);
     let all_dropped = async {
         let input = write_loop(&mut sink, stdin, sizes, closes_stdin);
         tokio::join!(input, wait_for_drop(stdout_dropped), wait_for_drop(stderr_dropped), exit.closed());
     };
+
     let status = tokio::select! {
         status = read_loop(stream, stdout, stderr) => status,
         () = all_dropped => None,
     };
     if let Some(status) = status {
+        // The caller need not wait for the status.
         let _ = exit.send(status);
     }
 }
 
 /// Resolves when the caller has dropped its end of an output pipe. Anything written to that end is discarded.
 async fn wait_for_drop(mut output: ReadHalf<DuplexStream>) {
+    // An error would also mean that the pipe has ended.
     let _ = tokio::io::copy(&mut output, &mut tokio::io::sink()).await;
 }
 
@@ -149,24 +165,32 @@ async fn write_loop<S: AsyncRead + AsyncWrite + Unpin + Send>(
     mut sizes: mpsc::Receiver<TerminalSize>,
     closes_stdin: bool,
 ) {
-    let mut buffer = vec![0; 16 << 10];
+    let mut buffer = vec![0; STDIN_CHUNK_BYTES];
     let mut input_open = true;
     let mut sizes_open = true;
+
     while input_open || sizes_open {
         let message = tokio::select! {
             read = stdin.read(&mut buffer), if input_open => match read {
-                Ok(n) if n > 0 => frame::data(frame::STDIN, buffer.get(..n).unwrap_or_default()),
-                _ => {
+                Ok(0) | Err(_) => {
                     input_open = false;
-                    if !closes_stdin { continue }
+                    if !closes_stdin {
+                        continue;
+                    }
                     vec![frame::CLOSE, frame::STDIN]
                 }
+                Ok(count) => frame::data(frame::STDIN, &buffer[..count]),
             },
             size = sizes.recv(), if sizes_open => match size {
                 Some(size) => frame::resize(size),
-                None => { sizes_open = false; continue }
+                None => {
+                    sizes_open = false;
+                    continue;
+                }
             },
         };
+
+        // `read_loop` notices a closed connection and ends the session.
         if sink.send(Message::binary(message)).await.is_err() {
             return;
         }

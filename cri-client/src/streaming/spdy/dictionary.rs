@@ -19,7 +19,7 @@ charset=utf-8charset=iso-8859-1,utf-,*,enq=0.";
 pub(super) fn dictionary() -> Vec<u8> {
     let mut text = Vec::new();
     for word in LENGTH_PREFIXED.split('|') {
-        text.extend([0, 0, 0, u8::try_from(word.len()).unwrap_or(u8::MAX)]);
+        text.extend((word.len() as u32).to_be_bytes());
         text.extend(word.as_bytes());
     }
     text.extend(REST.as_bytes());

@@ -1,3 +1,5 @@
+//! The SPDY frames that Kubernetes uses.
+
 use bytes::Bytes;
 
 /// The headers of a SPDY stream, with lowercase names.
@@ -36,11 +38,31 @@ pub(super) enum Frame {
     Ignored,
 }
 
-/// `RST_STREAM` status codes.
+// `RST_STREAM` status codes.
 pub(super) const REFUSED_STREAM: u32 = 3;
 pub(super) const CANCEL: u32 = 5;
 
 /// A protocol error: the input is not valid SPDY/3 or exceeds a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub(super) struct ProtocolError(pub(super) &'static str);
+pub(super) enum ProtocolError {
+    #[error("unsupported SPDY version, expected 3")]
+    Version,
+    #[error("control frame exceeds 16 KiB")]
+    FrameTooLarge,
+    #[error("control frame is too short")]
+    FrameTooShort,
+    #[error("headers exceed 16 KiB")]
+    HeadersTooLarge,
+    #[error("failed to decompress headers")]
+    MalformedHeaders,
+    #[error("stream ID is out of sequence")]
+    StreamId,
+    #[error("control frame queue is full: peer is not reading replies")]
+    ControlQueueFull,
+}
+
+impl From<ProtocolError> for std::io::Error {
+    fn from(error: ProtocolError) -> Self {
+        Self::new(std::io::ErrorKind::InvalidData, error)
+    }
+}

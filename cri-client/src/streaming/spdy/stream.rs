@@ -1,3 +1,5 @@
+//! One stream of a SPDY session, and its read and write halves.
+
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
@@ -23,6 +25,7 @@ pub struct StreamEnded;
 /// An event received on a stream. If the channel closes without [`StreamEvent::End`], the stream was reset.
 #[derive(Debug)]
 pub(super) enum StreamEvent {
+    /// A chunk, with its share of the session's buffer limit.
     Data(Bytes, OwnedSemaphorePermit),
     End,
 }
@@ -98,17 +101,20 @@ impl Stream {
         let inbound = async move {
             reader.copy_to(&mut to).await;
             // The connection may already be closed by its peer.
-            let _closed = to.shutdown().await;
-            let _sent = ended.send(());
+            let _ = to.shutdown().await;
+            // The receiver is gone only if `outbound` has ended, and this future with it.
+            let _ = ended.send(());
             reader.wait_for_reset().await;
         };
         let outbound = async {
             send(from, writer).await?;
             // Wait for the peer to close its direction. A receive error can be ignored, because it means that
             // the `inbound` future has already ended.
-            let _ended = end.await;
+            let _ = end.await;
             Ok(())
         };
+
+        // `inbound` ends with a reset, and `outbound` when both directions are closed.
         tokio::select! {
             () = inbound => Ok(()),
             sent = outbound => sent,
@@ -116,14 +122,16 @@ impl Stream {
     }
 }
 
+/// Copies `from` to the stream, and finishes the stream at its end.
 async fn send(mut from: impl AsyncRead + Unpin, writer: Writer) -> io::Result<()> {
     let mut buffer = BytesMut::new();
     loop {
         buffer.reserve(CHUNK_BYTES);
         let read = from.read_buf(&mut buffer).await?;
-        // Ignore the error: the inbound direction notices a closed session.
+
+        // Errors of the writer are ignored: the inbound direction notices a closed session.
         if read == 0 {
-            let _over = writer.finish().await;
+            let _ = writer.finish().await;
             return Ok(());
         }
         if writer.write(buffer.split().freeze()).await.is_err() {
@@ -132,11 +140,15 @@ async fn send(mut from: impl AsyncRead + Unpin, writer: Writer) -> io::Result<()
     }
 }
 
+/// Writes the data of all `events` with vectored writes, and flushes.
 async fn write_data(events: &[StreamEvent], mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
-    let mut slices = Vec::from_iter(events.iter().filter_map(|event| match event {
-        StreamEvent::Data(data, _room) => Some(IoSlice::new(data)),
-        StreamEvent::End => None,
-    }));
+    let mut slices: Vec<_> = events
+        .iter()
+        .filter_map(|event| match event {
+            StreamEvent::Data(data, _permit) => Some(IoSlice::new(data)),
+            StreamEvent::End => None,
+        })
+        .collect();
 
     let mut unwritten = &mut slices[..];
     while !unwritten.is_empty() {
@@ -155,7 +167,7 @@ impl Reader {
     /// Returns [`StreamEnded`] if the stream was reset.
     pub async fn next(&mut self) -> Result<Option<Bytes>, StreamEnded> {
         match self.events.recv().await {
-            Some(StreamEvent::Data(data, _room)) => Ok(Some(data)),
+            Some(StreamEvent::Data(data, _permit)) => Ok(Some(data)),
             Some(StreamEvent::End) => Ok(None),
             None => Err(StreamEnded),
         }
@@ -167,7 +179,9 @@ impl Reader {
         let mut is_writable = true;
         let mut events = Vec::new();
         while self.events.recv_many(&mut events, MAX_CHUNKS_PER_WRITE).await > 0 {
-            is_writable = is_writable && write_data(&events, &mut to).await.is_ok();
+            if is_writable {
+                is_writable = write_data(&events, &mut to).await.is_ok();
+            }
             if matches!(events.last(), Some(StreamEvent::End)) {
                 return;
             }

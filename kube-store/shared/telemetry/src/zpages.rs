@@ -92,22 +92,32 @@ impl ZPage {
         if accept.trim().is_empty() {
             return Some(Representation::Text);
         }
-        let quality = |range: &str| parameter(range, "q").parse::<f32>().unwrap_or(1.0);
+
+        // The highest quality comes first. Among equal ones, a concrete type precedes a wildcard.
         let mut ranges: Vec<&str> = accept.split(',').collect();
         ranges.sort_by(|a, b| quality(b).total_cmp(&quality(a)).then(a.contains('*').cmp(&b.contains('*'))));
         ranges.into_iter().find_map(|range| self.representation(range))
     }
 
+    /// Returns the representation that one media range asks for, if this page has it.
     fn representation(self, range: &str) -> Option<Representation> {
-        let media_type = match (range.split(';').next()?.trim(), parameter(range, "as")) {
-            ("text/plain" | "text/*" | "*/*", "") => return Some(Representation::Text),
-            (JSON | "application/*" | "*/*", _) => JSON,
-            (YAML, _) => YAML,
+        let kind = parameter(range, "as");
+        let media_type = match range.split(';').next()?.trim() {
+            "text/plain" | "text/*" | "*/*" if kind.is_empty() => return Some(Representation::Text),
+            JSON | "application/*" | "*/*" => JSON,
+            YAML => YAML,
             _ => return None,
         };
-        let version = [VERSION, DEPRECATED_VERSION].into_iter().find(|it| *it == parameter(range, "v"))?;
-        let is_this_kind = (parameter(range, "g"), parameter(range, "as")) == (GROUP, self.kind());
-        is_this_kind.then_some(Representation::Structured { media_type, version })
+
+        if parameter(range, "g") != GROUP || kind != self.kind() {
+            return None;
+        }
+        let version = match parameter(range, "v") {
+            VERSION => VERSION,
+            DEPRECATED_VERSION => DEPRECATED_VERSION,
+            _ => return None,
+        };
+        Some(Representation::Structured { media_type, version })
     }
 }
 
@@ -139,16 +149,21 @@ impl ZPages {
         let lines: String = match page {
             ZPage::Flagz => self.flags.0.iter().map(|(name, value)| format!("{name}={value}\n")).collect(),
             ZPage::Statusz => {
-                let up = self.uptime_seconds(now);
-                let (binary, emulated) = self.versions();
+                let uptime = self.uptime_seconds(now);
                 format!(
-                    "Started: {}\nUp: {} hr {:02} min {:02} sec\nGo version: none\nBinary version: {binary}\n\
-                     Emulation version: {emulated}\nPaths: {}\n",
-                    self.started.strftime("%a %b %e %H:%M:%S UTC %Y"),
-                    up / 3600,
-                    up / 60 % 60,
-                    up % 60,
-                    self.paths.join(" "),
+                    "Started: {started}\n\
+                     Up: {hours} hr {minutes:02} min {seconds:02} sec\n\
+                     Go version: none\n\
+                     Binary version: {binary}\n\
+                     Emulation version: {emulation}\n\
+                     Paths: {paths}\n",
+                    started = self.started.strftime("%a %b %e %H:%M:%S UTC %Y"),
+                    hours = uptime / 3600,
+                    minutes = uptime / 60 % 60,
+                    seconds = uptime % 60,
+                    binary = self.binary_version(),
+                    emulation = self.emulation_version(),
+                    paths = self.paths.join(" "),
                 )
             }
         };
@@ -158,12 +173,15 @@ impl ZPages {
     }
 
     fn object(&self, page: ZPage, version: &str, now: Timestamp) -> Value {
-        let (binary, emulated) = self.versions();
         let mut object = match page {
             ZPage::Flagz => json!({"flags": self.flags.0}),
             ZPage::Statusz => json!({
-                "startTime": format!("{:.0}", self.started), "uptimeSeconds": self.uptime_seconds(now),
-                "goVersion": "none", "binaryVersion": binary, "emulationVersion": emulated, "paths": self.paths,
+                "startTime": format!("{:.0}", self.started),
+                "uptimeSeconds": self.uptime_seconds(now),
+                "goVersion": "none",
+                "binaryVersion": self.binary_version(),
+                "emulationVersion": self.emulation_version(),
+                "paths": self.paths,
             }),
         };
         object["apiVersion"] = format!("{GROUP}/{version}").into();
@@ -176,10 +194,18 @@ impl ZPages {
         now.duration_since(self.started).as_secs().max(0)
     }
 
-    /// Returns the full version and the minor version: `1.37.0` and `1.37`.
-    fn versions(&self) -> (&str, &str) {
-        let full = self.version.trim_start_matches('v');
-        (full, full.match_indices('.').nth(1).map_or(full, |(at, _)| &full[..at]))
+    /// Returns the full version, such as `1.37.0`.
+    fn binary_version(&self) -> &str {
+        self.version.trim_start_matches('v')
+    }
+
+    /// Returns the major and minor version, such as `1.37`.
+    fn emulation_version(&self) -> &str {
+        let version = self.binary_version();
+        match version.match_indices('.').nth(1) {
+            Some((second_dot, _)) => &version[..second_dot],
+            None => version,
+        }
     }
 }
 
@@ -195,10 +221,19 @@ impl ZPageResponse {
 
 fn not_acceptable() -> ZPageResponse {
     let status = json!({
-        "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "reason": "NotAcceptable", "code": 406,
+        "kind": "Status",
+        "apiVersion": "v1",
+        "metadata": {},
+        "status": "Failure",
+        "reason": "NotAcceptable",
+        "code": 406,
         "message": format!("only the following media types are accepted: {JSON}, {YAML}, text/plain"),
     });
     ZPageResponse::new(406, JSON, status.to_string())
+}
+
+fn quality(range: &str) -> f32 {
+    parameter(range, "q").parse().unwrap_or(1.0)
 }
 
 /// Returns a parameter of a media range, or an empty string.

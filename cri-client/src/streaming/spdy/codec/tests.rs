@@ -109,6 +109,7 @@ fn spdy_decoder_rejects_malformed_and_oversized_frames() {
     ];
     for (mut input, expected) in cases {
         let shown = format!("{input:?}");
-        assert_eq!(decode_all(&mut FrameDecoder::new(), &mut input), Err(ProtocolError(expected)), "{shown}");
+        let error = decode_all(&mut FrameDecoder::new(), &mut input).expect_err(&shown);
+        assert_eq!(error.to_string(), expected, "{shown}");
     }
 }

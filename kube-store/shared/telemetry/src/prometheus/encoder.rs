@@ -67,6 +67,8 @@ impl TextEncoder {
         if let Some(protobuf) = &mut self.protobuf {
             return protobuf.histogram(labels, histogram);
         }
+
+        // The count comes from the last bucket, so that the two agree although observations continue.
         let mut count = 0;
         for (bound, cumulative) in histogram.buckets() {
             let bound = if bound.is_finite() { bound.to_string() } else { "+Inf".to_owned() };
@@ -103,12 +105,20 @@ impl TextEncoder {
         encoder.protobuf.unwrap_or_default().finish()
     }
 
+    /// Writes one sample, whose name is the current family's with `suffix`.
     fn line(&mut self, suffix: &str, labels: &[(&str, &str)], value: &dyn Display) {
-        self.text.extend([self.family, suffix]);
-        for (n, (label, text)) in labels.iter().enumerate() {
-            let _ = write!(self.text, "{}{label}=\"{}\"", if n == 0 { '{' } else { ',' }, escape(text));
+        self.text.push_str(self.family);
+        self.text.push_str(suffix);
+
+        for (index, (label, text)) in labels.iter().enumerate() {
+            let separator = if index == 0 { '{' } else { ',' };
+            let _ = write!(self.text, "{separator}{label}=\"{}\"", escape(text));
         }
-        let _ = writeln!(self.text, "{}{value}", if labels.is_empty() { " " } else { "} " });
+        if !labels.is_empty() {
+            self.text.push('}');
+        }
+
+        let _ = writeln!(self.text, " {value}");
     }
 }
 

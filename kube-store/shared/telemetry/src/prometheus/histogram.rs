@@ -13,6 +13,8 @@ use crate::prometheus::NativeBuckets;
 /// The default Prometheus bucket bounds, in seconds.
 pub const DEFAULT_BUCKETS: &[f64] = &[0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
+const BILLION: u64 = 1_000_000_000;
+
 /// A histogram with fixed bucket bounds.
 #[derive(Debug)]
 pub struct Histogram {
@@ -45,13 +47,14 @@ impl Histogram {
 
     /// Records an integer observation.
     pub fn observe(&self, number: u32) {
-        self.add(number.into(), u64::from(number) * 1_000_000_000);
+        self.add(number.into(), u64::from(number) * BILLION);
     }
 
     #[inline]
     fn add(&self, value: f64, billionths: u64) {
-        let at = self.bounds.iter().take_while(|bound| **bound < value).count();
-        if let Some(count) = self.counts.get(at) {
+        // A bucket includes its upper bound.
+        let bucket = self.bounds.iter().take_while(|bound| **bound < value).count();
+        if let Some(count) = self.counts.get(bucket) {
             count.fetch_add(1, Ordering::Relaxed);
         }
         self.sum.fetch_add(billionths, Ordering::Relaxed);
@@ -60,11 +63,17 @@ impl Histogram {
 
     /// Iterates over each bucket's upper bound and cumulative count, ending with infinity.
     pub fn buckets(&self) -> impl Iterator<Item = (f64, u64)> {
-        let bounds = self.bounds.iter().copied().chain([f64::INFINITY]);
-        bounds.zip(&self.counts).scan(0, |total, (bound, count)| {
-            *total += count.load(Ordering::Relaxed);
+        self.bucket_counts().scan(0, |total, (bound, count)| {
+            *total += count;
             Some((bound, *total))
         })
+    }
+
+    /// Like [`buckets`](Self::buckets), with counts that are not cumulative.
+    fn bucket_counts(&self) -> impl Iterator<Item = (f64, u64)> {
+        let bounds = self.bounds.iter().copied().chain([f64::INFINITY]);
+        let counts = self.counts.iter().map(|count| count.load(Ordering::Relaxed));
+        bounds.zip(counts)
     }
 
     /// Returns the number of observations.
@@ -80,8 +89,7 @@ impl Histogram {
 
 impl EncodeMetric for Histogram {
     fn encode(&self, encoder: MetricEncoder<'_>) -> std::fmt::Result {
-        let bounds = self.bounds.iter().copied().chain([f64::INFINITY]);
-        let buckets = Vec::from_iter(bounds.zip(self.counts.iter().map(|n| n.load(Ordering::Relaxed))));
+        let buckets: Vec<_> = self.bucket_counts().collect();
         self.native.encode(encoder, self.sum(), &buckets)
     }
 
@@ -97,12 +105,13 @@ pub struct SharedHistogram(Arc<Histogram>);
 impl SharedHistogram {
     /// Creates a histogram with these upper bounds, in ascending order.
     pub fn new(bounds: impl IntoIterator<Item = f64>) -> Self {
-        Self(Arc::new(Histogram::new(Vec::from_iter(bounds))))
+        let bounds: Vec<f64> = bounds.into_iter().collect();
+        Self(Arc::new(Histogram::new(bounds)))
     }
 
     /// Records an observation. A negative one counts as zero.
     pub fn observe(&self, value: f64) {
-        self.0.add(value, (value * 1e9).round() as u64);
+        self.0.add(value, (value * BILLION as f64).round() as u64);
     }
 }
 
@@ -127,7 +136,9 @@ mod tests {
     #[test]
     fn histogram_buckets_are_cumulative() {
         let histogram = Histogram::exponential(0.5, 3);
-        [500, 501, 1500, 9000].iter().for_each(|ms| histogram.observe_duration(Duration::from_millis(*ms)));
+        for millis in [500, 501, 1500, 9000] {
+            histogram.observe_duration(Duration::from_millis(millis));
+        }
         let found: Vec<_> = histogram.buckets().collect();
         assert_eq!(found, [(0.5, 1), (1.0, 2), (2.0, 3), (f64::INFINITY, 4)]);
         assert!((histogram.sum() - 11.501).abs() < 1e-9);

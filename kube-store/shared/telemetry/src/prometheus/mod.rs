@@ -26,7 +26,8 @@ mod process;
 mod protobuf;
 
 pub use encoder::{CONTENT_TYPE, TextEncoder};
-pub use histogram::{DEFAULT_BUCKETS, Histogram};
+pub use histogram::{DEFAULT_BUCKETS, Histogram, SharedHistogram};
 pub use metric_type::MetricType;
+pub use native::NativeBuckets;
+pub use page::MetricsPage;
 pub use process::{encode_process_metrics, open_fds};
-pub use {histogram::SharedHistogram, native::NativeBuckets, page::MetricsPage};

@@ -9,6 +9,7 @@ use prost::Message;
 use crate::prometheus::native::{SCHEMA, ZERO_THRESHOLD};
 use crate::prometheus::{Histogram, MetricType};
 
+/// The families of a page. Samples are added to the last one.
 #[derive(Debug, Default)]
 pub(crate) struct ProtobufEncoder(Vec<model::MetricFamily>);
 
@@ -47,20 +48,22 @@ impl ProtobufEncoder {
     }
 
     pub(crate) fn histogram(&mut self, labels: &[(&str, &str)], histogram: &Histogram) {
-        let bucket = |(upper_bound, cumulative_count)| model::Bucket {
+        let sparse = histogram.native.snapshot();
+        let spans = sparse.spans.into_iter().map(|(offset, length)| model::BucketSpan { offset, length });
+        let buckets = histogram.buckets().map(|(upper_bound, cumulative_count)| model::Bucket {
             upper_bound,
             cumulative_count,
             ..Default::default()
-        };
-        let span = |(offset, length)| model::BucketSpan { offset, length };
-        let sparse = histogram.native.snapshot();
+        });
+
+        // `finish` sets the count.
         let histogram = model::Histogram {
             sample_sum: histogram.sum(),
-            bucket: histogram.buckets().map(bucket).collect(),
+            bucket: buckets.collect(),
             schema: SCHEMA,
             zero_threshold: ZERO_THRESHOLD,
             zero_count: sparse.zero_count,
-            positive_span: sparse.spans.into_iter().map(span).collect(),
+            positive_span: spans.collect(),
             positive_delta: sparse.deltas,
             ..Default::default()
         };
@@ -71,7 +74,11 @@ impl ProtobufEncoder {
     pub(crate) fn finish(self) -> Vec<u8> {
         let mut page = Vec::new();
         for mut family in self.0.into_iter().filter(|family| !family.metric.is_empty()) {
-            family.metric.iter_mut().filter_map(|metric| metric.histogram.as_mut()).for_each(reconcile_count);
+            for metric in &mut family.metric {
+                if let Some(histogram) = &mut metric.histogram {
+                    reconcile_count(histogram);
+                }
+            }
             page.extend(family.encode_length_delimited_to_vec());
         }
         page
@@ -97,12 +104,15 @@ fn reconcile_count(histogram: &mut model::Histogram) {
     }
 }
 
+/// Sums the counts of buckets, each of which is given as its difference from the previous one.
 fn total(deltas: &[i64]) -> u64 {
-    let counts = deltas.iter().scan(0_i64, |count, delta| {
-        *count += delta;
-        Some(count.cast_unsigned())
-    });
-    counts.sum()
+    let mut count = 0_i64;
+    let mut sum = 0;
+    for delta in deltas {
+        count += delta;
+        sum += count.cast_unsigned();
+    }
+    sum
 }
 
 #[cfg(test)]
@@ -151,7 +161,9 @@ mod tests {
     #[test]
     fn protobuf_histogram_has_classic_and_native_buckets() {
         let observed = Histogram::new(vec![1.0]);
-        [0, 1, 1].into_iter().for_each(|value| observed.observe(value));
+        for value in [0, 1, 1] {
+            observed.observe(value);
+        }
         // This observation arrives after the classic buckets were read.
         observed.native.observe(2.0);
         let family = first_family(|encoder| {

@@ -5,6 +5,8 @@ use serde::Deserialize;
 
 /// The sampling rate at which every trace is recorded.
 pub(crate) const ALWAYS: i32 = 1_000_000;
+/// The port of a gRPC target name that has none.
+const DEFAULT_GRPC_PORT: u16 = 443;
 
 /// The fields of upstream's `TracingConfiguration`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -43,7 +45,9 @@ impl TracingConfig {
     /// # Errors
     /// Returns the first invalid field.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        self.sampling_rate().and(self.address()).map(drop)
+        self.sampling_rate()?;
+        self.address()?;
+        Ok(())
     }
 
     pub(crate) fn sampling_rate(&self) -> Result<i32, ConfigError> {
@@ -59,20 +63,29 @@ impl TracingConfig {
 
 /// Parses a gRPC target name.
 fn parse_target(target: &str) -> Option<CollectorAddress> {
-    let socket = |prefix: &str, name: &str| {
-        let name = name.trim_prefix("//");
-        (!name.is_empty()).then(|| CollectorAddress::Unix(format!("{prefix}{name}")))
-    };
     match target.split_once(':') {
-        Some(("unix", path)) => socket("", path),
-        Some(("unix-abstract", name)) => socket("@", name),
-        _ => {
-            let authority: Authority = target.trim_prefix("dns:///").parse().ok()?;
-            let port = authority.port_u16().or((authority == authority.host()).then_some(443))?;
-            let host = if authority.host().is_empty() { "localhost" } else { authority.host() };
-            Some(CollectorAddress::Tcp(host.trim_matches(['[', ']']).to_owned(), port))
-        }
+        Some(("unix", path)) => parse_socket("", path),
+        Some(("unix-abstract", name)) => parse_socket("@", name),
+        _ => parse_host_and_port(target.trim_prefix("dns:///")),
     }
+}
+
+fn parse_socket(prefix: &str, name: &str) -> Option<CollectorAddress> {
+    let name = name.trim_prefix("//");
+    if name.is_empty() {
+        return None;
+    }
+    Some(CollectorAddress::Unix(format!("{prefix}{name}")))
+}
+
+fn parse_host_and_port(address: &str) -> Option<CollectorAddress> {
+    let authority: Authority = address.parse().ok()?;
+    let host = authority.host();
+
+    // `port_u16` does not tell a missing port from an invalid one.
+    let port = if authority.as_str() == host { DEFAULT_GRPC_PORT } else { authority.port_u16()? };
+    let host = if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) };
+    Some(CollectorAddress::Tcp(host.to_owned(), port))
 }
 
 #[cfg(test)]

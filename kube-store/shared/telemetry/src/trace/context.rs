@@ -7,6 +7,10 @@ const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 const BAGGAGE: HeaderName = HeaderName::from_static("baggage");
 /// The maximum length of a `tracestate` or `baggage` header that is passed on, in bytes.
 const MAX_HEADER_BYTES: usize = 8192;
+/// The version of `traceparent` that the specification forbids.
+const INVALID_VERSION: u128 = 0xff;
+/// The flag of a trace that the caller records.
+const SAMPLED: u128 = 0x01;
 
 /// The identity of a span, and the values that are passed on with it.
 #[derive(Debug, Clone, Default)]
@@ -21,19 +25,26 @@ pub(crate) struct SpanContext {
 impl SpanContext {
     /// Reads a caller's context. A malformed one is ignored, as the specification demands.
     pub(crate) fn extract(headers: &HeaderMap) -> Option<Self> {
+        // The header is `VERSION-TRACE_ID-SPAN_ID-FLAGS`, each with a fixed number of digits.
         let mut fields = headers.get(TRACEPARENT)?.to_str().ok()?.split('-');
-        let mut next = |digits| parse_hex(fields.next()?, digits);
-        let version = next(2)?;
-        let trace_id = next(32)?;
-        let span_id = next(16)?;
-        let flags = next(2)?;
-        // Later versions may append fields.
-        let is_known_format = version != 0xff && (version > 0 || fields.next().is_none());
-        let span_id = u64::try_from(span_id).ok()?;
-        (is_known_format && trace_id != 0 && span_id != 0).then(|| Self {
+        let version = parse_hex(fields.next()?, 2)?;
+        let trace_id = parse_hex(fields.next()?, 32)?;
+        let span_id = u64::try_from(parse_hex(fields.next()?, 16)?).ok()?;
+        let flags = parse_hex(fields.next()?, 2)?;
+
+        // Only later versions may append fields.
+        let has_more_fields = fields.next().is_some();
+        if version == INVALID_VERSION || (version == 0 && has_more_fields) {
+            return None;
+        }
+        if trace_id == 0 || span_id == 0 {
+            return None;
+        }
+
+        Some(Self {
             trace_id,
             span_id,
-            is_sampled: flags & 1 == 1,
+            is_sampled: flags & SAMPLED != 0,
             state: bounded_header(headers, &TRACESTATE),
             baggage: bounded_header(headers, &BAGGAGE),
         })
@@ -41,19 +52,29 @@ impl SpanContext {
 
     /// Writes this context, and removes any other.
     pub(crate) fn inject(&self, headers: &mut HeaderMap) {
-        let parent =
-            format!("00-{:032x}-{:016x}-{:02x}", self.trace_id, self.span_id, u8::from(self.is_sampled));
-        let parent = HeaderValue::try_from(parent).ok();
-        for (name, value) in [(TRACEPARENT, &parent), (TRACESTATE, &self.state), (BAGGAGE, &self.baggage)] {
-            headers.remove(&name);
-            headers.extend(value.clone().map(|value| (name, value)));
-        }
+        let flags = if self.is_sampled { SAMPLED } else { 0 };
+        let parent = format!("00-{:032x}-{:016x}-{flags:02x}", self.trace_id, self.span_id);
+
+        replace_header(headers, TRACEPARENT, HeaderValue::try_from(parent).ok());
+        replace_header(headers, TRACESTATE, self.state.clone());
+        replace_header(headers, BAGGAGE, self.baggage.clone());
     }
 }
 
+/// Parses exactly `digits` hexadecimal digits.
 fn parse_hex(text: &str, digits: usize) -> Option<u128> {
-    let is_valid = text.len() == digits && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-    u128::from_str_radix(text, 16).ok().filter(|_| is_valid)
+    // `from_str_radix` would also accept a sign and upper case.
+    if text.len() != digits || !text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
+        return None;
+    }
+    u128::from_str_radix(text, 16).ok()
+}
+
+fn replace_header(headers: &mut HeaderMap, name: HeaderName, value: Option<HeaderValue>) {
+    headers.remove(&name);
+    if let Some(value) = value {
+        headers.insert(name, value);
+    }
 }
 
 fn bounded_header(headers: &HeaderMap, name: &HeaderName) -> Option<HeaderValue> {

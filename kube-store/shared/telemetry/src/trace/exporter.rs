@@ -10,6 +10,7 @@ use kube_shared_transport::grpc::{lazy_channel, lazy_unix_channel};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 use tonic::client::Grpc;
 use tonic::transport::Channel;
@@ -44,30 +45,56 @@ struct CollectorConnection {
     outage: Outage,
 }
 
+/// The reason why spans were lost. Each message includes its cause, because it is logged on its own.
+#[derive(Debug, thiserror::Error)]
+enum ExportError {
+    #[error(transparent)]
+    Timeout(Elapsed),
+    #[error("{}", error_chain(.0))]
+    Transport(#[source] tonic::transport::Error),
+    #[error("{}", .0.message())]
+    Call(#[source] Box<tonic::Status>),
+}
+
 impl Exporter {
     pub(crate) fn new(address: CollectorAddress, dialer: Dialer, resource: Resource) -> Arc<Self> {
-        let (queue, batch_is_full, connection) = Default::default();
-        let runtime = Handle::try_current().ok();
-        Arc::new(Self { address, dialer, resource, runtime, queue, batch_is_full, connection })
+        Arc::new(Self {
+            address,
+            dialer,
+            resource,
+            runtime: Handle::try_current().ok(),
+            queue: Mutex::default(),
+            batch_is_full: Notify::new(),
+            connection: tokio::sync::Mutex::default(),
+        })
     }
 
     /// Queues a span. The first one in the queue starts the task that empties it, so that an idle process has no timer.
     pub(crate) fn push(self: &Arc<Self>, span: Span) {
         let mut queue = self.queue.lock();
-        let earlier = queue.len();
-        queue.extend((earlier < MAX_QUEUED).then_some(span));
-        drop(queue);
-        if earlier + 1 == MAX_BATCH {
-            self.batch_is_full.notify_one();
-        } else if earlier == 0
-            && let Some(runtime) = self.runtime.clone().or_else(|| Handle::try_current().ok())
-        {
-            let this = Arc::clone(self);
-            runtime.spawn(async move {
-                let _elapsed = timeout(BATCH_DELAY, this.batch_is_full.notified()).await;
-                this.export().await;
-            });
+        if queue.len() >= MAX_QUEUED {
+            return;
         }
+        queue.push(span);
+        let queued = queue.len();
+        drop(queue);
+
+        match queued {
+            1 => self.schedule_export(),
+            MAX_BATCH => self.batch_is_full.notify_one(),
+            _ => {}
+        }
+    }
+
+    /// Starts a task that exports once the batch is full or its delay has passed. Does nothing without a runtime.
+    fn schedule_export(self: &Arc<Self>) {
+        let Some(runtime) = self.runtime.clone().or_else(|| Handle::try_current().ok()) else { return };
+        let this = Arc::clone(self);
+        runtime.spawn(async move {
+            // A timeout only means that the batch is not full.
+            let _ = timeout(BATCH_DELAY, this.batch_is_full.notified()).await;
+            this.export().await;
+        });
     }
 
     /// Sends the queued spans. They are lost if the collector does not take them.
@@ -77,9 +104,11 @@ impl Exporter {
         if spans.is_empty() {
             return;
         }
+
+        // The channel is put back only after a success, so the export after a failure has a new connection.
         let channel = connection.channel.take().unwrap_or_else(|| self.connect());
         let sent = timeout(EXPORT_TIMEOUT, self.send(channel.clone(), spans)).await;
-        match sent.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
+        match sent.unwrap_or_else(|elapsed| Err(ExportError::Timeout(elapsed))) {
             Ok(()) => {
                 connection.channel = Some(channel);
                 connection.outage.recovered();
@@ -97,19 +126,24 @@ impl Exporter {
         lazy_channel(origin.parse().unwrap_or_default(), self.dialer.clone())
     }
 
-    async fn send(&self, channel: Channel, mut spans: Vec<Span>) -> Result<(), String> {
+    async fn send(&self, channel: Channel, mut spans: Vec<Span>) -> Result<(), ExportError> {
         let mut client = Grpc::new(channel);
         while !spans.is_empty() {
             let batch = spans.split_off(spans.len().saturating_sub(MAX_BATCH));
-            let scope_spans =
-                vec![ScopeSpans { scope: Scope { name: env!("CARGO_PKG_NAME").to_owned() }, spans: batch }];
-            let resource_spans = vec![ResourceSpans { resource: self.resource.clone(), scope_spans }];
-            let request = tonic::Request::new(ExportRequest { resource_spans });
-            client.ready().await.map_err(|error| error_chain(&error))?;
-            let response =
-                client.unary(request, PathAndQuery::from_static(EXPORT_PATH), ProstCodec::<_, ()>::default());
-            response.await.map_err(|status| status.message().to_owned())?;
+            let request = tonic::Request::new(self.export_request(batch));
+
+            client.ready().await.map_err(ExportError::Transport)?;
+            client
+                .unary(request, PathAndQuery::from_static(EXPORT_PATH), ProstCodec::<_, ()>::default())
+                .await
+                .map_err(|status| ExportError::Call(Box::new(status)))?;
         }
         Ok(())
+    }
+
+    fn export_request(&self, spans: Vec<Span>) -> ExportRequest {
+        let scope = Scope { name: env!("CARGO_PKG_NAME").to_owned() };
+        let scope_spans = vec![ScopeSpans { scope, spans }];
+        ExportRequest { resource_spans: vec![ResourceSpans { resource: self.resource.clone(), scope_spans }] }
     }
 }

@@ -119,6 +119,7 @@ impl KeyValue {
     }
 }
 
+/// Formats `value`, and keeps at most [`MAX_TEXT_BYTES`] of it.
 pub(crate) fn truncated(value: &dyn Display) -> String {
     let text = value.to_string();
     if text.len() <= MAX_TEXT_BYTES {

@@ -104,7 +104,7 @@ impl Span {
         self.update(|record, _| {
             record.attributes.push(KeyValue::number("rpc.grpc.status_code", code.into()))
         });
-        if code != 0 {
+        if code != tonic::Code::Ok as i32 {
             self.record_error(&message);
         }
     }
@@ -119,9 +119,10 @@ impl Span {
     /// Makes this the current span while `future` runs.
     pub fn instrument<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         // An empty span still hides the current one: a server in the same process runs in its client's task.
-        match self.has_context() || Self::current().has_context() {
-            true => Either::Left(CURRENT.scope(self, future)),
-            false => Either::Right(future),
+        if self.has_context() || Self::current().has_context() {
+            Either::Left(CURRENT.scope(self, future))
+        } else {
+            Either::Right(future)
         }
     }
 
@@ -133,33 +134,37 @@ impl Span {
         parent: SpanContext,
     ) -> Self {
         let span_id = tracer.new_span_id();
-        let record = parent.is_sampled.then(|| otlp::Span {
-            trace_id: parent.trace_id.to_be_bytes().into(),
-            span_id: span_id.to_be_bytes().into(),
-            trace_state: truncated(
-                &parent.state.as_ref().and_then(|state| state.to_str().ok()).unwrap_or_default(),
-            ),
-            parent_span_id: if parent.span_id == 0 {
-                Vec::new()
-            } else {
-                parent.span_id.to_be_bytes().into()
-            },
-            name: truncated(name),
-            kind: kind as i32,
-            start_time_unix_nano: tracer.unix_nanos(Instant::now()),
-            ..otlp::Span::default()
-        });
+
+        let record = if parent.is_sampled {
+            let trace_state = parent.state.as_ref().and_then(|state| state.to_str().ok()).unwrap_or_default();
+            let is_root = parent.span_id == 0;
+            let parent_span_id = if is_root { Vec::new() } else { parent.span_id.to_be_bytes().into() };
+            Some(Box::new(Mutex::new(otlp::Span {
+                trace_id: parent.trace_id.to_be_bytes().into(),
+                span_id: span_id.to_be_bytes().into(),
+                trace_state: truncated(&trace_state),
+                parent_span_id,
+                name: truncated(name),
+                kind: kind as i32,
+                start_time_unix_nano: tracer.unix_nanos(Instant::now()),
+                ..otlp::Span::default()
+            })))
+        } else {
+            None
+        };
+
         let context = SpanContext { span_id, ..parent };
-        let record = record.map(Mutex::new).map(Box::new);
         Self(Some(Arc::new(ActiveSpan { tracer: Arc::clone(tracer), context, record })))
     }
 
-    pub(crate) fn linked_to(self, other: Option<SpanContext>) -> Self {
-        let link = |other: SpanContext| Link {
-            trace_id: other.trace_id.to_be_bytes().into(),
-            span_id: other.span_id.to_be_bytes().into(),
-        };
-        self.update(|record, _| record.links.extend(other.map(link)));
+    /// Adds a link to a span of another trace.
+    pub(crate) fn linked_to(self, other: &SpanContext) -> Self {
+        self.update(|record, _| {
+            record.links.push(Link {
+                trace_id: other.trace_id.to_be_bytes().into(),
+                span_id: other.span_id.to_be_bytes().into(),
+            });
+        });
         self
     }
 
@@ -168,6 +173,7 @@ impl Span {
             Self(Some(parent)) if parent.record.is_some() => {
                 Self::new(&parent.tracer, name, kind, parent.context.clone())
             }
+            // A span that records nothing can stand in for its children, which saves their allocation.
             unrecorded => unrecorded,
         }
     }
@@ -176,6 +182,7 @@ impl Span {
         self.update(|record, _| record.attributes.push(KeyValue::text(key, value)));
     }
 
+    /// Changes the span's record. `change` does not run if the span is not recording.
     fn update(&self, change: impl FnOnce(&mut otlp::Span, &TracerState)) {
         if let Some(span) = &self.0
             && let Some(record) = &span.record

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
+use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 use hyper::server::conn::http2;
@@ -21,6 +21,9 @@ use tokio::net::UnixListener;
 
 use crate::trace::TracingConfig;
 use crate::trace::otlp::{self, EXPORT_PATH, ExportRequest, KeyValue, STATUS_ERROR};
+
+/// The size of the compression flag and the length that precede a gRPC message.
+const GRPC_PREFIX_BYTES: usize = 5;
 
 /// A gRPC server on a Unix socket that keeps the spans that it receives. It answers every call with an empty message,
 /// so it can also stand in for a server that a traced component calls.
@@ -106,17 +109,25 @@ impl Collector {
     ) -> hyper::Result<Response<impl Body<Data = Bytes, Error = Infallible>>> {
         let (head, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
+
         let mut received = self.received.lock();
         if let Some(parent) = head.headers.get("traceparent").and_then(|parent| parent.to_str().ok()) {
             received.traceparents.insert(head.uri.path().to_owned(), parent.to_owned());
         }
-        let message = body.get(5..).filter(|_| head.uri.path() == EXPORT_PATH).unwrap_or_default();
-        for process in ExportRequest::decode(message).unwrap_or_default().resource_spans {
-            let spans = process.scope_spans.iter().flat_map(|scope| &scope.spans);
-            received.spans.extend(spans.map(|span| ReceivedSpan::new(span, &process.resource.attributes)));
+        if head.uri.path() == EXPORT_PATH
+            && let Some(message) = body.get(GRPC_PREFIX_BYTES..)
+            && let Ok(export) = ExportRequest::decode(message)
+        {
+            for process in export.resource_spans {
+                for span in process.scope_spans.iter().flat_map(|scope| &scope.spans) {
+                    received.spans.push(ReceivedSpan::new(span, &process.resource.attributes));
+                }
+            }
         }
-        let trailers = HeaderMap::from_iter([(HeaderName::from_static("grpc-status"), HeaderValue::from(0))]);
-        let empty_message = Full::new(Bytes::from_static(&[0; 5]));
+
+        let mut trailers = HeaderMap::new();
+        trailers.insert("grpc-status", HeaderValue::from(0));
+        let empty_message = Full::new(Bytes::from_static(&[0; GRPC_PREFIX_BYTES]));
         Ok(Response::new(empty_message.with_trailers(std::future::ready(Some(Ok(trailers))))))
     }
 }
@@ -128,17 +139,22 @@ impl ReceivedSpan {
     }
 
     fn new(span: &otlp::Span, process: &[KeyValue]) -> Self {
-        let hex = |id: &[u8]| id.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
-        let attributes = span.attributes.iter().chain(process).map(|KeyValue { key, value }| {
-            (key.clone(), value.text.clone().unwrap_or_else(|| value.number.unwrap_or_default().to_string()))
-        });
+        let mut attributes = BTreeMap::new();
+        for KeyValue { key, value } in span.attributes.iter().chain(process) {
+            let text = match &value.text {
+                Some(text) => text.clone(),
+                None => value.number.unwrap_or_default().to_string(),
+            };
+            attributes.insert(key.clone(), text);
+        }
+
         Self {
             name: span.name.clone(),
-            trace_id: hex(&span.trace_id),
-            span_id: hex(&span.span_id),
-            parent_id: hex(&span.parent_span_id),
-            links: span.links.iter().map(|link| hex(&link.trace_id)).collect(),
-            attributes: attributes.collect(),
+            trace_id: hex::encode(&span.trace_id),
+            span_id: hex::encode(&span.span_id),
+            parent_id: hex::encode(&span.parent_span_id),
+            links: span.links.iter().map(|link| hex::encode(&link.trace_id)).collect(),
+            attributes,
             is_error: span.status.code == STATUS_ERROR,
         }
     }

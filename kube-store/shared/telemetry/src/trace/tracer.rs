@@ -85,27 +85,36 @@ impl Tracer {
         let Some(state) = &self.0 else { return Span::default() };
         let span = match (SpanContext::extract(&request.headers), caller) {
             (Some(parent), Caller::Trusted) => Span::new(state, &name, SpanKind::Server, parent),
-            (other, _) => Span::new(state, &name, SpanKind::Server, state.new_trace()).linked_to(other),
+            (Some(parent), Caller::Untrusted) => {
+                Span::new(state, &name, SpanKind::Server, state.new_trace()).linked_to(&parent)
+            }
+            (None, _) => Span::new(state, &name, SpanKind::Server, state.new_trace()),
         };
         if !span.is_recording() {
             return span;
         }
-        let uri = &request.uri;
-        let user_agent = request.headers.get(USER_AGENT);
+
         // A query with a token is left out, because a collector is no place for credentials.
-        let target =
-            uri.path_and_query().map(|target| target.as_str()).filter(|target| !target.contains("token="));
+        let path = request.uri.path();
+        let target = match request.uri.path_and_query() {
+            Some(target) if !target.as_str().contains("token=") => target.as_str(),
+            _ => path,
+        };
+        let version = format!("{:?}", request.version);
+        let user_agent = request.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
+
         span.with("http.request.method", &request.method)
-            .with("http.target", target.unwrap_or(uri.path()))
-            .with("url.path", uri.path())
-            .with("network.protocol.version", format!("{:?}", request.version).trim_start_matches("HTTP/"))
-            .with("user_agent.original", user_agent.and_then(|agent| agent.to_str().ok()).unwrap_or_default())
+            .with("http.target", target)
+            .with("url.path", path)
+            .with("network.protocol.version", version.trim_start_matches("HTTP/"))
+            .with("user_agent.original", user_agent.unwrap_or_default())
     }
 
     /// Sends the finished spans now, as before a process exits. Gives up after 10 s.
     pub async fn flush(&self) {
         if let Some(state) = &self.0 {
-            let _elapsed = tokio::time::timeout(EXPORT_TIMEOUT, Box::pin(state.exporter.export())).await;
+            // This timeout includes the wait for an export that is in progress. Spans that miss it are lost.
+            let _ = tokio::time::timeout(EXPORT_TIMEOUT, Box::pin(state.exporter.export())).await;
         }
     }
 }

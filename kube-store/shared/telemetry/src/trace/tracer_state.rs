@@ -21,6 +21,7 @@ impl TracerState {
     /// Returns the context of a trace that has no span yet.
     pub(crate) fn new_trace(&self) -> SpanContext {
         let mut rng = self.rng.lock();
+        // An ID of zero is invalid, for traces as for spans.
         let trace_id = rng.u128(1..);
         let is_sampled = rng.i32(0..ALWAYS) < self.sampling_rate;
         SpanContext { trace_id, is_sampled, ..SpanContext::default() }

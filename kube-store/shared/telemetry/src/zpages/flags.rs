@@ -14,18 +14,26 @@ pub struct Flags(pub(super) BTreeMap<String, String>);
 impl Flags {
     /// Returns the gates that `--feature-gates` turns off.
     pub(super) fn disabled_gates(&self) -> impl Iterator<Item = &str> {
-        let settings = self.0.get("feature-gates").into_iter().flat_map(|list| list.split(','));
-        let settings = settings.filter_map(|setting| setting.split_once('='));
-        settings.filter(|(_, value)| value.starts_with(['f', 'F', '0'])).map(|(gate, _)| gate)
+        let list = self.0.get("feature-gates").map_or("", String::as_str);
+        // Go's spellings of false are `0`, `f`, `F`, `false`, `False` and `FALSE`.
+        list.split(',')
+            .filter_map(|setting| setting.split_once('='))
+            .filter(|(_, value)| value.starts_with(['f', 'F', '0']))
+            .map(|(gate, _)| gate)
     }
 
     /// Adds a gate that a configuration file turns off to `--feature-gates`.
     pub fn disable_gate(&mut self, gate: &str) {
-        if !self.disabled_gates().any(|disabled| disabled == gate) {
-            let list = self.0.entry("feature-gates".to_owned()).or_default();
-            let separator = if list.is_empty() { "" } else { "," };
-            list.extend([separator, gate, "=false"]);
+        if self.disabled_gates().any(|disabled| disabled == gate) {
+            return;
         }
+
+        let list = self.0.entry("feature-gates".to_owned()).or_default();
+        if !list.is_empty() {
+            list.push(',');
+        }
+        list.push_str(gate);
+        list.push_str("=false");
     }
 
     /// Whether the component serves native histograms, and so its metrics as protobuf.
@@ -51,8 +59,11 @@ fn redact_urls(value: &str) -> String {
     let Some((scheme, rest)) = value.split_once("://") else { return value.to_owned() };
     let query_start = rest.find('?').unwrap_or(rest.len());
     let query = if query_start < rest.len() { format!("?{CLASSIFIED}") } else { String::new() };
+
     // An abstract socket, as in `unix:///@name`, has no user information.
-    match rest.rfind('@').filter(|_| !rest.starts_with('/')) {
+    let user_info_end = if rest.starts_with('/') { None } else { rest.rfind('@') };
+    match user_info_end {
+        // Either the password has a `?` or the query has an `@`, so no part is safe to show.
         Some(at) if at > query_start => format!("{scheme}://{CLASSIFIED}"),
         Some(at) => format!("{scheme}://{CLASSIFIED}{}{query}", &rest[at..query_start]),
         None => format!("{scheme}://{}{query}", &rest[..query_start]),
