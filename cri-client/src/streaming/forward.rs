@@ -104,7 +104,7 @@ async fn copy_data_stream(
             let _ = dropped.await;
         }
         _ = &mut dropped => {
-            // Nobody is left to hear whether the remaining data was sent.
+            // The caller is gone, so an error or a timeout cannot be reported.
             let _ = tokio::time::timeout(LINGER, copying).await;
         }
     }

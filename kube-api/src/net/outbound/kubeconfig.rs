@@ -1,7 +1,6 @@
 //! Loads the target of outbound calls from a kubeconfig file.
 
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use base64::Engine;
@@ -109,33 +108,35 @@ impl KubeconfigEntry<'_> {
         }
     }
 
-    fn read_file<T>(&self, name: &str, read: fn(PathBuf) -> io::Result<T>) -> Result<Option<T>, String> {
+    /// Reads the text file in the field `name`, if that is set.
+    fn read_file(&self, name: &str) -> Result<Option<String>, String> {
         let path = self.text(name);
         if path.is_empty() {
             return Ok(None);
         }
         let path = self.dir.join(path);
-        read(path.clone()).map(Some).map_err(|error| format!("{}: {error}", path.display()))
+        kube_shared_base::text::read(&path).map(Some).map_err(|error| format!("{}: {error}", path.display()))
     }
 
-    /// Reads PEM data from the inline `<name>-data` field, or else from the file in the field `name`. Text
-    /// outside the PEM blocks need not be UTF-8.
+    /// Reads PEM data from the inline `<name>-data` field, or else from the file in the field `name`.
     fn pem(&self, name: &str) -> Result<Option<String>, String> {
-        let bytes = match self.text(&format!("{name}-data")) {
-            "" => self.read_file(name, kube_shared_base::text::read_bytes)?,
-            data => {
-                let decoded = kube_api_values::base64::decode(data);
-                Some(decoded.map_err(|_| format!("{name}-data is no text in base64"))?)
-            }
-        };
-        Ok(bytes.map(String::from_utf8_lossy_owned))
+        let field = format!("{name}-data");
+        let data = self.text(&field);
+        if data.is_empty() {
+            return self.read_file(name);
+        }
+
+        // Inline data is a copy of a file, with its encoding and its byte order marks.
+        let bytes =
+            kube_api_values::base64::decode(data).map_err(|_| format!("{field} is no text in base64"))?;
+        kube_shared_base::text::decode(bytes).map(Some).map_err(|error| format!("{field}: {error}"))
     }
 
     /// Returns a user's `Authorization` header, from the first of `username`, `token` and `tokenFile` that is set.
     fn authorization(&self) -> Result<Option<String>, String> {
         Ok(match (self.text("username"), self.text("token")) {
             ("", "") => {
-                let token = self.read_file("tokenFile", kube_shared_base::text::read)?;
+                let token = self.read_file("tokenFile")?;
                 token.map(|token| format!("Bearer {}", token.trim()))
             }
             ("", token) => Some(format!("Bearer {token}")),
@@ -214,6 +215,14 @@ mod tests {
         ] {
             assert_eq!([Strict, Lenient].map(|mode| load(cluster, user, mode)), [expected; 2]);
         }
+    }
+
+    #[test]
+    fn kubeconfig_inline_pem_is_decoded_like_a_file() {
+        let fields = json!({"marked-data": STANDARD.encode("\u{feff}a\n\u{feff}b\n"), "utf16-data": STANDARD.encode("a\0")});
+        let entry = KubeconfigEntry { kind: "user", fields: &fields, dir: Path::new("") };
+        assert_eq!(entry.pem("marked").unwrap().as_deref(), Some("a\nb\n"));
+        assert!(entry.pem("utf16").unwrap_err().starts_with("utf16-data: line 1: "));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use std::path::Path;
 /// # Errors
 /// Returns the first I/O error, and leaves the file unchanged.
 pub fn replace(path: &Path, mode: u32, content: &[u8]) -> Result<()> {
-    // Whoever wrote the file may not have synced it.
+    // A current file is synced too, because its writer may not have done that.
     if is_current(path, mode, content) && File::open(path).and_then(|file| file.sync_all()).is_ok() {
         return Ok(());
     }

@@ -35,14 +35,6 @@ pub fn read(path: impl AsRef<Path>) -> Result<String> {
     decode(bounded::read(path, bounded::MAX_CONFIG_BYTES)?)
 }
 
-/// Reads a text file like [`read`], and returns its UTF-8 bytes.
-///
-/// # Errors
-/// Fails if [`read`] fails.
-pub fn read_bytes(path: impl AsRef<Path>) -> Result<Vec<u8>> {
-    read(path).map(String::into_bytes)
-}
-
 /// Decodes the contents of a text file. Files that were concatenated, such as a certificate chain, lose the BOM
 /// of each part.
 ///
