@@ -2,10 +2,19 @@
 //!
 //! The file is converted to arguments using clap's command definition, so every flag is a valid key and gets
 //! the same validation.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `file`, `document` | Locate the file, and parse it into entries |
+//! | `invocation` | Selects the entries that apply to the invoked command |
+//! | `arguments` | Converts an entry to arguments |
+//! | `k3s`, `misnamed` | Explain the keys of k3s, and files that are not read |
 
 mod arguments;
 mod document;
+mod error;
 mod file;
+mod invocation;
 mod k3s;
 mod misnamed;
 #[cfg(test)]
@@ -15,16 +24,18 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches};
 use kube_cluster_programs::stdio;
 
 use super::Flags;
 use super::flags::EMPTY_CONFIG_FLAG;
 use super::flags::paths::with_home_expansion;
+pub(super) use error::{ResolveError, clap_message};
 pub(super) use file::ConfigFile;
+use invocation::Invocation;
 
 const CONFIG: &str = "config";
+const CONFIG_HELP: &str = "A YAML file whose keys are the names of flags; the command line takes precedence [default: DATA_DIR/config.yaml]";
 const DATA_DIR: &str = "data-dir";
 /// Flags that are not allowed in the config file, because the file is read on every start.
 pub(super) const COMMAND_LINE_ONLY_FLAGS: [&str; 10] = [
@@ -64,29 +75,29 @@ pub(super) fn parse_with<C: FromArgMatches>(
     command_line: impl IntoIterator<Item = impl Into<OsString>>,
 ) -> Result<C, clap::Error> {
     let args = command_line.into_iter().map(Into::into).collect();
-    C::from_arg_matches_mut(&mut resolve(with_config(definition), args)?.matches)
+    let mut resolved = resolve(with_config(definition), args)?;
+    C::from_arg_matches_mut(&mut resolved.matches)
 }
 
-pub(super) fn resolve(mut command: Command, mut args: Vec<OsString>) -> Result<ResolvedArgs, clap::Error> {
-    let invalid = |reason: String| clap::Error::raw(ErrorKind::InvalidValue, reason + "\n");
+/// Adds the config file's entries to `args`, and parses them. `command` must come from [`with_config`].
+pub(super) fn resolve(mut command: Command, mut args: Vec<OsString>) -> Result<ResolvedArgs, ResolveError> {
     let mut locations = BTreeMap::new();
-    // The first pass ignores errors, because required arguments may be in the config file.
+
+    // The first pass finds the file. It ignores errors, because required arguments may be in that file.
     if let Ok(first_pass) = command.clone().ignore_errors(true).try_get_matches_from(&args) {
-        let additions = file::config_file_args(&command, &first_pass).map_err(invalid)?;
-        additions.warnings.iter().for_each(|warning| stdio::eprint_line(format!("warning: {warning}")));
+        let additions = Invocation::new(&command, &first_pass).config_file_args()?;
+        for warning in &additions.warnings {
+            stdio::eprint_line(format!("warning: {warning}"));
+        }
+
+        // After `--`, the added flags would be taken for positional arguments.
         let end = args.iter().position(|word| word == "--").unwrap_or(args.len());
         args.splice(end..end, additions.args.into_iter().map(OsString::from));
         locations = additions.locations;
     }
-    Ok(ResolvedArgs { matches: command.try_get_matches_from_mut(args)?, locations })
-}
 
-/// Returns the cause of an error of [`resolve`]. The config file's errors have no context, and keep their lines.
-pub(super) fn cause(error: &clap::Error) -> String {
-    match error.context().next() {
-        None => error.to_string().trim_start_matches("error: ").trim_end().to_owned(),
-        Some(_) => kube_cluster_programs::stock_flags::cause(error),
-    }
+    let matches = command.try_get_matches_from_mut(args).map_err(ResolveError::Arguments)?;
+    Ok(ResolvedArgs { matches, locations })
 }
 
 /// Returns the clap command for the flags of `cluster`, including `--config`.
@@ -95,18 +106,16 @@ pub(super) fn cluster_command() -> Command {
 }
 
 /// Adds `--config` to every command that has `--data-dir`, and enables `~` expansion for all paths.
-pub(super) fn with_config(command: Command) -> Command {
-    let help = "A YAML file whose keys are the names of flags; the command line takes precedence [default: DATA_DIR/config.yaml]";
-    let config = Arg::new(CONFIG)
-        .long(CONFIG)
-        .value_name("FILE")
-        .value_parser(clap::value_parser!(PathBuf))
-        .help(help);
-    let needs_config_flag = has_data_dir(&command) && find_arg(&command, CONFIG).is_none();
-    command
-        .args(needs_config_flag.then_some(config))
-        .mut_args(with_home_expansion)
-        .mut_subcommands(with_config)
+pub(super) fn with_config(mut command: Command) -> Command {
+    if has_data_dir(&command) && find_arg(&command, CONFIG).is_none() {
+        let config = Arg::new(CONFIG)
+            .long(CONFIG)
+            .value_name("FILE")
+            .value_parser(clap::value_parser!(PathBuf))
+            .help(CONFIG_HELP);
+        command = command.arg(config);
+    }
+    command.mut_args(with_home_expansion).mut_subcommands(with_config)
 }
 
 /// Returns a flag's key in the config file.
@@ -114,8 +123,8 @@ pub(super) fn key(arg: &Arg) -> &str {
     arg.get_long().unwrap_or(arg.get_id().as_str())
 }
 
-/// `create` has a hidden `--data-dir`, only to refuse it.
 fn has_data_dir(command: &Command) -> bool {
+    // `create` has a hidden `--data-dir`, only to refuse it.
     find_arg(command, DATA_DIR).is_some_and(|arg| !arg.is_hide_set())
 }
 

@@ -17,17 +17,21 @@ struct RawFlag {
 pub(super) struct MergedFlags {
     /// The installed unit's flags that the new command line does not set.
     pub(super) kept: Vec<String>,
+    /// The installed unit's flags that the new command line sets differently.
     pub(super) replaced: Vec<String>,
 }
 
+/// Sorts the installed unit's flags into kept and replaced ones. A flag that is repeated unchanged is neither.
 pub(super) fn merge(command: &Command, installed_args: &[String], new_args: &[String]) -> MergedFlags {
-    let new_args = split_flags(command, new_args);
+    let new_flags = split_flags(command, new_args);
+
     let mut merged = MergedFlags::default();
     for flag in split_flags(command, installed_args) {
-        let is_replaced = new_args.iter().any(|new| new.key == flag.key);
-        if !is_replaced {
+        let is_set_again = new_flags.iter().any(|new| new.key == flag.key);
+        let is_repeated = new_flags.iter().any(|new| new.args == flag.args);
+        if !is_set_again {
             merged.kept.extend(flag.args);
-        } else if !new_args.iter().any(|new| new.args == flag.args) {
+        } else if !is_repeated {
             merged.replaced.extend(flag.args);
         }
     }
@@ -49,59 +53,84 @@ pub(crate) fn select_flags(
 
 /// Resolves relative paths in the flags against `cwd`, for a unit with a different working directory.
 pub(super) fn with_absolute_paths(command: &Command, new_args: &[String], cwd: &Path) -> Vec<String> {
-    let absolute = |RawFlag { key, args: words }: RawFlag| {
-        let arg = find_arg(command, key.split('=').next().unwrap_or_default());
-        let kind = arg.and_then(|arg| Some(arg.get_value_names()?.first()?.as_str()));
-        let value = words.join("=").split_once('=').map(|(_, value)| value.to_owned());
-        match (kind, value) {
-            (Some("FILE" | "DIR"), Some(path)) => vec![format!("--{key}={}", cwd.join(path).display())],
-            // The value parser of a `--COMPONENT-arg` flag resolves file paths against the current directory.
-            (Some("NAME=VALUE"), Some(_)) => {
-                let matches = command
-                    .clone()
-                    .no_binary_name(true)
-                    .ignore_errors(true)
-                    .try_get_matches_from(&words)
-                    .ok();
-                let parsed = arg.zip(matches).and_then(|(arg, mut matches)| {
-                    let value = matches.try_remove_one::<String>(arg.get_id().as_str()).ok()??;
-                    Some(format!("--{}={}", arg.get_long()?, value.trim_start_matches('-')))
-                });
-                parsed.map_or(words, |word| vec![word])
-            }
-            _ => words,
+    let mut resolved = Vec::new();
+    for flag in split_flags(command, new_args) {
+        match absolute_form(command, &flag, cwd) {
+            Some(word) => resolved.push(word),
+            None => resolved.extend(flag.args),
         }
-    };
-    split_flags(command, new_args).into_iter().flat_map(absolute).collect()
+    }
+    resolved
 }
 
-fn find_arg<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
-    let is_named = |arg: &&Arg| {
-        arg.get_long() == Some(name) || arg.get_all_aliases().is_some_and(|all| all.contains(&name))
-    };
-    command.get_arguments().find(is_named)
+/// Returns a flag as one `--NAME=VALUE` with absolute paths, or `None` if it is to stay as it is.
+fn absolute_form(command: &Command, flag: &RawFlag, cwd: &Path) -> Option<String> {
+    let arg = find_arg(command, before_equals_sign(&flag.key))?;
+    let value = flag_value(&flag.args)?;
+
+    match arg.get_value_names()?.first()?.as_str() {
+        "FILE" | "DIR" => Some(format!("--{}={}", flag.key, cwd.join(value).display())),
+        "NAME=VALUE" => parse_component_flag(command, arg, &flag.args),
+        _ => None,
+    }
 }
 
+/// Passes a `--COMPONENT-arg` through its value parser, which resolves file paths against the current directory.
+fn parse_component_flag(command: &Command, arg: &Arg, args: &[String]) -> Option<String> {
+    // An invalid flag stays as it is, and is reported when the unit's arguments are validated.
+    let parser = command.clone().no_binary_name(true).ignore_errors(true);
+    let mut matches = parser.try_get_matches_from(args).ok()?;
+    let Ok(Some(value)) = matches.try_remove_one::<String>(arg.get_id().as_str()) else { return None };
+
+    Some(format!("--{}={}", arg.get_long()?, value.trim_start_matches('-')))
+}
+
+/// Groups arguments into flags with their values. A word that is no known flag stands alone.
 fn split_flags(command: &Command, args: &[String]) -> Vec<RawFlag> {
-    let mut rest = args.iter().cloned();
+    let mut words = args.iter();
     let mut flags = Vec::new();
-    while let Some(first) = rest.next() {
-        let arg = find_arg(command, first.trim_start_matches('-').split('=').next().unwrap_or_default());
-        let takes_next = |arg: &Arg| {
-            arg.get_action().takes_values() && !arg.is_require_equals_set() && !first.contains('=')
-        };
-        let mut key = arg.and_then(Arg::get_long).unwrap_or(&first).to_owned();
-        let value = if arg.is_some_and(takes_next) { rest.next() } else { None };
-        let args = Vec::from_iter([first].into_iter().chain(value));
-        if key.ends_with("-arg") {
-            key = format!(
-                "{key}={}",
-                args.join("=").split('=').nth(1).unwrap_or_default().trim_start_matches('-')
-            );
+    while let Some(word) = words.next() {
+        let arg = find_arg(command, before_equals_sign(word.trim_start_matches('-')));
+
+        let mut args = vec![word.clone()];
+        if !word.contains('=')
+            && arg.is_some_and(takes_separate_value)
+            && let Some(value) = words.next()
+        {
+            args.push(value.clone());
         }
+
+        // Each flag of a component is replaced on its own, so that changing one keeps the others.
+        let name = arg.and_then(Arg::get_long).unwrap_or(word);
+        let key = if name.ends_with("-arg") {
+            let value = flag_value(&args).unwrap_or_default();
+            format!("{name}={}", before_equals_sign(&value).trim_start_matches('-'))
+        } else {
+            name.to_owned()
+        };
         flags.push(RawFlag { key, args });
     }
     flags
+}
+
+/// Finds a flag by its long name or by an alias.
+fn find_arg<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
+    command.get_arguments().find(|arg| {
+        arg.get_long() == Some(name) || arg.get_all_aliases().is_some_and(|aliases| aliases.contains(&name))
+    })
+}
+
+fn takes_separate_value(arg: &Arg) -> bool {
+    arg.get_action().takes_values() && !arg.is_require_equals_set()
+}
+
+/// Returns the value of a flag that is written as `--NAME VALUE` or as `--NAME=VALUE`.
+fn flag_value(args: &[String]) -> Option<String> {
+    args.join("=").split_once('=').map(|(_, value)| value.to_owned())
+}
+
+fn before_equals_sign(text: &str) -> &str {
+    text.split_once('=').map_or(text, |(before, _)| before)
 }
 
 #[cfg(test)]

@@ -6,24 +6,41 @@ use std::path::{Path, PathBuf};
 pub(super) const GENERATED_HEADER: &str =
     "# Written by `cluster service install`; `systemctl edit cluster` keeps changes apart.\n";
 
+/// The environment variables that the service gets from the installing shell, in upper or lower case.
+const INHERITED_VARIABLES: [&str; 6] =
+    ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR", "RUST_LOG"];
+/// The further variables that it gets if it can copy backups to S3.
+const S3_VARIABLES: [&str; 5] =
+    ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_REGION", "AWS_DEFAULT_REGION"];
+
 /// Renders a unit that runs `program` in `working_dir`, against which relative paths in the arguments resolve.
 pub(super) fn render(program: &str, arguments: &[String], working_dir: &Path, data_dir: &Path) -> String {
-    let words: Vec<_> = arguments.iter().map(|word| format!(" {}", quote(word).replace('$', "$$"))).collect();
-    let working_dir = working_dir.display().to_string().replace('%', "%%");
-    let existing_dir = data_dir.display().to_string().replace('%', "%%");
+    // In a command line, systemd also expands `$VARIABLE`.
+    let mut command_line = program.to_owned();
+    for argument in arguments {
+        command_line.push(' ');
+        command_line.push_str(&quote(argument).replace('$', "$$"));
+    }
+
+    // The unit requires the data directory's mount. With its disk unmounted, it would look like that of a first start.
+    let data_dir = data_dir.display().to_string();
+    let mounted_dir = quote(&data_dir);
+    let existing_dir = escape_specifiers(&data_dir);
+    let working_dir = escape_specifiers(&working_dir.display().to_string());
+
     format!(
         "{GENERATED_HEADER}[Unit]
 Description=Kubernetes
 Wants=network-online.target
 After=network-online.target ufw.service firewalld.service nftables.service containerd.service crio.service
-{}
+RequiresMountsFor={mounted_dir}
 # After the directory has moved, a start would create an empty cluster here.
 AssertPathIsDirectory={existing_dir}/
 StartLimitIntervalSec=0
 
 [Service]
 Type=notify
-ExecStart={program}{}
+ExecStart={command_line}
 WorkingDirectory=-{working_dir}
 EnvironmentFile=-/etc/systemd/system/%n.env
 # Containers outlive a restart.
@@ -40,81 +57,104 @@ TasksMax=infinity
 [Install]
 WantedBy=multi-user.target
 ",
-        requires_mounts_line(data_dir),
-        words.concat(),
     )
 }
 
-/// Parses the `ExecStart` arguments of a unit that [`render`] produced.
+/// Parses the `ExecStart` arguments of a unit that [`render`] produced, without the program.
 pub(super) fn parse_arguments(unit: &str) -> Vec<String> {
-    split_words(&setting(unit, "ExecStart=").replace("$$", "$")).split_off(1)
-}
-
-/// Splits a setting's value into at least one word, and reverses [`quote`].
-fn split_words(line: &str) -> Vec<String> {
-    let mut words = vec![String::new()];
-    let mut chars = line.chars();
-    let mut is_quoted = false;
-    while let (Some(next), Some(word)) = (chars.next(), words.last_mut()) {
-        match next {
-            '"' => is_quoted = !is_quoted,
-            '\\' => word.extend(chars.next().map(|escaped| if escaped == 'n' { '\n' } else { escaped })),
-            ' ' if !is_quoted => words.push(String::new()),
-            other => word.push(other),
-        }
-    }
-    words
+    let command_line = setting(unit, "ExecStart=").replace("$$", "$");
+    split_words(&command_line).into_iter().skip(1).collect()
 }
 
 pub(super) fn working_directory(unit: &str) -> PathBuf {
     setting(unit, "WorkingDirectory=-").into()
 }
 
-fn setting(unit: &str, prefix: &str) -> String {
-    unit.lines().find_map(|line| line.strip_prefix(prefix)).unwrap_or_default().replace("%%", "%")
-}
-
 /// Returns whether a unit uses the data directory `data_dir`, under any of its paths.
 pub(super) fn uses_data_dir(unit: &str, data_dir: &Path) -> bool {
-    let resolve = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    resolve(Path::new(&split_words(&setting(unit, "RequiresMountsFor=")).concat())) == resolve(data_dir)
-}
-
-/// Returns the `RequiresMountsFor=` line. With its disk unmounted, the data directory would look like that of
-/// a first start.
-fn requires_mounts_line(data_dir: &Path) -> String {
-    format!("RequiresMountsFor={}", quote(&data_dir.display().to_string()))
+    let unit_data_dir = split_words(&setting(unit, "RequiresMountsFor=")).concat();
+    resolve_links(Path::new(&unit_data_dir)) == resolve_links(data_dir)
 }
 
 /// Returns whether an environment variable of the installing shell is passed on to the service.
 pub(super) fn is_inherited_variable(name: &str) -> bool {
-    ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR", "RUST_LOG"]
-        .contains(&&*name.to_uppercase())
-        || (cfg!(feature = "s3")
-            && [
-                "AWS_ACCESS_KEY_ID",
-                "AWS_SECRET_ACCESS_KEY",
-                "AWS_SESSION_TOKEN",
-                "AWS_REGION",
-                "AWS_DEFAULT_REGION",
-            ]
-            .contains(&name))
+    INHERITED_VARIABLES.contains(&name.to_uppercase().as_str())
+        || (cfg!(feature = "s3") && S3_VARIABLES.contains(&name))
 }
 
 /// Renders the `EnvironmentFile`, which is separate from the unit because a proxy URL may contain a password.
-/// Keeps the lines of `existing` unless their variable is set again, because sudo drops most variables.
 pub(super) fn render_environment(existing: &str, variables: &[(String, String)]) -> String {
-    let is_kept = |line: &&str| !variables.iter().any(|(name, _)| line.starts_with(&format!("{name}=")));
-    let kept = existing.lines().filter(is_kept).fold(String::new(), |text, line| text + line + "\n");
-    let escaped = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"");
-    variables.iter().fold(kept, |text, (name, value)| text + name + "=\"" + &escaped(value) + "\"\n")
+    let mut text = String::new();
+
+    // sudo drops most variables, so one that is missing from `variables` keeps its value.
+    for line in existing.lines() {
+        let is_set_again = variables.iter().any(|(name, _)| line.starts_with(&format!("{name}=")));
+        if !is_set_again {
+            text.push_str(line);
+            text.push('\n');
+        }
+    }
+
+    for (name, value) in variables {
+        text.push_str(&format!("{name}=\"{}\"\n", escape_quotes(value)));
+    }
+    text
 }
 
+/// Returns the value on the first line that starts with `prefix`, or an empty one.
+fn setting(unit: &str, prefix: &str) -> String {
+    let value = unit.lines().find_map(|line| line.strip_prefix(prefix)).unwrap_or_default();
+    value.replace("%%", "%")
+}
+
+/// Splits a setting's value into words, and reverses [`quote`].
+fn split_words(line: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut is_quoted = false;
+
+    let mut chars = line.chars();
+    while let Some(next) = chars.next() {
+        match next {
+            '"' => is_quoted = !is_quoted,
+            '\\' => match chars.next() {
+                Some('n') => word.push('\n'),
+                Some(escaped) => word.push(escaped),
+                None => {}
+            },
+            ' ' if !is_quoted => words.push(std::mem::take(&mut word)),
+            other => word.push(other),
+        }
+    }
+
+    words.push(word);
+    words
+}
+
+/// Returns the canonical form of a path, or the path itself if it does not exist.
+fn resolve_links(path: &Path) -> PathBuf {
+    path.canonicalize().unwrap_or_else(|_| path.to_owned())
+}
+
+/// Quotes a word of a setting, if it needs that.
 fn quote(word: &str) -> String {
-    let escaped = word.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('%', "%%");
     let is_plain =
         !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./=,:".contains(c));
-    if is_plain { escaped } else { format!("\"{escaped}\"") }
+    if is_plain {
+        return word.to_owned();
+    }
+
+    let escaped = escape_specifiers(&escape_quotes(word)).replace('\n', "\\n");
+    format!("\"{escaped}\"")
+}
+
+fn escape_quotes(text: &str) -> String {
+    text.replace('\\', "\\\\").replace('"', "\\\"")
+}
+
+/// Escapes `%`, with which systemd's specifiers start.
+fn escape_specifiers(text: &str) -> String {
+    text.replace('%', "%%")
 }
 
 #[cfg(test)]

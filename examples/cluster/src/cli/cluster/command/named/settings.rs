@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::output;
 use crate::cli::cluster::Flags;
-use crate::cli::cluster::config_file::{self, key};
+use crate::cli::cluster::config_file::{self, ResolveError, key};
 use crate::cli::cluster::flags::paths::has_value_type;
 
 const HEADER: &str = "# The cluster's settings, whose keys are the flags of `cluster`. A change applies after stop and start.\n";
@@ -41,16 +41,16 @@ impl SettingFlags {
     /// Parses the flags together with a config file, over which they take precedence.
     pub(super) fn parse(&self, file: Option<&Path>) -> Result<ParsedSettings, Failure> {
         // Without --config, the parser would read the file of this machine's own cluster.
-        let file = file.unwrap_or("/dev/null".as_ref());
-        let start = ["cluster".into(), "--config".into(), OsString::from(file)];
-        let line = start.into_iter().chain(self.0.iter().map(OsString::from)).collect();
+        let file = file.unwrap_or(Path::new("/dev/null"));
+        let mut args: Vec<OsString> = vec!["cluster".into(), "--config".into(), file.into()];
+        args.extend(self.0.iter().map(OsString::from));
+        let matches = config_file::resolve(config_file::cluster_command(), args)?.matches;
 
-        let resolved = config_file::resolve(config_file::cluster_command(), line);
-        let matches = resolved.map_err(|error| config_file::cause(&error))?.matches;
-        if let Some((flag, cause)) =
-            PROCESS_FLAGS.iter().find(|(flag, _)| is_given(&matches, &flag.replace('-', "_")))
-        {
-            return Err(format!("--{flag}: {cause}").into());
+        for (flag, reason) in PROCESS_FLAGS {
+            let id = flag.replace('-', "_");
+            if is_given(&matches, &id) {
+                return Err(format!("--{flag}: {reason}").into());
+            }
         }
 
         let config = MachineConfig::try_from(Flags::from_arg_matches(&matches)?)?;
@@ -61,117 +61,151 @@ impl SettingFlags {
 impl ParsedSettings {
     /// Returns the settings as a config file.
     pub(super) fn to_yaml(&self) -> String {
-        let line = |(arg, values): (Arg, Vec<String>)| match &values[..] {
-            [value] if value == "true" => format!("{}: true\n", key(&arg)),
-            [value] => format!("{}: {}\n", key(&arg), json!(value)),
-            _ => format!("{}: {}\n", key(&arg), json!(values)),
-        };
-        HEADER.to_owned() + &String::from_iter(given(&self.matches).map(line))
+        let mut yaml = HEADER.to_owned();
+        for arg in given_flags(&self.matches) {
+            // JSON is valid YAML, and its quotes keep a value from being read as null or as a list.
+            let value = match values(&self.matches, &arg).as_slice() {
+                [value] if value == "true" => json!(true),
+                [value] => json!(value),
+                list => json!(list),
+            };
+            yaml.push_str(&format!("{}: {value}\n", key(&arg)));
+        }
+        yaml
     }
 
-    /// Refuses a path that looks like the host's, but would be another in `nodes`. CNI plugins fill their own.
+    /// Refuses a path that looks like the host's, but would be another in `nodes`.
     pub(super) fn check_paths(&self, nodes: &[NodeSpec]) -> Result<(), Failure> {
-        let is_path = |arg: &Arg| has_value_type::<PathBuf>(arg) && !key(arg).starts_with("cni-");
-
-        for (arg, paths) in given(&self.matches).filter(|(arg, _)| is_path(arg)) {
+        for arg in given_flags(&self.matches) {
+            // A CNI plugin fills its directories within the node, so they need no mount.
             let flag = key(&arg);
-            if let Some(path) = paths.iter().find(|path| !is_mounted(flag, path.as_ref(), nodes)) {
-                return Err(
-                    format!("--{flag}: nodes do not see {path}: it needs --mount {path}:{path}").into()
-                );
+            if !has_value_type::<PathBuf>(&arg) || flag.starts_with("cni-") {
+                continue;
+            }
+
+            for path in values(&self.matches, &arg) {
+                if !is_mounted(flag, Path::new(&path), nodes) {
+                    return Err(
+                        format!("--{flag}: nodes do not see {path}: it needs --mount {path}:{path}").into()
+                    );
+                }
             }
         }
         Ok(())
     }
 }
 
-/// Each node that writes to the path needs a mount, or `delete` would destroy what it has written.
+/// Returns whether the nodes that use the path of a flag have it from the host.
 fn is_mounted(flag: &str, path: &Path, nodes: &[NodeSpec]) -> bool {
-    let mounts =
-        |node: &NodeSpec| Vec::from_iter(node.mounts.iter().filter(|it| path.starts_with(&it.node)).cloned());
-    let can_write = |node: &NodeSpec| mounts(node).iter().any(|mount| !mount.read_only);
-
+    // Each node that writes to the path needs a mount, or `delete` would destroy what it has written.
     match flag {
-        "local-storage-path" => nodes.iter().all(can_write),
-        "backup-dir" => nodes.iter().filter(|node| node.role == NodeRole::ControlPlane).all(can_write),
-        _ => nodes.iter().any(|node| !mounts(node).is_empty()),
+        "local-storage-path" => nodes.iter().all(|node| has_writable_mount(node, path)),
+        "backup-dir" => nodes
+            .iter()
+            .filter(|node| node.role == NodeRole::ControlPlane)
+            .all(|node| has_writable_mount(node, path)),
+        _ => nodes.iter().flat_map(|node| &node.mounts).any(|mount| path.starts_with(&mount.node)),
     }
+}
+
+fn has_writable_mount(node: &NodeSpec, path: &Path) -> bool {
+    node.mounts.iter().any(|mount| path.starts_with(&mount.node) && !mount.read_only)
 }
 
 /// Sets a cluster's settings from its config files. Returns whether any has changed.
 pub(super) fn reload(cluster: &NamedCluster) -> Result<bool, Failure> {
     let mut is_changed = match reload_file(cluster, None, &cluster.config_file()) {
-        Err(error) if !cluster.has_config_files() => {
+        Ok(is_changed) => is_changed,
+        Err(error) if cluster.has_config_files() => return Err(error),
+        Err(error) => {
             output::warn(&format!("ignoring {error}"));
             false
         }
-        outcome => outcome?,
     };
 
     for node in cluster.nodes() {
         let file = node.config_file();
         if !file.exists() {
+            // Deleting a node's file resets its own settings.
             is_changed |= cluster.set_settings(Some(node.name()), MachineSettings::default())?;
-        } else if !cluster.has_config_files() {
+        } else if cluster.has_config_files() {
+            is_changed |= reload_file(cluster, Some(&node), &file)?;
+        } else {
             let cluster_file = cluster.config_file();
             output::warn(&format!(
                 "{} has no effect in this cluster: use {}",
                 file.display(),
                 cluster_file.display()
             ));
-        } else {
-            is_changed |= reload_file(cluster, Some(&node), &file)?;
         }
     }
     Ok(is_changed)
 }
 
-/// A missing or empty file changes nothing, as on any machine.
+/// Sets the settings of a node, or else of the cluster, from a file. Returns whether they have changed.
 fn reload_file(cluster: &NamedCluster, node: Option<&NamedNode>, file: &Path) -> Result<bool, Failure> {
-    if !file.metadata().is_ok_and(|file| file.len() > 0) {
+    // A missing or empty file changes nothing, as on any machine.
+    if !file.metadata().is_ok_and(|metadata| metadata.len() > 0) {
         return Ok(false);
     }
 
-    let nodes = node.map_or(&cluster.spec().nodes[..], |node| std::slice::from_ref(node.spec()));
-    let changed = SettingFlags::default().parse(Some(file)).and_then(|parsed| {
-        parsed.check_paths(nodes)?;
-        Ok(cluster.set_settings(node.map(NamedNode::name), parsed.settings)?)
-    });
-    changed.map_err(|error| match error.to_string() {
-        located if located.contains(&*file.to_string_lossy()) => located.into(),
-        cause => format!("{}: {cause}", file.display()).into(),
+    apply_file(cluster, node, file).map_err(|error| {
+        let names_file = matches!(error.downcast_ref::<ResolveError>(), Some(ResolveError::Config(_)));
+        if names_file { error } else { format!("{}: {error}", file.display()).into() }
     })
 }
 
+fn apply_file(cluster: &NamedCluster, node: Option<&NamedNode>, file: &Path) -> Result<bool, Failure> {
+    let parsed = SettingFlags::default().parse(Some(file))?;
+    match node {
+        Some(node) => parsed.check_paths(std::slice::from_ref(node.spec()))?,
+        None => parsed.check_paths(&cluster.spec().nodes)?,
+    }
+    Ok(cluster.set_settings(node.map(NamedNode::name), parsed.settings)?)
+}
+
+/// Returns the flags of `cluster` that `create` takes as settings.
 fn definitions() -> impl Iterator<Item = Arg> {
-    let command = config_file::cluster_command();
-    let is_setting = |arg: &&Arg| !arg.is_hide_set() && !OWN_FLAGS.contains(&key(arg));
-    Vec::from_iter(command.get_arguments().filter(is_setting).cloned()).into_iter()
+    let args: Vec<Arg> = config_file::cluster_command().get_arguments().cloned().collect();
+    args.into_iter().filter(|arg| !arg.is_hide_set() && !OWN_FLAGS.contains(&key(arg)))
+}
+
+/// Returns the settings that the command line or the config file has given.
+fn given_flags(matches: &ArgMatches) -> impl Iterator<Item = Arg> {
+    definitions().filter(|arg| is_given(matches, arg.get_id().as_str()))
 }
 
 fn is_given(matches: &ArgMatches, id: &str) -> bool {
     matches.value_source(id) == Some(ValueSource::CommandLine)
 }
 
-/// Returns the flags that were given with their values, in which paths are absolute.
-fn given(matches: &ArgMatches) -> impl Iterator<Item = (Arg, Vec<String>)> {
-    let values = |id: &str| match (matches.try_get_many::<PathBuf>(id), matches.try_get_many::<String>(id)) {
-        (Ok(Some(paths)), _) => paths.map(|path| path.display().to_string()).collect(),
-        (_, Ok(Some(texts))) => texts.cloned().collect(),
-        _ => matches.get_raw(id).into_iter().flatten().map(|text| text.display().to_string()).collect(),
-    };
+/// Returns the values of a flag as text.
+fn values(matches: &ArgMatches, arg: &Arg) -> Vec<String> {
+    // Paths and strings are taken as they were parsed, because that has made the paths in them absolute.
+    let id = arg.get_id().as_str();
+    if let Ok(Some(paths)) = matches.try_get_many::<PathBuf>(id) {
+        return paths.map(|path| path.display().to_string()).collect();
+    }
+    if let Ok(Some(strings)) = matches.try_get_many::<String>(id) {
+        return strings.cloned().collect();
+    }
 
-    let args = definitions().filter(|arg| is_given(matches, arg.get_id().as_str()));
-    args.map(move |arg| (arg.clone(), values(arg.get_id().as_str())))
+    let Some(raw_values) = matches.get_raw(id) else { return Vec::new() };
+    raw_values.map(|value| value.display().to_string()).collect()
 }
 
 impl FromArgMatches for SettingFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let words = |(arg, values): (Arg, Vec<String>)| match arg.get_action() {
-            ArgAction::SetTrue => vec![format!("--{}", key(&arg))],
-            _ => values.iter().map(|value| format!("--{}={value}", key(&arg))).collect(),
-        };
-        Ok(Self(given(matches).flat_map(words).collect()))
+        let mut words = Vec::new();
+        for arg in given_flags(matches) {
+            let flag = key(&arg);
+            if matches!(arg.get_action(), ArgAction::SetTrue) {
+                words.push(format!("--{flag}"));
+            } else {
+                words.extend(values(matches, &arg).iter().map(|value| format!("--{flag}={value}")));
+            }
+        }
+        Ok(Self(words))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -182,6 +216,7 @@ impl FromArgMatches for SettingFlags {
 
 impl Args for SettingFlags {
     fn augment_args(command: Command) -> Command {
+        // The help of `create` refers to `cluster --help` instead of repeating all these flags.
         command.args(definitions().map(|arg| arg.hide(true)))
     }
 

@@ -6,40 +6,48 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use super::arguments::flatten_value;
+use kube_cluster_programs::role_arguments;
+
+use super::arguments::verbatim_value;
 use super::document::ConfigEntry;
 use table::KEYS;
 
-/// Returns the error for a key that only k3s has.
-pub(super) fn explain_key(entry: &ConfigEntry) -> Option<String> {
+/// Returns the advice for an entry whose key only k3s has.
+pub(super) fn advice_for_key(entry: &ConfigEntry) -> Option<String> {
+    // In k3s, `KEY+` appends to the list from another file.
     let key = &entry.key;
     if let Some(list) = key.strip_suffix('+') {
-        return Some(format!("{key} is a k3s key: only one file is read, so put all values under {list}"));
+        return Some(format!("only one file is read, so put all values under {list}"));
     }
 
-    let general = lookup(key)?;
-    let value = flatten_value(&entry.value, &str::to_owned).join(",");
+    let general_advice = lookup(key)?;
+    let value = verbatim_value(&entry.value);
     let is_off = entry.value.is_null() || value.is_empty() || value.eq_ignore_ascii_case("false");
-    let fallback = if is_off { "remove it" } else { general };
 
-    let advice = lookup(&format!("{key}={value}")).unwrap_or(fallback);
-    Some(format!("{key} is a k3s key: {}", advice.replace("{}", &value)))
+    let advice = match lookup(&format!("{key}={value}")) {
+        Some(specific_advice) => specific_advice,
+        None if is_off => "remove it",
+        None => general_advice,
+    };
+    Some(advice.replace("{}", &value))
 }
 
-/// Returns the error for a refused `--KEY=VALUE` whose value only k3s takes.
+/// Returns the message for a refused `--KEY=VALUE` whose value only k3s takes.
 pub(super) fn explain_value(argument: &str) -> Option<String> {
     let (key, values) = argument.trim_start_matches('-').split_once('=')?;
-    let mut names = values.split(',').map(kube_cluster_programs::role_arguments::name);
-
-    names.find_map(|name| lookup(&format!("{key}={name}")).map(|advice| format!("{name} in {key}: {advice}")))
+    for value in values.split(',') {
+        // The value of a `--COMPONENT-arg` is a flag itself, of which only the name is looked up.
+        let name = role_arguments::name(value);
+        if let Some(advice) = lookup(&format!("{key}={name}")) {
+            return Some(format!("{name} in {key}: {advice}"));
+        }
+    }
+    None
 }
 
-/// Adds advice to the `error` of a key that means something else in k3s.
-pub(super) fn with_advice(entry: &ConfigEntry, error: String) -> String {
-    match lookup(&format!("{}=*", entry.key)) {
-        Some(advice) => format!("{error}; {advice}"),
-        None => error,
-    }
+/// Returns the advice to add to any error of a key that means something else in k3s.
+pub(super) fn advice_for_any_value(key: &str) -> Option<&'static str> {
+    lookup(&format!("{key}=*"))
 }
 
 fn lookup(pattern: &str) -> Option<&'static str> {
