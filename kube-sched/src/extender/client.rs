@@ -48,17 +48,19 @@ impl Extender {
     /// # Errors
     /// [`Error::Config`] when the URL or a certificate is invalid.
     pub async fn connect(config: ExtenderConfig) -> Result<Self, Error> {
-        let config_error =
-            |error: &dyn std::fmt::Display| Error::Config(format!("extender {}: {error}", config.url_prefix));
-        let text = config.kubeconfig().map_err(|error| config_error(&error))?.to_string();
-        let kubeconfig = Kubeconfig::from_yaml(&text).map_err(|error| config_error(&error))?;
-        let options = KubeConfigOptions::default();
-        let loaded = kube::Config::from_custom_kubeconfig(kubeconfig, &options).await;
-        let mut loaded = loaded.map_err(|error| config_error(&error))?;
+        // Going through a kubeconfig leaves the TLS setup to `kube`.
+        let text = config.kubeconfig().map_err(|error| config_error(&config, error))?.to_string();
+        let kubeconfig = Kubeconfig::from_yaml(&text).map_err(|error| config_error(&config, error))?;
+        let mut client_config =
+            kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
+                .await
+                .map_err(|error| config_error(&config, error))?;
+
         // Clear the proxy URL: `kube` reads it from `HTTPS_PROXY` and would then fail to build a client.
         // Extenders run inside the cluster and need no proxy.
-        loaded.proxy_url = None;
-        let client = Client::try_from(loaded).map_err(|error| config_error(&error))?;
+        client_config.proxy_url = None;
+
+        let client = Client::try_from(client_config).map_err(|error| config_error(&config, error))?;
         Ok(Self { config, client })
     }
 

@@ -82,12 +82,19 @@ impl ExtenderConfig {
         if self.managed_resources.is_empty() {
             return true;
         }
-        let spec = pod.spec().into_iter();
-        let containers =
-            spec.flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
-        let resources = containers.filter_map(|container| container.resources.as_ref());
-        let mut lists = resources.flat_map(|resources| resources.requests.iter().chain(&resources.limits));
-        lists.any(|list| list.keys().any(|name| self.managed_resources.contains(name)))
+        let Some(spec) = pod.spec() else { return false };
+
+        let init_containers = spec.init_containers.as_deref().unwrap_or_default();
+        spec.containers.iter().chain(init_containers).any(|container| self.manages_resource_of(container))
+    }
+
+    /// Whether the container has a request or a limit for one of the managed resources.
+    fn manages_resource_of(&self, container: &Container) -> bool {
+        let Some(resources) = &container.resources else { return false };
+
+        let requests = resources.requests.iter().flatten();
+        let limits = resources.limits.iter().flatten();
+        requests.chain(limits).any(|(name, _)| self.managed_resources.contains(name))
     }
 
     /// Returns the connection settings as a kubeconfig for the client. As in upstream, certificate
@@ -98,22 +105,27 @@ impl ExtenderConfig {
         kube_shared_base::text::decode_pem_setting(&mut tls.cert_data, tls.cert_file.as_deref())?;
 
         let has_ca = tls.ca_file.is_some() || tls.ca_data.is_some();
+        let cluster = json!({
+            "server": self.url_prefix,
+            "insecure-skip-tls-verify": tls.insecure || !has_ca,
+            "tls-server-name": tls.server_name,
+            "certificate-authority": tls.ca_file,
+            "certificate-authority-data": tls.ca_data,
+        });
+        let user = json!({
+            "client-certificate": tls.cert_file,
+            "client-certificate-data": tls.cert_data,
+            "client-key": tls.key_file,
+            "client-key-data": tls.key_data,
+        });
+
         Ok(json!({
-            "apiVersion": "v1", "kind": "Config", "current-context": "it",
-            "contexts": [{"name": "it", "context": {"cluster": "it", "user": "us"}}],
-            "clusters": [{"name": "it", "cluster": {
-                "server": self.url_prefix,
-                "insecure-skip-tls-verify": tls.insecure || !has_ca,
-                "tls-server-name": tls.server_name,
-                "certificate-authority": tls.ca_file,
-                "certificate-authority-data": tls.ca_data,
-            }}],
-            "users": [{"name": "us", "user": {
-                "client-certificate": tls.cert_file,
-                "client-certificate-data": tls.cert_data,
-                "client-key": tls.key_file,
-                "client-key-data": tls.key_data,
-            }}],
+            "apiVersion": "v1",
+            "kind": "Config",
+            "current-context": "extender",
+            "contexts": [{"name": "extender", "context": {"cluster": "extender", "user": "scheduler"}}],
+            "clusters": [{"name": "extender", "cluster": cluster}],
+            "users": [{"name": "scheduler", "user": user}],
         }))
     }
 }
