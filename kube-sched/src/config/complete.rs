@@ -1,5 +1,7 @@
 //! Expands a scheduler configuration with all defaults, as upstream displays it.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value, json};
 
 use super::document::{API_VERSION, KubeSchedulerConfiguration, KubeSchedulerProfile, PluginConfigSection};
@@ -21,27 +23,31 @@ pub(super) fn complete(document: &mut KubeSchedulerConfiguration) {
 
 /// Returns the defaulted arguments of each enabled plugin, sorted by plugin name.
 fn plugin_configs(profile: &KubeSchedulerProfile) -> Vec<PluginConfigSection> {
-    let sets = ExtensionPoint::ALL.iter().map(|point| point.set(&profile.plugins));
-    let sets = sets.chain([&profile.plugins.multi_point, &profile.plugins.pre_score]);
-    let mut names: Vec<_> = sets.flat_map(|set| &set.enabled).map(|entry| entry.name.as_str()).collect();
-    names.sort_unstable();
-    names.dedup();
-    let complete = |name: &str| {
-        let configured = profile.plugin_config.iter().find(|config| config.name == name);
-        let configured = configured.and_then(|config| config.args.as_object());
+    // `multiPoint` and `preScore` can enable plugins too, although they are no extension points of the framework.
+    let sets = ExtensionPoint::ALL
+        .iter()
+        .map(|point| point.set(&profile.plugins))
+        .chain([&profile.plugins.multi_point, &profile.plugins.pre_score]);
+    let names: BTreeSet<_> = sets.flat_map(|set| &set.enabled).map(|entry| entry.name.as_str()).collect();
+
+    let mut configs = Vec::new();
+    for name in names {
+        let configured = profile.plugin_args(name).and_then(Value::as_object);
         let args = match (default_args(name), configured) {
             (Some(defaults), configured) => merge_args(name, defaults, configured),
-            (None, configured) => Value::Object(configured?.clone()),
+            // The defaults of other plugins are unknown, so their arguments are shown as they were given.
+            (None, Some(configured)) => Value::Object(configured.clone()),
+            (None, None) => continue,
         };
-        Some(PluginConfigSection { name: name.to_owned(), args })
-    };
-    names.into_iter().filter_map(complete).collect()
+        configs.push(PluginConfigSection { name: name.to_owned(), args });
+    }
+    configs
 }
 
-/// Returns a plugin's default arguments, or `None` if the plugin takes no arguments.
+/// Returns a plugin's default arguments, or `None` unless it is an in-tree plugin that takes arguments.
 fn default_args(plugin: &str) -> Option<Value> {
     let resources = json!([{"name": "cpu", "weight": 1}, {"name": "memory", "weight": 1}]);
-    Some(match plugin {
+    let args = match plugin {
         DefaultPreemption::NAME => {
             json!({"minCandidateNodesPercentage": 10, "minCandidateNodesAbsolute": 100})
         }
@@ -57,20 +63,22 @@ fn default_args(plugin: &str) -> Option<Value> {
         PodTopologySpread::NAME => json!({"defaultingType": "System"}),
         VolumeBinding::NAME => json!({"bindTimeoutSeconds": 600}),
         _ => return None,
-    })
+    };
+    Some(args)
 }
 
+/// Overlays a plugin's default `args`, which are an object, with the configured fields, and adds their type.
 fn merge_args(plugin: &str, mut args: Value, configured: Option<&Map<String, Value>>) -> Value {
-    if let Some(fields) = args.as_object_mut() {
-        for (name, value) in configured.into_iter().flatten() {
-            let default = fields.insert(name.clone(), value.clone()).unwrap_or_default();
-            if let Some(field) = fields.get_mut(name) {
-                set_resource_defaults(field, &default);
-            }
+    if let Some(configured) = configured {
+        for (name, value) in configured {
+            let mut value = value.clone();
+            set_resource_defaults(&mut value, &args[name]);
+            args[name] = value;
         }
-        fields.insert("apiVersion".to_owned(), API_VERSION.into());
-        fields.insert("kind".to_owned(), format!("{plugin}Args").into());
     }
+
+    args["apiVersion"] = API_VERSION.into();
+    args["kind"] = format!("{plugin}Args").into();
     args
 }
 
@@ -78,16 +86,20 @@ fn merge_args(plugin: &str, mut args: Value, configured: Option<&Map<String, Val
 fn set_resource_defaults(field: &mut Value, default: &Value) {
     match field {
         Value::Array(items) => {
-            let is_resource = |item: &&mut Value| item.get("name").is_some();
-            for item in items.iter_mut().filter(is_resource) {
-                if item["weight"].as_i64().unwrap_or_default() == 0 {
+            for item in items.iter_mut() {
+                // Other lists, such as a shape or spread constraints, have items without a name.
+                let is_resource = item.get("name").is_some();
+                if is_resource && item["weight"].as_i64().unwrap_or(0) == 0 {
                     item["weight"] = 1.into();
                 }
             }
-            if let (true, Some(default)) = (items.is_empty(), default.as_array()) {
+            if items.is_empty()
+                && let Some(default) = default.as_array()
+            {
                 items.clone_from(default);
             }
         }
+        // A `scoringStrategy` has its resource list one level down.
         Value::Object(fields) if default.get("resources").is_some() => {
             let resources = fields.entry("resources").or_insert_with(|| json!([]));
             set_resource_defaults(resources, &default["resources"]);

@@ -1,4 +1,7 @@
 //! The `KubeSchedulerConfiguration` types of `kubescheduler.config.k8s.io/v1`.
+//!
+//! They mirror upstream's types field by field, including the fields that have no effect here, so that a configuration
+//! can be written out again. A new field also needs an entry in [`schema`](super::schema).
 
 use jiff::SignedDuration;
 use kube_api_values::duration;
@@ -61,6 +64,7 @@ impl KubeSchedulerConfiguration {
         self.client_connection.set_defaults();
         self.enable_contention_profiling.get_or_insert(self.enable_profiling);
         self.percentage_of_nodes_to_score.get_or_insert(0);
+
         // A configuration without profiles gets a default profile, and a single profile defaults to the name
         // `default-scheduler`.
         if self.profiles.is_empty() {
@@ -76,6 +80,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
+/// Defaults a field as upstream does, whose types cannot tell a zero value from a missing one.
 fn set_if_zero<T: Default + PartialEq>(value: &mut T, default: T) {
     if is_default(value) {
         *value = default;
@@ -165,6 +170,14 @@ pub(super) struct KubeSchedulerProfile {
     pub(super) plugin_config: Vec<PluginConfigSection>,
 }
 
+impl KubeSchedulerProfile {
+    /// Returns the arguments in the plugin's `pluginConfig` entry, if it has one.
+    pub(super) fn plugin_args(&self, plugin: &str) -> Option<&Value> {
+        let config = self.plugin_config.iter().find(|config| config.name == plugin)?;
+        Some(&config.args)
+    }
+}
+
 /// The plugins enabled and disabled at each extension point.
 #[derive(Debug, Clone, Deserialize, Serialize, Default)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
@@ -196,10 +209,16 @@ pub(super) struct PluginSet {
 impl PluginSet {
     /// Returns whether the plugin is disabled by name or by the wildcard `*`.
     pub(super) fn disables(&self, name: &str) -> bool {
-        self.disabled.iter().any(|entry| entry.name == name || entry.name == "*")
+        self.disables_all() || self.disabled.iter().any(|entry| entry.name == name)
+    }
+
+    /// Returns whether the wildcard `*` disables all default and `multiPoint` plugins.
+    pub(super) fn disables_all(&self) -> bool {
+        self.disabled.iter().any(|entry| entry.name == "*")
     }
 }
 
+/// A plugin in a [`PluginSet`]: upstream's `Plugin`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct PluginEntry {
@@ -208,6 +227,14 @@ pub(super) struct PluginEntry {
     pub(super) weight: i32,
 }
 
+impl PluginEntry {
+    /// Returns the weight of the plugin's score. Zero or unset means 1.
+    pub(super) fn score_weight(&self) -> i64 {
+        if self.weight == 0 { 1 } else { i64::from(self.weight) }
+    }
+}
+
+/// The arguments of one plugin: upstream's `PluginConfig`.
 #[derive(Debug, Clone, PartialEq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct PluginConfigSection {

@@ -1,7 +1,6 @@
 //! Converts the `extenders` of a `KubeSchedulerConfiguration` to the scheduler's extender configuration.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -12,8 +11,10 @@ use crate::{ExtenderConfig, ExtenderTls};
 impl ExtenderSection {
     /// Returns the extender's managed resources that have `ignoredByScheduler` set.
     pub(super) fn ignored_resources(&self) -> impl Iterator<Item = String> {
-        let ignored = self.managed_resources.iter().filter(|resource| resource.ignored_by_scheduler);
-        ignored.map(|resource| resource.name.clone())
+        self.managed_resources
+            .iter()
+            .filter(|resource| resource.ignored_by_scheduler)
+            .map(|resource| resource.name.clone())
     }
 }
 
@@ -23,32 +24,46 @@ impl KubeSchedulerProfile {
         if resources.is_empty() {
             return;
         }
-        let name = NodeResourcesFit::NAME;
-        if !self.plugin_config.iter().any(|config| config.name == name) {
-            self.plugin_config.push(PluginConfigSection { name: name.to_owned(), args: json!({}) });
+
+        let args = self.plugin_args_mut(NodeResourcesFit::NAME);
+        if args.is_null() {
+            *args = json!({});
         }
-        let config = self.plugin_config.iter_mut().find(|config| config.name == name);
-        let Some(config) = config else { return };
-        if config.args.is_null() {
-            config.args = json!({});
+
+        // Arguments of another shape are left for the plugin to reject.
+        let Some(fields) = args.as_object_mut() else { return };
+        let Value::Array(ignored) = fields.entry("ignoredResources").or_insert_with(|| json!([])) else {
+            return;
+        };
+
+        for resource in resources {
+            let resource = Value::from(resource.as_str());
+            if !ignored.contains(&resource) {
+                ignored.push(resource);
+            }
         }
-        let Some(fields) = config.args.as_object_mut() else { return };
-        let ignored = fields.entry("ignoredResources").or_insert_with(|| json!([]));
-        if let Some(ignored) = ignored.as_array_mut() {
-            let names = resources.iter().cloned().map(Value::from);
-            names.for_each(|name| {
-                if !ignored.contains(&name) {
-                    ignored.push(name)
-                }
-            });
-        }
+    }
+
+    /// Returns a plugin's arguments, after adding a `pluginConfig` entry for it if it has none.
+    fn plugin_args_mut(&mut self, plugin: &str) -> &mut Value {
+        let config = match self.plugin_config.iter().position(|config| config.name == plugin) {
+            Some(index) => &mut self.plugin_config[index],
+            None => self
+                .plugin_config
+                .push_mut(PluginConfigSection { name: plugin.to_owned(), args: Value::Null }),
+        };
+        &mut config.args
     }
 }
 
 impl From<ExtenderSection> for ExtenderConfig {
     fn from(section: ExtenderSection) -> Self {
-        let default = Self::default();
-        let timeout = Some(section.http_timeout.unsigned_abs());
+        let http_timeout = if section.http_timeout.is_zero() {
+            Self::default().http_timeout
+        } else {
+            section.http_timeout.unsigned_abs()
+        };
+
         Self {
             url_prefix: section.url_prefix,
             filter_verb: section.filter_verb,
@@ -56,7 +71,7 @@ impl From<ExtenderSection> for ExtenderConfig {
             preempt_verb: section.preempt_verb,
             bind_verb: section.bind_verb,
             weight: section.weight,
-            http_timeout: timeout.filter(|timeout| *timeout > Duration::ZERO).unwrap_or(default.http_timeout),
+            http_timeout,
             node_cache_capable: section.node_cache_capable,
             managed_resources: section.managed_resources.into_iter().map(|resource| resource.name).collect(),
             ignorable: section.ignorable,
@@ -67,17 +82,20 @@ impl From<ExtenderSection> for ExtenderConfig {
 
 impl From<ExtenderTlsSection> for ExtenderTls {
     fn from(section: ExtenderTlsSection) -> Self {
-        let text = |text: String| Some(text).filter(|text| !text.is_empty());
-        let file = |path: String| text(path).map(PathBuf::from);
         Self {
             insecure: section.insecure,
-            server_name: text(section.server_name),
-            cert_file: file(section.cert_file),
-            key_file: file(section.key_file),
-            ca_file: file(section.ca_file),
-            cert_data: text(section.cert_data),
-            key_data: text(section.key_data),
-            ca_data: text(section.ca_data),
+            server_name: non_empty(section.server_name),
+            cert_file: non_empty(section.cert_file).map(PathBuf::from),
+            key_file: non_empty(section.key_file).map(PathBuf::from),
+            ca_file: non_empty(section.ca_file).map(PathBuf::from),
+            cert_data: non_empty(section.cert_data),
+            key_data: non_empty(section.key_data),
+            ca_data: non_empty(section.ca_data),
         }
     }
+}
+
+/// Returns `None` for an empty string, which in a configuration file means that the field is unset.
+pub(super) fn non_empty(text: String) -> Option<String> {
+    if text.is_empty() { None } else { Some(text) }
 }

@@ -34,12 +34,23 @@ pub(super) struct PartiallyEnabledPlugin {
 }
 
 impl PartiallyEnabledPlugin {
+    /// Returns the plugin for a profile. It needs no wrapper if it is enabled at every extension point that it implements.
+    pub(super) fn into_plugin(self) -> Arc<dyn Plugin> {
+        let is_unrestricted = ExtensionPoint::ALL
+            .iter()
+            .all(|&point| self.points.contains(point) == point.implemented_by(&*self.plugin));
+        if is_unrestricted { self.plugin } else { Arc::new(self) }
+    }
+
+    /// Implements [`Plugin::fork`].
     fn forked(self: Arc<Self>) -> Option<Arc<dyn Plugin>> {
+        // A plugin without state is its own fork, and so is its wrapper.
         let plugin = fork_plugin(&self.plugin)?;
         if Arc::ptr_eq(&plugin, &self.plugin) {
             return Some(self);
         }
-        // Each part would get a copy of its own, and miss what the others reserve.
+
+        // Each part of a split plugin would get a copy of its own, and miss what the others reserve.
         if self.is_split {
             return None;
         }
@@ -47,8 +58,12 @@ impl PartiallyEnabledPlugin {
     }
 }
 
+/// Defines [`ExtensionPoint`], and implements `Plugin` for [`PartiallyEnabledPlugin`].
+///
+/// Each row has the name of an extension point's trait, its field in [`ExtensionPointPlugins`], that field's name in a
+/// configuration file, and its accessor on `Plugin`.
 macro_rules! points {
-    ($($point:ident $field:ident $name:literal $method:ident),+ $(,)?) => {
+    ($($point:ident => ($field:ident, $name:literal, $method:ident)),+ $(,)?) => {
         /// An extension point that a profile can configure.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(super) enum ExtensionPoint { $($point),+ }
@@ -66,6 +81,7 @@ macro_rules! points {
                 match self { $(Self::$point => concat!(stringify!($point), "Plugin")),+ }
             }
 
+            /// Returns the plugins that a profile enables and disables at this extension point.
             pub(super) fn set(self, sets: &ExtensionPointPlugins) -> &PluginSet {
                 match self { $(Self::$point => &sets.$field),+ }
             }
@@ -96,22 +112,22 @@ macro_rules! points {
 }
 
 points! {
-    PreEnqueue pre_enqueue "preEnqueue" as_pre_enqueue,
-    QueueSort queue_sort "queueSort" as_queue_sort,
-    PreFilter pre_filter "preFilter" as_pre_filter,
-    Filter filter "filter" as_filter,
-    PostFilter post_filter "postFilter" as_post_filter,
-    Score score "score" as_score,
-    Reserve reserve "reserve" as_reserve,
-    Permit permit "permit" as_permit,
-    PreBind pre_bind "preBind" as_pre_bind,
-    Bind bind "bind" as_bind,
-    PostBind post_bind "postBind" as_post_bind,
+    PreEnqueue => (pre_enqueue, "preEnqueue", as_pre_enqueue),
+    QueueSort => (queue_sort, "queueSort", as_queue_sort),
+    PreFilter => (pre_filter, "preFilter", as_pre_filter),
+    Filter => (filter, "filter", as_filter),
+    PostFilter => (post_filter, "postFilter", as_post_filter),
+    Score => (score, "score", as_score),
+    Reserve => (reserve, "reserve", as_reserve),
+    Permit => (permit, "permit", as_permit),
+    PreBind => (pre_bind, "preBind", as_pre_bind),
+    Bind => (bind, "bind", as_bind),
+    PostBind => (post_bind, "postBind", as_post_bind),
 }
 
 // Checks that the `points!` table lists every `as_*` accessor of `Plugin`. A missing extension point would be
 // silently disabled for plugins that a profile enables at only some points.
 const _: () = assert!(
     ExtensionPoint::ALL.len() + 1 == ACCESSORS,
-    "every point has a row, and the hints are always passed on"
+    "`points!` needs a row for every accessor of `Plugin` except `as_queueing_hints`"
 );

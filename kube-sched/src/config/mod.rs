@@ -1,5 +1,8 @@
 //! Scheduler configuration: `Config` for the scheduling loop, and `KubeSchedulerConfiguration` for the whole
 //! kube-scheduler process.
+//!
+//! [`Settings::from_yaml`] checks a file against the `schema`, decodes it into a `document`, runs its `validation`, and
+//! builds each `profile`. For display, `complete` fills in all defaults, and `configz` gives them upstream's Go names.
 
 mod complete;
 mod configz;
@@ -15,6 +18,8 @@ mod validation;
 mod tests;
 
 pub use settings::{ClientConnection, LeaderElection, Settings};
+
+use std::collections::HashSet;
 
 use crate::Clock;
 use crate::Error;
@@ -77,10 +82,9 @@ impl Config {
     /// Returns [`Error::Config`] if there is no profile, two profiles have the same name, a profile is
     /// incomplete, or a limit is zero.
     pub fn validate(&self) -> Result<(), Error> {
-        let names: Vec<_> = self.profiles.iter().map(|profile| profile.scheduler_name.as_str()).collect();
-        let is_duplicate =
-            |(index, name): (usize, &&str)| names.iter().take(index).any(|other| other == name);
-        if names.is_empty() || names.iter().enumerate().any(is_duplicate) {
+        let names: HashSet<_> = self.profiles.iter().map(|profile| &profile.scheduler_name).collect();
+        let has_duplicate_names = names.len() < self.profiles.len();
+        if self.profiles.is_empty() || has_duplicate_names {
             return Err(Error::Config(
                 "there must be at least one profile, each with its own scheduler name".to_owned(),
             ));
@@ -88,7 +92,11 @@ impl Config {
         if self.max_bindings == 0 || self.max_reports == 0 {
             return Err(Error::Config("limits must be positive".to_owned()));
         }
+
         self.queue.validate()?;
-        self.profiles.iter().try_for_each(Profile::validate)
+        for profile in &self.profiles {
+            profile.validate()?;
+        }
+        Ok(())
     }
 }

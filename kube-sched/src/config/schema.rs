@@ -5,6 +5,24 @@
 
 use serde_json::Value;
 
+use self::ConfigFieldType::{Any, Bool, Bytes, Duration, Float32, Int32, Int64, List, Text};
+use super::document::{API_VERSION, KIND};
+
+/// Why a document is not a `KubeSchedulerConfiguration`, in upstream's wording.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SchemaError {
+    #[error("Object 'Kind' is missing")]
+    MissingKind,
+    #[error("Object 'apiVersion' is missing")]
+    MissingApiVersion,
+    #[error("no kind {kind:?} is registered for version {version:?}")]
+    UnknownKind { kind: String, version: String },
+    #[error("json: cannot unmarshal {found} into {target} of type {expected}")]
+    TypeMismatch { found: String, target: String, expected: String },
+    #[error("strict decoding error: {}", format_unknown_fields(paths))]
+    UnknownFields { paths: Vec<String> },
+}
+
 /// The expected type of a configuration value.
 #[derive(Debug, Clone, Copy)]
 enum ConfigFieldType {
@@ -29,8 +47,6 @@ struct GoStruct {
     name: &'static str,
     fields: &'static [(&'static str, ConfigFieldType)],
 }
-
-use ConfigFieldType::{Any, Bool, Bytes, Duration, Float32, Int32, Int64, List, Text};
 
 static DOCUMENT: GoStruct = GoStruct {
     name: "KubeSchedulerConfiguration",
@@ -154,17 +170,33 @@ static MANAGED_RESOURCE: GoStruct =
     GoStruct { name: "ExtenderManagedResource", fields: &[("name", Text), ("ignoredByScheduler", Bool)] };
 
 /// Checks a document whose nulls have been removed. Reports the first type mismatch, or else all unknown fields.
-pub(super) fn check(document: &Value) -> Result<(), String> {
-    let mut validator =
-        SchemaValidator { unknown_fields: Vec::new(), path: String::new(), names: Vec::new() };
+pub(super) fn check(document: &Value) -> Result<(), SchemaError> {
+    check_kind(document)?;
+
+    let mut validator = SchemaValidator::default();
     validator.check_value(ConfigFieldType::Struct(&DOCUMENT), document, "")?;
-    match validator.unknown_fields.as_slice() {
-        [] => Ok(()),
-        unknown => Err(format!("strict decoding error: {}", unknown.join(", "))),
+    if !validator.unknown_fields.is_empty() {
+        return Err(SchemaError::UnknownFields { paths: validator.unknown_fields });
+    }
+    Ok(())
+}
+
+fn check_kind(document: &Value) -> Result<(), SchemaError> {
+    let kind = document["kind"].as_str().unwrap_or_default();
+    let version = document["apiVersion"].as_str().unwrap_or_default();
+
+    match (kind, version) {
+        (KIND, API_VERSION) => Ok(()),
+        ("", _) => Err(SchemaError::MissingKind),
+        (_, "") => Err(SchemaError::MissingApiVersion),
+        _ => Err(SchemaError::UnknownKind { kind: kind.to_owned(), version: version.to_owned() }),
     }
 }
 
+/// Walks a document along the schema.
+#[derive(Default)]
 struct SchemaValidator {
+    /// The paths of the unknown fields so far.
     unknown_fields: Vec<String>,
     /// The current field path, as printed in unknown-field errors.
     path: String,
@@ -173,17 +205,26 @@ struct SchemaValidator {
 }
 
 impl SchemaValidator {
-    fn check_value(&mut self, field_type: ConfigFieldType, value: &Value, owner: &str) -> Result<(), String> {
+    /// Checks the value of a field of the Go struct named `owner`.
+    fn check_value(
+        &mut self,
+        field_type: ConfigFieldType,
+        value: &Value,
+        owner: &str,
+    ) -> Result<(), SchemaError> {
         match (field_type, value) {
             (ConfigFieldType::Struct(schema), Value::Object(fields)) => {
-                fields.iter().try_for_each(|(name, value)| self.check_field(schema, name, value))
+                for (name, value) in fields {
+                    self.check_field(schema, name, value)?;
+                }
+                Ok(())
             }
-            (List(field_type), Value::Array(items)) => {
-                let length = self.path.len();
+            (List(item_type), Value::Array(items)) => {
+                let parent_length = self.path.len();
                 for (index, item) in items.iter().enumerate() {
                     self.path += &format!("[{index}]");
-                    self.check_value(*field_type, item, owner)?;
-                    self.path.truncate(length);
+                    self.check_value(*item_type, item, owner)?;
+                    self.path.truncate(parent_length);
                 }
                 Ok(())
             }
@@ -192,29 +233,33 @@ impl SchemaValidator {
         }
     }
 
-    fn check_field(&mut self, schema: &'static GoStruct, name: &str, value: &Value) -> Result<(), String> {
-        let length = self.path.len();
+    fn check_field(
+        &mut self,
+        schema: &'static GoStruct,
+        name: &str,
+        value: &Value,
+    ) -> Result<(), SchemaError> {
+        let parent_length = self.path.len();
         if !self.path.is_empty() {
             self.path.push('.');
         }
         self.path += name;
-        let checked = match schema.fields.iter().find(|(known, _)| *known == name) {
+
+        match schema.fields.iter().find(|(known, _)| *known == name) {
             Some((name, field_type)) => {
                 self.names.push(name);
-                let checked = self.check_value(*field_type, value, schema.name);
+                self.check_value(*field_type, value, schema.name)?;
                 self.names.pop();
-                checked
             }
-            None => {
-                self.unknown_fields.push(format!("unknown field {:?}", self.path));
-                Ok(())
-            }
-        };
-        self.path.truncate(length);
-        checked
+            // An unknown field does not end the walk: all of them are reported together.
+            None => self.unknown_fields.push(self.path.clone()),
+        }
+
+        self.path.truncate(parent_length);
+        Ok(())
     }
 
-    fn type_error(&self, field_type: ConfigFieldType, value: &Value, owner: &str) -> String {
+    fn type_error(&self, field_type: ConfigFieldType, value: &Value, owner: &str) -> SchemaError {
         let found = match value {
             Value::Number(number) if matches!(field_type, Int32 | Int64 | Float32) => {
                 format!("number {number}")
@@ -231,8 +276,13 @@ impl SchemaValidator {
             Duration => "Go value".to_owned(),
             _ => format!("Go struct field {owner}.{}", self.names.join(".")),
         };
-        format!("json: cannot unmarshal {found} into {target} of type {}", go_type(field_type))
+        SchemaError::TypeMismatch { found, target, expected: go_type(field_type) }
     }
+}
+
+fn format_unknown_fields(paths: &[String]) -> String {
+    let messages: Vec<_> = paths.iter().map(|path| format!("unknown field {path:?}")).collect();
+    messages.join(", ")
 }
 
 fn matches_type(field_type: ConfigFieldType, value: &Value) -> bool {

@@ -8,11 +8,11 @@ use kube_api_values::yaml;
 use serde_json::Value;
 
 use super::document::{
-    API_VERSION, ClientConnectionConfiguration, ExtenderSection, KIND, KubeSchedulerConfiguration,
-    LeaderElectionConfiguration,
+    ClientConnectionConfiguration, ExtenderSection, KubeSchedulerConfiguration, LeaderElectionConfiguration,
 };
+use super::extenders::non_empty;
 use super::{complete, configz, profile, schema, validation};
-use crate::framework::{Profile, Registry};
+use crate::framework::Registry;
 use crate::internal::{FieldErrors, format_errors};
 use crate::queue::QueueConfig;
 use crate::{Config, Error, ExtenderConfig};
@@ -116,9 +116,14 @@ impl Settings {
         let mut document = decode(text)?;
         document.set_defaults();
         errors_to_result(validation::validate_document(&document, registry))?;
+
+        // This changes the document itself, so that `to_yaml` and `to_configz` show the ignored resources too.
         let ignored: Vec<_> =
             document.extenders.iter().flat_map(ExtenderSection::ignored_resources).collect();
-        document.profiles.iter_mut().for_each(|profile| profile.add_ignored_resources(&ignored));
+        for profile in &mut document.profiles {
+            profile.add_ignored_resources(&ignored);
+        }
+
         Ok(Self {
             scheduler: scheduler_config(&document, registry)?,
             extenders: document.extenders.iter().cloned().map(Into::into).collect(),
@@ -141,9 +146,8 @@ impl Settings {
     /// ```
     pub fn to_yaml(&self) -> Result<String, Error> {
         // Serializing through a `Value` sorts the keys, as in upstream's output.
-        let value = serde_json::to_value(self.effective_document())
-            .map_err(|error| Error::Decode(Box::new(error)))?;
-        serde_saphyr::to_string(&value).map_err(|error| Error::Decode(Box::new(error)))
+        let value = serde_json::to_value(self.effective_document()).map_err(decode_error)?;
+        serde_saphyr::to_string(&value).map_err(decode_error)
     }
 
     /// Serializes the defaulted configuration as JSON, with the field names that upstream serves at `/configz`.
@@ -157,20 +161,24 @@ impl Settings {
     /// # Ok::<(), kube_sched::Error>(())
     /// ```
     pub fn to_configz(&self) -> Result<String, Error> {
-        let internal = configz::to_internal_json(&self.effective_document())
-            .map_err(|error| Error::Decode(Box::new(error)))?;
+        let internal = configz::to_internal_json(&self.effective_document()).map_err(decode_error)?;
         Ok(serde_json::json!({"componentconfig": internal}).to_string())
     }
 
+    /// Returns the document with all defaults, and with the settings that the caller may have changed since.
     fn effective_document(&self) -> KubeSchedulerConfiguration {
+        // The document of `Settings::default` was never parsed, and so has no profile yet.
         let mut document = self.document.clone();
         document.set_defaults();
+
         document.leader_election = (&self.leader_election).into();
         let ClientConnection { kubeconfig, qps, burst } = &self.client_connection;
         let connection = &mut document.client_connection;
         connection.qps = *qps;
         connection.burst = *burst;
-        connection.kubeconfig = kubeconfig.as_deref().unwrap_or("".as_ref()).to_string_lossy().into_owned();
+        connection.kubeconfig =
+            kubeconfig.as_ref().map_or_default(|path| path.to_string_lossy().into_owned());
+
         complete::complete(&mut document);
         document
     }
@@ -194,12 +202,11 @@ impl LeaderElection {
 
 impl From<&LeaderElection> for LeaderElectionConfiguration {
     fn from(election: &LeaderElection) -> Self {
-        let duration = |time: Duration| SignedDuration::try_from(time).unwrap_or(SignedDuration::MAX);
         Self {
             leader_elect: election.leader_elect,
-            lease_duration: duration(election.lease_duration),
-            renew_deadline: duration(election.renew_deadline),
-            retry_period: duration(election.retry_period),
+            lease_duration: signed(election.lease_duration),
+            renew_deadline: signed(election.renew_deadline),
+            retry_period: signed(election.retry_period),
             resource_name: election.resource_name.clone(),
             resource_namespace: election.resource_namespace.clone(),
             ..Self::default()
@@ -207,14 +214,21 @@ impl From<&LeaderElection> for LeaderElectionConfiguration {
     }
 }
 
+/// Builds the scheduling loop's configuration from a validated document.
 fn scheduler_config(document: &KubeSchedulerConfiguration, registry: &Registry) -> Result<Config, Error> {
-    let profiles = document.profiles.iter().map(|section| {
+    let mut profiles = Vec::new();
+    for section in &document.profiles {
+        let mut profile = profile::build_profile(section, registry)?;
+
+        // A profile's own percentage overrides the document's. Validation has limited both to 100, so they fit.
         let percentage = section.percentage_of_nodes_to_score.or(document.percentage_of_nodes_to_score);
-        let percentage = percentage.and_then(|percentage| u8::try_from(percentage).ok());
-        Ok(Profile { percentage_of_nodes_to_score: percentage, ..profile::build_profile(section, registry)? })
-    });
+        profile.percentage_of_nodes_to_score =
+            percentage.and_then(|percentage| u8::try_from(percentage).ok());
+        profiles.push(profile);
+    }
+
     let config = Config {
-        profiles: profiles.collect::<Result<_, Error>>()?,
+        profiles,
         queue: QueueConfig {
             initial_backoff: seconds(document.pod_initial_backoff_seconds),
             max_backoff: seconds(document.pod_max_backoff_seconds),
@@ -241,30 +255,31 @@ impl From<LeaderElectionConfiguration> for LeaderElection {
 
 impl From<ClientConnectionConfiguration> for ClientConnection {
     fn from(section: ClientConnectionConfiguration) -> Self {
-        let kubeconfig = Some(section.kubeconfig).filter(|path| !path.is_empty());
-        Self { kubeconfig: kubeconfig.map(PathBuf::from), qps: section.qps, burst: section.burst }
+        let kubeconfig = non_empty(section.kubeconfig).map(PathBuf::from);
+        Self { kubeconfig, qps: section.qps, burst: section.burst }
     }
 }
 
+fn signed(duration: Duration) -> SignedDuration {
+    SignedDuration::try_from(duration).unwrap_or(SignedDuration::MAX)
+}
+
+/// Converts a number of seconds that validation has found to be positive.
 fn seconds(number: i64) -> Duration {
     Duration::from_secs(number.unsigned_abs())
 }
 
 fn decode(text: &str) -> Result<KubeSchedulerConfiguration, Error> {
-    let malformed = |error| Error::Decode(Box::new(error));
-    let file = yaml::Document::parse(text).and_then(yaml::Document::strict).map_err(malformed)?.without(&[]);
-    let value: Value = file.decode().map_err(malformed)?;
-    let field = |name| value.get(name).and_then(Value::as_str).unwrap_or_default();
-    let kind = field("kind");
-    let version = field("apiVersion");
-    if (kind, version) != (KIND, API_VERSION) {
-        let text = match (kind, version) {
-            ("", _) => "Object 'Kind' is missing".to_owned(),
-            (_, "") => "Object 'apiVersion' is missing".to_owned(),
-            _ => format!("no kind {kind:?} is registered for version {version:?}"),
-        };
-        return Err(Error::Decode(text.into()));
-    }
-    schema::check(&value).map_err(|reason| Error::Decode(reason.into()))?;
-    file.decode().map_err(malformed)
+    let file = yaml::Document::parse(text).and_then(yaml::Document::strict).map_err(decode_error)?;
+    // This removes no key, but all `null` entries, so that they count as unset.
+    let file = file.without(&[]);
+
+    // The schema is checked first, because serde's errors do not have upstream's wording.
+    let value: Value = file.decode().map_err(decode_error)?;
+    schema::check(&value).map_err(decode_error)?;
+    file.decode().map_err(decode_error)
+}
+
+fn decode_error(source: impl std::error::Error + Send + Sync + 'static) -> Error {
+    Error::Decode(Box::new(source))
 }
