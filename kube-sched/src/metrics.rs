@@ -92,14 +92,17 @@ impl Default for MetricFamilies {
 impl Metrics {
     /// Registers all scheduler metrics. Counters get the suffix `_total` when they are encoded.
     pub fn register(&self, registry: &mut Registry) {
-        let families = &*self.0;
         registry.register(
             "informer_store_resource_version",
             "The resource version that an informer has reached",
-            families.informer_versions.clone(),
+            self.0.informer_versions.clone(),
         );
+        self.register_prefixed(registry.sub_registry_with_prefix("scheduler"));
+    }
 
-        let registry = registry.sub_registry_with_prefix("scheduler");
+    /// Registers the metrics whose names begin with `scheduler_`, in a registry that adds that prefix.
+    fn register_prefixed(&self, registry: &mut Registry) {
+        let families = &*self.0;
         registry.register(
             "schedule_attempts",
             "Attempts to schedule pods, by result",
