@@ -1,63 +1,32 @@
-//! A line diff in the unified style.
+//! A line diff in the unified style, without hunk headers.
 
-/// The unchanged lines around each change.
-const CONTEXT: usize = 3;
-/// The largest table of common subsequences. Beyond it, the whole changed region is shown as replaced.
-const MAX_CELLS: usize = 4 << 20;
+use std::time::Duration;
+
+use similar::{DiffOp, TextDiff};
+
+/// The number of unchanged lines around each change.
+const CONTEXT_LINES: usize = 3;
+/// The time limit of the search for a short diff, which blocks its thread. Beyond it, the diff is still correct,
+/// but may show unchanged lines as replaced.
+const TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Returns the changed lines with their context, each prefixed with `-`, `+` or a space. `…` marks a gap.
 pub(crate) fn diff(before: &str, after: &str) -> Vec<String> {
-    let old = Vec::from_iter(before.lines());
-    let new = Vec::from_iter(after.lines());
-    let head = old.iter().zip(&new).take_while(|(a, b)| a == b).count();
-    let tail = old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(|(a, b)| a == b).count();
-    let mut lines = Vec::from_iter(old[..head].iter().map(|line| (' ', *line)));
-    lines.extend(align(&old[head..old.len() - tail], &new[head..new.len() - tail]));
-    lines.extend(old[old.len() - tail..].iter().map(|line| (' ', *line)));
-    let mut shown = Vec::new();
-    let mut next = 0;
-    for (at, (sign, line)) in lines.iter().enumerate() {
-        if lines[at.saturating_sub(CONTEXT)..lines.len().min(at + CONTEXT + 1)].iter().any(|it| it.0 != ' ') {
-            shown.extend((at > next).then(|| "…".to_owned()));
-            shown.push(format!("{sign}{line}"));
-            next = at + 1;
-        }
-    }
-    shown
-}
+    let old_lines: Vec<&str> = before.lines().collect();
+    let new_lines: Vec<&str> = after.lines().collect();
+    let diff = TextDiff::configure().timeout(TIMEOUT).diff_slices(&old_lines, &new_lines);
 
-/// Aligns two lists along their longest common subsequence.
-fn align<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
     let mut lines = Vec::new();
-    let mut i = 0;
-    let mut j = 0;
-    let width = new.len() + 1;
-    if (old.len() + 1).saturating_mul(width) <= MAX_CELLS {
-        // The length of the longest common subsequence of `old[i..]` and `new[j..]`, at `i * width + j`.
-        let mut common = vec![0_u32; (old.len() + 1) * width];
-        for (i, a) in old.iter().enumerate().rev() {
-            for (j, b) in new.iter().enumerate().rev() {
-                let at = i * width + j;
-                common[at] =
-                    if a == b { common[at + width + 1] + 1 } else { common[at + width].max(common[at + 1]) };
-            }
+    for hunk in diff.grouped_ops(CONTEXT_LINES) {
+        let follows_gap = matches!(hunk.first(), Some(DiffOp::Equal { old_index: 1.., .. }));
+        if follows_gap {
+            lines.push("…".to_owned());
         }
-        while let (Some(a), Some(b)) = (old.get(i), new.get(j)) {
-            let at = i * width + j;
-            let sign = if a == b {
-                ' '
-            } else if common[at + width] >= common[at + 1] {
-                '-'
-            } else {
-                '+'
-            };
-            lines.push((sign, if sign == '+' { *b } else { *a }));
-            i += usize::from(sign != '+');
-            j += usize::from(sign != '-');
+
+        for change in hunk.iter().flat_map(|operation| diff.iter_changes(operation)) {
+            lines.push(format!("{}{}", change.tag(), change.value()));
         }
     }
-    lines.extend(old[i..].iter().map(|line| ('-', *line)));
-    lines.extend(new[j..].iter().map(|line| ('+', *line)));
     lines
 }
 
@@ -73,6 +42,7 @@ mod tests {
             ("abc", "axc", " a|-b|+x| c"),
             ("aa", "aaa", " a| a|+a"),
             ("ab", "", "-a|-b"),
+            ("abcde", "abcdX", "…| b| c| d|-e|+X"),
             ("abcdefghij", "Xbcdefghi", "-a|+X| b| c| d|…| g| h| i|-j"),
         ] {
             assert_eq!(diff(&lines(before), &lines(after)).join("|"), expected);
