@@ -27,8 +27,10 @@ pub struct Config {
     /// name, and to update the status of those kinds; the cluster need not have these CRDs. Default: false.
     pub gateways: bool,
     /// A local address that Services can use as an endpoint. If set, each Gateway gets its own address and may listen
-    /// on any port, also for TLS, TCP and UDP. The client then also needs permission to create, patch and delete Services and EndpointSlices, and
-    /// no other proxy may use the same controller name, unless they are [peers](crate::IngressProxy::with_peers). Default: none.
+    /// on any port, also for TLS, TCP and UDP. Default: none.
+    ///
+    /// The client then also needs permission to create, patch and delete Services and EndpointSlices. No other proxy
+    /// may use the same controller name, unless they are [peers](crate::IngressProxy::with_peers).
     pub gateway_endpoint: Option<IpAddr>,
     /// The port range for the Gateway sockets on [`Config::gateway_endpoint`]. Peers need a range that is
     /// free on all their nodes. Default: none, the kernel chooses.
@@ -67,11 +69,16 @@ pub struct Config {
     /// none.
     pub trusted_proxies: Vec<IpNet>,
     /// Maximum concurrent connections, including WebSockets. At the limit the oldest ones are closed as soon as
-    /// they are idle, and further ones wait for that. Each needs up to two file descriptors. Half of them may belong to
-    /// TCPRoutes and TLSRoutes, and there may be a quarter as many UDP flows; one port gets half of what the
-    /// others leave of either. HTTP connections to endpoints have the same limit, but at least 256; one endpoint gets
-    /// half of what the others leave, one namespace three quarters, and further requests get 503. Default: one for each
-    /// 384 KiB of memory beyond the first 384 MiB, from 512 to 65,536, but at most a third of the open file limit.
+    /// they are idle, and further ones wait for that. Each needs up to two file descriptors.
+    ///
+    /// Other limits follow from this one:
+    /// - Half of the connections may belong to TCPRoutes and TLSRoutes, and there may be a quarter as many UDP flows.
+    ///   Of either, one port may use half of the capacity that the other ports do not use.
+    /// - HTTP connections to endpoints have the same limit, but at least 256. One endpoint may use half of the capacity
+    ///   that the others do not use, and one namespace three quarters. Further requests get 503.
+    ///
+    /// Default: one for each 384 KiB of memory beyond the first 384 MiB, from 512 to 65,536, but at most a third of the
+    /// open file limit.
     pub connections: usize,
     /// The estimated memory for the routes of one namespace's Ingresses, and again for its Gateway API routes, in bytes.
     /// Beyond it, the largest Ingresses and the newest routes are not served. Default: 1/32 of the memory, at most 256 MiB.
@@ -100,6 +107,7 @@ pub struct Config {
 }
 
 impl Config {
+    /// Whether the proxy derives the pod and Service CIDRs from the cluster, for which it watches the Nodes.
     pub(crate) fn learns_cluster_networks(&self) -> bool {
         self.network_policies && self.cluster_networks.is_empty()
     }

@@ -31,29 +31,39 @@ struct ResponseLabels {
 
 impl Default for IngressMetrics {
     fn default() -> Self {
-        let durations = || Histogram::new(exponential_buckets(0.001, 2.0, 16));
         Self {
             requests: Family::default(),
-            durations: Family::new_with_constructor(durations),
+            durations: Family::new_with_constructor(duration_histogram),
             connections: Family::default(),
         }
     }
 }
 
+/// Creates a histogram whose buckets double from 1 ms to about 33 s.
+fn duration_histogram() -> Histogram {
+    Histogram::new(exponential_buckets(0.001, 2.0, 16))
+}
+
 impl Metrics {
     /// Registers all metrics with the prefix `ingress_`. Counters get the suffix `_total` when they are encoded.
     pub fn register(&self, registry: &mut Registry) {
+        let IngressMetrics { requests, durations, connections } = &*self.0;
+
         let registry = registry.sub_registry_with_prefix("ingress");
-        let all = &*self.0;
-        registry.register("requests", "Requests answered, by status", all.requests.clone());
-        let durations = "Seconds from a request to the beginning of its answer";
-        registry.register("request_duration_seconds", durations, all.durations.clone());
-        registry.register("connections", "Connections of clients", all.connections.clone());
+        registry.register("requests", "Requests answered, by status", requests.clone());
+        registry.register(
+            "request_duration_seconds",
+            "Seconds from a request to the beginning of its answer",
+            durations.clone(),
+        );
+        registry.register("connections", "Connections of clients", connections.clone());
     }
 
     /// Counts a client connection as open until the returned value is dropped.
     pub(crate) fn track_connection(&self, scheme: &'static str) -> ConnectionMetrics {
         self.0.connections.get_or_create(&[("scheme", scheme)]).inc();
+
+        // Each lookup locks its family, so the series that most requests need are looked up once.
         let ok_responses = self.0.requests.get_or_create(&ResponseLabels { scheme, code: 200 }).clone();
         let durations = self.0.durations.get_or_create(&[("scheme", scheme)]).clone();
         ConnectionMetrics { all: self.0.clone(), scheme, ok_responses, durations }

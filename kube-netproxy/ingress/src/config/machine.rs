@@ -7,19 +7,30 @@ use kube_shared_transport::open_file_limit;
 const RESERVED_BYTES: u64 = 384 << 20;
 /// The memory of a request that is stalled in the middle of a large body, with the buffers of both its sockets.
 const BYTES_PER_CONNECTION: u64 = 384 << 10;
+const MIN_CONNECTIONS: u64 = 512;
+const MAX_CONNECTIONS: u64 = 65_536;
+
+/// The routes of one namespace may take the machine's memory divided by this.
+const NAMESPACE_MEMORY_DIVISOR: u64 = 32;
+const MAX_NAMESPACE_BYTES: u64 = 256 << 20;
 
 pub(super) fn default_connections() -> usize {
     connections_for(memory_limit(), open_file_limit())
 }
 
 pub(super) fn default_namespace_bytes() -> usize {
-    usize::try_from((memory_limit() / 32).min(256 << 20)).unwrap_or(usize::MAX)
+    let bytes = MAX_NAMESPACE_BYTES.min(memory_limit() / NAMESPACE_MEMORY_DIVISOR);
+    usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// A client needs up to two file descriptors, and a third of them is left for the rest of the process.
 fn connections_for(memory: u64, open_files: usize) -> usize {
-    let by_memory = (memory.saturating_sub(RESERVED_BYTES) / BYTES_PER_CONNECTION).clamp(512, 65_536);
-    usize::try_from(by_memory).unwrap_or(usize::MAX).min(open_files / 3)
+    let available = memory.saturating_sub(RESERVED_BYTES);
+    let by_memory = (available / BYTES_PER_CONNECTION).clamp(MIN_CONNECTIONS, MAX_CONNECTIONS);
+
+    // A client needs up to two file descriptors, and a third of them is left for the rest of the process.
+    let by_open_files = open_files / 3;
+
+    usize::try_from(by_memory).unwrap_or(usize::MAX).min(by_open_files)
 }
 
 #[cfg(test)]

@@ -37,8 +37,8 @@ pub struct Peer {
 impl Peers {
     /// Returns the first ready node that has yet to confirm a listener.
     pub(crate) fn first_unconfirmed(&self, id: &str) -> Option<&str> {
-        let is_behind = |peer: &Peer| peer.confirmed_listeners.as_ref().is_some_and(|ids| !ids.contains(id));
-        self.nodes.iter().find(|(_, peer)| peer.ready && is_behind(peer)).map(|(node, _)| node.as_str())
+        let (node, _) = self.nodes.iter().find(|(_, peer)| peer.ready && peer.has_yet_to_confirm(id))?;
+        Some(node.as_str())
     }
 
     /// Returns the addresses of the ready replicas, for Ingress and Gateway statuses.
@@ -47,14 +47,28 @@ impl Peers {
         ready.flat_map(|peer| peer.addresses.iter().copied()).take(MAX_ADDRESSES).collect()
     }
 
-    /// Returns the replicas as EndpointSlice endpoints in the IP family of `family_of`. Node hints make each
-    /// node use its own proxy, so the ports need not be open to other nodes.
+    /// Returns the replicas as the `endpoints` of an EndpointSlice, in the IP family of `family_of`.
     pub(crate) fn endpoints(&self, family_of: IpAddr) -> Value {
-        let endpoint = |(node, peer): (&String, &Peer)| {
-            let address = peer.addresses.iter().find(|address| address.is_ipv4() == family_of.is_ipv4())?;
-            Some(json!({"addresses": [address], "conditions": {"ready": peer.ready}, "nodeName": node,
-                "hints": {"forNodes": [{"name": node}]}}))
-        };
-        self.nodes.iter().filter_map(endpoint).take(MAX_ENDPOINTS).collect()
+        let endpoints = self.nodes.iter().filter_map(|(node, peer)| peer.endpoint(node, family_of));
+        endpoints.take(MAX_ENDPOINTS).collect()
+    }
+}
+
+impl Peer {
+    fn has_yet_to_confirm(&self, id: &str) -> bool {
+        self.confirmed_listeners.as_ref().is_some_and(|confirmed| !confirmed.contains(id))
+    }
+
+    /// Returns the replica as an endpoint, or `None` if it has no address in the IP family of `family_of`.
+    fn endpoint(&self, node: &str, family_of: IpAddr) -> Option<Value> {
+        let address = self.addresses.iter().find(|address| address.is_ipv4() == family_of.is_ipv4())?;
+
+        // The hint makes each node use its own proxy, so the ports need not be open to other nodes.
+        Some(json!({
+            "addresses": [address],
+            "conditions": {"ready": self.ready},
+            "nodeName": node,
+            "hints": {"forNodes": [{"name": node}]},
+        }))
     }
 }

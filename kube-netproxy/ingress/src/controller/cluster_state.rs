@@ -1,12 +1,11 @@
 //! The informer caches of the objects that the ingress proxy watches.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{OptionFuture, join3};
 use k8s_openapi::api::core::v1::{Namespace, Node, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass, NetworkPolicy};
@@ -36,12 +35,20 @@ const MAX_GATEWAY_SOCKETS: usize = 512;
 /// backends that depend on them.
 const POLICY_TIMEOUT: Duration = Duration::from_secs(2);
 
+// The seeds for the jitter of the watches' backoff. Their values are arbitrary.
+const INGRESS_SEED: u64 = 11;
+const GATEWAY_SEED: u64 = 12;
+const NAMESPACE_SEED: u64 = 12;
+const POLICY_SEED: u64 = 13;
+const NODE_SEED: u64 = 15;
+
 /// The informers for all objects that the ingress proxy watches.
 #[derive(Default)]
 pub(crate) struct IngressInformers {
     pub(crate) ingresses: Informer<Ingress>,
     pub(crate) classes: Informer<IngressClass>,
     pub(crate) caches: DestinationInformers,
+    /// All TLS Secrets. Empty with [`Config::secrets_by_name`].
     pub(crate) secrets: Informer<Secret>,
     gateways: GatewayInformers,
 }
@@ -60,53 +67,94 @@ struct GatewayInformers {
     listener_sets: Informer<GatewayApiObject<ListenerSetSpec>>,
 }
 
-/// The parsed certificates and compiled regexes of Gateways and routes, reused across rebuilds.
+/// The parsed certificates, compiled regexes and CA bundles of Gateways and routes, reused across rebuilds.
 #[derive(Default)]
-pub(crate) struct GatewayCertAndRegexCache {
+pub(crate) struct GatewayCaches {
     certificates: CertificateCache,
     patterns: RegexCache,
     pub(crate) config_maps: ConfigMapWatches,
 }
 
+/// The inputs of a Gateway plan that describe the running proxies, and not the cluster's objects.
+#[derive(Clone, Copy)]
+pub(crate) struct ProxyState<'a> {
+    pub(crate) ports: SharedListenerPorts,
+    /// The addresses at which the shared sockets are reachable.
+    pub(crate) addresses: &'a [IpAddr],
+    pub(crate) replicas: Replicas<'a>,
+}
+
 impl IngressInformers {
-    /// Runs all watches, notifying `changed` on every change. Never returns.
+    /// Runs the watches that `config` calls for, notifying `changed` on every change. Never returns.
     pub(crate) async fn run_informers(&self, client: &Client, config: &Config, changed: &Arc<Notify>) {
-        let DestinationInformers { services, slices, namespaces, policies, .. } = &self.caches;
-        let namespaces = || run_informer(namespaces, Source::all::<Namespace>(client.clone(), 12), changed);
-        let policies = || run_informer(policies, Source::all::<NetworkPolicy>(client.clone(), 13), changed);
-        let seed = 11;
-        let secrets = Source::all::<Secret>(client.clone(), seed).fields("type=kubernetes.io/tls");
+        let caches = &self.caches;
+
+        let secrets = async {
+            if !config.secrets_by_name {
+                let source = Source::all::<Secret>(client.clone(), INGRESS_SEED);
+                run_informer(&self.secrets, source.fields("type=kubernetes.io/tls"), changed).await;
+            }
+        };
+        let gateways = async {
+            if config.gateways {
+                tokio::join!(
+                    self.gateways.run_informers(client, changed),
+                    watch_kind(&caches.grants, client, changed),
+                );
+            }
+        };
+        // Both listeners and NetworkPolicies select namespaces by their labels.
+        let namespaces = async {
+            if config.gateways || config.network_policies {
+                let source = Source::all::<Namespace>(client.clone(), NAMESPACE_SEED);
+                run_informer(&caches.namespaces, source, changed).await;
+            }
+        };
+        let policies = async {
+            if config.network_policies {
+                let source = Source::all::<NetworkPolicy>(client.clone(), POLICY_SEED);
+                run_informer(&caches.policies, source, changed).await;
+            }
+        };
+        let nodes = async {
+            if config.learns_cluster_networks() {
+                self.watch_nodes(client, changed).await;
+            }
+        };
+
         tokio::join!(
-            run_informer(&self.ingresses, Source::all::<Ingress>(client.clone(), seed), changed),
-            run_informer(&self.classes, Source::all::<IngressClass>(client.clone(), seed), changed),
-            run_informer(services, Source::all::<Service>(client.clone(), seed), changed),
-            run_informer(slices, Source::all::<EndpointSlice>(client.clone(), seed), changed),
-            OptionFuture::from((!config.secrets_by_name).then(|| run_informer(
-                &self.secrets,
-                secrets,
-                changed
-            ))),
-            OptionFuture::from(config.gateways.then(|| self.gateways.run_informers(client, changed))),
-            OptionFuture::from(config.gateways.then(|| watch_kind(&self.caches.grants, client, changed))),
-            OptionFuture::from((config.gateways || config.network_policies).then(namespaces)),
-            OptionFuture::from(config.network_policies.then(policies)),
-            OptionFuture::from(config.learns_cluster_networks().then(|| self.watch_nodes(client, changed))),
+            run_informer(&self.ingresses, Source::all::<Ingress>(client.clone(), INGRESS_SEED), changed),
+            run_informer(&self.classes, Source::all::<IngressClass>(client.clone(), INGRESS_SEED), changed),
+            run_informer(&caches.services, Source::all::<Service>(client.clone(), INGRESS_SEED), changed),
+            run_informer(&caches.slices, Source::all::<EndpointSlice>(client.clone(), INGRESS_SEED), changed),
+            secrets,
+            gateways,
+            namespaces,
+            policies,
+            nodes,
         );
     }
 
     async fn watch_nodes(&self, client: &Client, changed: &Arc<Notify>) {
         let nodes = &self.caches.nodes;
+
+        // A cached Node has only its networks and addresses, so updates of its other fields cause no rebuild.
         let notify = changed.clone();
         nodes.on_change(move |change| {
-            let versions = change.old.as_ref().zip(change.new.as_ref());
-            if versions.is_none_or(|(old, new)| old.spec != new.spec || old.status != new.status) {
+            let is_relevant = match (&change.old, &change.new) {
+                (Some(old), Some(new)) => old.spec != new.spec || old.status != new.status,
+                _ => true,
+            };
+            if is_relevant {
                 notify.notify_one();
             }
         });
-        let source = Source::all::<Node>(client.clone(), 15);
+
+        let source = Source::all::<Node>(client.clone(), NODE_SEED);
         tokio::join!(nodes.follow(source, decode_node_networks), notify_when_synced(nodes, changed));
     }
 
+    /// Waits until the caches that the first routes depend on have synced.
     pub(crate) async fn wait_for_sync(&self, config: &Config) {
         tokio::join!(
             self.ingresses.settled(),
@@ -122,11 +170,21 @@ impl IngressInformers {
             self.caches.grants.settled().await;
             self.caches.namespaces.settled().await;
         }
+
+        // The client may lack the permission to read these, which must not keep the other backends from being served.
         if config.network_policies {
-            let nodes =
-                OptionFuture::from(config.learns_cluster_networks().then(|| self.caches.nodes.settled()));
-            let all = join3(self.caches.policies.settled(), self.caches.namespaces.settled(), nodes);
-            let _ = tokio::time::timeout(POLICY_TIMEOUT, all).await;
+            let synced = tokio::time::timeout(POLICY_TIMEOUT, self.wait_for_policies(config)).await;
+            if synced.is_err() {
+                tracing::debug!("building routes before NetworkPolicies, namespaces and Nodes have synced");
+            }
+        }
+    }
+
+    async fn wait_for_policies(&self, config: &Config) {
+        self.caches.policies.settled().await;
+        self.caches.namespaces.settled().await;
+        if config.learns_cluster_networks() {
+            self.caches.nodes.settled().await;
         }
     }
 
@@ -139,31 +197,35 @@ impl IngressInformers {
     pub(crate) fn plan_gateways(
         &self,
         config: &Config,
-        (ports, addresses): (SharedListenerPorts, &[IpAddr]),
-        replicas: Replicas<'_>,
+        proxy: ProxyState<'_>,
         destinations: &BackendAddressAuthorizer,
-        secret: &dyn Fn(&Key) -> Option<Arc<Secret>>,
-        cache: &mut GatewayCertAndRegexCache,
+        find_secret: &dyn Fn(&Key) -> Option<Arc<Secret>>,
+        caches: &mut GatewayCaches,
     ) -> GatewayDesiredState {
         if !config.gateways {
             return GatewayDesiredState::default();
         }
-        let used = RefCell::new(BTreeSet::new());
-        cache.patterns.next_generation();
-        let certificates = RefCell::new(&mut cache.certificates);
-        let patterns = RefCell::new(&mut cache.patterns);
+
+        let dedicated_ports = match &config.gateway_ports {
+            Some(range) => range.len().min(MAX_GATEWAY_SOCKETS),
+            None => MAX_GATEWAY_SOCKETS,
+        };
+
+        // The plan's lookups are `Fn`, so they fill the caches through cells.
+        caches.patterns.next_generation();
+        let patterns = RefCell::new(&mut caches.patterns);
+        let certificates = RefCell::new(&mut caches.certificates);
+        let used_secrets = RefCell::new(BTreeSet::new());
+
         let gateways = &self.gateways;
         let plan = build_plan(&GatewayReconcileInput {
             controller: &config.controller,
-            addresses,
-            ports,
+            addresses: proxy.addresses,
+            ports: proxy.ports,
             dedicated_addresses: config.gateway_endpoint.is_some(),
-            dedicated_ports: config
-                .gateway_ports
-                .clone()
-                .map_or(MAX_GATEWAY_SOCKETS, |range| range.len().min(MAX_GATEWAY_SOCKETS)),
+            dedicated_ports,
             namespace_bytes: config.namespace_bytes,
-            replicas,
+            replicas: proxy.replicas,
             now: Timestamp::now(),
             classes: gateways.classes.list(),
             gateways: gateways.gateways.list(),
@@ -171,21 +233,26 @@ impl IngressInformers {
             tls_policies: gateways.tls_policies.list(),
             listener_sets: gateways.listener_sets.list(),
             grants: self.caches.grants.list(),
-            labels: &|namespace| {
-                let namespace = self.caches.namespaces.get(&Key::cluster(namespace));
-                namespace.and_then(|namespace| namespace.metadata.labels.clone()).unwrap_or_default()
-            },
+            labels: &|namespace| self.namespace_labels(namespace),
             find: &|namespace, name| destinations.find(namespace, name),
             pattern: &|text| patterns.borrow_mut().get(text),
-            ca_bundle: &|key| cache.config_maps.ca_bundle(key),
+            ca_bundle: &|key| caches.config_maps.ca_bundle(key),
             certificate: &|key| {
-                let secret = secret(key);
-                used.borrow_mut().extend(secret.is_some().then(|| key.clone()));
+                let secret = find_secret(key);
+                if secret.is_some() {
+                    used_secrets.borrow_mut().insert(key.clone());
+                }
                 certificates.borrow_mut().get(key, secret.as_deref())
             },
         });
-        certificates.borrow_mut().retain(|key| used.borrow().contains(key));
+
+        certificates.borrow_mut().retain(|key| used_secrets.borrow().contains(key));
         plan
+    }
+
+    fn namespace_labels(&self, name: &str) -> BTreeMap<String, String> {
+        let namespace = self.caches.namespaces.get(&Key::cluster(name));
+        namespace.and_then(|namespace| namespace.metadata.labels.clone()).unwrap_or_default()
     }
 }
 
@@ -204,7 +271,7 @@ impl GatewayInformers {
         );
     }
 
-    /// Waits until each kind has been listed, or its CRD is known to be missing.
+    /// Waits until each kind that affects routing has been listed, or its CRD is known to be missing.
     async fn wait_for_sync(&self) {
         tokio::join!(
             self.classes.settled(),
@@ -218,27 +285,28 @@ impl GatewayInformers {
         );
     }
 
+    /// Returns the routes of all kinds.
     fn routes(&self) -> Vec<GatewayRoute> {
-        fn of<S: RouteSpec>(informer: &Informer<GatewayApiObject<S>>) -> Vec<GatewayRoute> {
-            informer.list().iter().map(|route| GatewayRoute::from(&**route)).collect()
-        }
-        let kinds = [
-            of(&self.http_routes),
-            of(&self.grpc_routes),
-            of(&self.tls_routes),
-            of(&self.tcp_routes),
-            of(&self.udp_routes),
-        ];
-        kinds.into_iter().flatten().collect()
+        let mut routes = list_routes(&self.http_routes);
+        routes.extend(list_routes(&self.grpc_routes));
+        routes.extend(list_routes(&self.tls_routes));
+        routes.extend(list_routes(&self.tcp_routes));
+        routes.extend(list_routes(&self.udp_routes));
+        routes
     }
 }
 
+fn list_routes<S: RouteSpec>(informer: &Informer<GatewayApiObject<S>>) -> Vec<GatewayRoute> {
+    informer.list().iter().map(|route| GatewayRoute::from(&**route)).collect()
+}
+
+/// Runs the informer of a Gateway API kind. Never returns.
 async fn watch_kind<S: GatewayApiSpec>(
     informer: &Informer<GatewayApiObject<S>>,
     client: &Client,
     changed: &Arc<Notify>,
 ) {
-    run_informer(informer, Source::all::<GatewayApiObject<S>>(client.clone(), 12), changed).await;
+    run_informer(informer, Source::all::<GatewayApiObject<S>>(client.clone(), GATEWAY_SEED), changed).await;
 }
 
 /// Runs an informer, notifying `changed` on every change. Never returns.

@@ -2,7 +2,9 @@
 //! traffic.
 
 mod rebuild;
+mod reconciler;
 mod replica_events;
+mod secret_store;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -94,11 +96,13 @@ impl IngressProxy {
     /// # Errors
     /// Returns [`Error::Certificate`] if [`Config::fallback`] is invalid.
     pub fn new(client: Client, config: Config) -> Result<Self, Error> {
-        let fallback = config.fallback.as_ref();
-        let fallback = fallback
+        let fallback = config
+            .fallback
+            .as_ref()
             .map(|identity| parse_certified_key(identity.cert_pem.as_bytes(), identity.key_pem.as_bytes()))
             .transpose()?;
         let certificates = Arc::new(CertificateResolver::new(fallback));
+
         Ok(Self {
             client,
             config,
@@ -125,7 +129,8 @@ impl IngressProxy {
     }
 
     /// Runs this proxy as one of several replicas, one per node. Only the leader writes to the API server,
-    /// apart from Events about [`Config::namespace_bytes`], and it publishes the addresses of all replicas instead of [`Config::addresses`].
+    /// apart from Events about [`Config::namespace_bytes`]. It publishes the addresses of all replicas instead
+    /// of [`Config::addresses`].
     #[must_use]
     pub fn with_peers(mut self, peers: watch::Receiver<Peers>) -> Self {
         self.peers = Some(peers);
@@ -140,7 +145,8 @@ impl IngressProxy {
         self.confirmed_listeners.subscribe()
     }
 
-    /// Takes the default certificate from `resolver` instead of [`Config::fallback`], so that it can be renewed while the proxy runs.
+    /// Takes the default certificate from `resolver` instead of [`Config::fallback`], so that it can be renewed
+    /// while the proxy runs.
     #[must_use]
     pub fn default_certificate(self, resolver: Arc<dyn rustls::server::ResolvesServerCert>) -> Self {
         *self.certificates.default.write() = Some(resolver);
@@ -185,33 +191,50 @@ impl IngressProxy {
 
     async fn serve(self, http: Option<TcpListener>, https: Option<TcpListener>, shutdown: CancellationToken) {
         let server = Arc::new(ProxyServer::new(&self.config, self.metrics.clone(), &self.runtimes));
+
         // The drop guard also closes the listeners if this future is dropped.
         let stop = shutdown.child_token();
         let _stop_guard = stop.clone().drop_guard();
-        let open = |listener: TcpListener, protocol| {
-            let port = listener.local_addr().map_or(0, |address| address.port());
-            server.spawn_listener(
-                listener,
-                ListenerKey { gateway: None, port, protocol },
-                &self.certificates,
-                stop.clone(),
-            );
-            port
-        };
-        let ports = SharedListenerPorts {
-            http: http.map(|socket| open(socket, SocketProtocol::Http)),
-            https: https.map(|socket| open(socket, SocketProtocol::Tls)),
-        };
-        let state = IngressInformers::default();
+
+        // The listeners need not wait for the informers, since their connections wait for the first routes.
+        let mut ports = SharedListenerPorts::default();
+        if let Some(listener) = http {
+            ports.http = Some(self.spawn_shared_listener(&server, listener, SocketProtocol::Http, &stop));
+        }
+        if let Some(listener) = https {
+            let port = self.spawn_shared_listener(&server, listener, SocketProtocol::Tls, &stop);
+            server.forwarder.https_port.store(port, Ordering::Relaxed);
+            ports.https = Some(port);
+        }
+
+        let informers = IngressInformers::default();
         let changed = Arc::new(Notify::new());
-        let watches = state.run_informers(&self.client, &self.config, &changed);
-        ports.https.inspect(|port| server.forwarder.https_port.store(*port, Ordering::Relaxed));
         let (recorder, events) = Recorder::new(self.client.clone(), Clock::system());
-        let rebuilds = self.rebuild(&state, &changed, &server, ports, WarningEventReporter::new(recorder));
+        let reporter = WarningEventReporter::new(recorder);
+
+        let watches = informers.run_informers(&self.client, &self.config, &changed);
+        let rebuilds = self.run_rebuilds(&informers, &changed, &server, ports, reporter);
         let work = futures::future::join4(watches, rebuilds, server.sweep_pools(), events.run(stop.clone()));
         shutdown.run_until_cancelled(work).await;
+
         server.tasks.close();
-        let _ = tokio::time::timeout(self.config.drain, server.tasks.wait()).await;
+        if tokio::time::timeout(self.config.drain, server.tasks.wait()).await.is_err() {
+            tracing::debug!("gave up waiting for the open connections to drain");
+        }
+    }
+
+    /// Serves a socket that all Ingresses and Gateways share until `stop`, and returns its port.
+    fn spawn_shared_listener(
+        &self,
+        server: &Arc<ProxyServer>,
+        listener: TcpListener,
+        protocol: SocketProtocol,
+        stop: &CancellationToken,
+    ) -> u16 {
+        let port = listener.local_addr().map_or(0, |address| address.port());
+        let key = ListenerKey { gateway: None, port, protocol };
+        server.spawn_listener(listener, key, &self.certificates, stop.clone());
+        port
     }
 }
 

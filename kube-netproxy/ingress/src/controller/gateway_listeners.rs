@@ -1,6 +1,10 @@
 //! Manages the dedicated sockets of Gateways that have their own address.
+//!
+//! The leader chooses a port for each socket, and publishes it in the EndpointSlice of the Gateway's Service. The
+//! other replicas read that slice, and open the same ports.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -10,19 +14,25 @@ use kube_ctrl_informer::Key;
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tracing::{debug, warn};
 
 use super::cluster_state::IngressInformers;
 use super::writer::ApiWriter;
-use crate::config::ForwardedPort;
+use crate::config::{Config, ForwardedPort};
 use crate::forwarding::upstream::BoxError;
 use crate::protocol::listener_key::{ListenerKey, SharedListenerPorts, SocketProtocol};
+use crate::resources::service::ip_family;
 use crate::routing::certificates::{CertificateResolver, CertificateSource, HostCertificates};
 use crate::routing::gateway::{GatewayService, ListenerPath};
 use crate::server::listen::ProxyServer;
 
-/// The EndpointSlice that lists all of the proxy's sockets, and the maximum number of ports in a slice.
-const PUBLISHED_SLICE: (&str, &str) = ("kube-system", "cluster-ingress");
+/// The namespace and name of the EndpointSlice that lists all of the proxy's sockets.
+const PUBLISHED_NAMESPACE: &str = "kube-system";
+const PUBLISHED_NAME: &str = "cluster-ingress";
+/// The maximum number of ports in an EndpointSlice.
 const MAX_PUBLISHED_PORTS: usize = 100;
+/// The port number that lets the kernel choose.
+const ANY_PORT: u16 = 0;
 
 /// The open dedicated Gateway sockets. Dropping this value closes them.
 pub(crate) struct GatewayListeners {
@@ -32,6 +42,7 @@ pub(crate) struct GatewayListeners {
 }
 
 struct GatewaySocket {
+    /// The port that the socket is bound to, which is the target port of the Gateway's Service.
     port: u16,
     certificates: Arc<CertificateResolver>,
     _shutdown: DropGuard,
@@ -40,6 +51,11 @@ struct GatewaySocket {
 impl GatewayListeners {
     pub(crate) fn new(server: Arc<ProxyServer>, ip: IpAddr) -> Self {
         Self { server, ip, open: BTreeMap::new() }
+    }
+
+    /// Returns the local address that the sockets are bound to.
+    pub(crate) fn ip(&self) -> IpAddr {
+        self.ip
     }
 
     pub(crate) fn is_open(&self, listener_key: &ListenerKey) -> bool {
@@ -52,59 +68,53 @@ impl GatewayListeners {
             && forwarded.is_none_or(|forwarded| path.is_forwarded(self.ip, forwarded))
     }
 
-    /// Reconciles the sockets, Services and EndpointSlices of the given Gateways, and deletes those of other
+    /// Reconciles the sockets, Services and EndpointSlices of the `desired` Gateways, and deletes those of other
     /// Gateways. Returns whether everything succeeded.
     pub(crate) async fn reconcile(
         &mut self,
-        gateway_services: &[GatewayService],
-        services: &[Arc<Service>],
-        (endpoints, writer): (&Value, &ApiWriter),
+        desired: &[GatewayService],
+        existing: &[Arc<Service>],
+        endpoints: &Value,
+        writer: &ApiWriter,
     ) -> bool {
-        self.close_unused(gateway_services);
-        let assigned_ports = gateway_services.iter().flat_map(|gateway_service| {
-            gateway_service
-                .granted
-                .iter()
-                .filter_map(|listener_key| gateway_service.target_port(listener_key))
-        });
-        let assigned_ports: BTreeSet<_> = assigned_ports.collect();
+        self.close_unused(desired);
+
+        // A published port stays reserved for its listener, even if this replica has not opened it yet.
+        let mut assigned_ports = BTreeSet::new();
+        for service in desired {
+            assigned_ports.extend(service.granted.iter().filter_map(|key| service.target_port(key)));
+        }
+
         let mut succeeded = true;
-        for gateway_service in gateway_services {
-            if let Err(error) =
-                self.reconcile_gateway(gateway_service, &assigned_ports, (endpoints, writer)).await
-            {
-                tracing::warn!(service = %gateway_service.key, %error, "failed to assign an address to Gateway");
+        for service in desired {
+            if let Err(error) = self.reconcile_gateway(service, &assigned_ports, endpoints, writer).await {
+                warn!(service = %service.key, %error, "failed to assign an address to a Gateway; will retry");
                 succeeded = false;
             }
         }
-        let desired: BTreeSet<_> =
-            gateway_services.iter().map(|gateway_service| &gateway_service.key).collect();
-        for service in services.iter().filter(|candidate| {
-            GatewayService::is_managed_by(candidate, &self.server.forwarder.config.controller)
-        }) {
-            let key = Key::from(&service.metadata);
-            if !desired.contains(&key) && service.metadata.deletion_timestamp.is_none() {
-                succeeded &= writer.delete::<Service>(&key).await.is_ok();
-            }
-        }
+
+        succeeded &= self.delete_unused_services(desired, existing, writer).await;
         succeeded
     }
 
     /// Opens the Gateway sockets on the ports that the leader replica has published in the EndpointSlices.
     /// Returns whether all could be opened.
-    pub(crate) async fn follow_leader(&mut self, gateway_services: &[GatewayService]) -> bool {
-        self.close_unused(gateway_services);
+    pub(crate) async fn follow_leader(&mut self, desired: &[GatewayService]) -> bool {
+        self.close_unused(desired);
+
         let mut succeeded = true;
-        for gateway_service in gateway_services {
-            for (listener_key, hosts) in gateway_service.granted_listeners() {
+        for service in desired {
+            for (listener_key, certificates) in service.granted_listeners() {
+                let Some(port) = service.target_port(listener_key) else { continue };
+
                 // The slice is in the Gateway's namespace, so its users may have written it.
-                let range = self.server.forwarder.config.gateway_ports.as_ref();
-                let is_in_range = |port: &u16| range.is_none_or(|range| range.contains(port));
-                let Some(port) = gateway_service.target_port(listener_key).filter(is_in_range) else {
+                if self.config().gateway_ports.as_ref().is_some_and(|range| !range.contains(&port)) {
+                    debug!(service = %service.key, port, "ignoring a Gateway's target port outside the allowed range");
                     continue;
-                };
-                if let Err(error) = self.ensure_socket(listener_key, hosts, &[port]).await {
-                    tracing::warn!(service = %gateway_service.key, port, %error, "failed to listen for Gateway");
+                }
+
+                if let Err(error) = self.ensure_socket(listener_key, certificates, &[port]).await {
+                    warn!(service = %service.key, port, %error, "failed to listen for a Gateway; will retry");
                     succeeded = false;
                 }
             }
@@ -112,95 +122,160 @@ impl GatewayListeners {
         succeeded
     }
 
-    fn close_unused(&mut self, gateway_services: &[GatewayService]) {
-        let listener_keys: BTreeSet<_> =
-            gateway_services.iter().flat_map(|gateway_service| &gateway_service.granted).collect();
-        self.open.retain(|listener_key, _| listener_keys.contains(listener_key));
-    }
-
-    /// Publishes all sockets in an EndpointSlice for network policies, each named after its client-facing
-    /// port. Returns whether the slice is up to date.
+    /// Publishes all sockets in an EndpointSlice for network policies. Returns whether the slice is up to date.
     pub(crate) async fn publish_sockets(
         &self,
         shared: SharedListenerPorts,
-        state: &IngressInformers,
-        (endpoints, writer): (&Value, &ApiWriter),
+        informers: &IngressInformers,
+        endpoints: &Value,
+        writer: &ApiWriter,
     ) -> bool {
-        let shared = [("http", shared.http), ("https", shared.https)];
-        let shared = shared.into_iter().filter_map(|(name, port)| Some((name.to_owned(), port?, "TCP")));
-        let own = self.open.iter().map(|(listener_key, socket)| {
-            (
-                format!("{}-{}", listener_key.port_name(), socket.port),
-                socket.port,
-                listener_key.protocol.transport(),
-            )
-        });
-        let port = |(name, port, protocol)| json!({"name": name, "port": port, "protocol": protocol});
-        let ports: Value = shared.chain(own).take(MAX_PUBLISHED_PORTS).map(port).collect();
-        let (namespace, name) = PUBLISHED_SLICE;
-        let is_current =
-            |slice: &Arc<EndpointSlice>| json!(slice.ports) == ports && json!(slice.endpoints) == *endpoints;
-        if state.caches.find(namespace, name).1.iter().any(is_current) {
+        let ports = self.published_ports(shared);
+        let (_, slices) = informers.caches.find(PUBLISHED_NAMESPACE, PUBLISHED_NAME);
+        if slices.iter().any(|slice| json!(slice.ports) == ports && json!(slice.endpoints) == *endpoints) {
             return true;
         }
-        let labels =
-            json!({"kubernetes.io/service-name": name, "endpointslice.kubernetes.io/managed-by": "cluster"});
-        let slice = json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": name, "labels": labels},
-            "addressType": if self.ip.is_ipv4() { "IPv4" } else { "IPv6" }, "ports": ports, "endpoints": endpoints});
-        let written = writer.apply::<EndpointSlice>(&Key::new(namespace, name), slice).await;
-        written
-            .inspect_err(|error| tracing::warn!(%error, "failed to write EndpointSlice {namespace}/{name}"))
-            .is_ok()
+
+        let slice = json!({
+            "apiVersion": "discovery.k8s.io/v1",
+            "kind": "EndpointSlice",
+            "metadata": {
+                "name": PUBLISHED_NAME,
+                "labels": {
+                    "kubernetes.io/service-name": PUBLISHED_NAME,
+                    "endpointslice.kubernetes.io/managed-by": "cluster",
+                },
+            },
+            "addressType": ip_family(self.ip),
+            "ports": ports,
+            "endpoints": endpoints,
+        });
+
+        let key = Key::new(PUBLISHED_NAMESPACE, PUBLISHED_NAME);
+        if let Err(error) = writer.apply::<EndpointSlice>(&key, slice).await {
+            warn!(%error, "failed to write EndpointSlice {key}; will retry");
+            return false;
+        }
+        true
     }
 
+    /// Returns all sockets as the `ports` of an EndpointSlice, each named after its client-facing port.
+    fn published_ports(&self, shared: SharedListenerPorts) -> Value {
+        let mut ports = Vec::new();
+        if let Some(port) = shared.http {
+            ports.push(json!({"name": "http", "port": port, "protocol": "TCP"}));
+        }
+        if let Some(port) = shared.https {
+            ports.push(json!({"name": "https", "port": port, "protocol": "TCP"}));
+        }
+
+        for (listener_key, socket) in &self.open {
+            // Several Gateways may have the same client-facing port, so the socket's port makes the name unique.
+            let name = format!("{}-{}", listener_key.port_name(), socket.port);
+            ports.push(
+                json!({"name": name, "port": socket.port, "protocol": listener_key.protocol.transport()}),
+            );
+        }
+
+        ports.truncate(MAX_PUBLISHED_PORTS);
+        Value::Array(ports)
+    }
+
+    fn close_unused(&mut self, desired: &[GatewayService]) {
+        let granted: BTreeSet<_> = desired.iter().flat_map(|service| &service.granted).collect();
+        self.open.retain(|listener_key, _| granted.contains(listener_key));
+    }
+
+    /// Deletes this controller's Services that no Gateway needs, and with them the EndpointSlices that they own.
+    /// Returns whether all deletions succeeded.
+    async fn delete_unused_services(
+        &self,
+        desired: &[GatewayService],
+        existing: &[Arc<Service>],
+        writer: &ApiWriter,
+    ) -> bool {
+        let desired: BTreeSet<_> = desired.iter().map(|service| &service.key).collect();
+
+        let mut succeeded = true;
+        for service in existing {
+            if !GatewayService::is_managed_by(service, &self.config().controller) {
+                continue;
+            }
+            let key = Key::from(&service.metadata);
+            if desired.contains(&key) || service.metadata.deletion_timestamp.is_some() {
+                continue;
+            }
+
+            if let Err(error) = writer.delete::<Service>(&key).await {
+                debug!(service = %key, %error, "failed to delete the unused Service of a Gateway; will retry");
+                succeeded = false;
+            }
+        }
+        succeeded
+    }
+
+    /// Opens the sockets of one Gateway, and writes its EndpointSlice and Service.
     async fn reconcile_gateway(
         &mut self,
-        gateway_service: &GatewayService,
+        service: &GatewayService,
         assigned_ports: &BTreeSet<u16>,
-        (endpoints, writer): (&Value, &ApiWriter),
+        endpoints: &Value,
+        writer: &ApiWriter,
     ) -> Result<(), BoxError> {
-        let mut sockets = Vec::new();
-        for (listener_key, hosts) in gateway_service.granted_listeners() {
-            let ports: Vec<_> = match self.server.forwarder.config.gateway_ports.clone() {
-                Some(range) => {
-                    let own = gateway_service.target_port(listener_key).filter(|port| range.contains(port));
-                    own.into_iter().chain(range.filter(|port| !assigned_ports.contains(port))).collect()
-                }
-                None => vec![0],
-            };
-            sockets.push(self.ensure_socket(listener_key, hosts, &ports).await?);
+        let mut target_ports = Vec::new();
+        for (listener_key, certificates) in service.granted_listeners() {
+            let candidates = self.candidate_ports(service.target_port(listener_key), assigned_ports);
+            let port = self.ensure_socket(listener_key, certificates, &candidates).await?;
+            target_ports.push(port);
         }
 
         // The slice comes first, so that the admitted ports stay right if a change of the Service is refused.
-        if let Some(slice) = gateway_service.slice_to_apply(self.ip, endpoints, &sockets) {
-            writer.apply::<EndpointSlice>(&gateway_service.key, slice).await?;
+        if let Some(slice) = service.slice_to_apply(self.ip, endpoints, &target_ports) {
+            writer.apply::<EndpointSlice>(&service.key, slice).await?;
         }
-        if let Some(service) =
-            gateway_service.service_to_apply(&self.server.forwarder.config.controller, self.ip)
-        {
-            writer.apply::<Service>(&gateway_service.key, service).await?;
+        if let Some(object) = service.service_to_apply(&self.config().controller, self.ip) {
+            writer.apply::<Service>(&service.key, object).await?;
         }
         Ok(())
     }
 
-    /// Opens the socket for a listener, or updates its certificates, and returns its port. The port is one of
-    /// `ports`, where 0 means any.
+    /// Returns the ports that a listener's socket may have, in order of preference.
+    fn candidate_ports(&self, published: Option<u16>, assigned_ports: &BTreeSet<u16>) -> Vec<u16> {
+        let Some(range) = self.config().gateway_ports.clone() else { return vec![ANY_PORT] };
+
+        // The other replicas listen on the published port, so it is kept if possible.
+        let mut candidates = Vec::new();
+        if let Some(port) = published
+            && range.contains(&port)
+        {
+            candidates.push(port);
+        }
+        candidates.extend(range.filter(|port| !assigned_ports.contains(port)));
+        candidates
+    }
+
+    /// Opens the socket for a listener, or updates its certificates. Returns its port, which is one of `candidates`
+    /// unless that is just [`ANY_PORT`].
     async fn ensure_socket(
         &mut self,
         listener_key: &ListenerKey,
-        hosts: &HostCertificates,
-        ports: &[u16],
-    ) -> Result<u16, BoxError> {
-        if let Some(socket) =
-            self.open.get(listener_key).filter(|open| ports == [0] || ports.contains(&open.port))
+        certificates: &HostCertificates,
+        candidates: &[u16],
+    ) -> io::Result<u16> {
+        let source = CertificateSource::Gateway(certificates.clone());
+        if let Some(socket) = self.open.get(listener_key)
+            && (candidates == [ANY_PORT] || candidates.contains(&socket.port))
         {
-            socket.certificates.replace(CertificateSource::Gateway(hosts.clone()));
+            socket.certificates.replace(source);
             return Ok(socket.port);
         }
-        let addresses: Vec<_> = ports.iter().map(|port| SocketAddr::new(self.ip, *port)).collect();
+
+        let resolver = Arc::<CertificateResolver>::default();
+        resolver.replace(source);
         let shutdown = CancellationToken::new();
-        let certificates = Arc::<CertificateResolver>::default();
-        certificates.replace(CertificateSource::Gateway(hosts.clone()));
+
+        // `bind` tries the addresses in order, and takes the first that is free.
+        let addresses: Vec<_> = candidates.iter().map(|port| SocketAddr::new(self.ip, *port)).collect();
         let port = if listener_key.protocol == SocketProtocol::Udp {
             let socket = UdpSocket::bind(&addresses[..]).await?;
             let port = socket.local_addr()?.port();
@@ -209,13 +284,18 @@ impl GatewayListeners {
         } else {
             let listener = TcpListener::bind(&addresses[..]).await?;
             let port = listener.local_addr()?.port();
-            self.server.spawn_listener(listener, listener_key.clone(), &certificates, shutdown.clone());
+            self.server.spawn_listener(listener, listener_key.clone(), &resolver, shutdown.clone());
             port
         };
-        self.open.insert(
-            listener_key.clone(),
-            GatewaySocket { port, certificates, _shutdown: shutdown.drop_guard() },
-        );
+        debug!(listener = ?listener_key, port, "opened a socket for a Gateway");
+
+        // This closes the listener's previous socket, if it had one on another port.
+        let socket = GatewaySocket { port, certificates: resolver, _shutdown: shutdown.drop_guard() };
+        self.open.insert(listener_key.clone(), socket);
         Ok(port)
+    }
+
+    fn config(&self) -> &Config {
+        &self.server.forwarder.config
     }
 }

@@ -2,6 +2,7 @@
 //! type, so a single watch would cache all of the cluster's. Also, a proxy on a worker node may read only the
 //! objects that it uses.
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,24 +48,35 @@ pub(crate) struct NamedWatches<K, P>(HashMap<Key, NamedWatch<K, P>>);
 
 struct NamedWatch<K, P> {
     informer: Informer<K>,
-    parsed: Mutex<Option<(Arc<K>, P)>>,
+    cache: Mutex<Option<ParseCache<K, P>>>,
     _task: AbortOnDropHandle<()>,
+}
+
+/// One version of an object, with the values that were parsed from it.
+struct ParseCache<K, P> {
+    object: Arc<K>,
+    parsed: P,
 }
 
 impl<K: Cached + Resource<DynamicType = ()> + DeserializeOwned, P: Default> NamedWatches<K, P> {
     /// Starts watches for the `desired` objects and stops all others.
     pub(crate) async fn watch(&mut self, desired: BTreeSet<Key>, client: &Client, changed: &Arc<Notify>) {
         self.0.retain(|key, _| desired.contains(key));
-        let mut fresh = Vec::new();
+
+        let mut started = Vec::new();
         for key in desired {
-            self.0.entry(key).or_insert_with_key(|key| {
-                let watch = Self::start(key, client, changed.clone());
-                fresh.push(watch.informer.clone());
-                watch
-            });
+            if let Entry::Vacant(entry) = self.0.entry(key) {
+                let watch = Self::start(entry.key(), client, changed.clone());
+                started.push(watch.informer.clone());
+                entry.insert(watch);
+            }
         }
-        let listed = futures::future::join_all(fresh.iter().map(Informer::settled));
-        let _ = tokio::time::timeout(SYNC_TIMEOUT, listed).await;
+
+        // An object that arrives after the timeout notifies `changed`, and so causes another rebuild.
+        let synced = futures::future::join_all(started.iter().map(Informer::settled));
+        if tokio::time::timeout(SYNC_TIMEOUT, synced).await.is_err() {
+            tracing::debug!(kind = %K::kind(&()), "building routes without the objects whose watches have not synced");
+        }
     }
 
     pub(crate) fn get(&self, key: &Key) -> Option<Arc<K>> {
@@ -73,24 +85,34 @@ impl<K: Cached + Resource<DynamicType = ()> + DeserializeOwned, P: Default> Name
 
     /// Calls `read` with an object and its cache, which is reset whenever the object changes.
     fn with_parsed<T>(&self, key: &Key, read: impl FnOnce(&K, &mut P) -> T) -> Option<T> {
-        let object = self.get(key)?;
-        let mut parsed = self.0.get(key)?.parsed.lock();
-        parsed.take_if(|(source, _)| !Arc::ptr_eq(source, &object));
-        Some(read(&object, &mut parsed.get_or_insert_with(|| (object.clone(), P::default())).1))
+        let watch = self.0.get(key)?;
+        let object = watch.informer.get(key)?;
+
+        // The informer has a new `Arc` for each version, so comparing the pointers detects a change.
+        let mut slot = watch.cache.lock();
+        if slot.as_ref().is_some_and(|cache| !Arc::ptr_eq(&cache.object, &object)) {
+            *slot = None;
+        }
+
+        let cache = slot.get_or_insert_with(|| ParseCache { object: object.clone(), parsed: P::default() });
+        Some(read(&object, &mut cache.parsed))
     }
 
     fn start(key: &Key, client: &Client, changed: Arc<Notify>) -> NamedWatch<K, P> {
-        let source = Source::new(client.clone(), K::url_path(&(), Some(&key.namespace)), seed_for(&key.name));
-        let source = source.fields(format!("metadata.name={}", key.name));
+        let path = K::url_path(&(), Some(&key.namespace));
+        let source = Source::new(client.clone(), path, seed_for(&key.name)).fields(name_selector(key));
+
         let informer = Informer::<K>::default();
         informer.on_change(move |_| changed.notify_one());
-        let followed = informer.clone();
+
+        let task_informer = informer.clone();
         let permitted = wait_for_permission::<K>(client.clone(), key.clone());
         let task = tokio::spawn(async move {
             permitted.await;
-            followed.follow(source, decode_trimmed::<K>).await;
+            task_informer.follow(source, decode_trimmed::<K>).await;
         });
-        NamedWatch { informer, parsed: Mutex::new(None), _task: AbortOnDropHandle::new(task) }
+
+        NamedWatch { informer, cache: Mutex::new(None), _task: AbortOnDropHandle::new(task) }
     }
 }
 
@@ -126,12 +148,16 @@ impl SecretWatches {
 impl ConfigMapWatches {
     /// Returns the certificates under the ConfigMap's key `ca.crt`.
     pub(crate) fn ca_bundle(&self, key: &Key) -> Option<CaBundle> {
-        self.with_parsed(key, |config_map, parsed| {
-            if parsed.is_none() {
-                *parsed = CaBundle::parse(config_map.data.as_ref()?.get("ca.crt")?.as_bytes());
+        let bundle = self.with_parsed(key, |config_map, parsed| {
+            if parsed.is_none()
+                && let Some(data) = &config_map.data
+                && let Some(pem) = data.get("ca.crt")
+            {
+                *parsed = CaBundle::parse(pem.as_bytes());
             }
             parsed.clone()
-        })?
+        });
+        bundle.flatten()
     }
 }
 
@@ -150,24 +176,33 @@ pub(crate) fn decode_trimmed<K: Resource + DeserializeOwned>(text: &RawValue) ->
 /// report as a fault of its permissions.
 async fn wait_for_permission<K: Resource<DynamicType = ()>>(client: Client, key: Key) {
     let path = K::url_path(&(), Some(&key.namespace));
-    let by_name = ListParams::default().fields(&format!("metadata.name={}", key.name));
+    let params = ListParams::default().fields(&name_selector(&key)).limit(1);
     let mut delay = INITIAL_BACKOFF;
 
-    while is_list_forbidden(&client, path.clone(), by_name.clone()).await {
-        if delay < MAX_BACKOFF && delay * 2 >= MAX_BACKOFF {
+    while is_list_forbidden(&client, &path, &params).await {
+        // The warning is logged once, when the backoff reaches its maximum.
+        let next_delay = MAX_BACKOFF.min(delay * 2);
+        if delay < MAX_BACKOFF && next_delay == MAX_BACKOFF {
             tracing::warn!(
                 "waiting for {} {key}, which is missing, unusable or not shared with this proxy",
                 K::kind(&())
             );
         }
+
         tokio::time::sleep(delay).await;
-        delay = MAX_BACKOFF.min(delay * 2);
+        delay = next_delay;
     }
 }
 
-async fn is_list_forbidden(client: &Client, path: String, params: ListParams) -> bool {
-    let Ok(request) = Request::new(path).list(&params.limit(1)) else { return false };
-    matches!(client.request_text(request).await, Err(kube::Error::Api(status)) if status.code == 403)
+/// Whether the API server answers a list with 403. Other failures are left to the informer, which retries.
+async fn is_list_forbidden(client: &Client, path: &str, params: &ListParams) -> bool {
+    let Ok(request) = Request::new(path).list(params) else { return false };
+    let response = client.request_text(request).await;
+    matches!(response, Err(kube::Error::Api(status)) if status.code == http::StatusCode::FORBIDDEN.as_u16())
+}
+
+fn name_selector(key: &Key) -> String {
+    format!("metadata.name={}", key.name)
 }
 
 #[cfg(test)]

@@ -14,71 +14,95 @@ use tokio::time::{Instant, timeout};
 
 use crate::routing::gateway::{FIELD_MANAGER, StatusUpdate};
 
-/// The time after which the other statuses of a namespace are left to the next round, since no route changes meanwhile.
+/// The time that the status writes of one namespace may take in a round. No routes are rebuilt meanwhile, so the
+/// remaining writes are left to the next round.
 const TIME_PER_NAMESPACE: Duration = Duration::from_millis(500);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) struct ApiWriter(pub(crate) Client);
+/// Writes objects and statuses to the API server.
+pub(crate) struct ApiWriter {
+    client: Client,
+}
 
 impl ApiWriter {
-    fn api_for<K: Resource<DynamicType = ()>>(&self, key: &Key) -> Api<DynamicObject> {
-        Api::namespaced_with(self.0.clone(), &key.namespace, &ApiResource::erase::<K>(&()))
+    pub(crate) fn new(client: Client) -> Self {
+        Self { client }
     }
 
+    /// Creates or updates an object by server-side apply, taking over any conflicting fields.
     pub(crate) async fn apply<K: Resource<DynamicType = ()>>(
         &self,
         key: &Key,
         object: Value,
     ) -> kube::Result<()> {
-        self.api_for::<K>(key)
-            .patch(&key.name, &PatchParams::apply(FIELD_MANAGER).force(), &Patch::Apply(object))
-            .await
-            .map(drop)
+        let params = PatchParams::apply(FIELD_MANAGER).force();
+        self.api_for::<K>(key).patch(&key.name, &params, &Patch::Apply(object)).await?;
+        Ok(())
     }
 
     pub(crate) async fn delete<K: Resource<DynamicType = ()>>(&self, key: &Key) -> kube::Result<()> {
-        self.api_for::<K>(key).delete(&key.name, &DeleteParams::default()).await.map(drop)
+        self.api_for::<K>(key).delete(&key.name, &DeleteParams::default()).await?;
+        Ok(())
     }
 
     /// Patches the statuses of GatewayClasses, Gateways and routes. Returns whether all patches succeeded.
     pub(crate) async fn update_gateway_statuses(&self, statuses: &[StatusUpdate]) -> bool {
+        let params = PatchParams::default();
         let mut round = StatusRound::default();
-        for StatusUpdate { resource, key, resource_version: version, status } in statuses {
+
+        for StatusUpdate { resource, key, resource_version, status } in statuses {
             let api: Api<DynamicObject> = match key.namespace.as_str() {
-                "" => Api::all_with(self.0.clone(), resource),
-                namespace => Api::namespaced_with(self.0.clone(), namespace, resource),
+                "" => Api::all_with(self.client.clone(), resource),
+                namespace => Api::namespaced_with(self.client.clone(), namespace, resource),
             };
-            let patch = Patch::Merge(json!({"metadata": {"resourceVersion": version}, "status": status}));
-            round
-                .write(&resource.kind, key, api.patch_status(&key.name, &PatchParams::default(), &patch))
-                .await;
+
+            // A merge patch replaces whole lists, so the version protects what other controllers added meanwhile.
+            let patch =
+                Patch::Merge(json!({"metadata": {"resourceVersion": resource_version}, "status": status}));
+            round.write(&resource.kind, key, api.patch_status(&key.name, &params, &patch)).await;
         }
         !round.is_incomplete
     }
 
-    /// Publishes `addresses` in each Ingress's `status.loadBalancer` where it differs. Returns whether all
-    /// patches succeeded.
+    /// Publishes `addresses`, if there are any, in each Ingress's `status.loadBalancer` where it differs. Returns
+    /// whether all patches succeeded.
     pub(crate) async fn update_ingress_statuses(
         &self,
         ingresses: &[Arc<Ingress>],
         addresses: &[IpAddr],
     ) -> bool {
+        if addresses.is_empty() {
+            return true;
+        }
+
         let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+        let entries: Vec<_> = addresses.iter().map(|ip| json!({"ip": ip})).collect();
+        let patch = Patch::Merge(json!({"status": {"loadBalancer": {"ingress": entries}}}));
+        let params = PatchParams::default();
+
         let mut round = StatusRound::default();
-        for ingress in ingresses.iter().filter(|_| !addresses.is_empty()) {
-            let status =
-                ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
-            if status.into_iter().flatten().filter_map(|entry| entry.ip.as_ref()).eq(&addresses) {
+        for ingress in ingresses {
+            if has_addresses(ingress, &addresses) {
                 continue;
             }
-            let entries: Vec<_> = addresses.iter().map(|ip| json!({"ip": ip})).collect();
-            let patch = Patch::Merge(json!({"status": {"loadBalancer": {"ingress": entries}}}));
+
             let key = Key::of(ingress.as_ref());
-            let api = Api::<Ingress>::namespaced(self.0.clone(), &key.namespace);
-            round.write("Ingress", &key, api.patch_status(&key.name, &PatchParams::default(), &patch)).await;
+            let api = Api::<Ingress>::namespaced(self.client.clone(), &key.namespace);
+            round.write("Ingress", &key, api.patch_status(&key.name, &params, &patch)).await;
         }
         !round.is_incomplete
     }
+
+    fn api_for<K: Resource<DynamicType = ()>>(&self, key: &Key) -> Api<DynamicObject> {
+        Api::namespaced_with(self.client.clone(), &key.namespace, &ApiResource::erase::<K>(&()))
+    }
+}
+
+/// Whether the status of an Ingress lists exactly these IP addresses, in this order.
+fn has_addresses(ingress: &Ingress, addresses: &[String]) -> bool {
+    let entries =
+        ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_deref());
+    entries.unwrap_or_default().iter().filter_map(|entry| entry.ip.as_ref()).eq(addresses)
 }
 
 /// The status writes between two rebuilds of the routes.
@@ -86,6 +110,7 @@ impl ApiWriter {
 struct StatusRound {
     /// The time that the writes of each namespace have taken.
     spent: HashMap<String, Duration>,
+    /// Whether a write failed or was skipped.
     is_incomplete: bool,
 }
 

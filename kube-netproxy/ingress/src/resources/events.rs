@@ -41,39 +41,42 @@ impl WarningEvent {
 /// Records each problem as an Event once per report interval, however often routes are rebuilt.
 pub(crate) struct WarningEventReporter {
     recorder: Recorder,
+    /// The problems of the previous report, each with the UID of its object.
     reported: HashSet<(Option<String>, WarningEvent)>,
-    since: Instant,
+    interval_start: Instant,
 }
 
 impl WarningEventReporter {
     pub(crate) fn new(recorder: Recorder) -> Self {
-        Self { recorder, reported: HashSet::new(), since: Instant::now() }
+        Self { recorder, reported: HashSet::new(), interval_start: Instant::now() }
     }
 
     /// Records a Warning Event for each of the current configuration problems that has not been reported yet.
     pub(crate) fn report(&mut self, problems: impl Iterator<Item = (ObjectReference, WarningEvent)>) {
-        let mut previous = std::mem::take(&mut self.reported);
-        if self.since.elapsed() >= REPORT_INTERVAL {
-            previous = HashSet::new();
-            self.since = Instant::now();
+        if self.interval_start.elapsed() >= REPORT_INTERVAL {
+            self.reported.clear();
+            self.interval_start = Instant::now();
         }
+
+        // Only the current problems are remembered, so one that was fixed and comes back is reported again.
+        let previous = std::mem::take(&mut self.reported);
         for (object, problem) in first_problems(problems) {
             let key = (object.uid.clone(), problem.clone());
             if !previous.contains(&key) {
-                let WarningEvent { reason, message } = problem;
-                // The log is the only trace if this node may not write Events.
-                if reason == TOO_LARGE {
-                    tracing::warn!(
-                        kind = object.kind,
-                        namespace = object.namespace,
-                        name = object.name,
-                        "{message}"
-                    );
-                }
-                self.recorder.record(EventRecord::new("ingress", object, Severity::Warning, reason, message));
+                self.record(object, problem);
             }
             self.reported.insert(key);
         }
+    }
+
+    fn record(&self, object: ObjectReference, problem: WarningEvent) {
+        let WarningEvent { reason, message } = problem;
+
+        // The log is the only trace if this node may not write Events.
+        if reason == TOO_LARGE {
+            tracing::warn!(kind = object.kind, namespace = object.namespace, name = object.name, "{message}");
+        }
+        self.recorder.record(EventRecord::new("ingress", object, Severity::Warning, reason, message));
     }
 }
 
@@ -84,13 +87,20 @@ fn first_problems(
     let mut by_namespace = HashMap::<_, usize>::new();
     let mut by_object = HashMap::<_, HashSet<_>>::new();
     let mut first = Vec::new();
+
     for (object, problem) in problems {
         let count = by_namespace.entry(object.namespace.clone()).or_default();
         if *count >= MAX_PER_NAMESPACE {
             continue;
         }
+
         let seen = by_object.entry(object.uid.clone()).or_default();
-        if seen.len() < MAX_PER_OBJECT && seen.insert(problem.clone()) {
+        if seen.len() >= MAX_PER_OBJECT {
+            continue;
+        }
+
+        let is_new = seen.insert(problem.clone());
+        if is_new {
             *count += 1;
             first.push((object, problem));
         }

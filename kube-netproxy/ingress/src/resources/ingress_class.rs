@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
+use kube::ResourceExt;
 
 use crate::config::Config;
 
@@ -17,27 +18,45 @@ pub(crate) fn served_ingresses(
     config: &Config,
 ) -> Vec<Arc<Ingress>> {
     let classes = served_classes(all_classes, config);
-    let is_ours = |ingress: &&Arc<Ingress>| {
-        ingress_class(ingress).map_or(config.classless, |name| classes.contains(name))
-    };
-    let mut ours: Vec<_> = ingresses.iter().filter(is_ours).cloned().collect();
-    ours.sort_by_key(|ingress| {
+
+    let mut served = Vec::new();
+    for ingress in ingresses {
+        let is_served = match ingress_class(ingress) {
+            Some(class) => classes.contains(class),
+            None => config.classless,
+        };
+        if is_served {
+            served.push(ingress.clone());
+        }
+    }
+
+    // Creation timestamps have one-second resolution. The names break ties in the same way on every replica.
+    served.sort_by_key(|ingress| {
         let metadata = &ingress.metadata;
         (metadata.creation_timestamp.clone(), metadata.namespace.clone(), metadata.name.clone())
     });
-    ours
+    served
 }
 
 /// Returns an Ingress's class, from `spec.ingressClassName` or the deprecated annotation.
 pub(crate) fn ingress_class(ingress: &Ingress) -> Option<&str> {
-    let named = ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_ref());
-    named.or_else(|| ingress.metadata.annotations.as_ref()?.get(CLASS_ANNOTATION)).map(String::as_str)
+    if let Some(spec) = &ingress.spec
+        && let Some(class) = &spec.ingress_class_name
+    {
+        return Some(class.as_str());
+    }
+    ingress.annotations().get(CLASS_ANNOTATION).map(String::as_str)
 }
 
 /// Returns the names of the IngressClasses that this proxy serves.
-fn served_classes<'a>(all: &'a [Arc<IngressClass>], config: &Config) -> BTreeSet<&'a str> {
-    let ours = all.iter().filter(|class| {
-        class.spec.as_ref().and_then(|spec| spec.controller.as_ref()) == Some(&config.controller)
-    });
-    ours.filter_map(|class| class.metadata.name.as_deref()).collect()
+fn served_classes<'a>(classes: &'a [Arc<IngressClass>], config: &Config) -> BTreeSet<&'a str> {
+    classes
+        .iter()
+        .filter(|class| class_controller(class) == Some(config.controller.as_str()))
+        .filter_map(|class| class.metadata.name.as_deref())
+        .collect()
+}
+
+fn class_controller(class: &IngressClass) -> Option<&str> {
+    class.spec.as_ref()?.controller.as_deref()
 }

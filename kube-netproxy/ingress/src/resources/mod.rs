@@ -2,7 +2,8 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `service`, `ingress_class` | a Service's ports, and the Ingresses that this proxy serves |
+//! | `service`, `ingress` | a Service's ports, and an Ingress's rules and TLS entries |
+//! | `ingress_class` | the Ingresses that this proxy serves |
 //! | `gateway_api`, `crds`, `grants` | the Gateway API: its types, its CRDs, and ReferenceGrants |
 //! | `events` | warning Events |
 
@@ -10,5 +11,6 @@ pub(crate) mod crds;
 pub(crate) mod events;
 pub(crate) mod gateway_api;
 pub(crate) mod grants;
+pub(crate) mod ingress;
 pub(crate) mod ingress_class;
 pub(crate) mod service;

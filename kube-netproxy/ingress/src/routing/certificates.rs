@@ -19,10 +19,9 @@ use crate::protocol::host::{matching_host_keys, normalize_host};
 /// # Errors
 /// Returns [`Error::Certificate`] if the certificate or key is invalid, or they do not match.
 pub(crate) fn parse_certified_key(cert: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, Error> {
-    let invalid = |cause: &str| Error::Certificate(cause.to_owned());
-
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(cert).collect();
-    let chain = chain.map_err(|_| invalid("the certificate is not valid PEM"))?;
+    let chain = CertificateDer::pem_slice_iter(cert)
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|_| invalid("the certificate is not valid PEM"))?;
     if chain.is_empty() {
         return Err(invalid("no PEM certificate found"));
     }
@@ -30,13 +29,20 @@ pub(crate) fn parse_certified_key(cert: &[u8], key: &[u8]) -> Result<Arc<Certifi
         PrivateKeyDer::from_pem_slice(key).map_err(|_| invalid("no unencrypted PEM private key found"))?;
 
     // The messages of rustls are worded for a handshake, and would blame a peer.
-    CertifiedKey::from_der(chain, key, &crypto_provider()).map(Arc::new).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(_) => invalid("the private key does not match the first certificate"),
-        rustls::Error::InvalidCertificate(cause) => {
-            invalid(&format!("the certificate cannot be parsed: {cause}"))
+    match CertifiedKey::from_der(chain, key, &crypto_provider()) {
+        Ok(certified_key) => Ok(Arc::new(certified_key)),
+        Err(rustls::Error::InconsistentKeys(_)) => {
+            Err(invalid("the private key does not match the first certificate"))
         }
-        _ => invalid("the private key is malformed, or of an unsupported type or size"),
-    })
+        Err(rustls::Error::InvalidCertificate(cause)) => {
+            Err(invalid(&format!("the certificate cannot be parsed: {cause}")))
+        }
+        Err(_) => Err(invalid("the private key is malformed, or of an unsupported type or size")),
+    }
+}
+
+fn invalid(cause: &str) -> Error {
+    Error::Certificate(cause.to_owned())
 }
 
 /// TLS certificates, keyed by host name.
@@ -70,19 +76,28 @@ impl CertificateResolver {
         *self.source.write() = Some(source);
     }
 
-    fn find(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {
-        let name = normalize_host(name.unwrap_or_default());
+    /// Returns the certificate that an Ingress or a listener has for a server name.
+    fn find(&self, server_name: &str) -> Option<Arc<CertifiedKey>> {
+        let host = normalize_host(server_name);
         let source = self.source.read();
-        let named = source.as_ref().and_then(|source| match source {
-            CertificateSource::Shared(owners) => owners.certificate(&name),
-            CertificateSource::Gateway(hosts) => matching_host_keys(&name).find_map(|name| hosts.get(name)),
-        });
-        named.cloned().or_else(|| self.fallback.clone().filter(|_| self.default.read().is_none()))
+        let certificate = match source.as_ref()? {
+            CertificateSource::Shared(owners) => owners.certificate(&host),
+            CertificateSource::Gateway(hosts) => matching_host_keys(&host).find_map(|name| hosts.get(name)),
+        };
+        certificate.cloned()
     }
 }
 
 impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, client_hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.find(client_hello.server_name()).or_else(|| self.default.read().as_ref()?.resolve(client_hello))
+        // Without SNI the name is empty, which is the key of the listeners without a hostname.
+        if let Some(certificate) = self.find(client_hello.server_name().unwrap_or_default()) {
+            return Some(certificate);
+        }
+
+        match self.default.read().as_ref() {
+            Some(resolver) => resolver.resolve(client_hello),
+            None => self.fallback.clone(),
+        }
     }
 }

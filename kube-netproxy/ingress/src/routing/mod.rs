@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `ownership` | ownership of hosts by namespaces, and aliases of hosts |
 //! | `certificates`, `secrets` | certificates by host, and TLS Secrets |
-//! | `shares` | which Ingresses fit into the share of their namespace |
+//! | `shares` | which Ingresses fit into the memory limit of their namespace |
 //! | `routes` | the routes of Ingresses |
 //! | `gateway` | the routes, filters and statuses of the Gateway API |
 //! | `route_match` | the Ingress or Gateway rule for a request |

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::gateway::{GatewayRoutingTables, RequestAttributes, RouteRule};
 use super::ownership::{AliasKind, NamespaceRouteSet};
-use super::routes::{IngressRuleBackend, Routes, RuleScope};
+use super::routes::{IngressRuleBackend, Routes, RuleScope, push_unique};
 use crate::annotations::access::{IngressAccessRules, ServedHost};
 use crate::protocol::listener_key::ListenerKey;
 use crate::protocol::request_target::RequestTarget;
@@ -46,6 +46,7 @@ impl RouteMatch {
             let rule = gateways.find(listener_key, &gateway.namespace, attributes)?;
             return Some(Self::Gateway(GatewayMatch { rule, guards: Vec::new() }));
         }
+
         let Some(alias) = ingresses.alias(attributes.host) else {
             return Self::find_shared(gateways, ingresses, listener_key, attributes);
         };
@@ -55,13 +56,15 @@ impl RouteMatch {
 
         // A Gateway's routes keep their precedence, but are served only under the names that it allows.
         let attributes = RequestAttributes { host: &alias.host, ..*attributes };
-        let Self::Ingress(matched) = Self::find_shared(gateways, ingresses, listener_key, &attributes)?
-        else {
-            return None;
-        };
-        Some(Self::Ingress(IngressMatch { aliased_host: Some(alias.host.clone()), ..matched }))
+        match Self::find_shared(gateways, ingresses, listener_key, &attributes)? {
+            Self::Ingress(matched) => {
+                Some(Self::Ingress(IngressMatch { aliased_host: Some(alias.host.clone()), ..matched }))
+            }
+            Self::Gateway(_) | Self::Redirect(_) => None,
+        }
     }
 
+    /// Finds the route for a request on a shared socket, trying the namespaces that claim its host in order.
     fn find_shared(
         gateways: &GatewayRoutingTables,
         ingresses: &Routes,
@@ -69,34 +72,43 @@ impl RouteMatch {
         attributes: &RequestAttributes<'_>,
     ) -> Option<Self> {
         let RequestAttributes { host, path, .. } = *attributes;
-        let with_guards = |target| Self::Ingress(IngressMatch::new(ingresses, target, host, path));
-        let matched = ingresses.candidates(host).find_map(|candidate| match candidate {
-            NamespaceRouteSet::Gateways(namespace) => {
-                let rule = gateways.find(listener_key, namespace, attributes)?;
-                let mut guards = Vec::new();
-                if ingresses.has_restrictions(host)
-                    && let Some(hostname) = gateways.hostname_of(listener_key, namespace, host, &rule)
-                {
-                    let scope = RuleScope::of_route(hostname, &rule.namespace, namespace);
-                    guards.extend(ingresses.restrictions(host, scope).into_iter().map(|it| it.guard.clone()));
+
+        for candidate in ingresses.candidates(host) {
+            match candidate {
+                NamespaceRouteSet::Gateways(namespace) => {
+                    let Some(rule) = gateways.find(listener_key, namespace, attributes) else { continue };
+
+                    // An Ingress that restricts the whole host also protects the host's routes.
+                    let mut guards = Vec::new();
+                    if ingresses.has_restrictions(host)
+                        && let Some(hostname) = gateways.hostname_of(listener_key, namespace, host, &rule)
+                    {
+                        let scope = RuleScope::of_route(hostname, &rule.namespace, namespace);
+                        for restriction in ingresses.restrictions(host, scope) {
+                            guards.push(restriction.guard.clone());
+                        }
+                    }
+                    return Some(Self::Gateway(GatewayMatch { rule, guards }));
                 }
-                Some(Self::Gateway(GatewayMatch { rule, guards }))
+                NamespaceRouteSet::Ingresses(namespaces) => {
+                    let Some(target) = ingresses.app_root_or_target(namespaces, host, path) else { continue };
+                    return Some(Self::Ingress(IngressMatch::new(ingresses, target, host, path)));
+                }
             }
-            NamespaceRouteSet::Ingresses(namespaces) => {
-                let app_root = ingresses.app_root(namespaces, host, path);
-                app_root.or_else(|| ingresses.target(namespaces, host, path)).map(with_guards)
-            }
-        });
-        matched.or_else(|| ingresses.fallback(host).map(with_guards))
+        }
+
+        let fallback = ingresses.fallback(host)?;
+        Some(Self::Ingress(IngressMatch::new(ingresses, fallback, host, path)))
     }
 }
 
 impl IngressMatch {
     fn new(ingresses: &Routes, target: &IngressRuleBackend, host: &str, path: &str) -> Self {
-        let mut guards = ingresses.guards(host, path);
         // The target's own access rules are missing if it is a fallback, whose host the request does not name.
-        let missing = target.guard.as_ref().filter(|own| !guards.iter().any(|guard| Arc::ptr_eq(guard, own)));
-        guards.extend(missing.cloned());
+        let mut guards = ingresses.guards(host, path);
+        if let Some(own) = &target.guard {
+            push_unique(&mut guards, own);
+        }
 
         let has_tls = !guards.is_empty() && ingresses.has_tls(host);
         Self { target: target.clone(), guards, aliased_host: None, has_tls }

@@ -41,7 +41,9 @@ pub struct Routes {
     /// Routes by host. A wildcard is keyed without its `*`, and rules without a host by the empty string.
     hosts: HashMap<String, HostRoutes>,
     owners: Arc<HostOwners>,
+    /// Whether any Ingress has access rules. If none has, requests skip the search for them.
     has_guards: bool,
+    /// Whether any Ingress needs client certificates.
     has_client_auth: bool,
     /// The default backends of the unrestricted Ingresses that also have rules, oldest first.
     fallbacks: Vec<IngressRuleBackend>,
@@ -76,6 +78,7 @@ struct PathPrefixAccessRules {
     guard: Arc<IngressAccessRules>,
 }
 
+/// The backend of a path rule or a default backend, with the settings from its Ingress's annotations.
 #[derive(Debug, Clone)]
 pub(crate) struct IngressRuleBackend {
     pub(crate) namespace: Arc<str>,
@@ -128,7 +131,9 @@ impl Routes {
         config: &Config,
         find: &dyn Fn(&str, &str) -> ServiceWithSlices,
     ) -> Self {
-        Self::build(&served_ingresses(ingresses, classes, config), find, &|_, _| None).0
+        let served = served_ingresses(ingresses, classes, config);
+        let (routes, _problems) = Self::build(&served, find, &|_, _| None);
+        routes
     }
 
     /// Returns the backend for a host (with or without a port) and a path. If the Ingress's annotations restrict
@@ -142,9 +147,13 @@ impl Routes {
             Some(alias) => Cow::Borrowed(&*alias.host),
             None => host,
         };
+
+        let target = self
+            .ingress_groups(&host)
+            .find_map(|namespaces| self.target(namespaces, &host, path))
+            .or_else(|| self.fallback(&host))?;
+
         let is_restricted = self.guards(&host, path).iter().any(|guard| guard.is_restricted());
-        let target = self.ingress_groups(&host).find_map(|namespaces| self.target(namespaces, &host, path));
-        let target = target.or_else(|| self.fallback(&host))?;
         Some(if is_restricted { &self.empty_backend } else { &target.backend })
     }
 
@@ -154,7 +163,11 @@ impl Routes {
 
     /// Returns the backend for a request that nothing else matches, unless some object names its host.
     pub(crate) fn fallback(&self, host: &str) -> Option<&IngressRuleBackend> {
-        self.fallbacks.first().filter(|_| !self.owners.is_named(host))
+        let fallback = self.fallbacks.first()?;
+        if self.owners.is_named(host) {
+            return None;
+        }
+        Some(fallback)
     }
 
     /// Sets which namespace owns each host name, as resolved across all Ingresses and Gateways.
@@ -183,20 +196,27 @@ impl Routes {
     /// order; the rules of the first whose Ingress matches and of all earlier namespaces apply, but not those
     /// of later ones.
     pub(crate) fn guards(&self, host: &str, path: &str) -> Vec<Arc<IngressAccessRules>> {
-        let mut guards: Vec<Arc<IngressAccessRules>> = Vec::new();
+        let mut guards = Vec::new();
         if !self.has_guards {
             return guards;
         }
+
+        // A backend may normalize the path, so the access rules of all its interpretations apply too.
         let interpretations = path_interpretations(path);
         for namespaces in self.ingress_groups(host) {
-            let paths = interpretations.iter().map(String::as_str).chain([path]);
-            let app_root = self.app_root(namespaces, host, path);
-            let path_guards = paths.flat_map(|path| self.path_guards(namespaces, host, path));
-            for guard in path_guards.chain(app_root.and_then(|rule| rule.guard.as_ref())) {
-                if !guards.iter().any(|existing| Arc::ptr_eq(existing, guard)) {
-                    guards.push(guard.clone());
+            for spelling in interpretations.iter().map(String::as_str).chain([path]) {
+                for guard in self.path_guards(namespaces, host, spelling) {
+                    push_unique(&mut guards, guard);
                 }
             }
+
+            let app_root = self.app_root(namespaces, host, path);
+            if let Some(rule) = app_root
+                && let Some(guard) = &rule.guard
+            {
+                push_unique(&mut guards, guard);
+            }
+
             if app_root.is_some() || self.target(namespaces, host, path).is_some() {
                 break;
             }
@@ -212,28 +232,29 @@ impl Routes {
         name: &str,
         path: &str,
     ) -> Vec<&Arc<IngressAccessRules>> {
-        let has_prefix =
-            |prefix: &str| path.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
         let mut guards = Vec::new();
         for host in self.hosts(name) {
-            let matched_len = host.route(namespaces, path).map(|route| route.path.len());
-            let applicable = host.guards.iter().filter(|prefix_guard| {
-                has_prefix(&prefix_guard.prefix) && matched_len <= Some(prefix_guard.max_rule_len)
-            });
-            guards.extend(
-                applicable
-                    .filter(|prefix_guard| namespaces.contains(&prefix_guard.namespace))
-                    .map(|prefix_guard| &prefix_guard.guard),
-            );
-            if matched_len.is_some() {
+            let matched = host.route(namespaces, path);
+            for prefix_guard in &host.guards {
+                if prefix_guard.covers(path, matched) && namespaces.contains(&prefix_guard.namespace) {
+                    guards.push(&prefix_guard.guard);
+                }
+            }
+            if matched.is_some() {
                 break;
             }
         }
-        guards.extend(self.target(namespaces, name, path).and_then(|target| target.guard.as_ref()));
+
+        if let Some(target) = self.target(namespaces, name, path)
+            && let Some(guard) = &target.guard
+        {
+            guards.push(guard);
+        }
         guards.extend(self.host_guards(namespaces, name, path));
         guards
     }
 
+    /// Returns the [candidates](Self::candidates) for a host that are Ingresses.
     fn ingress_groups<'r>(&'r self, host: &'r str) -> impl Iterator<Item = MergedIngressNamespaces<'r>> {
         self.candidates(host).filter_map(|candidate| match candidate {
             NamespaceRouteSet::Ingresses(namespaces) => Some(namespaces),
@@ -251,9 +272,19 @@ impl Routes {
         [Some(host), wildcard, Some("")].into_iter().filter_map(|name| self.hosts.get_key_value(name?))
     }
 
+    /// Returns the rule that serves a request, among the Ingresses of `namespaces`.
+    pub(crate) fn app_root_or_target(
+        &self,
+        namespaces: MergedIngressNamespaces<'_>,
+        host: &str,
+        path: &str,
+    ) -> Option<&IngressRuleBackend> {
+        self.app_root(namespaces, host, path).or_else(|| self.target(namespaces, host, path))
+    }
+
     /// Returns the rule whose `app-root` redirects a request for `/`. As in ingress-nginx, it applies whatever
     /// its own path is, and precedes the other rules of its host.
-    pub(crate) fn app_root(
+    fn app_root(
         &self,
         namespaces: MergedIngressNamespaces<'_>,
         host: &str,
@@ -263,25 +294,30 @@ impl Routes {
             return None;
         }
 
-        let applies = |rule: &IngressRuleBackend| namespaces.contains(&rule.namespace);
-        let most_specific = self.hosts(host).find(|host| {
-            host.app_roots.iter().chain(&host.defaults).any(applies) || host.route(namespaces, path).is_some()
-        })?;
-        most_specific.app_roots.iter().find(|rule| applies(rule))
+        for routes in self.hosts(host) {
+            if let Some(rule) = first_of(&routes.app_roots, namespaces) {
+                return Some(rule);
+            }
+
+            // A host that serves `/` itself hides the `app-root` of less specific hosts.
+            if first_of(&routes.defaults, namespaces).is_some() || routes.route(namespaces, path).is_some() {
+                return None;
+            }
+        }
+        None
     }
 
     /// Returns the rule or default backend that matches a request, among the Ingresses of `namespaces`.
-    pub(crate) fn target(
+    fn target(
         &self,
         namespaces: MergedIngressNamespaces<'_>,
         host: &str,
         path: &str,
     ) -> Option<&IngressRuleBackend> {
-        let route = self.hosts(host).find_map(|host| host.route(namespaces, path));
-        let mut defaults = self.hosts(host).flat_map(|host| &host.defaults);
-        route
-            .map(|route| &route.target)
-            .or_else(|| defaults.find(|target| namespaces.contains(&target.namespace)))
+        if let Some(route) = self.hosts(host).find_map(|routes| routes.route(namespaces, path)) {
+            return Some(&route.target);
+        }
+        self.hosts(host).find_map(|routes| first_of(&routes.defaults, namespaces))
     }
 }
 
@@ -289,5 +325,29 @@ impl HostRoutes {
     fn route(&self, namespaces: MergedIngressNamespaces<'_>, path: &str) -> Option<&PathRoute> {
         // The namespace comes first, so that no request pays for the regular expressions of another.
         self.paths.iter().find(|route| namespaces.contains(&route.target.namespace) && route.matches(path))
+    }
+}
+
+impl PathPrefixAccessRules {
+    /// Whether these access rules apply to a path, given the rule of the same host that matches it.
+    fn covers(&self, path: &str, matched: Option<&PathRoute>) -> bool {
+        let has_prefix =
+            path.get(..self.prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(&self.prefix));
+        has_prefix && matched.is_none_or(|route| route.path.len() <= self.max_rule_len)
+    }
+}
+
+/// Returns the first of `rules` that belongs to one of `namespaces`.
+fn first_of<'r>(
+    rules: &'r [IngressRuleBackend],
+    namespaces: MergedIngressNamespaces<'_>,
+) -> Option<&'r IngressRuleBackend> {
+    rules.iter().find(|rule| namespaces.contains(&rule.namespace))
+}
+
+/// Adds the access rules of an Ingress unless they are listed already, so that a request is checked once for each.
+pub(super) fn push_unique(guards: &mut Vec<Arc<IngressAccessRules>>, guard: &Arc<IngressAccessRules>) {
+    if !guards.iter().any(|listed| Arc::ptr_eq(listed, guard)) {
+        guards.push(guard.clone());
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Secret;
-use k8s_openapi::api::networking::v1::Ingress;
+use k8s_openapi::api::networking::v1::{Ingress, IngressTLS};
 use kube_ctrl_informer::Key;
 use rustls::sign::CertifiedKey;
 
@@ -13,22 +13,25 @@ use super::ownership::{HostClaim, HostClaimCertificate, HostClaimSource, HostCla
 use crate::annotations::canary::is_canary;
 use crate::error::Error;
 use crate::resources::events::WarningEvent;
+use crate::resources::ingress::{ingress_namespace, named_hosts, tls_entries, tls_hosts};
 
 /// Caches parsed TLS Secrets by resourceVersion, so that each version is parsed once and an invalid version
 /// keeps the previous certificate.
 #[derive(Debug, Default)]
 pub(crate) struct CertificateCache(HashMap<Key, ParsedSecret>);
 
+/// The result of parsing one version of a TLS Secret.
 #[derive(Debug, Clone)]
 pub(crate) struct ParsedSecret {
     version: Option<String>,
     /// The certificate of the latest valid version.
     pub(crate) certificate: Option<Arc<CertifiedKey>>,
-    /// The reason why this version is invalid, or the Secret is missing.
+    /// The message for an Event or a condition, if this version is invalid or the Secret is missing.
     pub(crate) problem: Option<String>,
 }
 
 impl CertificateCache {
+    /// Parses the current version of the Secret `key`, unless it is cached. `secret` is `None` if it is missing.
     pub(crate) fn get(&mut self, key: &Key, secret: Option<&Secret>) -> ParsedSecret {
         let Some(secret) = secret else {
             return ParsedSecret { version: None, certificate: None, problem: Some(not_found(key)) };
@@ -54,54 +57,55 @@ impl CertificateCache {
         ingresses: &[Arc<Ingress>],
         find: &dyn Fn(&Key) -> Option<Arc<Secret>>,
     ) -> Vec<HostClaimCertificate> {
-        let mut hosts = Vec::new();
+        let mut certificates = Vec::new();
         let mut in_use = HashSet::new();
+
         for ingress in ingresses.iter().filter(|ingress| !is_canary(ingress)) {
-            let Some(spec) = &ingress.spec else { continue };
-            for tls in spec.tls.iter().flatten() {
-                let Some(name) = tls.secret_name.as_ref().filter(|name| !name.is_empty()) else { continue };
-                let key = Key::new(ingress.metadata.namespace.clone().unwrap_or_default(), name);
+            for tls in tls_entries(ingress) {
+                let Some(key) = secret_key(ingress, tls) else { continue };
                 let Some(secret) = find(&key) else { continue };
-                in_use.insert(key.clone());
-                let Some(certificate) = self.get(&key, Some(&secret)).certificate else { continue };
-                // A TLS entry without hosts applies to all hosts in the Ingress's rules.
-                let tls_hosts: Vec<_> = tls.hosts.iter().flatten().collect();
-                let rule_hosts = spec.rules.iter().flatten().filter_map(|rule| rule.host.as_ref());
-                let names = if tls_hosts.is_empty() { rule_hosts.collect() } else { tls_hosts };
+                let parsed = self.get(&key, Some(&secret));
+                in_use.insert(key);
+
+                let Some(certificate) = parsed.certificate else { continue };
                 let claimant = Arc::new(HostClaimant::new(HostClaimSource::Ingress, &**ingress));
-                let claims =
-                    names.iter().filter(|host| !host.is_empty()).map(|host| HostClaim::new(host, &claimant));
-                hosts.extend(claims.map(|claim| HostClaimCertificate { claim, key: certificate.clone() }));
+                for host in certificate_hosts(ingress, tls) {
+                    let claim = HostClaim::new(host, &claimant);
+                    certificates.push(HostClaimCertificate { claim, key: certificate.clone() });
+                }
             }
         }
+
         self.retain(|key| in_use.contains(key));
-        hosts
+        certificates
     }
 
     /// Returns a problem for each Secret of an Ingress that [`Self::for_ingresses`] found missing or invalid.
     pub(crate) fn problems(&self, ingress: &Ingress) -> Vec<WarningEvent> {
-        let spec = ingress.spec.iter().filter(|_| !is_canary(ingress));
-        let entries = spec.flat_map(|spec| spec.tls.iter().flatten());
-        let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
-        // An entry without a name asks for the default certificate.
-        let names = entries.filter_map(|tls| tls.secret_name.as_ref()).filter(|name| !name.is_empty());
+        let mut problems = Vec::new();
+        if is_canary(ingress) {
+            return problems;
+        }
 
-        let problem = |key| match self.0.get(&key) {
-            Some(parsed) => Some(WarningEvent::new("InvalidSecret", parsed.problem.clone()?)),
-            None => Some(WarningEvent::new("SecretNotFound", not_found(&key))),
-        };
-        names.map(|name| Key::new(namespace, name)).filter_map(problem).collect()
+        for key in tls_entries(ingress).iter().filter_map(|tls| secret_key(ingress, tls)) {
+            let Some(parsed) = self.0.get(&key) else {
+                problems.push(WarningEvent::new("SecretNotFound", not_found(&key)));
+                continue;
+            };
+            if let Some(problem) = &parsed.problem {
+                problems.push(WarningEvent::new("InvalidSecret", problem.clone()));
+            }
+        }
+        problems
     }
 }
 
 impl ParsedSecret {
+    /// Parses a version of a Secret. If it is invalid, the `previous` certificate stays in use.
     fn new(key: &Key, secret: &Secret, previous: Option<Arc<CertifiedKey>>) -> Self {
         let version = secret.metadata.resource_version.clone();
-        let data = |name: &str| {
-            secret.data.as_ref().and_then(|data| data.get(name)).map_or(&[][..], |bytes| &bytes.0)
-        };
 
-        match parse_certified_key(data("tls.crt"), data("tls.key")) {
+        match parse_certified_key(secret_data(secret, "tls.crt"), secret_data(secret, "tls.key")) {
             Ok(certificate) => Self { version, certificate: Some(certificate), problem: None },
             Err(Error::Certificate(cause)) => {
                 let effect = if previous.is_some() { "; its previous certificate stays in use" } else { "" };
@@ -113,8 +117,29 @@ impl ParsedSecret {
     }
 }
 
-/// The proxy watches only TLS Secrets, so it cannot tell these two causes apart.
+/// Returns the Secret of a `spec.tls` entry. An entry without a name asks for the default certificate.
+fn secret_key(ingress: &Ingress, tls: &IngressTLS) -> Option<Key> {
+    let name = tls.secret_name.as_deref().filter(|name| !name.is_empty())?;
+    Some(Key::new(ingress_namespace(ingress), name))
+}
+
+/// Returns the hosts of a `spec.tls` entry. One that lists none applies to all hosts in the Ingress's rules.
+fn certificate_hosts<'i>(ingress: &'i Ingress, tls: &'i IngressTLS) -> Vec<&'i str> {
+    let listed = tls_hosts(tls);
+    if listed.is_empty() {
+        return named_hosts(ingress).collect();
+    }
+    listed.iter().map(String::as_str).filter(|host| !host.is_empty()).collect()
+}
+
+/// Returns the value under a key of a Secret, which is empty if the key is missing.
+fn secret_data<'s>(secret: &'s Secret, key: &str) -> &'s [u8] {
+    let value = secret.data.as_ref().and_then(|data| data.get(key));
+    value.map_or_default(|bytes| bytes.0.as_slice())
+}
+
 fn not_found(key: &Key) -> String {
+    // The proxy watches only TLS Secrets, so it cannot tell these two causes apart.
     format!("Secret {key} does not exist, or is not of type kubernetes.io/tls")
 }
 

@@ -39,9 +39,15 @@ pub(super) fn listener_set() -> Schema {
 /// An address, to which the caller adds the field `value`.
 pub(super) fn address() -> Schema {
     let types = format!("^Hostname|IPAddress|NamedAddress|{}$", prefixed_path_pattern());
+
+    // The value has a format only if the type is `IPAddress`.
     let is_ip = json!({"enum": ["IPAddress"]});
     let formats = json!([{"format": "ipv4"}, {"format": "ipv6"}]);
-    let cases = json!([{"properties": {"type": is_ip, "value": {"anyOf": formats}}}, {"properties": {"type": {"not": is_ip}}}]);
+    let cases = json!([
+        {"properties": {"type": is_ip, "value": {"anyOf": formats}}},
+        {"properties": {"type": {"not": is_ip}}},
+    ]);
+
     object()
         .field("type", non_empty(253).with("pattern", types).defaults_to("IPAddress"))
         .with("oneOf", cases)
@@ -127,6 +133,7 @@ fn gateway_tls() -> Schema {
         .field("backend", object().field("clientCertificateRef", reference_to("", "Secret")))
 }
 
+/// The namespaces from which objects may attach. `sources` are the values of `from`.
 fn namespaces(sources: &[&str], default: &str) -> Schema {
     let expression = object()
         .required("key", string())
@@ -143,11 +150,18 @@ fn namespaces(sources: &[&str], default: &str) -> Schema {
 }
 
 fn infrastructure() -> Schema {
-    let pattern = format!("^({}/)?{KEY_NAME}$", subdomain_pattern());
-    let rule = format!("self.all(key, key.matches('{pattern}') && !key.matches('^[^/]{{253}}'))");
-    let with_valid_keys = |entries: Schema| entries.rule(&rule, "keys must be valid label keys");
+    let label_value = text(63).matching(&format!("({LABEL_VALUE})?"));
     object()
-        .field("labels", with_valid_keys(map(8, text(63).matching(&format!("({LABEL_VALUE})?")))))
-        .field("annotations", with_valid_keys(map(16, text(4096))))
+        .field("labels", with_label_keys(map(8, label_value)))
+        .field("annotations", with_label_keys(map(16, text(4096))))
         .field("parametersRef", local_reference())
+}
+
+/// Requires the keys of a map to be label keys, whose prefix is shorter than 253 characters.
+fn with_label_keys(entries: Schema) -> Schema {
+    let pattern = format!("^({}/)?{KEY_NAME}$", subdomain_pattern());
+    entries.rule(
+        &format!("self.all(key, key.matches('{pattern}') && !key.matches('^[^/]{{253}}'))"),
+        "keys must be valid label keys",
+    )
 }

@@ -19,8 +19,8 @@ pub(super) fn grpc_filters() -> Schema {
 
 pub(super) fn http_filters() -> Schema {
     let path = tagged_union(vec![
-        ("ReplaceFullPath", "replaceFullPath", text(1024)),
-        ("ReplacePrefixMatch", "replacePrefixMatch", text(1024)),
+        Member::new("ReplaceFullPath", "replaceFullPath", text(1024)),
+        Member::new("ReplacePrefixMatch", "replacePrefixMatch", text(1024)),
     ]);
     let rewrite = object().field("hostname", subdomain()).field("path", path);
     let redirect = rewrite
@@ -28,35 +28,40 @@ pub(super) fn http_filters() -> Schema {
         .field("scheme", one_of(&["http", "https"]))
         .field("port", port())
         .field("statusCode", typed("integer").with("enum", [301, 302, 303, 307, 308]).defaults_to(302));
-    let own = vec![
-        ("RequestRedirect", "requestRedirect", redirect),
-        ("URLRewrite", "urlRewrite", rewrite),
-        ("CORS", "cors", cors()),
+
+    let http_only = vec![
+        Member::new("RequestRedirect", "requestRedirect", redirect),
+        Member::new("URLRewrite", "urlRewrite", rewrite),
+        Member::new("CORS", "cors", cors()),
     ];
-    filters(own).rule(
+    filters(http_only).rule(
         "self.all(f, !has(f.requestRedirect)) || self.all(f, !has(f.urlRewrite))",
         "RequestRedirect and URLRewrite exclude each other",
     )
 }
 
-/// A list of the filters that both kinds have and those in `members`. Only mirrors and extensions may repeat.
-fn filters(mut members: Vec<Member>) -> Schema {
-    members.push(("RequestHeaderModifier", "requestHeaderModifier", header_modifier()));
-    members.push(("ResponseHeaderModifier", "responseHeaderModifier", header_modifier()));
-    let unique: Vec<_> = members.iter().map(|(name, field, _)| (*name, *field)).collect();
-    members.push(("RequestMirror", "requestMirror", mirror()));
-    members.push(("ExtensionRef", "extensionRef", local_reference()));
-    unique.into_iter().fold(list(16, tagged_union(members)), |filters, (name, field)| {
-        filters.rule(
+/// A list of the filters that both kinds have, and of those in `unique`. Only mirrors and extensions may repeat.
+fn filters(mut unique: Vec<Member>) -> Schema {
+    unique.push(Member::new("RequestHeaderModifier", "requestHeaderModifier", header_modifier()));
+    unique.push(Member::new("ResponseHeaderModifier", "responseHeaderModifier", header_modifier()));
+
+    let mut members = unique.clone();
+    members.push(Member::new("RequestMirror", "requestMirror", mirror()));
+    members.push(Member::new("ExtensionRef", "extensionRef", local_reference()));
+
+    let mut filters = list(16, tagged_union(members));
+    for Member { tag, field, .. } in unique {
+        filters = filters.rule(
             &format!("size(self.filter(f, has(f.{field}))) < 2"),
-            &format!("only one {name} filter is allowed"),
-        )
-    })
+            &format!("only one {tag} filter is allowed"),
+        );
+    }
+    filters
 }
 
 fn header_modifier() -> Schema {
-    let headers =
-        keyed_list(16, "name", object().required("name", header_name()).required("value", non_empty(4096)));
+    let header = object().required("name", header_name()).required("value", non_empty(4096));
+    let headers = keyed_list(16, "name", header);
     object().field("set", headers.clone()).field("add", headers).field("remove", set(16, string()))
 }
 
@@ -65,6 +70,7 @@ fn mirror() -> Schema {
         .required("numerator", int32().with("minimum", 0))
         .field("denominator", int32().with("minimum", 1).defaults_to(100))
         .rule("self.denominator >= self.numerator", "the fraction must not exceed 1");
+
     object()
         .required("backendRef", backend_reference())
         .field("percent", range(0, 100))
@@ -73,16 +79,22 @@ fn mirror() -> Schema {
 }
 
 fn cors() -> Schema {
-    let or_wildcard = |max_items, items| {
-        set(max_items, items).rule("size(self) < 2 || !('*' in self)", "* must be the only item")
-    };
     let host = "([*][.])?([-a-zA-Z0-9]+[.])*[-a-zA-Z0-9]+";
     let origin = non_empty(253).matching(&format!("([*]|https?://({host}|[*])(:[0-9]{{1,5}})?)"));
+
+    let mut methods = METHODS.to_vec();
+    methods.push("*");
+
     object()
-        .field("allowOrigins", or_wildcard(64, origin))
-        .field("allowMethods", or_wildcard(9, one_of(&[&METHODS[..], &["*"]].concat())))
-        .field("allowHeaders", or_wildcard(64, header_name()))
+        .field("allowOrigins", set_or_wildcard(64, origin))
+        .field("allowMethods", set_or_wildcard(9, one_of(&methods)))
+        .field("allowHeaders", set_or_wildcard(64, header_name()))
         .field("exposeHeaders", set(64, header_name()))
         .field("allowCredentials", typed("boolean"))
         .field("maxAge", int32().with("minimum", 1).defaults_to(5))
+}
+
+/// A set that may contain `*` only as its single item.
+fn set_or_wildcard(max_items: usize, items: Schema) -> Schema {
+    set(max_items, items).rule("size(self) < 2 || !('*' in self)", "* must be the only item")
 }

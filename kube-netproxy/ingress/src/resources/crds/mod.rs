@@ -1,4 +1,7 @@
 //! The Gateway API CRDs, for clusters that do not have them installed.
+//!
+//! `schema` is a builder for OpenAPI schemas, with which the other modules describe each kind's `spec` and `status`.
+//! Their lengths, patterns and validation rules follow upstream's CRDs.
 
 mod gateway;
 mod http_filter;
@@ -22,12 +25,23 @@ const BUNDLE_VERSION: &str = "v1.6.1";
 const REVISION: &str = "2";
 /// The annotation that holds the revision of the [bundled CRDs](definitions), a number.
 pub const REVISION_ANNOTATION: &str = "cluster.local/crd-revision";
+/// Installers recognize these CRDs by the text of their API approval, so it must never change.
+const APPROVAL: &str = "unapproved, made by a proxy for the fields that it serves";
 
-/// A printer column's name and JSONPath.
-type Column = (&'static str, &'static str);
-const ACCEPTED: Column = ("Accepted", ".status.conditions[?(@.type==\"Accepted\")].status");
-const PROGRAMMED: Column = ("Programmed", ".status.conditions[?(@.type==\"Programmed\")].status");
-const HOSTNAMES: Column = ("Hostnames", ".spec.hostnames");
+/// A column that `kubectl get` prints.
+struct Column {
+    name: &'static str,
+    json_path: &'static str,
+}
+
+const ACCEPTED: Column =
+    Column { name: "Accepted", json_path: ".status.conditions[?(@.type==\"Accepted\")].status" };
+const PROGRAMMED: Column =
+    Column { name: "Programmed", json_path: ".status.conditions[?(@.type==\"Programmed\")].status" };
+const ADDRESS: Column = Column { name: "Address", json_path: ".status.addresses[*].value" };
+const CLASS: Column = Column { name: "Class", json_path: ".spec.gatewayClassName" };
+const CONTROLLER: Column = Column { name: "Controller", json_path: ".spec.controllerName" };
+const HOSTNAMES: Column = Column { name: "Hostnames", json_path: ".spec.hostnames" };
 
 /// Returns the CRDs of all kinds in the standard channel of Gateway API v1.6.1.
 ///
@@ -36,12 +50,9 @@ const HOSTNAMES: Column = ("Hostnames", ".spec.hostnames");
 #[doc(alias("crds", "CustomResourceDefinition"))]
 #[must_use]
 pub fn definitions() -> Vec<Value> {
-    let class_columns = [("Controller", ".spec.controllerName"), ACCEPTED];
-    let columns =
-        [("Class", ".spec.gatewayClassName"), ("Address", ".status.addresses[*].value"), PROGRAMMED];
     vec![
-        crd::<GatewayClassSpec>(gateway::class(), Some(status::gateway_class()), &class_columns),
-        crd::<GatewaySpec>(gateway::gateway(), Some(status::gateway()), &columns),
+        crd::<GatewayClassSpec>(gateway::class(), Some(status::gateway_class()), &[CONTROLLER, ACCEPTED]),
+        crd::<GatewaySpec>(gateway::gateway(), Some(status::gateway()), &[CLASS, ADDRESS, PROGRAMMED]),
         crd::<HttpRouteSpec>(route::http(), Some(status::route()), &[HOSTNAMES]),
         crd::<GrpcRouteSpec>(route::grpc(), Some(status::route()), &[HOSTNAMES]),
         crd::<ReferenceGrantSpec>(policy::reference_grant(), None, &[]),
@@ -61,36 +72,73 @@ pub fn definitions() -> Vec<Value> {
 /// configuration.
 #[must_use]
 pub fn gateway_class(name: &str, controller: &str) -> Value {
-    json!({"apiVersion": format!("{GROUP}/v1"), "kind": GatewayClassSpec::KIND, "metadata": {"name": name}, "spec": {"controllerName": controller}})
+    json!({
+        "apiVersion": format!("{GROUP}/v1"),
+        "kind": GatewayClassSpec::KIND,
+        "metadata": {"name": name},
+        "spec": {"controllerName": controller},
+    })
 }
 
 fn crd<S: GatewayApiSpec>(spec: Schema, status: Option<Schema>, columns: &[Column]) -> Value {
-    let subresources = if status.is_some() { json!({"status": {}}) } else { json!({}) };
-    let schema =
-        status.into_iter().fold(object().required("spec", spec), |root, status| root.field("status", status));
-    let mut columns: Vec<_> = columns
-        .iter()
-        .map(|(name, path)| json!({"name": name, "type": "string", "jsonPath": path}))
-        .collect();
-    columns.push(json!({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"}));
-    let version = |name: &&str| {
-        json!({"name": name, "served": true, "storage": *name == S::VERSION, "subresources": subresources,
-            "schema": {"openAPIV3Schema": schema}, "additionalPrinterColumns": columns})
-    };
-    let versions: Vec<_> = S::SERVED_VERSIONS.iter().map(version).collect();
-    let names = json!({"kind": S::KIND, "listKind": format!("{}List", S::KIND), "plural": S::PLURAL,
-        "singular": S::KIND.to_lowercase(), "shortNames": S::SHORT_NAMES, "categories": ["gateway-api"]});
+    let mut schema = object().required("spec", spec);
+    let mut subresources = json!({});
+    if let Some(status) = status {
+        schema = schema.field("status", status);
+        subresources = json!({"status": {}});
+    }
+
+    let columns = printer_columns(columns);
+    let mut versions = Vec::new();
+    for &version in S::SERVED_VERSIONS {
+        versions.push(json!({
+            "name": version,
+            "served": true,
+            "storage": version == S::VERSION,
+            "subresources": subresources,
+            "schema": {"openAPIV3Schema": schema},
+            "additionalPrinterColumns": columns,
+        }));
+    }
+
+    let names = json!({
+        "kind": S::KIND,
+        "listKind": format!("{}List", S::KIND),
+        "plural": S::PLURAL,
+        "singular": S::KIND.to_lowercase(),
+        "shortNames": S::SHORT_NAMES,
+        "categories": ["gateway-api"],
+    });
     let scope = if S::KIND == GatewayClassSpec::KIND { "Cluster" } else { "Namespaced" };
-    json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": metadata(S::PLURAL), "spec": {"group": GROUP, "scope": scope, "names": names, "versions": versions}})
+
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": metadata(S::PLURAL),
+        "spec": {"group": GROUP, "scope": scope, "names": names, "versions": versions},
+    })
+}
+
+/// Returns a kind's `additionalPrinterColumns`, which end with its age.
+fn printer_columns(columns: &[Column]) -> Vec<Value> {
+    let mut printed: Vec<_> = columns
+        .iter()
+        .map(|column| json!({"name": column.name, "type": "string", "jsonPath": column.json_path}))
+        .collect();
+    printed.push(json!({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"}));
+    printed
 }
 
 fn metadata(plural: &str) -> Value {
-    // Installers recognize these CRDs by the text of the approval, so it must never change.
-    let annotations = json!({"api-approved.kubernetes.io": "unapproved, made by a proxy for the fields that it serves",
-        "gateway.networking.k8s.io/bundle-version": BUNDLE_VERSION, "gateway.networking.k8s.io/channel": "standard",
-        REVISION_ANNOTATION: REVISION});
-    let mut metadata = json!({"name": format!("{plural}.{GROUP}"), "annotations": annotations});
+    let mut metadata = json!({
+        "name": format!("{plural}.{GROUP}"),
+        "annotations": {
+            "api-approved.kubernetes.io": APPROVAL,
+            "gateway.networking.k8s.io/bundle-version": BUNDLE_VERSION,
+            "gateway.networking.k8s.io/channel": "standard",
+            REVISION_ANNOTATION: REVISION,
+        },
+    });
     if plural == BackendTlsPolicySpec::PLURAL {
         metadata["labels"] = json!({"gateway.networking.k8s.io/policy": "Direct"});
     }

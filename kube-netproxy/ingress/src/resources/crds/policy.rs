@@ -5,7 +5,7 @@ use super::reference::{
     KEY_NAME, group_kind, hostname, local_reference, name, namespace, subdomain, subdomain_pattern,
     with_distinct_sections,
 };
-use super::schema::{Schema, list, non_empty, object, tagged_union};
+use super::schema::{Member, Schema, list, non_empty, object, tagged_union};
 
 pub(super) fn reference_grant() -> Schema {
     object()
@@ -23,8 +23,10 @@ pub(super) fn backend_tls() -> Schema {
 
 fn validation() -> Schema {
     let uri = non_empty(253).with("pattern", "^[^:/?#]+://");
-    let alternative_name = tagged_union(vec![("Hostname", "hostname", hostname()), ("URI", "uri", uri)]);
+    let alternative_name =
+        tagged_union(vec![Member::new("Hostname", "hostname", hostname()), Member::new("URI", "uri", uri)]);
     let well_known = non_empty(253).matching(&format!("(System|{}/{KEY_NAME})", subdomain_pattern()));
+
     object()
         .required("hostname", subdomain())
         .field("caCertificateRefs", list(8, local_reference()))

@@ -84,14 +84,19 @@ pub(super) fn backend_reference() -> Schema {
         .rule("has(self.port) || self.kind != 'Service' || self.group != ''", "a Service needs a port")
 }
 
-/// Requires the references of a list that have the same target to name different sections of it. `is_same`
-/// is a further CEL condition under which references `a` and `b` have the same target.
-pub(super) fn with_distinct_sections(references: Schema, is_same: Option<&str>) -> Schema {
-    let target = ["a.name == b.name && a.kind == b.kind && a.group == b.group"].into_iter().chain(is_same);
-    let target = target.collect::<Vec<_>>().join(" && ");
+/// Requires the references of a list that have the same target to name different sections of it.
+///
+/// `extra_condition` is a CEL condition that must also hold for references `a` and `b` to have the same target.
+pub(super) fn with_distinct_sections(references: Schema, extra_condition: Option<&str>) -> Schema {
+    let mut same_target = "a.name == b.name && a.kind == b.kind && a.group == b.group".to_owned();
+    if let Some(condition) = extra_condition {
+        same_target = format!("{same_target} && {condition}");
+    }
+
+    // Every reference overlaps with itself, so exactly one overlap means that it is distinct.
     let overlap = "!has(a.sectionName) || !has(b.sectionName) || a.sectionName == b.sectionName";
     references.rule(
-        &format!("self.all(a, self.exists_one(b, {target} && ({overlap})))"),
+        &format!("self.all(a, self.exists_one(b, {same_target} && ({overlap})))"),
         "references to the same object must each have a different sectionName",
     )
 }

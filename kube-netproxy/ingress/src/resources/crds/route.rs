@@ -35,8 +35,9 @@ pub(super) fn transport() -> Schema {
 }
 
 fn route() -> Schema {
-    let parents = with_distinct_sections(list(32, parent_reference()), Some(&same_optional("__namespace__")));
-    object().field("parentRefs", parents)
+    // `namespace` is a reserved word in CEL, so the field's name is escaped.
+    let same_namespace = same_optional("__namespace__");
+    object().field("parentRefs", with_distinct_sections(list(32, parent_reference()), Some(&same_namespace)))
 }
 
 fn weighted_backend() -> Schema {
@@ -44,11 +45,13 @@ fn weighted_backend() -> Schema {
 }
 
 fn rules(rule: Schema) -> Schema {
-    let count = |index| {
-        format!("(size(self) > {index} && has(self[{index}].matches) ? size(self[{index}].matches) : 0)")
-    };
-    let total = (0..MAX_RULES).map(count).collect::<Vec<_>>().join(" + ");
+    let total = Vec::from_fn(MAX_RULES, match_count).join(" + ");
     list(MAX_RULES, rule).rule(&format!("{total} <= 128"), "a route may have at most 128 matches")
+}
+
+/// Returns a CEL expression for the number of matches of the rule at `index`, which is 0 if there is no such rule.
+fn match_count(index: usize) -> String {
+    format!("(size(self) > {index} && has(self[{index}].matches) ? size(self[{index}].matches) : 0)")
 }
 
 fn filtered_rule(filters: Schema) -> Schema {
@@ -72,22 +75,29 @@ fn http_rule() -> Schema {
              || !self.filters.exists(f, has(f.requestRedirect))",
             "a rule with a RequestRedirect filter cannot have backendRefs",
         );
-    ["requestRedirect", "urlRewrite"].into_iter().fold(rule, require_prefix_match)
+
+    let rule = require_prefix_match(rule, "requestRedirect");
+    require_prefix_match(rule, "urlRewrite")
 }
 
 /// Requires a single prefix match in a rule where `filter` replaces the matched prefix.
 fn require_prefix_match(rule: Schema, filter: &str) -> Schema {
-    let replaces = |owner: &str| {
-        let is_prefix =
-            format!("has(f.{filter}) && has(f.{filter}.path) && has(f.{filter}.path.replacePrefixMatch)");
-        format!("has({owner}.filters) && {owner}.filters.exists(f, {is_prefix})")
-    };
-    let in_backend = format!("has(self.backendRefs) && self.backendRefs.exists_one(b, {})", replaces("b"));
+    let in_rule = replaces_prefix("self", filter);
+    let in_backend =
+        format!("has(self.backendRefs) && self.backendRefs.exists_one(b, {})", replaces_prefix("b", filter));
     let has_one_prefix = "size(self.matches) == 1 && self.matches[0].path.type == 'PathPrefix'";
+
     rule.rule(
-        &format!("({has_one_prefix}) || !(({}) || ({in_backend}))", replaces("self")),
+        &format!("({has_one_prefix}) || !(({in_rule}) || ({in_backend}))"),
         &format!("{filter}.path.replacePrefixMatch needs exactly one match, of type PathPrefix"),
     )
+}
+
+/// Returns a CEL condition: the rule or backend in the variable `owner` has a `filter` with `replacePrefixMatch`.
+fn replaces_prefix(owner: &str, filter: &str) -> String {
+    let is_prefix =
+        format!("has(f.{filter}) && has(f.{filter}.path) && has(f.{filter}.path.replacePrefixMatch)");
+    format!("has({owner}.filters) && {owner}.filters.exists(f, {is_prefix})")
 }
 
 fn any_path() -> Value {
@@ -122,8 +132,8 @@ fn value_matches(max_length: u32) -> Schema {
 }
 
 fn timeouts() -> Schema {
-    let duration = || string().matching("([0-9]{1,5}(h|m|s|ms)){1,4}");
-    object().field("request", duration()).field("backendRequest", duration()).rule(
+    let duration = string().matching("([0-9]{1,5}(h|m|s|ms)){1,4}");
+    object().field("request", duration.clone()).field("backendRequest", duration).rule(
         "!has(self.request) || !has(self.backendRequest) || duration(self.request) == duration('0s') \
          || duration(self.backendRequest) <= duration(self.request)",
         "backendRequest must not exceed request",
@@ -132,15 +142,19 @@ fn timeouts() -> Schema {
 
 fn grpc_method() -> Schema {
     let identifier = "[A-Za-z_][A-Za-z0-9_]*";
+    let qualified_name = format!("[.]?{identifier}([.]{identifier})*");
+
     let method = object()
         .field("type", match_type())
         .rule("has(self.service) || has(self.method)", "service or method is required");
-    let patterns =
-        [("service", format!("[.]?{identifier}([.]{identifier})*")), ("method", identifier.to_owned())];
-    patterns.into_iter().fold(method, |method, (field, pattern)| {
-        method.field(field, text(1024)).rule(
-            &format!("self.type != 'Exact' || !has(self.{field}) || self.{field}.matches('^{pattern}$')"),
-            &format!("{field} must be a valid protobuf name"),
-        )
-    })
+    let method = with_protobuf_name(method, "service", &qualified_name);
+    with_protobuf_name(method, "method", identifier)
+}
+
+/// Adds a field to a gRPC method match, which must match `pattern` unless it is a regular expression.
+fn with_protobuf_name(method: Schema, field: &str, pattern: &str) -> Schema {
+    method.field(field, text(1024)).rule(
+        &format!("self.type != 'Exact' || !has(self.{field}) || self.{field}.matches('^{pattern}$')"),
+        &format!("{field} must be a valid protobuf name"),
+    )
 }

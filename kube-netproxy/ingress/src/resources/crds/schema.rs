@@ -60,31 +60,49 @@ pub(super) fn map(max_entries: usize, values: Schema) -> Schema {
     object().with("additionalProperties", values.0).with("maxProperties", max_entries)
 }
 
-/// A member of a union: the value of `type` that selects it, its field, and that field's schema.
-pub(super) type Member = (&'static str, &'static str, Schema);
+/// A member of a [`tagged_union`].
+#[derive(Debug, Clone)]
+pub(super) struct Member {
+    /// The value of `type` that selects this member.
+    pub(super) tag: &'static str,
+    pub(super) field: &'static str,
+    pub(super) schema: Schema,
+}
+
+impl Member {
+    pub(super) fn new(tag: &'static str, field: &'static str, schema: Schema) -> Self {
+        Self { tag, field, schema }
+    }
+}
 
 /// An object that has exactly the member that its `type` names.
 pub(super) fn tagged_union(members: Vec<Member>) -> Schema {
-    let types: Vec<_> = members.iter().map(|(name, ..)| *name).collect();
-    members.into_iter().fold(object().required("type", one_of(&types)), |all, (name, field, schema)| {
-        all.field(field, schema).rule(
-            &format!("has(self.{field}) == (self.type == '{name}')"),
-            &format!("{field} is required for type {name}, and forbidden for other types"),
-        )
-    })
+    let tags: Vec<_> = members.iter().map(|member| member.tag).collect();
+
+    let mut tagged = object().required("type", one_of(&tags));
+    for Member { tag, field, schema } in members {
+        tagged = tagged.field(field, schema).rule(
+            &format!("has(self.{field}) == (self.type == '{tag}')"),
+            &format!("{field} is required for type {tag}, and forbidden for other types"),
+        );
+    }
+    tagged
 }
 
 impl Schema {
+    /// Sets an OpenAPI keyword, such as `format`.
     pub(super) fn with(mut self, keyword: &str, value: impl Into<Value>) -> Self {
         self.0[keyword] = value.into();
         self
     }
 
+    /// Adds an optional field to an object.
     pub(super) fn field(mut self, name: &str, schema: Self) -> Self {
         self.0["properties"][name] = schema.0;
         self
     }
 
+    /// Adds a required field to an object.
     pub(super) fn required(self, name: &str, schema: Self) -> Self {
         self.field(name, schema).push("required", name.into())
     }

@@ -34,23 +34,30 @@ pub(super) fn policy() -> Schema {
     object().required("ancestors", list(16, controller_entry("ancestorRef")))
 }
 
-fn controller_entry(reference: &str) -> Schema {
+/// One controller's conditions for the parent or ancestor that `reference_field` names.
+fn controller_entry(reference_field: &str) -> Schema {
     object()
-        .required(reference, parent_reference())
+        .required(reference_field, parent_reference())
         .required("controllerName", controller_name())
         .required("conditions", conditions().at_least_one())
 }
 
 /// A status whose conditions of these types are unknown until a controller writes them.
 fn pending(types: &[&str]) -> Schema {
-    let condition = |kind: &&str| {
-        json!({"type": kind, "status": "Unknown", "reason": "Pending", "message": "Waiting for controller",
-            "lastTransitionTime": "1970-01-01T00:00:00Z"})
-    };
-    let unknown: Value = types.iter().map(condition).collect();
+    let unknown: Value = types.iter().copied().map(pending_condition).collect();
     object()
         .defaults_to(json!({"conditions": unknown}))
         .field("conditions", conditions().defaults_to(unknown))
+}
+
+fn pending_condition(kind: &str) -> Value {
+    json!({
+        "type": kind,
+        "status": "Unknown",
+        "reason": "Pending",
+        "message": "Waiting for controller",
+        "lastTransitionTime": "1970-01-01T00:00:00Z",
+    })
 }
 
 fn conditions() -> Schema {

@@ -121,6 +121,7 @@ pub(crate) struct GatewaySpec {
     pub(crate) listeners: Vec<Listener>,
     pub(crate) addresses: Vec<GatewayAddress>,
     pub(crate) infrastructure: Infrastructure,
+    /// Untyped, since none of its settings is supported and the proxy only has to notice them.
     tls: Value,
 }
 
@@ -128,20 +129,33 @@ impl GatewaySpec {
     /// Whether `tls.frontend` requires client certificates on `port`.
     pub(crate) fn validates_clients(&self, port: u32) -> bool {
         let frontend = &self.tls["frontend"];
-        let per_port =
-            frontend["perPort"].as_array().into_iter().flatten().find(|entry| entry["port"] == port);
-        !per_port.map_or(&frontend["default"], |per_port| &per_port["tls"])["validation"].is_null()
+        let per_port = json_items(&frontend["perPort"]).iter().find(|entry| entry["port"] == port);
+
+        // An entry for the port replaces the default, even if it has no validation.
+        let settings = match per_port {
+            Some(entry) => &entry["tls"],
+            None => &frontend["default"],
+        };
+        !settings["validation"].is_null()
     }
 
+    /// Whether the Gateway has an `infrastructure.parametersRef`.
     pub(crate) fn has_parameters(&self) -> bool {
         self.infrastructure.parameters_ref.is_some()
     }
 
+    /// Whether the Gateway names a client certificate for its connections to backends.
     pub(crate) fn has_client_certificate(&self) -> bool {
         !self.tls["backend"]["clientCertificateRef"].is_null()
     }
 }
 
+/// Returns the items of an untyped list, or none if it is absent.
+pub(crate) fn json_items(list: &Value) -> &[Value] {
+    list.as_array().map_or_default(Vec::as_slice)
+}
+
+/// A Gateway's `spec.infrastructure`, whose labels and annotations are copied to its Service.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Infrastructure {
@@ -180,6 +194,7 @@ pub(crate) struct Listener {
 pub(crate) struct ListenerTlsConfig {
     pub(crate) mode: Option<String>,
     pub(crate) certificate_refs: Vec<GatewayObjectReference>,
+    /// The predecessor of the Gateway's `tls.frontend`, which objects from older CRDs may still have.
     pub(crate) frontend_validation: Value,
     pub(crate) options: BTreeMap<String, String>,
 }
@@ -219,9 +234,17 @@ pub(crate) struct GatewayObjectReference {
 impl GatewayObjectReference {
     /// Returns the key of a parent, if it has this Gateway API kind. `namespace` is the referrer's.
     pub(crate) fn gateway_api_key(&self, kind: &str, namespace: &str) -> Option<Key> {
-        let is_kind = self.group.as_deref().unwrap_or(GROUP) == GROUP
-            && self.kind.as_deref().unwrap_or(GatewaySpec::KIND) == kind;
-        is_kind.then(|| Key::new(self.namespace.as_deref().unwrap_or(namespace), &self.name))
+        let referenced_group = self.group.as_deref().unwrap_or(GROUP);
+        let referenced_kind = self.kind.as_deref().unwrap_or(GatewaySpec::KIND);
+        if referenced_group != GROUP || referenced_kind != kind {
+            return None;
+        }
+        Some(Key::new(self.namespace.as_deref().unwrap_or(namespace), &self.name))
+    }
+
+    /// Whether the group is the core group, which is the default everywhere but in a reference to a parent.
+    pub(crate) fn is_core_group(&self) -> bool {
+        self.group.as_deref().is_none_or(str::is_empty)
     }
 }
 

@@ -9,17 +9,47 @@ use super::backend_tls::BackendTlsPolicies;
 use super::compiled::CompiledRoute;
 use super::desired_state::{GatewayDesiredState, RouteBackends};
 use super::input::GatewayReconcileInput;
-use super::listener::ValidatedListener;
 use super::listener_set::{UNSUPPORTED, has_managed_parent};
 use super::managed::ManagedGateway;
 use super::route::GatewayRoute;
 use super::status::{Condition, ControllerEntries, StatusUpdate};
 use super::table::{RulesByListenerHostname, intersect_hostnames};
 use crate::protocol::host::host_key;
-use crate::resources::gateway_api::{GatewayApiSpec, GatewaySpec, ListenerSetSpec, ParentReference};
+use crate::resources::gateway_api::{
+    GatewayApiSpec, GatewaySpec, Listener, ListenerSetSpec, ParentReference,
+};
 use crate::routing::ownership::HostClaim;
 
+/// The maximum length of a route's `status.parents`.
 const MAX_PARENTS: usize = 32;
+
+/// How far a route got with a listener, from worst to best. The status reports the best among a Gateway's listeners.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Attachment {
+    NotSelected,
+    NotAllowed,
+    NoCommonHostname,
+    Attached,
+}
+
+impl Attachment {
+    fn accepted_condition(self) -> Condition {
+        match self {
+            Self::NotSelected => {
+                Condition::not_accepted("NoMatchingParent", "the Gateway has no such listener")
+            }
+            Self::NotAllowed => Condition::not_accepted(
+                "NotAllowedByListeners",
+                "no listener allows routes of this kind and namespace",
+            ),
+            Self::NoCommonHostname => Condition::not_accepted(
+                "NoMatchingListenerHostname",
+                "no listener matches the route's hostnames",
+            ),
+            Self::Attached => Condition::new_true("Accepted"),
+        }
+    }
+}
 
 /// Adds a route's rules to the listeners that it attaches to, and returns the route's status update.
 pub(super) fn attach_route(
@@ -33,36 +63,51 @@ pub(super) fn attach_route(
     let context = input.condition_context(route.metadata.generation);
     let mut parents =
         ControllerEntries::new(&route.status["parents"], "parentRef", input.controller, context);
+
     for reference in &route.parents {
+        // A malformed reference becomes one without a name, which matches no parent.
         let parent: ParentReference = serde_json::from_value(reference.clone()).unwrap_or_default();
         let key = parent.object.gateway_api_key(GatewaySpec::KIND, route.namespace());
-        let attachment = match managed.iter().position(|managed| Some(&managed.key) == key.as_ref()) {
-            Some(index) => attach_to_gateway(route, &parent, &mut managed[index], input, compiled, plan),
-            None if is_managed_listener_set(&parent, route, managed, input) => {
-                Condition::new_false("Accepted", "UnsupportedValue", UNSUPPORTED)
-            }
-            None => continue,
-        };
-        if let Some(gateway) = key.filter(|_| attachment.is_true) {
-            policies.add_ancestor(&gateway, &compiled.services);
-            if let Some(refusal) = &compiled.refusal {
-                plan.refusals.push((route.reference(), refusal.clone()));
-            }
-            plan.route_backends.push(RouteBackends {
-                route: route.reference(),
-                transport: route.transport(),
-                backends: compiled.backends.clone(),
-            });
+
+        let accepted =
+            if let Some(gateway) = managed.iter_mut().find(|gateway| Some(&gateway.key) == key.as_ref()) {
+                let attachment = attach_to_gateway(route, &parent, gateway, input, compiled, plan);
+                if attachment == Attachment::Attached {
+                    policies.add_ancestor(&gateway.key, &compiled.services);
+                    record_for_events(route, compiled, plan);
+                }
+                attachment.accepted_condition()
+            } else if is_managed_listener_set(&parent, route, managed, input) {
+                Condition::not_accepted("UnsupportedValue", UNSUPPORTED)
+            } else {
+                // The parent is missing or belongs to another controller, so this one has no status for it.
+                continue;
+            };
+
+        let mut conditions = vec![compiled.rejection.clone().unwrap_or(accepted), compiled.resolved.clone()];
+        if let Some(condition) = &compiled.partially_invalid {
+            conditions.push(condition.clone());
         }
-        let accepted = compiled.accepted.clone().unwrap_or(attachment);
-        let conditions =
-            [accepted, compiled.resolved.clone()].into_iter().chain(compiled.partially_invalid.clone());
-        parents.push(reference, &conditions.collect::<Vec<_>>());
+        parents.push(reference, &conditions);
     }
+
     let status = json!({"parents": parents.finish(MAX_PARENTS)?});
     StatusUpdate::for_resource(&route.resource, &route.metadata, &route.status, status)
 }
 
+/// Records an attached route's refusal and backends, from which the controller derives its Events.
+fn record_for_events(route: &GatewayRoute, compiled: &CompiledRoute, plan: &mut GatewayDesiredState) {
+    if let Some(refusal) = &compiled.refusal {
+        plan.refusals.push((route.reference(), refusal.clone()));
+    }
+    plan.route_backends.push(RouteBackends {
+        route: route.reference(),
+        transport: route.transport(),
+        backends: compiled.backends.clone(),
+    });
+}
+
+/// Whether a parent is a ListenerSet of one of this controller's Gateways.
 fn is_managed_listener_set(
     parent: &ParentReference,
     route: &GatewayRoute,
@@ -75,8 +120,7 @@ fn is_managed_listener_set(
     input.listener_sets.iter().any(|set| Key::from(&set.metadata) == key && has_managed_parent(set, managed))
 }
 
-/// Attaches a route to the listeners of one Gateway that its `parentRef` selects and that allow it. Returns
-/// the `Accepted` condition.
+/// Attaches a route to the listeners of one Gateway that its `parentRef` selects and that allow it.
 fn attach_to_gateway(
     route: &GatewayRoute,
     parent: &ParentReference,
@@ -84,75 +128,75 @@ fn attach_to_gateway(
     input: &GatewayReconcileInput<'_>,
     compiled: &CompiledRoute,
     plan: &mut GatewayDesiredState,
-) -> Condition {
-    let is_selected = |listener: &&mut ValidatedListener<'_>| {
-        parent.section_name.as_ref().is_none_or(|name| *name == listener.spec.name)
-            && parent.port.is_none_or(|port| port == listener.spec.port)
-    };
-    let mut rejection = ("NoMatchingParent", "the Gateway has no such listener");
-    let gateway = managed.gateway;
-    let mut attached = false;
-    let namespace = gateway.metadata.namespace.as_deref().unwrap_or_default();
-    let created = route.metadata.creation_timestamp.as_ref().map(|time| time.0);
-    let claimant = Arc::new(managed.claimant.with_route(route.reference(), created));
-    for listener in managed.listeners.iter_mut().filter(is_selected) {
-        if !listener.allows(gateway, route, input) {
-            if rejection.0 == "NoMatchingParent" {
-                rejection = ("NotAllowedByListeners", "no listener allows routes of this kind and namespace");
-            }
+) -> Attachment {
+    let claimant = Arc::new(managed.claimant.with_route(route.reference(), route.created()));
+    let mut best = Attachment::NotSelected;
+
+    for listener in &mut managed.listeners {
+        if !selects(parent, listener.spec) {
+            continue;
+        }
+        if !listener.allows(managed.gateway, route, input) {
+            best = best.max(Attachment::NotAllowed);
             continue;
         }
         let hosts = served_hosts(route, &listener.host);
         if hosts.is_empty() {
-            rejection = ("NoMatchingListenerHostname", "no listener matches the route's hostnames");
+            best = best.max(Attachment::NoCommonHostname);
             continue;
         }
-        attached = true;
-        if compiled.accepted.is_none() {
+
+        // `attachedRoutes` counts the accepted routes, even if the listener cannot serve them.
+        best = Attachment::Attached;
+        if compiled.rejection.is_none() {
             listener.attached.insert((route.kind, route.name()));
         }
         if !listener.is_servable {
             continue;
         }
-        for (listener_key, host) in listener
-            .listener_keys
-            .iter()
-            .flat_map(|listener_key| hosts.iter().map(move |host| (listener_key, host)))
-        {
-            plan.claims.extend(listener_key.gateway.is_none().then(|| HostClaim::new(host, &claimant)));
-            add_rules(plan.tables.table_mut(listener_key, namespace), &listener.host, host, route, compiled);
+
+        for listener_key in &listener.listener_keys {
+            let table = plan.tables.table_mut(listener_key, &managed.key.namespace);
+            for host in &hosts {
+                // Hosts have owners only on the shared sockets.
+                if listener_key.gateway.is_none() {
+                    plan.claims.push(HostClaim::new(host, &claimant));
+                }
+                add_rules(table, &listener.host, host, route, compiled);
+            }
         }
     }
-    if attached {
-        Condition::new_true("Accepted")
-    } else {
-        Condition::new_false("Accepted", rejection.0, rejection.1)
-    }
+    best
+}
+
+/// Whether the `sectionName` and `port` of a `parentRef` select a listener.
+fn selects(parent: &ParentReference, listener: &Listener) -> bool {
+    parent.section_name.as_ref().is_none_or(|name| *name == listener.name)
+        && parent.port.is_none_or(|port| port == listener.port)
 }
 
 /// Returns the hostnames that a route has in common with a listener.
-fn served_hosts(route: &GatewayRoute, listener: &str) -> Vec<String> {
+fn served_hosts(route: &GatewayRoute, listener_host: &str) -> Vec<String> {
     if route.hostnames.is_empty() {
-        return vec![listener.to_owned()];
+        return vec![listener_host.to_owned()];
     }
-    route.hostnames.iter().filter_map(|host| intersect_hostnames(listener, &host_key(host))).collect()
+    route.hostnames.iter().filter_map(|host| intersect_hostnames(listener_host, &host_key(host))).collect()
 }
 
 fn add_rules(
     table: &mut RulesByListenerHostname,
-    listener: &str,
+    listener_host: &str,
     host: &str,
     route: &GatewayRoute,
     compiled: &CompiledRoute,
 ) {
-    let created = route.metadata.creation_timestamp.as_ref().map(|time| time.0);
     for rule in &compiled.rules {
         if !route.is_http() {
-            table.stream_listener(listener).add(host, &rule.action);
+            table.stream_listener(listener_host).add(host, &rule.action);
         } else if compiled.closes_hosts {
-            table.close_host(listener, host, rule.clone());
+            table.close_host(listener_host, host, rule.clone());
         } else {
-            table.add(listener, host, rule.precedence(created, route.name()), rule.clone());
+            table.add(listener_host, host, rule.precedence(route.created(), route.name()), rule.clone());
         }
     }
 }

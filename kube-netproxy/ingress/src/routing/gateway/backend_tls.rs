@@ -13,11 +13,10 @@ use crate::backends::validation::{CaBundle, ServerValidation, TrustedCas};
 use crate::resources::gateway_api::{
     BackendTlsPolicy, BackendTlsPolicySpec, GROUP, GatewayApiSpec, GatewayObjectReference, GatewaySpec,
 };
+use crate::resources::service::service_ports;
 
+/// The maximum length of a policy's `status.ancestors`.
 const MAX_ANCESTORS: usize = 16;
-
-/// A Service, and the name of one of its ports or `None` for all.
-type Target<'a> = (Key, Option<&'a str>);
 
 /// All BackendTLSPolicies, oldest first.
 pub(super) struct BackendTlsPolicies<'a> {
@@ -28,10 +27,19 @@ pub(super) struct BackendTlsPolicies<'a> {
     gateways: BTreeMap<Key, BTreeSet<Key>>,
 }
 
+/// An entry of a policy's `targetRefs`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Target<'a> {
+    service: Key,
+    /// `None` if the policy applies to all ports.
+    port_name: Option<&'a str>,
+}
+
+/// A policy with its CA certificates.
 struct ResolvedPolicy<'a> {
     object: &'a BackendTlsPolicy,
-    /// An invalid policy trusts no certificate, so that its backends are not reached without TLS.
     validation: Arc<ServerValidation>,
+    /// A false `Accepted` condition, if the policy is invalid.
     refusal: Option<Condition>,
     resolved: Condition,
 }
@@ -43,43 +51,53 @@ impl<'a> BackendTlsPolicies<'a> {
         policies.sort_by_key(|policy| {
             (policy.object.metadata.creation_timestamp.clone(), policy.object.metadata.name.clone())
         });
+
+        // Of several policies with the same target, the oldest wins.
         let mut winners = BTreeMap::new();
         for (index, policy) in policies.iter().enumerate() {
-            targets(policy.object).for_each(|target| _ = winners.entry(target).or_insert(index));
+            for target in targets(policy.object) {
+                winners.entry(target).or_insert(index);
+            }
         }
+
         Self { policies, winners, gateways: BTreeMap::new() }
     }
 
     /// Makes a backend use TLS if a policy targets its port, or else its whole Service.
     pub(super) fn apply(&self, service: &Key, port_name: Option<&str>, backend: &mut Backend) {
-        let winner = [port_name, None]
-            .into_iter()
-            .find_map(|section| self.winners.get(&(service.clone(), section)).copied());
-        if let Some(policy) = winner.map(|index| &self.policies[index]) {
-            backend.tls = Some(policy.object.spec.validation.hostname.as_str().into());
-            backend.validation = Some(policy.validation.clone());
-        }
+        let winner = self.winner(service, port_name).or_else(|| self.winner(service, None));
+        let Some(index) = winner else { return };
+
+        let policy = &self.policies[index];
+        backend.tls = Some(policy.object.spec.validation.hostname.as_str().into());
+        backend.validation = Some(policy.validation.clone());
     }
 
     /// Records that a route of `gateway` uses `services`, which makes the Gateway an ancestor of their policies.
     pub(super) fn add_ancestor(&mut self, gateway: &Key, services: &BTreeSet<Key>) {
-        for service in services.iter().filter(|_| !self.policies.is_empty()) {
+        if self.policies.is_empty() {
+            return;
+        }
+        for service in services {
             self.gateways.entry(service.clone()).or_default().insert(gateway.clone());
         }
     }
 
+    /// Returns the status updates of all policies, once all routes have added their ancestors.
     pub(super) fn statuses(&self, input: &GatewayReconcileInput<'_>) -> Vec<StatusUpdate> {
         (0..self.policies.len()).filter_map(|index| self.status(index, input)).collect()
     }
 
+    fn winner(&self, service: &Key, port_name: Option<&str>) -> Option<usize> {
+        self.winners.get(&Target { service: service.clone(), port_name }).copied()
+    }
+
     fn status(&self, index: usize, input: &GatewayReconcileInput<'_>) -> Option<StatusUpdate> {
-        let ResolvedPolicy { object, refusal, resolved, .. } = &self.policies[index];
-        let accepted = targets(object).find_map(|target| self.target_refusal(index, &target, input));
-        let accepted =
-            accepted.or_else(|| refusal.clone()).unwrap_or_else(|| Condition::new_true("Accepted"));
-        let conditions = [accepted, resolved.clone()];
+        let ResolvedPolicy { object, resolved, .. } = &self.policies[index];
+        let conditions = [self.accepted_condition(index, input), resolved.clone()];
         let gateways: BTreeSet<_> =
-            targets(object).filter_map(|(service, _)| self.gateways.get(&service)).flatten().collect();
+            targets(object).filter_map(|target| self.gateways.get(&target.service)).flatten().collect();
+
         let context = input.condition_context(object.metadata.generation);
         let mut ancestors =
             ControllerEntries::new(&object.status["ancestors"], "ancestorRef", input.controller, context);
@@ -88,58 +106,60 @@ impl<'a> BackendTlsPolicies<'a> {
                 json!({"group": GROUP, "kind": GatewaySpec::KIND, "namespace": namespace, "name": name});
             ancestors.push(&reference, &conditions);
         }
+
         let status = json!({"ancestors": ancestors.finish(MAX_ANCESTORS)?});
         StatusUpdate::new::<BackendTlsPolicySpec>(&object.metadata, &object.status, status)
     }
 
-    fn target_refusal(
-        &self,
-        index: usize,
-        target: &Target<'a>,
-        input: &GatewayReconcileInput<'_>,
-    ) -> Option<Condition> {
-        let (key, section) = target;
-        if let Some(winner) = self.winners.get(target).filter(|winner| **winner != index) {
-            let winner = Key::from(&self.policies[*winner].object.metadata);
-            let message = format!("BackendTLSPolicy {winner} takes precedence for Service {key}");
-            return Some(Condition::new_false("Accepted", "Conflicted", message));
+    fn accepted_condition(&self, index: usize, input: &GatewayReconcileInput<'_>) -> Condition {
+        let policy = &self.policies[index];
+
+        for target in targets(policy.object) {
+            let service = &target.service;
+            if let Some(&winner) = self.winners.get(&target)
+                && winner != index
+            {
+                let winner = Key::from(&self.policies[winner].object.metadata);
+                let message = format!("BackendTLSPolicy {winner} takes precedence for Service {service}");
+                return Condition::not_accepted("Conflicted", message);
+            }
+
+            if let Some(port_name) = target.port_name
+                && lacks_port(service, port_name, input)
+            {
+                let message = format!("Service {service} has no port {port_name}");
+                return Condition::not_accepted("TargetNotFound", message);
+            }
         }
-        let section = (*section)?;
-        let service = (input.find)(&key.namespace, &key.name).0?;
-        let mut ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
-        let exists = ports.any(|port| port.name.as_deref() == Some(section));
-        (!exists).then(|| {
-            Condition::new_false("Accepted", "TargetNotFound", format!("Service {key} has no port {section}"))
-        })
+
+        policy.refusal.clone().unwrap_or_else(|| Condition::new_true("Accepted"))
     }
 }
 
 impl<'a> ResolvedPolicy<'a> {
     fn new(object: &'a BackendTlsPolicy, input: &GatewayReconcileInput<'_>) -> Self {
         let spec = &object.spec.validation;
+
         let mut bundles = Vec::new();
-        let mut unresolved = None;
+        let mut first_failure = None;
         for reference in &spec.ca_certificate_refs {
             match resolve_ca(object, reference, input) {
                 Ok(bundle) => bundles.push(bundle),
-                Err(condition) => _ = unresolved.get_or_insert(condition),
+                Err(condition) => first_failure = first_failure.or(Some(condition)),
             }
         }
-        let refuse = |reason, message: &str| Err(Condition::new_false("Accepted", reason, message));
-        let trusted = match spec.well_known_ca_certificates.as_deref() {
-            _ if !object.spec.options.is_empty() => refuse("Invalid", "options are not supported"),
-            Some("System") => Ok(TrustedCas::System),
-            Some(_) => refuse("Invalid", "the only supported wellKnownCACertificates is System"),
-            None if bundles.is_empty() => refuse("NoValidCACertificate", "no caCertificateRef is valid"),
-            None => Ok(TrustedCas::Bundles(bundles)),
+
+        // An invalid policy still applies but trusts no certificate, so that its backends are not reached without TLS.
+        let (trusted, refusal) = match trusted_cas(&object.spec, bundles) {
+            Ok(trusted) => (trusted, None),
+            Err(refusal) => (TrustedCas::Bundles(Vec::new()), Some(refusal)),
         };
-        let refusal = trusted.as_ref().err().cloned();
-        let trusted = trusted.unwrap_or(TrustedCas::Bundles(Vec::new()));
+
         Self {
             object,
             validation: Arc::new(ServerValidation { trusted, names: spec.subject_alt_names.clone() }),
             refusal,
-            resolved: unresolved.unwrap_or_else(|| Condition::new_true("ResolvedRefs")),
+            resolved: first_failure.unwrap_or_else(|| Condition::new_true("ResolvedRefs")),
         }
     }
 }
@@ -150,37 +170,60 @@ pub(crate) fn ca_config_maps(policy: &BackendTlsPolicy) -> impl Iterator<Item = 
     references.filter_map(|reference| local_key(policy, reference, "ConfigMap"))
 }
 
-fn targets(policy: &BackendTlsPolicy) -> impl Iterator<Item = Target<'_>> {
-    let references = policy.spec.target_refs.iter();
-    references.filter_map(|target| {
-        Some((local_key(policy, &target.object, "Service")?, target.section_name.as_deref()))
-    })
+/// Returns the CAs that a policy trusts, or a false `Accepted` condition. `bundles` are those of its valid references.
+fn trusted_cas(spec: &BackendTlsPolicySpec, bundles: Vec<CaBundle>) -> Result<TrustedCas, Condition> {
+    if !spec.options.is_empty() {
+        return Err(Condition::not_accepted("Invalid", "options are not supported"));
+    }
+
+    match spec.validation.well_known_ca_certificates.as_deref() {
+        Some("System") => Ok(TrustedCas::System),
+        Some(_) => {
+            Err(Condition::not_accepted("Invalid", "the only supported wellKnownCACertificates is System"))
+        }
+        None if bundles.is_empty() => {
+            Err(Condition::not_accepted("NoValidCACertificate", "no caCertificateRef is valid"))
+        }
+        None => Ok(TrustedCas::Bundles(bundles)),
+    }
 }
 
-/// Returns the key of a referenced object in the policy's namespace, if it has this kind of the core group.
-fn local_key(policy: &BackendTlsPolicy, reference: &GatewayObjectReference, kind: &str) -> Option<Key> {
-    let is_kind =
-        reference.group.as_deref().unwrap_or_default().is_empty() && reference.kind.as_deref() == Some(kind);
-    is_kind.then(|| Key::new(policy.metadata.namespace.as_deref().unwrap_or_default(), &reference.name))
-}
-
+/// Returns the CA certificates of a `caCertificateRef`, or a false `ResolvedRefs` condition.
 fn resolve_ca(
     policy: &BackendTlsPolicy,
     reference: &GatewayObjectReference,
     input: &GatewayReconcileInput<'_>,
 ) -> Result<CaBundle, Condition> {
-    let unresolved = |reason, message: String| Condition::new_false("ResolvedRefs", reason, message);
     let Some(key) = local_key(policy, reference, "ConfigMap") else {
         let kind = reference.kind.as_deref().unwrap_or_default();
-        return Err(unresolved(
-            "InvalidKind",
-            format!("{kind} {}: only ConfigMaps are supported", reference.name),
-        ));
+        let message = format!("{kind} {}: only ConfigMaps are supported", reference.name);
+        return Err(Condition::unresolved("InvalidKind", message));
     };
+
     (input.ca_bundle)(&key).ok_or_else(|| {
-        unresolved(
-            "InvalidCACertificateRef",
-            format!("ConfigMap {key} is missing, or has no certificate in ca.crt"),
-        )
+        let message = format!("ConfigMap {key} is missing, or has no certificate in ca.crt");
+        Condition::unresolved("InvalidCACertificateRef", message)
     })
+}
+
+/// Returns a policy's targets, leaving out those that are not Services.
+fn targets(policy: &BackendTlsPolicy) -> impl Iterator<Item = Target<'_>> {
+    policy.spec.target_refs.iter().filter_map(|reference| {
+        let service = local_key(policy, &reference.object, "Service")?;
+        Some(Target { service, port_name: reference.section_name.as_deref() })
+    })
+}
+
+/// Whether a Service exists, but has no port of this name.
+fn lacks_port(key: &Key, port_name: &str, input: &GatewayReconcileInput<'_>) -> bool {
+    let (Some(service), _) = (input.find)(&key.namespace, &key.name) else { return false };
+    !service_ports(&service).iter().any(|port| port.name.as_deref() == Some(port_name))
+}
+
+/// Returns the key of a referenced object in the policy's namespace, if it has this kind of the core group.
+fn local_key(policy: &BackendTlsPolicy, reference: &GatewayObjectReference, kind: &str) -> Option<Key> {
+    if !reference.is_core_group() || reference.kind.as_deref() != Some(kind) {
+        return None;
+    }
+    Some(Key::new(policy.metadata.namespace.as_deref().unwrap_or_default(), &reference.name))
 }

@@ -1,6 +1,6 @@
 //! The status of a GatewayClass.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::input::GatewayReconcileInput;
 use super::status::{Condition, StatusUpdate};
@@ -58,22 +58,30 @@ pub(super) fn is_supported(class: &GatewayApiObject<GatewayClassSpec>) -> bool {
     class.spec.parameters_ref.is_none()
 }
 
+/// Returns the status update for a class of this controller, or `None` if its status is up to date.
 pub(super) fn class_status(
     class: &GatewayApiObject<GatewayClassSpec>,
     input: &GatewayReconcileInput<'_>,
 ) -> Option<StatusUpdate> {
-    let dedicated = if input.dedicated_addresses { DEDICATED_ADDRESS_FEATURES } else { &[] };
-    let (accepted, mut features) = match is_supported(class) {
-        true => (Condition::new_true("Accepted"), [FEATURES, dedicated].concat()),
-        false => (
-            Condition::new_false("Accepted", "InvalidParameters", "parametersRef is not supported"),
-            Vec::new(),
-        ),
+    let (accepted, features) = if is_supported(class) {
+        (Condition::new_true("Accepted"), supported_features(input))
+    } else {
+        (Condition::not_accepted("InvalidParameters", "parametersRef is not supported"), Vec::new())
     };
-    features.sort_unstable();
-    let features: Vec<_> = features.iter().map(|name| json!({"name": name})).collect();
-    let condition_context = input.condition_context(class.metadata.generation);
-    let conditions = condition_context.conditions(&[accepted], &class.status["conditions"]);
+
+    let context = input.condition_context(class.metadata.generation);
+    let conditions = context.conditions(&[accepted], &class.status["conditions"]);
     let status = json!({"conditions": conditions, "supportedFeatures": features});
     StatusUpdate::new::<GatewayClassSpec>(&class.metadata, &class.status, status)
+}
+
+/// Returns the entries of `status.supportedFeatures`, sorted by name.
+fn supported_features(input: &GatewayReconcileInput<'_>) -> Vec<Value> {
+    let mut names = FEATURES.to_vec();
+    if input.dedicated_addresses {
+        names.extend_from_slice(DEDICATED_ADDRESS_FEATURES);
+    }
+
+    names.sort_unstable();
+    names.iter().map(|name| json!({"name": name})).collect()
 }

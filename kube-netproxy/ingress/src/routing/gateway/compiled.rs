@@ -4,35 +4,32 @@ use std::collections::{BTreeSet, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort};
 use kube_ctrl_informer::Key;
 
 use super::action::RuleAction;
+use super::backend_resolver::BackendResolver;
 use super::backend_tls::BackendTlsPolicies;
-use super::filter::RuleError;
+use super::error::RuleError;
 use super::input::GatewayReconcileInput;
 use super::route::GatewayRoute;
 use super::rule::RouteRule;
-use super::service::GatewayService;
 use super::status::Condition;
-use crate::annotations::classify::{find_access_annotation, find_service_access_annotation};
+use crate::annotations::classify::find_access_annotation;
 use crate::backends::backend::Backend;
 use crate::resources::events::{TOO_LARGE, WarningEvent};
-use crate::resources::gateway_api::{BackendRef, HttpMatch, HttpRule};
-use crate::resources::grants::{ReferenceSource, is_reference_permitted};
-use crate::resources::service::find_port_for;
+use crate::resources::gateway_api::{HttpMatch, HttpRule};
 
 /// A route's compiled rules, and the status conditions that hold for all of its parents.
 pub(super) struct CompiledRoute {
     pub(super) rules: Vec<Arc<RouteRule>>,
-    /// A false `Accepted` condition, if all rules are invalid and so no parent can accept the route.
-    pub(super) accepted: Option<Condition>,
+    /// A false `Accepted` condition, if no parent can accept the route: it is too large, or all its rules are invalid.
+    pub(super) rejection: Option<Condition>,
     pub(super) resolved: Condition,
     pub(super) partially_invalid: Option<Condition>,
     /// The Services that the route may send traffic to.
     pub(super) services: BTreeSet<Key>,
     pub(super) backends: Vec<Arc<Backend>>,
-    /// The Event for a route that exceeds the share of its namespace.
+    /// The Event for a route that exceeds the memory limit of its namespace.
     pub(super) refusal: Option<WarningEvent>,
     /// Whether the only rule is a catch-all that precedes all other rules of the route's hostnames.
     pub(super) closes_hosts: bool,
@@ -46,50 +43,47 @@ impl CompiledRoute {
         own_sockets: &HashSet<SocketAddr>,
         input: &GatewayReconcileInput<'_>,
     ) -> Self {
+        let mut resolver = BackendResolver::new(route, policies, own_sockets, input);
         let mut rules = Vec::new();
         let mut dropped = Vec::new();
-        let mut resolved = None::<Condition>;
-        let mut services = BTreeSet::new();
-        let mut backends = Vec::new();
-        for (index, rule_spec) in route.rules.iter().enumerate() {
-            let mut resolve = |reference: &BackendRef| {
-                let found = resolve_backend(route, reference, policies, own_sockets, input);
-                let (service, backend) =
-                    found.map_err(|condition| _ = resolved.get_or_insert(condition)).ok()?;
-                services.insert(service);
-                Some(backends.push_mut(Arc::new(backend)).clone())
-            };
-            let action = match find_access_annotation(&route.metadata) {
-                Some(key) => Err(format!("annotation {key} is not supported")),
-                None => RuleAction::new(rule_spec, route.is_grpc(), &mut resolve),
-            };
-            let mut reason = action.as_ref().err().cloned();
-            // Keep an invalid rule as one that fails all requests. If it were dropped, its requests would
+
+        for (index, spec) in route.rules.iter().enumerate() {
+            // A rule with an invalid action still matches its requests, and fails them. Otherwise they would
             // match a broader rule and bypass the filter meant to check them.
-            let action = Arc::new(action.unwrap_or_else(|_| RuleAction::fail_closed(route.is_grpc())));
-            match compile_matches(route, rule_spec, &action, input) {
+            let (action, mut first_error) = match compile_action(route, spec, &mut resolver) {
+                Ok(action) => (action, None),
+                Err(error) => (RuleAction::fail_closed_for(route), Some(error)),
+            };
+
+            match compile_matches(route, spec, &Arc::new(action), input) {
                 Ok(compiled) => rules.extend(compiled),
-                Err(message) => _ = reason.get_or_insert(message),
+                Err(error) => first_error = first_error.or(Some(error)),
             }
-            dropped.extend(reason.map(|reason| format!("rule {index}: {reason}")));
+            if let Some(error) = first_error {
+                dropped.push(format!("rule {index}: {error}"));
+            }
         }
-        let message = format!("Dropped Rule: {}", dropped.join("; "));
-        let all_dropped = dropped.len() == route.rules.len() && !dropped.is_empty();
-        let partial = (!dropped.is_empty() && !all_dropped).then(|| Condition {
-            kind: "PartiallyInvalid",
-            is_true: true,
-            reason: "UnsupportedValue",
-            message: message.clone(),
-        });
-        let accepted = all_dropped.then(|| Condition::new_false("Accepted", "UnsupportedValue", message));
-        let resolved = resolved.unwrap_or_else(|| Condition::new_true("ResolvedRefs"));
+
+        let mut rejection = None;
+        let mut partially_invalid = None;
+        if !dropped.is_empty() {
+            let message = format!("Dropped Rule: {}", dropped.join("; "));
+            if dropped.len() == route.rules.len() {
+                rejection = Some(Condition::not_accepted("UnsupportedValue", message));
+            } else {
+                let reason = "UnsupportedValue";
+                partially_invalid =
+                    Some(Condition { kind: "PartiallyInvalid", is_true: true, reason, message });
+            }
+        }
+
         Self {
             rules,
-            accepted,
-            resolved,
-            partially_invalid: partial,
-            services,
-            backends,
+            rejection,
+            resolved: resolver.first_failure.unwrap_or_else(|| Condition::new_true("ResolvedRefs")),
+            partially_invalid,
+            services: resolver.services,
+            backends: resolver.backends,
             refusal: None,
             closes_hosts: false,
         }
@@ -97,15 +91,21 @@ impl CompiledRoute {
 
     /// Compiles an oversized route into rules that fail its requests, which would otherwise match a broader rule.
     pub(super) fn with_closed_matches(route: &GatewayRoute, input: &GatewayReconcileInput<'_>) -> Self {
-        let action = Arc::new(RuleAction::fail_closed(route.is_grpc()));
-        let compiled =
-            route.rules.iter().filter_map(|rule| compile_matches(route, rule, &action, input).ok());
-        Self::oversized(compiled.flatten().collect(), "its requests fail", input.namespace_bytes)
+        let action = Arc::new(RuleAction::fail_closed_for(route));
+
+        let mut rules = Vec::new();
+        for spec in &route.rules {
+            // A rule with an invalid match is dropped as usual, but the status reports only the size.
+            if let Ok(compiled) = compile_matches(route, spec, &action, input) {
+                rules.extend(compiled);
+            }
+        }
+        Self::oversized(rules, "its requests fail", input.namespace_bytes)
     }
 
     /// Compiles an oversized route that has no room even for its matches.
     pub(super) fn with_closed_hosts(route: &GatewayRoute, input: &GatewayReconcileInput<'_>) -> Self {
-        let mut rule = RouteRule::catch_all(RuleAction::fail_closed(route.is_grpc()));
+        let mut rule = RouteRule::catch_all(RuleAction::fail_closed_for(route));
         route.namespace().clone_into(&mut rule.namespace);
 
         let effect = "all requests for its hostnames fail";
@@ -120,8 +120,8 @@ impl CompiledRoute {
         );
         Self {
             rules,
-            accepted: Some(Condition::new_false("Accepted", TOO_LARGE, message.clone())),
-            resolved: Condition::new_false("ResolvedRefs", TOO_LARGE, message.clone()),
+            rejection: Some(Condition::not_accepted(TOO_LARGE, message.clone())),
+            resolved: Condition::unresolved(TOO_LARGE, message.clone()),
             partially_invalid: None,
             services: BTreeSet::new(),
             backends: Vec::new(),
@@ -131,65 +131,30 @@ impl CompiledRoute {
     }
 }
 
+fn compile_action(
+    route: &GatewayRoute,
+    rule: &HttpRule,
+    resolver: &mut BackendResolver<'_>,
+) -> Result<RuleAction, RuleError> {
+    // Access annotations are not enforced on routes, so they make every rule fail closed.
+    if let Some(key) = find_access_annotation(&route.metadata) {
+        return Err(RuleError::UnsupportedAnnotation(key.to_owned()));
+    }
+    RuleAction::new(route, rule, resolver)
+}
+
+/// Returns one [`RouteRule`] for each match of a rule. A rule without matches applies to all requests.
 fn compile_matches(
     route: &GatewayRoute,
     rule: &HttpRule,
     action: &Arc<RuleAction>,
     input: &GatewayReconcileInput<'_>,
 ) -> Result<Vec<Arc<RouteRule>>, RuleError> {
-    let everything = [HttpMatch::default()];
-    let matches = if rule.matches.is_empty() { &everything[..] } else { &rule.matches };
-    let compile = |spec| RouteRule::new(route.namespace(), spec, action, input.pattern).map(Arc::new);
-    matches.iter().map(compile).collect()
-}
+    let match_all = [HttpMatch::default()];
+    let matches = if rule.matches.is_empty() { &match_all[..] } else { &rule.matches };
 
-/// Resolves a route's `backendRef` to its Service and endpoints, or returns a false `ResolvedRefs` condition.
-fn resolve_backend(
-    route: &GatewayRoute,
-    reference: &BackendRef,
-    policies: &BackendTlsPolicies<'_>,
-    own_sockets: &HashSet<SocketAddr>,
-    input: &GatewayReconcileInput<'_>,
-) -> Result<(Key, Backend), Condition> {
-    let unresolved = |reason, message| Condition::new_false("ResolvedRefs", reason, message);
-    let object = &reference.object;
-    let namespace = object.namespace.as_deref().unwrap_or(route.namespace());
-    let kind = object.kind.as_deref().unwrap_or("Service");
-    let name = object.name.as_str();
-    if kind != "Service" || !object.group.as_deref().unwrap_or_default().is_empty() {
-        return Err(unresolved("InvalidKind", format!("{kind} {name}: only Service backends are supported")));
-    }
-    let from = ReferenceSource { kind: route.kind, namespace: route.namespace() };
-    if !is_reference_permitted(&input.grants, from, kind, namespace, name) {
-        return Err(unresolved(
-            "RefNotPermitted",
-            format!("no ReferenceGrant permits the reference to Service {namespace}/{name}"),
-        ));
-    }
-    let key = Key::new(namespace, name);
-    let (service, slices) = (input.find)(namespace, name);
-    let Some(service) = service else {
-        return Err(unresolved("BackendNotFound", format!("Service {key} not found")));
-    };
-    if let Some(annotation) = find_service_access_annotation(&service.metadata) {
-        let message = format!("Service {key} has the unsupported access annotation {annotation}");
-        return Err(unresolved("UnsupportedAnnotation", message));
-    }
-    let protocol = route.transport();
-    let port = ServiceBackendPort { number: reference.port, name: None };
-    let service_backend = IngressServiceBackend { name: name.to_owned(), port: Some(port) };
-    let port = find_port_for(protocol, &service, &service_backend);
-    if !route.is_http() && port.is_none() {
-        return Err(unresolved("BackendNotFound", format!("Service {key} has no such {protocol} port")));
-    }
-    let mut backend = Backend::from_port(namespace, &service_backend, port, &slices);
-    // Such a route could lead back to itself, and nothing in a stream or datagram would end the loop.
-    let leads_to_gateway = GatewayService::is_managed_by(&service, input.controller)
-        || backend.endpoints.iter().any(|endpoint| own_sockets.contains(endpoint));
-    if !route.is_http() && leads_to_gateway {
-        return Err(unresolved("InvalidKind", format!("Service {key} leads to a Gateway")));
-    }
-    backend.http2 |= route.is_grpc();
-    policies.apply(&key, port.and_then(|port| port.name.as_deref()), &mut backend);
-    Ok((key, backend))
+    matches
+        .iter()
+        .map(|spec| RouteRule::new(route.namespace(), spec, action, input.pattern).map(Arc::new))
+        .collect()
 }

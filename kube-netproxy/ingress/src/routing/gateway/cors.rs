@@ -1,13 +1,19 @@
 //! The CORS filter of an HTTPRoute.
+//!
+//! The filter is evaluated on the request, before that is sent to a backend. The result is then applied to the
+//! response, which for a preflight request comes from the proxy itself.
 
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, Request};
 
-use super::filter::RuleError;
+use super::error::RuleError;
+use super::filter::default_port;
 use crate::resources::gateway_api::Cors;
 
+/// The default of `maxAge`, in seconds.
 const DEFAULT_MAX_AGE: u32 = 5;
 
+/// A compiled `CORS` filter.
 #[derive(Debug)]
 pub(super) struct CorsFilter {
     /// The allowed origins, in lower case.
@@ -31,66 +37,63 @@ pub(super) struct CorsResponse<'f> {
 
 impl CorsFilter {
     pub(super) fn from_spec(spec: &Cors) -> Result<Self, RuleError> {
-        let join = |items: &[String]| {
-            let value = (!items.is_empty()).then(|| HeaderValue::try_from(items.join(", ")));
-            value.transpose().map_err(|_| format!("invalid CORS list {items:?}"))
-        };
         Ok(Self {
             origins: spec.allow_origins.iter().map(|origin| origin.to_ascii_lowercase()).collect(),
             allows_credentials: spec.allow_credentials,
-            methods: join(&spec.allow_methods)?,
-            headers: join(&spec.allow_headers)?,
-            exposed: join(&spec.expose_headers)?,
+            methods: list_header(&spec.allow_methods)?,
+            headers: list_header(&spec.allow_headers)?,
+            exposed: list_header(&spec.expose_headers)?,
             max_age: spec.max_age.unwrap_or(DEFAULT_MAX_AGE).into(),
         })
     }
 
     pub(super) fn evaluate<B>(&self, request: &Request<B>) -> CorsResponse<'_> {
         let received = request.headers();
-        let mut headers = HeaderMap::new();
         let origin = received.get(header::ORIGIN);
         let is_preflight = request.method() == Method::OPTIONS
             && origin.is_some()
             && received.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
-        if let Some(origin) = origin.filter(|origin| self.allows(origin)) {
+
+        let mut headers = HeaderMap::new();
+        if let Some(origin) = origin
+            && self.allows(origin)
+        {
             headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
             if self.allows_credentials {
                 headers.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
             }
             if is_preflight {
-                headers.extend(self.preflight_headers(received));
+                self.add_preflight_headers(received, &mut headers);
             }
         }
+
         CorsResponse { filter: self, is_preflight, headers }
     }
 
-    /// A wildcard is answered with what the client asked for, since browsers take `*` literally in requests
-    /// with credentials.
-    fn preflight_headers(&self, received: &HeaderMap) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
-        let allowed = |configured: &Option<HeaderValue>, requested: HeaderName| match configured {
-            Some(value) if value == "*" => received.get(requested).cloned(),
-            other => other.clone(),
-        };
-        let headers = [
-            (
-                header::ACCESS_CONTROL_ALLOW_METHODS,
-                allowed(&self.methods, header::ACCESS_CONTROL_REQUEST_METHOD),
-            ),
-            (
-                header::ACCESS_CONTROL_ALLOW_HEADERS,
-                allowed(&self.headers, header::ACCESS_CONTROL_REQUEST_HEADERS),
-            ),
-            (header::ACCESS_CONTROL_MAX_AGE, Some(self.max_age.clone())),
-        ];
-        headers.into_iter().filter_map(|(name, value)| Some((name, value?)))
+    fn add_preflight_headers(&self, received: &HeaderMap, headers: &mut HeaderMap) {
+        let requested_method = received.get(header::ACCESS_CONTROL_REQUEST_METHOD);
+        if let Some(methods) = expand_wildcard(self.methods.as_ref(), requested_method) {
+            headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
+        }
+
+        let requested_headers = received.get(header::ACCESS_CONTROL_REQUEST_HEADERS);
+        if let Some(names) = expand_wildcard(self.headers.as_ref(), requested_headers) {
+            headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names);
+        }
+
+        headers.insert(header::ACCESS_CONTROL_MAX_AGE, self.max_age.clone());
     }
 
+    /// Returns the value of `Access-Control-Expose-Headers` for a response.
     fn exposed_headers(&self, response: &HeaderMap) -> Option<HeaderValue> {
         let exposed = self.exposed.as_ref()?;
         if !self.allows_credentials || !exposed.as_bytes().contains(&b'*') {
             return Some(exposed.clone());
         }
-        response.keys().map(HeaderName::as_str).collect::<Vec<_>>().join(", ").try_into().ok()
+
+        // Browsers take `*` literally in requests with credentials, so the response's headers are listed instead.
+        let names: Vec<_> = response.keys().map(HeaderName::as_str).collect();
+        HeaderValue::try_from(names.join(", ")).ok()
     }
 
     fn allows(&self, origin: &HeaderValue) -> bool {
@@ -100,26 +103,51 @@ impl CorsFilter {
 }
 
 impl CorsResponse<'_> {
-    /// Sets the CORS headers of a response. The backend's own cannot allow more than the filter does.
+    /// Sets the CORS headers of a response.
     pub(super) fn apply(self, response: &mut HeaderMap) {
+        // The backend's own headers must not allow more than the filter does.
         response.remove(header::ACCESS_CONTROL_ALLOW_ORIGIN);
         response.remove(header::ACCESS_CONTROL_ALLOW_CREDENTIALS);
         response.remove(header::ACCESS_CONTROL_EXPOSE_HEADERS);
+
+        // The response depends on the origin even if that is refused, which caches need to know.
         response.append(header::VARY, HeaderValue::from_static("Origin"));
-        if let Some(exposed) = self.filter.exposed_headers(response).filter(|_| !self.headers.is_empty()) {
+
+        let is_allowed = !self.headers.is_empty();
+        if is_allowed && let Some(exposed) = self.filter.exposed_headers(response) {
             response.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
         }
         response.extend(self.headers);
     }
 }
 
+/// Joins a list into one header value, or returns `None` if it is empty.
+fn list_header(items: &[String]) -> Result<Option<HeaderValue>, RuleError> {
+    if items.is_empty() {
+        return Ok(None);
+    }
+
+    let value = HeaderValue::try_from(items.join(", "))
+        .map_err(|source| RuleError::InvalidCorsList { items: items.to_vec(), source })?;
+    Ok(Some(value))
+}
+
+/// Returns the allowed methods or headers. A wildcard is answered with what the client asked for, since browsers take
+/// `*` literally in requests with credentials.
+fn expand_wildcard(allowed: Option<&HeaderValue>, requested: Option<&HeaderValue>) -> Option<HeaderValue> {
+    let allowed = allowed?;
+    if allowed == "*" { requested.cloned() } else { Some(allowed.clone()) }
+}
+
+/// Whether `origin` matches an allowed origin, whose host may start with a wildcard.
 fn origin_matches(allowed: &str, origin: &str) -> bool {
-    let Some((allowed, origin)) = Origin::parse(allowed).zip(Origin::parse(origin)) else { return false };
-    let is_host = match allowed.host.strip_prefix('*') {
+    let (Some(allowed), Some(origin)) = (Origin::parse(allowed), Origin::parse(origin)) else { return false };
+
+    let host_matches = match allowed.host.strip_prefix('*') {
         Some(suffix) => origin.host.len() > suffix.len() && origin.host.ends_with(suffix),
         None => allowed.host == origin.host,
     };
-    is_host && allowed.scheme == origin.scheme && allowed.port == origin.port
+    host_matches && allowed.scheme == origin.scheme && allowed.port == origin.port
 }
 
 struct Origin<'a> {
@@ -129,12 +157,19 @@ struct Origin<'a> {
 }
 
 impl<'a> Origin<'a> {
+    /// Parses `scheme://host[:port]`.
     fn parse(text: &'a str) -> Option<Self> {
-        let (scheme, authority) =
-            text.split_once("://").filter(|(_, rest)| !rest.contains(['/', '@', ' ']))?;
-        let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
-            Some((host, port)) => (host, port.parse().ok()?),
-            None => (authority, if scheme == "https" { 443 } else { 80 }),
+        let (scheme, authority) = text.split_once("://")?;
+
+        // An origin such as `https://b.test/.a.test` must not pass for a subdomain of `a.test`.
+        if authority.contains(['/', '@', ' ']) {
+            return None;
+        }
+
+        // The last colon of `[::1]` is part of the address.
+        let (host, port) = match authority.rsplit_once(':') {
+            Some((host, port)) if !authority.ends_with(']') => (host, port.parse().ok()?),
+            _ => (authority, default_port(scheme)),
         };
         Some(Self { scheme, host, port })
     }

@@ -22,10 +22,13 @@ pub(crate) struct GatewayDesiredState {
     /// The certificates of listeners on the shared HTTPS socket.
     pub(crate) certificates: Vec<HostClaimCertificate>,
     pub(crate) statuses: Vec<StatusUpdate>,
+    /// The Services of the Gateways that get a dedicated address.
     pub(crate) services: Vec<GatewayService>,
+    /// The listeners that this proxy has to confirm before they become `Programmed`.
     pub(crate) pending: Vec<PendingListener>,
+    /// The backends in use, for which the controller checks whether NetworkPolicies admit the proxy.
     pub(crate) route_backends: Vec<RouteBackends>,
-    /// The Events for the routes that exceed the share of their namespace.
+    /// The Events for the routes that exceed the memory limit of their namespace.
     pub(crate) refusals: Vec<(ObjectReference, WarningEvent)>,
 }
 

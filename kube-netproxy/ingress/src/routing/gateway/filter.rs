@@ -3,27 +3,9 @@
 use http::header::{HeaderName, HeaderValue};
 use http::{StatusCode, Uri};
 
+use super::error::RuleError;
 use crate::protocol::header_edits::HeaderEdits;
 use crate::resources::gateway_api::{HeaderModifier, NameValueMatch, PathModifier, RequestRedirect};
-
-/// An error message that explains why a rule is unsupported or invalid.
-pub(super) type RuleError = String;
-
-pub(super) fn parse_header_modifier(modifier: &HeaderModifier) -> Result<HeaderEdits, RuleError> {
-    let name = |name: &str| name.parse::<HeaderName>().map_err(|_| format!("invalid header name {name:?}"));
-    let pair = |header: &NameValueMatch| {
-        let value = HeaderValue::from_str(header.value.as_deref().unwrap_or_default());
-        Ok::<_, RuleError>((
-            name(&header.name)?,
-            value.map_err(|_| format!("invalid value for header {:?}", header.name))?,
-        ))
-    };
-    Ok(HeaderEdits {
-        set: modifier.set.iter().map(pair).collect::<Result<_, RuleError>>()?,
-        add: modifier.add.iter().map(pair).collect::<Result<_, RuleError>>()?,
-        remove: modifier.remove.iter().map(|header| name(header)).collect::<Result<_, _>>()?,
-    })
-}
 
 /// The path modifier of a `URLRewrite` or `RequestRedirect` filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,8 +18,10 @@ pub(super) enum PathRewrite {
 
 impl PathRewrite {
     pub(super) fn from_modifier(modifier: &PathModifier) -> Option<Self> {
-        let full = modifier.replace_full_path.clone().map(Self::Full);
-        full.or_else(|| modifier.replace_prefix_match.clone().map(Self::Prefix))
+        match &modifier.replace_full_path {
+            Some(path) => Some(Self::Full(path.clone())),
+            None => modifier.replace_prefix_match.clone().map(Self::Prefix),
+        }
     }
 
     /// Returns the rewritten path. Prefixes match whole segments, so a trailing slash on the prefix or its
@@ -76,39 +60,78 @@ pub(super) struct RequestOrigin<'a> {
 
 impl RedirectFilter {
     pub(super) fn from_spec(spec: &RequestRedirect) -> Result<Self, RuleError> {
-        let code = spec.status_code.unwrap_or(302);
-        let status = StatusCode::from_u16(code).ok().filter(StatusCode::is_redirection);
+        let code = spec.status_code.unwrap_or(StatusCode::FOUND.as_u16());
+        let status = match StatusCode::from_u16(code) {
+            Ok(status) if status.is_redirection() => status,
+            _ => return Err(RuleError::InvalidRedirectStatus(code)),
+        };
+
         Ok(Self {
             scheme: spec.scheme.clone(),
             hostname: spec.hostname.clone(),
             path: spec.path.as_ref().and_then(PathRewrite::from_modifier),
             port: spec.port,
-            status: status.ok_or_else(|| format!("{code} is not a redirect status code"))?,
+            status,
         })
     }
 
-    /// Builds the `Location` URL for a request. Without an explicit port, a scheme set by the filter implies
-    /// its default port; otherwise the listener's port is kept.
+    /// Builds the `Location` URL for a request, whose rule matched the path prefix `prefix`.
     pub(super) fn location(&self, origin: RequestOrigin<'_>, uri: &Uri, prefix: &str) -> String {
         let scheme = self.scheme.as_deref().unwrap_or(origin.scheme);
-        let default_port = if scheme == "https" { 443 } else { 80 };
-        let port = self.port.unwrap_or(if self.scheme.is_some() { default_port } else { origin.port });
-        let port = if port == default_port { String::new() } else { format!(":{port}") };
+
+        // Without an explicit port, a scheme set by the filter implies its default port.
+        let port = match self.port {
+            Some(port) => port,
+            None if self.scheme.is_some() => default_port(scheme),
+            None => origin.port,
+        };
+        let port_suffix = if port == default_port(scheme) { String::new() } else { format!(":{port}") };
+
+        // The requested host is normalized, so an IPv6 address has lost its brackets.
         let host = self.hostname.as_deref().unwrap_or(origin.host);
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-        let path =
-            self.path.as_ref().map_or_else(|| uri.path().to_owned(), |edit| edit.apply(uri.path(), prefix));
-        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-        format!("{scheme}://{host}{port}{path}{query}")
+
+        let path = match &self.path {
+            Some(rewrite) => rewrite.apply(uri.path(), prefix),
+            None => uri.path().to_owned(),
+        };
+        let query = uri.query().map_or_default(|query| format!("?{query}"));
+
+        format!("{scheme}://{host}{port_suffix}{path}{query}")
     }
 }
 
-/// Returns `uri` with its path replaced, keeping the query.
+pub(super) fn parse_header_modifier(modifier: &HeaderModifier) -> Result<HeaderEdits, RuleError> {
+    Ok(HeaderEdits {
+        set: modifier.set.iter().map(parse_header).collect::<Result<_, _>>()?,
+        add: modifier.add.iter().map(parse_header).collect::<Result<_, _>>()?,
+        remove: modifier.remove.iter().map(|name| parse_header_name(name)).collect::<Result<_, _>>()?,
+    })
+}
+
+fn parse_header(header: &NameValueMatch) -> Result<(HeaderName, HeaderValue), RuleError> {
+    let name = parse_header_name(&header.name)?;
+    let value = HeaderValue::from_str(header.value.as_deref().unwrap_or_default())
+        .map_err(|source| RuleError::InvalidHeaderValue { name: header.name.clone(), source })?;
+    Ok((name, value))
+}
+
+pub(super) fn parse_header_name(name: &str) -> Result<HeaderName, RuleError> {
+    name.parse::<HeaderName>()
+        .map_err(|source| RuleError::InvalidHeaderName { name: name.to_owned(), source })
+}
+
+pub(super) fn default_port(scheme: &str) -> u16 {
+    if scheme == "https" { 443 } else { 80 }
+}
+
+/// Returns `uri` with its path replaced, keeping the query. Returns `None` if the result is not a valid URI.
 pub(super) fn with_path(uri: &Uri, path: &str) -> Option<Uri> {
     let text = match uri.query() {
         Some(query) => format!("{path}?{query}"),
         None => path.to_owned(),
     };
+
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(text.parse().ok()?);
     Uri::from_parts(parts).ok()

@@ -9,7 +9,7 @@ use kube_ctrl_informer::Key;
 
 use super::pattern::CompileRegexFn;
 use super::route::GatewayRoute;
-use super::status::ConditionTimeAndGeneration;
+use super::status::ConditionContext;
 use crate::backends::validation::CaBundle;
 use crate::config::Peers;
 use crate::protocol::listener_key::{ListenerKey, SharedListenerPorts};
@@ -23,6 +23,7 @@ use crate::routing::secrets::ParsedSecret;
 /// settings and lookup functions.
 pub(crate) struct GatewayReconcileInput<'a> {
     pub(crate) controller: &'a str,
+    /// The addresses at which the shared sockets are reachable.
     pub(crate) addresses: &'a [IpAddr],
     pub(crate) ports: SharedListenerPorts,
     /// Whether Gateways get dedicated addresses.
@@ -58,11 +59,12 @@ pub(crate) struct Replicas<'a> {
     pub(crate) is_open: &'a dyn Fn(&ListenerKey) -> bool,
     /// The IDs of the pending listeners that this proxy serves.
     pub(crate) confirmed: &'a BTreeSet<String>,
+    /// `None` if no other replicas have to confirm listeners.
     pub(crate) peers: Option<&'a Peers>,
 }
 
 impl GatewayReconcileInput<'_> {
-    pub(super) fn condition_context(&self, generation: Option<i64>) -> ConditionTimeAndGeneration {
-        ConditionTimeAndGeneration { now: self.now, generation }
+    pub(super) fn condition_context(&self, generation: Option<i64>) -> ConditionContext {
+        ConditionContext { now: self.now, generation }
     }
 }

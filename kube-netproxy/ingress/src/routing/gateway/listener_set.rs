@@ -1,6 +1,5 @@
 //! Refuses the ListenerSets of this controller's Gateways, and the routes that name them as their parent.
 
-use kube_ctrl_informer::Key;
 use serde_json::json;
 
 use super::input::GatewayReconcileInput;
@@ -10,15 +9,23 @@ use crate::resources::gateway_api::{GatewayApiSpec, GatewaySpec, ListenerSet, Li
 
 pub(super) const UNSUPPORTED: &str = "ListenerSets are not supported";
 
+/// Whether the parent of a ListenerSet is one of this controller's Gateways.
 pub(super) fn has_managed_parent(set: &ListenerSet, managed: &[ManagedGateway<'_>]) -> bool {
-    let parent = set.spec.parent_ref.gateway_api_key(GatewaySpec::KIND, &Key::from(&set.metadata).namespace);
-    managed.iter().any(|managed| Some(&managed.key) == parent.as_ref())
+    let namespace = set.metadata.namespace.as_deref().unwrap_or_default();
+    let Some(parent) = set.spec.parent_ref.gateway_api_key(GatewaySpec::KIND, namespace) else {
+        return false;
+    };
+    managed.iter().any(|gateway| gateway.key == parent)
 }
 
+/// Returns the status update that refuses a ListenerSet, or `None` if its status already does.
 pub(super) fn refusal(set: &ListenerSet, input: &GatewayReconcileInput<'_>) -> Option<StatusUpdate> {
-    let refused =
-        ["Accepted", "Programmed"].map(|kind| Condition::new_false(kind, "NotAllowed", UNSUPPORTED));
-    let conditions =
-        input.condition_context(set.metadata.generation).conditions(&refused, &set.status["conditions"]);
+    let refused = [
+        Condition::not_accepted("NotAllowed", UNSUPPORTED),
+        Condition::not_programmed("NotAllowed", UNSUPPORTED),
+    ];
+
+    let context = input.condition_context(set.metadata.generation);
+    let conditions = context.conditions(&refused, &set.status["conditions"]);
     StatusUpdate::new::<ListenerSetSpec>(&set.metadata, &set.status, json!({"conditions": conditions}))
 }

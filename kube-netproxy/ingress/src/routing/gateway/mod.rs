@@ -2,14 +2,27 @@
 //!
 //! `plan` is a pure function from the cluster's objects to routing tables and status updates. `table` finds
 //! the rule that matches a request, and `serve` executes that rule.
+//!
+//! | modules | purpose |
+//! |---|---|
+//! | `input`, `plan`, `desired_state` | the plan's input, its steps and its result |
+//! | `class`, `managed`, `listener`, `listener_set` | validating GatewayClasses, Gateways and their listeners |
+//! | `ports`, `service`, `listener_path`, `readiness` | a Gateway's dedicated address, and when it is `Programmed` |
+//! | `route`, `size`, `compiled`, `attach` | compiling routes within a memory limit, and attaching them to listeners |
+//! | `rule`, `pattern` | a rule's matches |
+//! | `action`, `filter`, `cors`, `backend_resolver`, `backend_tls` | a rule's filters and backends |
+//! | `status`, `error` | status conditions, and the reasons for dropping a rule |
+//! | `table`, `stream_table`, `serve` | finding and executing the rule for a request or connection |
 
 mod action;
 mod attach;
+mod backend_resolver;
 mod backend_tls;
 mod class;
 mod compiled;
 mod cors;
 mod desired_state;
+mod error;
 mod filter;
 mod input;
 mod listener;

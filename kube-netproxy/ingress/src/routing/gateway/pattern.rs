@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kube_api_values::regexp;
 
-use super::filter::RuleError;
+use super::error::RuleError;
 
 /// The match type for regular expressions.
 pub(super) const REGULAR_EXPRESSION: &str = "RegularExpression";
@@ -37,21 +37,28 @@ impl RegexCache {
         if let Some(cached) = self.current.get(text) {
             return Ok(cached.clone());
         }
-        let compiled = self.previous.remove(text).map_or_else(|| compile(text), Ok)?;
+
+        let compiled = match self.previous.remove(text) {
+            Some(cached) => cached,
+            None => compile_anchored(text)?,
+        };
         self.current.insert(text.to_owned(), compiled.clone());
         Ok(compiled)
     }
 }
 
-fn compile(text: &str) -> Result<Regex, RuleError> {
-    let build = |text: &str| match regexp::Regex::new(text) {
-        Ok(regex) if regex.size() <= MAX_REGEX_SIZE => Ok(Arc::new(regex)),
-        Ok(_) => Err("invalid or unsupported regular expression: it is too large".to_owned()),
-        Err(error) => Err(format!("invalid or unsupported regular expression: {error}")),
-    };
+fn compile_anchored(text: &str) -> Result<Regex, RuleError> {
     // Compile the bare expression first: an unbalanced parenthesis could otherwise close the anchoring group.
-    build(text)?;
-    build(&format!("^(?:{text})$"))
+    compile(text)?;
+    compile(&format!("^(?:{text})$"))
+}
+
+fn compile(text: &str) -> Result<Regex, RuleError> {
+    let regex = regexp::Regex::new(text).map_err(RuleError::InvalidRegex)?;
+    if regex.size() > MAX_REGEX_SIZE {
+        return Err(RuleError::RegexTooLarge);
+    }
+    Ok(Arc::new(regex))
 }
 
 #[cfg(test)]

@@ -43,6 +43,14 @@ impl Listener {
         let mode = self.tls.as_ref().and_then(|tls| tls.mode.as_deref());
         self.socket_protocol() == Some(SocketProtocol::Tls) && mode != Some("Passthrough")
     }
+
+    /// Whether both listeners need the same TCP or UDP port. One with an unsupported protocol needs none.
+    fn has_same_port(&self, other: &Self) -> bool {
+        match (self.socket_protocol(), other.socket_protocol()) {
+            (Some(ours), Some(theirs)) => self.port == other.port && ours.transport() == theirs.transport(),
+            _ => false,
+        }
+    }
 }
 
 /// Returns the sockets for a listener: its Gateway's dedicated address, and the shared socket if it serves
@@ -53,46 +61,57 @@ pub(super) fn listener_keys_for(
     ports: SharedListenerPorts,
 ) -> Result<Vec<ListenerKey>, Condition> {
     let name = &listener.protocol;
-    let not_accepted = |reason, message: String| Condition::new_false("Accepted", reason, message);
     let Some(protocol) = listener.socket_protocol() else {
-        return Err(not_accepted("UnsupportedProtocol", format!("protocol {name} is not supported")));
+        return Err(Condition::not_accepted(
+            "UnsupportedProtocol",
+            format!("protocol {name} is not supported"),
+        ));
     };
-    let shared = match name.as_str() {
+    let shared_port = match name.as_str() {
         "HTTP" => ports.http,
         "HTTPS" if listener.terminates_tls() => ports.https,
-        "HTTPS" => return Err(not_accepted("UnsupportedValue", "passthrough needs the protocol TLS".into())),
+        "HTTPS" => {
+            return Err(Condition::not_accepted("UnsupportedValue", "passthrough needs the protocol TLS"));
+        }
         _ => None,
     };
-    let port =
-        u16::try_from(listener.port).map_err(|error| not_accepted("PortUnavailable", error.to_string()))?;
-    let owners = [dedicated.cloned().map(Some), (shared == Some(port)).then_some(None)];
-    let keys: Vec<_> =
-        owners.into_iter().flatten().map(|gateway| ListenerKey { gateway, port, protocol }).collect();
-    let message = match shared {
-        _ if !keys.is_empty() => return Ok(keys),
-        Some(port) => format!("{name} is only served on port {port}"),
-        None => format!("{name} is only served on a Gateway with an address of its own"),
-    };
-    Err(not_accepted("PortUnavailable", message))
+    let port = u16::try_from(listener.port)
+        .map_err(|error| Condition::not_accepted("PortUnavailable", error.to_string()))?;
+
+    let mut keys = Vec::new();
+    if let Some(gateway) = dedicated {
+        keys.push(ListenerKey { gateway: Some(gateway.clone()), port, protocol });
+    }
+    if shared_port == Some(port) {
+        keys.push(ListenerKey { gateway: None, port, protocol });
+    }
+
+    if keys.is_empty() {
+        let message = match shared_port {
+            Some(port) => format!("{name} is only served on port {port}"),
+            None => format!("{name} is only served on a Gateway with an address of its own"),
+        };
+        return Err(Condition::not_accepted("PortUnavailable", message));
+    }
+    Ok(keys)
 }
 
 /// Returns the listener's `Conflicted` condition, based on the other listeners of its Gateway.
 pub(super) fn conflict_condition(gateway: &GatewaySpec, listener: &Listener) -> Condition {
-    let transport = |listener: &Listener| listener.socket_protocol().map(SocketProtocol::transport);
-    let same_port = || {
-        let all = gateway.listeners.iter().filter(|other| transport(other).is_some());
-        all.filter(|other| other.port == listener.port && transport(other) == transport(listener))
-    };
-    let (reason, what) = match () {
-        () if same_port().any(|other| other.socket_protocol() != listener.socket_protocol()) => {
-            ("ProtocolConflict", "another protocol")
-        }
-        () if same_port().filter(|other| other.hostname == listener.hostname).count() > 1 => {
-            ("HostnameConflict", "hostname")
-        }
-        () => return Condition::new_false("Conflicted", "NoConflicts", ""),
-    };
-    let message = format!("another listener of this Gateway has the same port and {what}");
+    let same_port: Vec<_> = gateway.listeners.iter().filter(|other| listener.has_same_port(other)).collect();
+    if same_port.iter().any(|other| other.socket_protocol() != listener.socket_protocol()) {
+        return conflicted("ProtocolConflict", "another protocol");
+    }
+
+    // The listener itself is among those on its port.
+    if same_port.iter().filter(|other| other.hostname == listener.hostname).count() > 1 {
+        return conflicted("HostnameConflict", "hostname");
+    }
+    Condition::new_false("Conflicted", "NoConflicts", "")
+}
+
+fn conflicted(reason: &'static str, detail: &str) -> Condition {
+    let message = format!("another listener of this Gateway has the same port and {detail}");
     Condition { kind: "Conflicted", is_true: true, reason, message }
 }
 
@@ -112,6 +131,7 @@ pub(super) fn grant_ports(
     budget.grant_new(services);
 }
 
+/// The dedicated ports of a node, which all namespaces share.
 struct PortBudget {
     capacity: usize,
     free: usize,
@@ -138,6 +158,7 @@ impl PortBudget {
     fn grant_new(&mut self, services: &mut [&mut GatewayService]) {
         for service in services {
             for listener in waiting_listeners(service) {
+                // A namespace that holds as many ports as are free has half of those that the others do not use.
                 self.grant(service, listener, self.free);
             }
         }
@@ -153,6 +174,7 @@ impl PortBudget {
     }
 }
 
+/// Returns the admitted listeners that have no port yet.
 fn waiting_listeners(service: &GatewayService) -> Vec<ListenerKey> {
     let admitted = service.listeners.keys().filter(|listener| service.is_admitted(listener));
     admitted.filter(|listener| !service.granted.contains(listener)).cloned().collect()
@@ -176,8 +198,8 @@ mod tests {
         let ports = json!([{"name": listener.port_name(), "port": port}]);
         let stored = json!({"spec": {"type": "LoadBalancer", "ports": ports}});
         let slice = json!({"metadata": {"name": service.key.name}, "addressType": "IPv4", "ports": ports});
-        service.current =
-            (Some(Arc::new(from_value(stored).unwrap())), vec![Arc::new(from_value(slice).unwrap())]);
+        service.stored_service = Some(Arc::new(from_value(stored).unwrap()));
+        service.stored_slice = Some(Arc::new(from_value(slice).unwrap()));
         service.listeners.entry(listener).or_default();
         service
     }

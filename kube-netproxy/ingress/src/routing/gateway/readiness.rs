@@ -8,10 +8,10 @@ use std::net::IpAddr;
 use serde_json::json;
 
 use super::input::Replicas;
-use super::listener::{ValidatedListener, programmed_message, short_hash};
+use super::listener::{ValidatedListener, short_hash};
 use super::listener_path::ListenerPath;
 use super::service::GatewayService;
-use crate::resources::gateway_api::{GatewayApiObject, GatewaySpec};
+use crate::resources::gateway_api::{GatewayApiObject, GatewaySpec, json_items};
 
 /// A listener that is not `Programmed` yet.
 #[derive(Debug)]
@@ -25,26 +25,32 @@ pub(crate) struct PendingListener {
 
 impl Replicas<'_> {
     /// Sets [`ValidatedListener::waiting_for`], and returns the listener if this proxy has to confirm it.
-    pub(super) fn check(
+    pub(super) fn check_readiness(
         &self,
         gateway: &GatewayApiObject<GatewaySpec>,
         service: Option<&GatewayService>,
         listener: &mut ValidatedListener<'_>,
     ) -> Option<PendingListener> {
-        let addresses = service.map(GatewayService::addresses).unwrap_or_default();
+        let addresses = service.map_or_default(GatewayService::addresses);
         let reason = stored_reason(gateway, listener, &addresses);
-        // A replica that lacks the shared port will never serve the listener, so the leader must not wait for it.
+
+        // A replica that lacks the shared port will never serve the listener. It confirms the listener anyway, so that
+        // the leader does not wait for it.
         let is_exempt = listener.listener_keys.is_empty() && reason == Some("Pending");
         if !listener.is_servable && !is_exempt {
             return None;
         }
 
-        let dedicated = listener.listener_keys.iter().find(|key| key.gateway.is_some());
-        let path = service.zip(dedicated).and_then(|(service, key)| service.path_to(key));
-        if dedicated.is_some() && path.is_none() {
-            listener.waiting_for = Some("an address and a port".to_owned());
-            return None;
+        // There is nothing to confirm before the Service leads to the dedicated socket.
+        let mut path = None;
+        if let Some(key) = listener.listener_keys.iter().find(|key| key.gateway.is_some()) {
+            path = service.and_then(|service| service.path_to(key));
+            if path.is_none() {
+                listener.waiting_for = Some("an address and a port".to_owned());
+                return None;
+            }
         }
+
         if reason == Some("Programmed") {
             return None;
         }
@@ -56,12 +62,15 @@ impl Replicas<'_> {
         Some(pending)
     }
 
+    /// Describes the first confirmation that a listener lacks, if any.
     fn waiting_for(&self, listener: &PendingListener) -> Option<String> {
         // The shared sockets need no confirmation from this proxy, which installs routes before it writes statuses.
         if listener.path.is_some() && !self.confirmed.contains(&listener.id) {
             return Some("the Gateway's address to lead to the proxy".to_owned());
         }
-        self.peers?.first_unconfirmed(&listener.id).map(|node| format!("the proxy on node {node}"))
+
+        let node = self.peers?.first_unconfirmed(&listener.id)?;
+        Some(format!("the proxy on node {node}"))
     }
 }
 
@@ -71,14 +80,19 @@ fn stored_reason<'a>(
     listener: &ValidatedListener<'_>,
     addresses: &[IpAddr],
 ) -> Option<&'a str> {
-    let listed = |field: &str| gateway.status[field].as_array().into_iter().flatten();
-    let stored = listed("listeners").find(|stored| stored["name"] == listener.spec.name)?;
-    let condition = stored["conditions"].as_array()?.iter().find(|it| it["type"] == "Programmed")?;
+    let stored_listeners = json_items(&gateway.status["listeners"]);
+    let stored = stored_listeners.iter().find(|stored| stored["name"] == listener.spec.name)?;
+    let condition =
+        json_items(&stored["conditions"]).iter().find(|condition| condition["type"] == "Programmed")?;
 
+    // An edit of another listener raises the generation, but leaves the hash in this one's message as it is.
     let is_unchanged = condition["observedGeneration"].as_i64() == gateway.metadata.generation
-        || condition["message"] == programmed_message(listener);
+        || condition["message"] == listener.programmed_message();
+
     // One address is enough, since those of a load balancer on the nodes come and go with the nodes.
+    let stored_addresses = json_items(&gateway.status["addresses"]);
     let keeps_address = addresses.is_empty()
-        || addresses.iter().any(|ip| listed("addresses").any(|stored| stored["value"] == json!(ip)));
-    condition["reason"].as_str().filter(|_| is_unchanged && keeps_address)
+        || addresses.iter().any(|ip| stored_addresses.iter().any(|stored| stored["value"] == json!(ip)));
+
+    if is_unchanged && keeps_address { condition["reason"].as_str() } else { None }
 }

@@ -2,6 +2,7 @@
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::ApiResource;
 use serde_json::Value;
 
@@ -13,6 +14,8 @@ use crate::resources::gateway_api::{
 
 /// An internal path match type that matches a method name in any gRPC service.
 pub(super) const GRPC_METHOD_MATCH: &str = "Method";
+/// The regular expression for a service or method that a gRPC match leaves open.
+const ANY_SEGMENT: &str = "[^/]+";
 
 /// A route of any kind, with its rules converted to those of an HTTPRoute.
 #[derive(Debug, Clone)]
@@ -34,6 +37,10 @@ impl GatewayRoute {
     /// Returns the route's `namespace/name`.
     pub(super) fn name(&self) -> String {
         format!("{}/{}", self.namespace(), self.metadata.name.as_deref().unwrap_or_default())
+    }
+
+    pub(super) fn created(&self) -> Option<Timestamp> {
+        self.metadata.creation_timestamp.as_ref().map(|time| time.0)
     }
 
     pub(super) fn reference(&self) -> ObjectReference {
@@ -117,22 +124,28 @@ fn http_rule(rule: &GrpcRule) -> HttpRule {
     }
 }
 
-/// Converts a gRPC match to an HTTP match on the path `/service/method`.
 fn http_match(grpc_match: &GrpcMatch) -> HttpMatch {
-    let method = &grpc_match.method;
-    let typed = |kind: &str, value: String| {
-        let kind = method.kind.clone().filter(|kind| kind != "Exact").unwrap_or_else(|| kind.to_owned());
-        Some(NameValueMatch { kind: Some(kind), name: String::new(), value: Some(value) })
-    };
-    let any = |part: &Option<String>| format!("(?:{})", part.as_deref().unwrap_or("[^/]+"));
-    let path = match (&method.service, &method.method) {
-        (Some(_), _) | (_, Some(_)) if method.kind.as_deref() == Some(REGULAR_EXPRESSION) => {
-            typed(REGULAR_EXPRESSION, format!("/{}/{}", any(&method.service), any(&method.method)))
+    HttpMatch { path: path_match(grpc_match), headers: grpc_match.headers.clone(), ..HttpMatch::default() }
+}
+
+/// Converts a gRPC method match to a match on the path `/service/method`. Returns `None` if it matches all calls.
+fn path_match(grpc_match: &GrpcMatch) -> Option<NameValueMatch> {
+    let spec = &grpc_match.method;
+    let match_type = spec.kind.as_deref().unwrap_or("Exact");
+
+    let (path_type, value) = match (spec.service.as_deref(), spec.method.as_deref()) {
+        (None, None) => return None,
+        (service, method) if match_type == REGULAR_EXPRESSION => {
+            let service = service.unwrap_or(ANY_SEGMENT);
+            let method = method.unwrap_or(ANY_SEGMENT);
+            (REGULAR_EXPRESSION, format!("/(?:{service})/(?:{method})"))
         }
-        (Some(service), Some(method)) => typed("Exact", format!("/{service}/{method}")),
-        (Some(service), None) => typed("PathPrefix", format!("/{service}")),
-        (None, Some(method)) => typed(GRPC_METHOD_MATCH, method.clone()),
-        (None, None) => None,
+        (Some(service), Some(method)) => ("Exact", format!("/{service}/{method}")),
+        (Some(service), None) => ("PathPrefix", format!("/{service}")),
+        (None, Some(method)) => (GRPC_METHOD_MATCH, method.to_owned()),
     };
-    HttpMatch { path, headers: grpc_match.headers.clone(), ..HttpMatch::default() }
+
+    // An unknown match type is passed on, so that compiling the rule reports it.
+    let kind = if match_type == "Exact" { path_type } else { match_type };
+    Some(NameValueMatch { kind: Some(kind.to_owned()), name: String::new(), value: Some(value) })
 }

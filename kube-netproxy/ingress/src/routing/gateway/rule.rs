@@ -7,7 +7,8 @@ use http::{HeaderMap, HeaderName, Method};
 use k8s_openapi::jiff::Timestamp;
 
 use super::action::RuleAction;
-use super::filter::RuleError;
+use super::error::RuleError;
+use super::filter::parse_header_name;
 use super::pattern::{CompileRegexFn, REGULAR_EXPRESSION, Regex};
 use super::route::GRPC_METHOD_MATCH;
 use crate::annotations::acme;
@@ -56,55 +57,86 @@ pub(crate) struct RequestAttributes<'a> {
     pub(crate) headers: &'a HeaderMap,
 }
 
-/// The sort key for precedence among the rules of one host. The rule with the highest precedence sorts first.
-pub(super) type RulePrecedence = (Reverse<(u8, usize, bool, usize, usize)>, Option<Timestamp>, String);
+/// The sort key for the rules of one host. The rule with the highest precedence sorts first.
+///
+/// The fields are compared in order: the most specific match wins, then the oldest route, then the first by name.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RulePrecedence {
+    specificity: Reverse<Specificity>,
+    created: Option<Timestamp>,
+    route: String,
+}
 
-/// A precedence above that of every match.
-pub(super) const HIGHEST_PRECEDENCE: RulePrecedence =
-    (Reverse((u8::MAX, 0, false, 0, 0)), None, String::new());
+/// How specific a match is. The fields are compared in order.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Specificity {
+    path_rank: PathRank,
+    path_length: usize,
+    has_method: bool,
+    header_count: usize,
+    query_count: usize,
+}
+
+/// The types of path matches, from the lowest precedence to the highest.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum PathRank {
+    Prefix,
+    Method,
+    Regex,
+    Exact,
+    /// The rank of [`RulePrecedence::HIGHEST`], which no match has.
+    Highest,
+}
+
+impl RulePrecedence {
+    /// A precedence above that of every match.
+    pub(super) const HIGHEST: Self = Self {
+        specificity: Reverse(Specificity {
+            path_rank: PathRank::Highest,
+            path_length: 0,
+            has_method: false,
+            header_count: 0,
+            query_count: 0,
+        }),
+        created: None,
+        route: String::new(),
+    };
+}
 
 impl RouteRule {
-    /// Picks the backend for the next request.
-    #[cfg(test)]
-    pub(crate) fn backend(&self) -> Option<&Arc<crate::Backend>> {
-        self.action.pick_backend()?.backend.as_ref()
-    }
-
+    /// Compiles one match of a rule, for a route in `namespace`.
     pub(super) fn new(
         namespace: &str,
         spec: &HttpMatch,
         action: &Arc<RuleAction>,
         compile: CompileRegexFn<'_>,
     ) -> Result<Self, RuleError> {
-        let value = |typed: &NameValueMatch| ValueMatch::new(typed, compile);
-        let method = spec.method.as_deref().map(str::parse::<Method>).transpose();
-        let name = |header: &NameValueMatch| {
-            header.name.parse::<HeaderName>().map_err(|_| format!("invalid header name {:?}", header.name))
-        };
-        let headers = spec.headers.iter().map(|header| Ok::<_, RuleError>((name(header)?, value(header)?)));
-        let query =
-            spec.query_params.iter().map(|param| Ok::<_, RuleError>((param.name.clone(), value(param)?)));
-        let mut headers = headers.collect::<Result<Vec<_>, RuleError>>()?;
-        // If several header matches have the same name, only the first applies.
-        let mut seen = Vec::new();
-        headers.retain(|(name, _)| {
-            let new = !seen.contains(name);
-            seen.push(name.clone());
-            new
-        });
-        Ok(Self {
-            namespace: namespace.to_owned(),
-            path: PathMatch::new(spec.path.as_ref(), compile)?,
-            method: method.map_err(|_| "invalid HTTP method".to_owned())?,
-            headers,
-            query: query.collect::<Result<_, RuleError>>()?,
-            action: action.clone(),
-        })
+        let mut headers: Vec<(HeaderName, ValueMatch)> = Vec::new();
+        for header in &spec.headers {
+            let name = parse_header_name(&header.name)?;
+            let value = ValueMatch::new(header, compile)?;
+
+            // If several header matches have the same name, only the first applies.
+            if !headers.iter().any(|(earlier, _)| *earlier == name) {
+                headers.push((name, value));
+            }
+        }
+
+        let path = PathMatch::new(spec.path.as_ref(), compile)?;
+        let method =
+            spec.method.as_deref().map(str::parse::<Method>).transpose().map_err(RuleError::InvalidMethod)?;
+
+        let mut query = Vec::new();
+        for parameter in &spec.query_params {
+            query.push((parameter.name.clone(), ValueMatch::new(parameter, compile)?));
+        }
+
+        Ok(Self { namespace: namespace.to_owned(), path, method, headers, query, action: action.clone() })
     }
 
     /// Creates a rule that matches every request and fails it.
     pub(super) fn fail_closed() -> Self {
-        Self::catch_all(RuleAction::fail_closed(false))
+        Self::catch_all(RuleAction::fail_closed())
     }
 
     /// Creates a rule that tells the client to retry on another connection.
@@ -124,17 +156,10 @@ impl RouteRule {
     }
 
     pub(super) fn matches(&self, request: &RequestAttributes<'_>) -> bool {
-        let header = |(name, expected): &(HeaderName, ValueMatch)| {
-            // Repeated header lines are matched as one comma-separated value.
-            let lines = request.headers.get_all(name).iter().filter_map(|line| line.to_str().ok());
-            request.headers.contains_key(name) && expected.matches(&lines.collect::<Vec<_>>().join(","))
-        };
         self.path.matches(request.path)
             && self.method.as_ref().is_none_or(|method| method == request.method)
-            && self.headers.iter().all(header)
-            && self.query.iter().all(|(name, expected)| {
-                query_parameter(request.query, name).is_some_and(|value| expected.matches(&value))
-            })
+            && self.headers.iter().all(|(name, expected)| header_matches(request.headers, name, expected))
+            && self.query.iter().all(|(name, expected)| query_matches(request.query, name, expected))
     }
 
     /// Returns the path prefix that the rule matches, or an empty string for other match types.
@@ -151,29 +176,44 @@ impl RouteRule {
         acme::is_challenge_rule(path) && self.action.path.is_none()
     }
 
-    /// Returns the rule's precedence: exact paths, then regexes, then prefixes, longest first; then a method
-    /// match, more header matches and more query matches; finally the older route.
+    /// Returns the rule's precedence, given the creation time and the `namespace/name` of its route.
     pub(super) fn precedence(&self, created: Option<Timestamp>, route: String) -> RulePrecedence {
-        let (kind, length) = match &self.path {
-            PathMatch::Exact(path) => (3, path.len()),
-            PathMatch::Regex(pattern) => (2, pattern.as_str().len()),
-            PathMatch::Method(method) => (1, method.len()),
-            PathMatch::Prefix(prefix) => (0, prefix.len()),
+        let (path_rank, path_length) = match &self.path {
+            PathMatch::Exact(path) => (PathRank::Exact, path.len()),
+            PathMatch::Regex(pattern) => (PathRank::Regex, pattern.as_str().len()),
+            PathMatch::Method(method) => (PathRank::Method, method.len()),
+            PathMatch::Prefix(prefix) => (PathRank::Prefix, prefix.len()),
         };
-        let rest = (self.method.is_some(), self.headers.len(), self.query.len());
-        (Reverse((kind, length, rest.0, rest.1, rest.2)), created, route)
+
+        let specificity = Specificity {
+            path_rank,
+            path_length,
+            has_method: self.method.is_some(),
+            header_count: self.headers.len(),
+            query_count: self.query.len(),
+        };
+        RulePrecedence { specificity: Reverse(specificity), created, route }
+    }
+
+    /// Picks the backend for the next request.
+    #[cfg(test)]
+    pub(crate) fn backend(&self) -> Option<&Arc<crate::Backend>> {
+        self.action.pick_backend()?.backend.as_ref()
     }
 }
 
 impl PathMatch {
+    /// Compiles a path match. The default is the prefix `/`.
     fn new(path: Option<&NameValueMatch>, compile: CompileRegexFn<'_>) -> Result<Self, RuleError> {
-        let value = path.and_then(|path| path.value.clone()).unwrap_or_else(|| "/".to_owned());
-        match path.and_then(|path| path.kind.as_deref()).unwrap_or("PathPrefix") {
-            "Exact" => Ok(Self::Exact(value)),
+        let kind = path.and_then(|path| path.kind.as_deref()).unwrap_or("PathPrefix");
+        let value = path.and_then(|path| path.value.as_deref()).unwrap_or("/");
+
+        match kind {
+            "Exact" => Ok(Self::Exact(value.to_owned())),
             "PathPrefix" => Ok(Self::Prefix(value.trim_end_matches('/').to_owned())),
-            GRPC_METHOD_MATCH => Ok(Self::Method(value)),
-            REGULAR_EXPRESSION => compile(&value).map(Self::Regex),
-            other => Err(format!("unsupported path match type {other}")),
+            GRPC_METHOD_MATCH => Ok(Self::Method(value.to_owned())),
+            REGULAR_EXPRESSION => compile(value).map(Self::Regex),
+            other => Err(RuleError::UnsupportedPathMatch(other.to_owned())),
         }
     }
 
@@ -190,12 +230,14 @@ impl PathMatch {
 }
 
 impl ValueMatch {
-    fn new(typed: &NameValueMatch, compile: CompileRegexFn<'_>) -> Result<Self, RuleError> {
-        let value = typed.value.as_deref().unwrap_or_default();
-        match typed.kind.as_deref() {
+    fn new(spec: &NameValueMatch, compile: CompileRegexFn<'_>) -> Result<Self, RuleError> {
+        let value = spec.value.as_deref().unwrap_or_default();
+        match spec.kind.as_deref() {
             None | Some("Exact") => Ok(Self::Exact(value.to_owned())),
             Some(REGULAR_EXPRESSION) => compile(value).map(Self::Regex),
-            Some(other) => Err(format!("{:?} has unsupported match type {other}", typed.name)),
+            Some(other) => {
+                Err(RuleError::UnsupportedValueMatch { name: spec.name.clone(), kind: other.to_owned() })
+            }
         }
     }
 
@@ -207,11 +249,23 @@ impl ValueMatch {
     }
 }
 
-/// Returns the first value of a query parameter, decoded.
-fn query_parameter(query: &str, key: &str) -> Option<String> {
-    let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    pairs
-        .map(|(name, value)| (form_decoded(name), value))
-        .find(|(name, _)| name == key)
-        .map(|(_, v)| form_decoded(v))
+fn header_matches(headers: &HeaderMap, name: &HeaderName, expected: &ValueMatch) -> bool {
+    if !headers.contains_key(name) {
+        return false;
+    }
+
+    // Repeated header lines are matched as one comma-separated value.
+    let lines: Vec<_> = headers.get_all(name).iter().filter_map(|line| line.to_str().ok()).collect();
+    expected.matches(&lines.join(","))
+}
+
+/// Whether the first value of a query parameter matches, after decoding.
+fn query_matches(query: &str, name: &str, expected: &ValueMatch) -> bool {
+    for pair in query.split('&') {
+        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+        if form_decoded(key) == name {
+            return expected.matches(&form_decoded(value));
+        }
+    }
+    false
 }

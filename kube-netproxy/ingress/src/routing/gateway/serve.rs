@@ -17,7 +17,7 @@ use crate::forwarding::client_info::ClientConnectionState;
 use crate::forwarding::forwarded_headers::set_forwarding_headers;
 use crate::forwarding::response::{ProxyResponse, no_content, text_response};
 use crate::forwarding::tee::{MirrorSender, mirror_body};
-use crate::forwarding::upstream::UpstreamError;
+use crate::forwarding::upstream::{UpstreamBody, UpstreamError};
 use crate::forwarding::upstream_request::{UpstreamRequest, error_response};
 use crate::protocol::headers::convert_http_version;
 use crate::protocol::request_target::RequestTarget;
@@ -27,14 +27,14 @@ const MAX_MIRRORED_REQUESTS: usize = 1024;
 
 /// Redirects, mirrors and forwards the requests that match a Gateway rule.
 pub(crate) struct GatewayForwarder {
-    mirrors: Arc<Semaphore>,
+    mirror_permits: Arc<Semaphore>,
     /// The timeout of mirrored requests, and of rules that set none.
     response_timeout: Duration,
 }
 
 impl GatewayForwarder {
     pub(crate) fn new(response_timeout: Duration) -> Self {
-        Self { mirrors: Arc::new(Semaphore::new(MAX_MIRRORED_REQUESTS)), response_timeout }
+        Self { mirror_permits: Arc::new(Semaphore::new(MAX_MIRRORED_REQUESTS)), response_timeout }
     }
 
     /// Handles a request with a Gateway rule. Returns the response, and the backend that it was forwarded to,
@@ -47,16 +47,19 @@ impl GatewayForwarder {
         request: Request<Incoming>,
     ) -> (ProxyResponse, Option<Arc<Backend>>) {
         if rule.action.is_misdirected {
-            return (
-                text_response(StatusCode::MISDIRECTED_REQUEST, "this connection is for another host"),
-                None,
-            );
+            let response =
+                text_response(StatusCode::MISDIRECTED_REQUEST, "this connection is for another host");
+            return (response, None);
         }
+
+        // Forwarding consumes the request, so the CORS headers are computed first.
         let cors = rule.action.cors.as_ref().map(|filter| Box::new(filter.evaluate(&request)));
-        let (mut response, backend) = match cors.as_ref().is_some_and(|cors| cors.is_preflight) {
-            true => (no_content(), None),
-            false => self.redirect_or_forward(client_info, requested, rule, request).await,
+        let (mut response, backend) = if cors.as_ref().is_some_and(|cors| cors.is_preflight) {
+            (no_content(), None)
+        } else {
+            self.redirect_or_forward(client_info, requested, rule, request).await
         };
+
         if let Some(cors) = cors {
             cors.apply(response.headers_mut());
         }
@@ -74,7 +77,10 @@ impl GatewayForwarder {
         if let Some(response) = redirect_response(client_info, requested, rule, request.uri()) {
             return (response, None);
         }
-        let Some(WeightedBackend { backend: Some(backend), edits, .. }) = action.pick_backend() else {
+
+        let Some(WeightedBackend { backend: Some(backend), edits: backend_edits, .. }) =
+            action.pick_backend()
+        else {
             let status = if action.is_grpc {
                 StatusCode::SERVICE_UNAVAILABLE
             } else {
@@ -82,34 +88,39 @@ impl GatewayForwarder {
             };
             return (text_response(status, "the route has no valid backend"), None);
         };
+
         if let Some(rewrite) = &action.path {
-            // A dot segment could lead out of the new prefix.
-            let may_escape = matches!(rewrite, PathRewrite::Prefix(_)) && requested.path.has_dot_segment();
-            let path = rewrite.apply(requested.path.as_str(), rule.prefix());
-            let Some(uri) = with_path(request.uri(), &path).filter(|_| !may_escape) else {
+            let Some(uri) = rewritten_uri(rewrite, requested, rule, request.uri()) else {
                 return (text_response(StatusCode::BAD_REQUEST, "the path cannot be rewritten"), None);
             };
             *request.uri_mut() = uri;
         }
-        let mirrors = action.mirrors.iter().filter(|mirror| mirror.should_mirror());
-        let mirrors = mirrors
-            .filter_map(|mirror| self.send_mirror(client_info, requested, rule, mirror, &request))
-            .collect();
-        let host_override = action.host.as_deref();
-        let changes = [&action.edits.request, &edits.request];
+
+        let mut mirrors = Vec::new();
+        for mirror in &action.mirrors {
+            if mirror.should_mirror()
+                && let Some(sender) = self.send_mirror(client_info, requested, rule, mirror, &request)
+            {
+                mirrors.push(sender);
+            }
+        }
+
+        // The rule's filters wrap those of the backend: they see the request first, and the response last.
+        let request_edits = [&action.edits.request, &backend_edits.request];
         let upstream = UpstreamRequest {
-            host_override,
-            edits: &changes,
+            host_override: action.host.as_deref(),
+            edits: &request_edits,
             mirrors,
             ..UpstreamRequest::new(client_info, &requested.authority, self.response_timeout)
         };
         let mut response = send_with_timeouts(action.timeouts, upstream, backend, request).await;
-        edits.response.apply(response.headers_mut());
+        backend_edits.response.apply(response.headers_mut());
         action.edits.response.apply(response.headers_mut());
+
         (response, Some(backend.clone()))
     }
 
-    /// Sends a mirrored request, whose response is discarded. Returns the sender for its body, if it has one.
+    /// Sends a mirrored request in the background. Returns the sender for its body, if it was sent and has one.
     fn send_mirror(
         &self,
         client_info: &ClientConnectionState,
@@ -119,22 +130,31 @@ impl GatewayForwarder {
         request: &Request<Incoming>,
     ) -> Option<MirrorSender> {
         // Skip mirroring above the in-flight limit, where it would only add load.
-        let permit = self.mirrors.clone().try_acquire_owned().ok()?;
-        let length = request.body().size_hint().exact();
-        let (body_sender, body) = (!request.body().is_end_stream()).then(|| mirror_body(length)).unzip();
-        let (mut head, body) = Request::new(body.unwrap_or_default()).into_parts();
+        let permit = self.mirror_permits.clone().try_acquire_owned().ok()?;
+
+        let (body_sender, body) = if request.body().is_end_stream() {
+            (None, UpstreamBody::default())
+        } else {
+            let (sender, body) = mirror_body(request.body().size_hint().exact());
+            (Some(sender), body)
+        };
+
+        let (mut head, body) = Request::new(body).into_parts();
         head.method = request.method().clone();
         head.uri = request.uri().clone();
         head.version = request.version();
         head.headers = request.headers().clone();
         head.extensions = request.extensions().clone();
+
         set_forwarding_headers(&mut head.headers, client_info, &requested.authority);
         rule.action.edits.request.apply_to_request(&mut head.headers);
         convert_http_version(&mut head, mirror.backend.http2)?;
+
         let pool = client_info.pool.clone();
         let backend = mirror.backend.clone();
         let limit = self.response_timeout;
         tokio::spawn(timeout(limit, async move {
+            // Neither a mirror's response nor its failure may affect the client.
             _ = pool.send(&backend, None, Request::from_parts(head, body), limit).await;
             drop(permit);
         }));
@@ -142,6 +162,7 @@ impl GatewayForwarder {
     }
 }
 
+/// Returns the response of the rule's `RequestRedirect` filter, if it has one.
 fn redirect_response(
     client_info: &ClientConnectionState,
     requested: &RequestTarget,
@@ -151,6 +172,7 @@ fn redirect_response(
     let redirect = rule.action.redirect.as_ref()?;
     let host = requested.authority.host();
     let origin = RequestOrigin { scheme: client_info.origin.scheme(), host, port: client_info.origin.port };
+
     let mut response = text_response(redirect.status, "redirecting");
     if let Ok(location) = redirect.location(origin, uri, rule.prefix()).parse() {
         response.headers_mut().insert(http::header::LOCATION, location);
@@ -159,17 +181,35 @@ fn redirect_response(
     Some(response)
 }
 
-/// Sends the request with the rule's timeouts, which replace the proxy's default. Zero means no timeout.
+/// Applies the path modifier of a `URLRewrite` filter. Returns `None` if the result would be unsafe or invalid.
+fn rewritten_uri(
+    rewrite: &PathRewrite,
+    requested: &RequestTarget,
+    rule: &RouteRule,
+    uri: &Uri,
+) -> Option<Uri> {
+    // A dot segment could lead out of the new prefix.
+    if matches!(rewrite, PathRewrite::Prefix(_)) && requested.path.has_dot_segment() {
+        return None;
+    }
+
+    let path = rewrite.apply(requested.path.as_str(), rule.prefix());
+    with_path(uri, &path)
+}
+
+/// Sends the request with the rule's timeouts, which cover all of its attempts.
 async fn send_with_timeouts(
     timeouts: RuleTimeouts,
     mut upstream: UpstreamRequest<'_>,
     backend: &Backend,
     request: Request<Incoming>,
 ) -> ProxyResponse {
+    // Any timeout of the rule replaces the proxy's default, even one of zero, which means no limit.
     if timeouts != RuleTimeouts::default() {
         upstream.response_timeout = Duration::MAX;
     }
-    match [timeouts.request, timeouts.attempt].into_iter().flatten().filter(|limit| !limit.is_zero()).min() {
+
+    match timeouts.shortest() {
         Some(limit) => timeout(limit, upstream.send(backend, request))
             .await
             .unwrap_or_else(|_| error_response(UpstreamError::ResponseTimeout)),

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
-use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::discovery::v1::{EndpointPort, EndpointSlice};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 use kube_ctrl_informer::Key;
@@ -17,7 +17,7 @@ use crate::backends::destinations::{endpoint_ips, service_ips};
 use crate::config::ForwardedPort;
 use crate::protocol::listener_key::{ListenerKey, SocketProtocol};
 use crate::resources::gateway_api::{GROUP, GatewayApiObject, GatewaySpec, Infrastructure};
-use crate::resources::service::ServiceWithSlices;
+use crate::resources::service::{ServiceWithSlices, ip_family, service_ports};
 use crate::routing::certificates::HostCertificates;
 
 /// The annotation on a Gateway's Service that names the controller.
@@ -40,57 +40,52 @@ pub(crate) struct GatewayService {
     pub(crate) listeners: BTreeMap<ListenerKey, HostCertificates>,
     /// The listeners that may have a socket.
     pub(crate) granted: BTreeSet<ListenerKey>,
-    pub(crate) current: ServiceWithSlices,
+    pub(super) stored_service: Option<Arc<Service>>,
+    pub(super) stored_slice: Option<Arc<EndpointSlice>>,
     owner_references: Value,
     /// The Service's labels and annotations.
     infrastructure: Infrastructure,
 }
 
 impl GatewayService {
+    /// Creates the Service of a Gateway, without listeners. `find` looks up the stored objects.
     pub(super) fn new(
         gateway: &GatewayApiObject<GatewaySpec>,
         find: &dyn Fn(&str, &str) -> ServiceWithSlices,
     ) -> Self {
-        let mut infrastructure = gateway.spec.infrastructure.clone();
-        let gateway = &gateway.metadata;
-        let Key { namespace, name } = Key::from(gateway);
-        let keys = json!([
-            Vec::from_iter(infrastructure.labels.keys()),
-            Vec::from_iter(infrastructure.annotations.keys())
-        ]);
-        infrastructure.annotations.insert(INFRASTRUCTURE_ANNOTATION.to_owned(), keys.to_string());
-        if name.len() <= MAX_LABEL_LENGTH {
-            infrastructure.labels.insert(GATEWAY_NAME_LABEL.to_owned(), name.clone());
-        }
-        // Derive a valid Service name from the Gateway's: Service names are shorter and cannot contain dots.
-        // The UID suffix avoids collisions with other Services.
-        let name =
-            format!("gateway-{:.46}-{:.8}", name.replace('.', "-"), gateway.uid.as_deref().unwrap_or("0"));
-        let owner = owner_references(&format!("{GROUP}/v1"), "Gateway", gateway);
+        let key = service_key(&gateway.metadata);
+        let (stored_service, slices) = find(&key.namespace, &key.name);
+        let stored_slice = slices.into_iter().find(|slice| slice.metadata.name.as_ref() == Some(&key.name));
+
         Self {
-            current: find(&namespace, &name),
-            key: Key::new(namespace, name),
+            key,
             listeners: BTreeMap::new(),
             granted: BTreeSet::new(),
-            owner_references: owner,
-            infrastructure,
+            stored_service,
+            stored_slice,
+            owner_references: owner_references(&format!("{GROUP}/v1"), "Gateway", &gateway.metadata),
+            infrastructure: labels_and_annotations(gateway),
         }
     }
 
     /// Whether a Service was created for a Gateway of this controller.
     pub(crate) fn is_managed_by(service: &Service, controller: &str) -> bool {
-        let named = service.metadata.annotations.as_ref().and_then(|all| all.get(CONTROLLER_ANNOTATION));
-        let mut owners = service.metadata.owner_references.iter().flatten();
-        named.is_some_and(|named| named == controller) && owners.any(|owner| owner.kind == "Gateway")
+        service.annotations().get(CONTROLLER_ANNOTATION).is_some_and(|name| name == controller)
+            && service.owner_references().iter().any(|owner| owner.kind == "Gateway")
     }
 
     /// Whether the stored Service is a LoadBalancer with a listener's port.
     pub(super) fn is_admitted(&self, listener_key: &ListenerKey) -> bool {
-        let spec = self.current.0.as_ref().and_then(|service| service.spec.as_ref());
-        let spec = spec.filter(|spec| spec.type_.as_deref() == Some("LoadBalancer"));
+        let Some(service) = &self.stored_service else { return false };
+        let service_type = service.spec.as_ref().and_then(|spec| spec.type_.as_deref());
+        if service_type != Some("LoadBalancer") {
+            return false;
+        }
+
         let name = Some(listener_key.port_name());
-        let mut ports = spec.into_iter().flat_map(|spec| spec.ports.iter().flatten());
-        ports.any(|port| port.name == name && port.port == i32::from(listener_key.port))
+        service_ports(service)
+            .iter()
+            .any(|port| port.name == name && port.port == i32::from(listener_key.port))
     }
 
     pub(crate) fn granted_listeners(&self) -> impl Iterator<Item = (&ListenerKey, &HostCertificates)> {
@@ -99,122 +94,214 @@ impl GatewayService {
 
     /// Returns the Service's load balancer IPs, once its EndpointSlice exists.
     pub(super) fn addresses(&self) -> Vec<IpAddr> {
-        self.load_balancers().map(|(ip, _)| ip).collect()
+        self.load_balancers().iter().filter_map(load_balancer_ip).collect()
     }
 
-    fn load_balancers(&self) -> impl Iterator<Item = (IpAddr, &LoadBalancerIngress)> {
-        let service = self.current.0.as_ref().filter(|_| self.slice().is_some());
-        let ingresses =
-            service.and_then(|service| service.status.as_ref()?.load_balancer.as_ref()?.ingress.as_ref());
-        ingresses
-            .into_iter()
-            .flatten()
-            .filter_map(|ingress| Some((ingress.ip.as_ref()?.parse().ok()?, ingress)))
+    /// Returns the entries of `status.loadBalancer`. They count only with the EndpointSlice, without which they lead
+    /// nowhere.
+    fn load_balancers(&self) -> &[LoadBalancerIngress] {
+        let (Some(service), Some(_)) = (&self.stored_service, &self.stored_slice) else { return &[] };
+        let status = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
+        status.and_then(|status| status.ingress.as_deref()).unwrap_or_default()
     }
 
     /// Returns the path to a listener's socket, once the Service has an address and a target port for it.
     pub(super) fn path_to(&self, listener_key: &ListenerKey) -> Option<ListenerPath> {
-        self.load_balancers().next()?;
-        let target_port = self.target_port(self.granted.get(listener_key)?)?;
-        let forwarded = match listener_key.protocol {
-            SocketProtocol::Udp => ForwardedPort::udp,
-            _ => ForwardedPort::tcp,
-        };
+        if self.addresses().is_empty() || !self.granted.contains(listener_key) {
+            return None;
+        }
 
-        let uses_node_proxy = !self.current.0.as_ref()?.labels().contains_key(PROXY_NAME_LABEL);
-        let ports = |mode: &str| {
-            self.load_balancers()
-                .filter(|(_, ingress)| uses_node_proxy && ingress.ip_mode.as_deref().unwrap_or("VIP") == mode)
-                .map(|(ip, _)| forwarded(SocketAddr::new(ip, listener_key.port), target_port))
-                .collect()
-        };
-        Some(ListenerPath {
+        let target_port = self.target_port(listener_key)?;
+        let mut path = ListenerPath {
             listener_key: listener_key.clone(),
             target_port,
-            virtual_ports: ports("VIP"),
-            proxy_ports: ports("Proxy"),
-        })
+            virtual_ports: Vec::new(),
+            proxy_ports: Vec::new(),
+        };
+
+        // The nodes will never report the ports of a Service that is left to another Service proxy.
+        let service = self.stored_service.as_ref()?;
+        if service.labels().contains_key(PROXY_NAME_LABEL) {
+            return Some(path);
+        }
+
+        for load_balancer in self.load_balancers() {
+            let Some(ip) = load_balancer_ip(load_balancer) else { continue };
+            let address = SocketAddr::new(ip, listener_key.port);
+            let port = match listener_key.protocol {
+                SocketProtocol::Udp => ForwardedPort::udp(address, target_port),
+                _ => ForwardedPort::tcp(address, target_port),
+            };
+
+            match load_balancer.ip_mode.as_deref() {
+                None | Some("VIP") => path.virtual_ports.push(port),
+                Some("Proxy") => path.proxy_ports.push(port),
+                Some(_) => {}
+            }
+        }
+        Some(path)
     }
 
     /// Returns the addresses that lead to the Gateway's listeners: the Service's own, and the sockets and node
     /// ports on the nodes.
     pub(super) fn socket_addresses(&self) -> Vec<SocketAddr> {
-        let (Some(service), Some(slice)) = (&self.current.0, self.slice()) else { return Vec::new() };
-        let ports = || service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
-        let targets = slice.ports.iter().flatten().filter_map(|port| port.port);
-        let on_nodes: Vec<_> = targets.chain(ports().filter_map(|port| port.node_port)).collect();
-        let own = service_ips(service).flat_map(|ip| ports().map(move |port| (ip, port.port)));
-        let nodes = endpoint_ips(slice).flat_map(|ip| on_nodes.iter().map(move |port| (ip, *port)));
-        own.chain(nodes).filter_map(|(ip, port)| Some(SocketAddr::new(ip, port.try_into().ok()?))).collect()
-    }
+        let (Some(service), Some(slice)) = (&self.stored_service, &self.stored_slice) else {
+            return Vec::new();
+        };
+        let ports = service_ports(service);
 
-    fn slice(&self) -> Option<&EndpointSlice> {
-        self.current
-            .1
-            .iter()
-            .map(AsRef::as_ref)
-            .find(|slice| slice.metadata.name.as_ref() == Some(&self.key.name))
+        let mut addresses = Vec::new();
+        for ip in service_ips(service) {
+            addresses.extend(ports.iter().filter_map(|port| socket_address(ip, port.port)));
+        }
+
+        let mut ports_on_nodes: Vec<_> = slice_ports(slice).iter().filter_map(|port| port.port).collect();
+        ports_on_nodes.extend(ports.iter().filter_map(|port| port.node_port));
+        for ip in endpoint_ips(slice) {
+            addresses.extend(ports_on_nodes.iter().filter_map(|port| socket_address(ip, *port)));
+        }
+        addresses
     }
 
     /// Returns a listener's target port on every node, from the EndpointSlice of its Gateway's Service.
     pub(crate) fn target_port(&self, listener_key: &ListenerKey) -> Option<u16> {
-        let name = listener_key.port_name();
-        let named = self.slice()?.ports.as_ref()?.iter().find(|port| port.name.as_ref() == Some(&name));
-        named?.port?.try_into().ok()
+        let slice = self.stored_slice.as_ref()?;
+        let name = Some(listener_key.port_name());
+        let port = slice_ports(slice).iter().find(|port| port.name == name)?;
+        u16::try_from(port.port?).ok()
     }
 
     /// Returns the Service to apply, or `None` if it already exists with the right ports and metadata.
     pub(crate) fn service_to_apply(&self, controller: &str, ip: IpAddr) -> Option<Value> {
         let Infrastructure { labels, mut annotations, .. } = self.infrastructure.clone();
         annotations.insert(CONTROLLER_ANNOTATION.to_owned(), controller.to_owned());
-        let is_current = |service: &Arc<Service>| {
-            let ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
-            ports.map(|port| port.name.clone()).eq(self.listeners.keys().map(|key| Some(key.port_name())))
-                && self.listeners.keys().all(|key| self.is_admitted(key))
-                && labels.iter().all(|(key, value)| service.labels().get(key) == Some(value))
-                && annotations.iter().all(|(key, value)| service.annotations().get(key) == Some(value))
-        };
-        if self.current.0.as_ref().is_some_and(is_current) {
+
+        if let Some(stored) = &self.stored_service
+            && self.has_desired_ports(stored)
+            && contains_all(stored.labels(), &labels)
+            && contains_all(stored.annotations(), &annotations)
+        {
             return None;
         }
+
         let ports: Vec<_> =
             self.listeners.keys().map(|listener_key| port_entry(listener_key, listener_key.port)).collect();
-        Some(json!({"apiVersion": "v1", "kind": "Service",
-            "metadata": {"name": self.key.name, "labels": labels, "annotations": annotations, "ownerReferences": self.owner_references},
-            "spec": {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ipFamilies": [family(ip)], "ports": ports}}))
+        Some(json!({
+            "apiVersion": "v1",
+            "kind": "Service",
+            "metadata": {
+                "name": self.key.name,
+                "labels": labels,
+                "annotations": annotations,
+                "ownerReferences": self.owner_references,
+            },
+            "spec": {
+                "type": "LoadBalancer",
+                "allocateLoadBalancerNodePorts": false,
+                "ipFamilies": [ip_family(ip)],
+                "ports": ports,
+            },
+        }))
     }
 
-    /// Returns the EndpointSlice to apply for `sockets`, one port per granted listener. Returns `None` if it is
-    /// up to date, or if the Service that must own it does not exist yet.
-    pub(crate) fn slice_to_apply(&self, ip: IpAddr, endpoints: &Value, sockets: &[u16]) -> Option<Value> {
+    /// Whether the stored Service has the ports of all listeners, and no others.
+    fn has_desired_ports(&self, stored: &Service) -> bool {
+        let stored_names = service_ports(stored).iter().map(|port| port.name.clone());
+        let desired_names = self.listeners.keys().map(|key| Some(key.port_name()));
+        stored_names.eq(desired_names) && self.listeners.keys().all(|key| self.is_admitted(key))
+    }
+
+    /// Returns the EndpointSlice to apply, with one of `target_ports` for each granted listener. Returns `None` if it
+    /// is up to date, or if the Service that must own it does not exist yet.
+    pub(crate) fn slice_to_apply(
+        &self,
+        ip: IpAddr,
+        endpoints: &Value,
+        target_ports: &[u16],
+    ) -> Option<Value> {
+        let service = self.stored_service.as_ref()?;
         let ports: Value = self
             .granted
             .iter()
-            .zip(sockets)
-            .map(|(listener_key, socket)| port_entry(listener_key, *socket))
+            .zip(target_ports)
+            .map(|(listener_key, port)| port_entry(listener_key, *port))
             .collect();
-        if self.slice().is_some_and(|existing| {
-            json!(existing.ports.as_deref().unwrap_or_default()) == ports
-                && json!(existing.endpoints) == *endpoints
-        }) {
+
+        if let Some(stored) = &self.stored_slice
+            && json!(slice_ports(stored)) == ports
+            && json!(stored.endpoints) == *endpoints
+        {
             return None;
         }
-        let labels = json!({"kubernetes.io/service-name": self.key.name, "endpointslice.kubernetes.io/managed-by": FIELD_MANAGER});
-        let owner = owner_references("v1", "Service", &self.current.0.as_ref()?.metadata);
-        Some(json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
-            "metadata": {"name": self.key.name, "labels": labels, "ownerReferences": owner},
-            "addressType": family(ip), "ports": ports, "endpoints": endpoints}))
+
+        Some(json!({
+            "apiVersion": "discovery.k8s.io/v1",
+            "kind": "EndpointSlice",
+            "metadata": {
+                "name": self.key.name,
+                "labels": {
+                    "kubernetes.io/service-name": self.key.name,
+                    "endpointslice.kubernetes.io/managed-by": FIELD_MANAGER,
+                },
+                "ownerReferences": owner_references("v1", "Service", &service.metadata),
+            },
+            "addressType": ip_family(ip),
+            "ports": ports,
+            "endpoints": endpoints,
+        }))
     }
 }
 
-fn family(ip: IpAddr) -> &'static str {
-    if ip.is_ipv4() { "IPv4" } else { "IPv6" }
+/// Derives the key of a Gateway's Service.
+fn service_key(gateway: &ObjectMeta) -> Key {
+    let Key { namespace, name } = Key::from(gateway);
+    let uid = gateway.uid.as_deref().unwrap_or("0");
+
+    // Unlike a Gateway's name, a Service's has no dots and at most 63 characters. The UID suffix avoids collisions
+    // with other Services.
+    let name = name.replace('.', "-");
+    Key::new(namespace, format!("gateway-{name:.46}-{uid:.8}"))
 }
 
+/// Returns the Gateway's `spec.infrastructure`, with the label and the annotation that the proxy adds.
+fn labels_and_annotations(gateway: &GatewayApiObject<GatewaySpec>) -> Infrastructure {
+    let requested = &gateway.spec.infrastructure;
+    let label_keys: Vec<_> = requested.labels.keys().collect();
+    let annotation_keys: Vec<_> = requested.annotations.keys().collect();
+    let copied_keys = json!([label_keys, annotation_keys]).to_string();
+
+    let mut infrastructure = requested.clone();
+    infrastructure.annotations.insert(INFRASTRUCTURE_ANNOTATION.to_owned(), copied_keys);
+
+    let name = gateway.metadata.name.as_deref().unwrap_or_default();
+    if name.len() <= MAX_LABEL_LENGTH {
+        infrastructure.labels.insert(GATEWAY_NAME_LABEL.to_owned(), name.to_owned());
+    }
+    infrastructure
+}
+
+/// Whether `stored` has all entries of `desired`. Other writers may have added more.
+fn contains_all(stored: &BTreeMap<String, String>, desired: &BTreeMap<String, String>) -> bool {
+    desired.iter().all(|(key, value)| stored.get(key) == Some(value))
+}
+
+fn load_balancer_ip(load_balancer: &LoadBalancerIngress) -> Option<IpAddr> {
+    load_balancer.ip.as_ref()?.parse().ok()
+}
+
+fn slice_ports(slice: &EndpointSlice) -> &[EndpointPort] {
+    slice.ports.as_deref().unwrap_or_default()
+}
+
+fn socket_address(ip: IpAddr, port: i32) -> Option<SocketAddr> {
+    Some(SocketAddr::new(ip, u16::try_from(port).ok()?))
+}
+
+/// Returns an entry for the `ports` of a Service or an EndpointSlice.
 fn port_entry(listener_key: &ListenerKey, number: u16) -> Value {
     json!({"name": listener_key.port_name(), "port": number, "protocol": listener_key.protocol.transport()})
 }
 
-fn owner_references(version: &str, kind: &str, metadata: &ObjectMeta) -> Value {
-    json!([{"apiVersion": version, "kind": kind, "name": metadata.name, "uid": metadata.uid, "controller": true}])
+fn owner_references(api_version: &str, kind: &str, owner: &ObjectMeta) -> Value {
+    json!([{"apiVersion": api_version, "kind": kind, "name": owner.name, "uid": owner.uid, "controller": true}])
 }

@@ -11,6 +11,7 @@ const ENTRY_BYTES: usize = 256;
 /// The size of a backend or a filter, which may be a mirror's backend.
 const BACKEND_BYTES: usize = 1024;
 
+/// How much of a route fits into the memory limit of its namespace.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum RouteAdmission {
     Served,
@@ -23,6 +24,7 @@ pub(super) enum RouteAdmission {
 /// The bytes that the routes of one namespace have left.
 pub(super) struct RouteBudget {
     free: usize,
+    /// A second budget of the same size, for the matches of the routes that are not served.
     free_for_closed: usize,
 }
 
@@ -31,16 +33,18 @@ impl RouteBudget {
         Self { free: limit, free_for_closed: limit }
     }
 
+    /// Decides on a route, and deducts its size from the budget.
     pub(super) fn admit(&mut self, route: &GatewayRoute, managed: &[ManagedGateway<'_>]) -> RouteAdmission {
-        let matches = match_bytes(route, managed);
-        let backends: usize =
+        let closed_bytes = match_bytes(route, managed);
+        let backend_count: usize =
             route.rules.iter().map(|rule| rule.backend_refs.len() + rule.filters.len()).sum();
+        let served_bytes = closed_bytes.saturating_add(BACKEND_BYTES * backend_count);
 
-        if let Some(rest) = self.free.checked_sub(matches.saturating_add(BACKEND_BYTES * backends)) {
-            self.free = rest;
+        if served_bytes <= self.free {
+            self.free -= served_bytes;
             RouteAdmission::Served
-        } else if let Some(rest) = self.free_for_closed.checked_sub(matches) {
-            self.free_for_closed = rest;
+        } else if closed_bytes <= self.free_for_closed {
+            self.free_for_closed -= closed_bytes;
             RouteAdmission::ClosedMatches
         } else {
             RouteAdmission::ClosedHosts
@@ -50,28 +54,38 @@ impl RouteBudget {
 
 /// Returns the size of a route without its backends and filters.
 fn match_bytes(route: &GatewayRoute, managed: &[ManagedGateway<'_>]) -> usize {
-    let mut listeners = 0;
-    for parent in &route.parents {
-        let namespace = parent["namespace"].as_str().unwrap_or(route.namespace());
-        let is_parent =
-            |it: &&ManagedGateway<'_>| parent["name"] == it.key.name && namespace == it.key.namespace;
-        if let Some(gateway) = managed.iter().find(is_parent) {
-            listeners += if parent["sectionName"].is_string() { 1 } else { gateway.listeners.len() };
-        }
-    }
-
+    // Each listener has an entry for each hostname, and under it one for each match.
+    let hostnames = route.hostnames.len().max(1);
     let matches: usize = route.rules.iter().map(|rule| rule.matches.len().max(1)).sum();
-    let factors = [listeners, route.hostnames.len().max(1), 1 + matches];
-    let tables = factors.into_iter().fold(ENTRY_BYTES, usize::saturating_mul);
-    route.rules.iter().map(pattern_bytes).fold(tables, usize::saturating_add)
+    let entries = count_listeners(route, managed).saturating_mul(hostnames).saturating_mul(1 + matches);
+
+    // The entries share their compiled regular expressions.
+    let pattern_bytes = route.rules.iter().map(pattern_bytes).fold(0, usize::saturating_add);
+    entries.saturating_mul(ENTRY_BYTES).saturating_add(pattern_bytes)
 }
 
+/// Returns an upper bound for the number of listeners that a route attaches to.
+fn count_listeners(route: &GatewayRoute, managed: &[ManagedGateway<'_>]) -> usize {
+    let mut count = 0;
+    for parent in &route.parents {
+        let namespace = parent["namespace"].as_str().unwrap_or(route.namespace());
+        let gateway = managed
+            .iter()
+            .find(|gateway| parent["name"] == gateway.key.name && namespace == gateway.key.namespace);
+        if let Some(gateway) = gateway {
+            count += if parent["sectionName"].is_string() { 1 } else { gateway.listeners.len() };
+        }
+    }
+    count
+}
+
+/// Returns the size of the regular expressions in a rule's matches.
 fn pattern_bytes(rule: &HttpRule) -> usize {
     let mut bytes = 0_usize;
-    for matched in &rule.matches {
-        for value in matched.path.iter().chain(&matched.headers).chain(&matched.query_params) {
-            if value.kind.as_deref() == Some(REGULAR_EXPRESSION) {
-                bytes = bytes.saturating_add(regex_bytes(value.value.as_deref().unwrap_or_default()));
+    for spec in &rule.matches {
+        for condition in spec.path.iter().chain(&spec.headers).chain(&spec.query_params) {
+            if condition.kind.as_deref() == Some(REGULAR_EXPRESSION) {
+                bytes = bytes.saturating_add(regex_bytes(condition.value.as_deref().unwrap_or_default()));
             }
         }
     }

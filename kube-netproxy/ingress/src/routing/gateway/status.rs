@@ -6,7 +6,7 @@ use kube::api::ApiResource;
 use kube_ctrl_informer::Key;
 use serde_json::{Value, json};
 
-use crate::resources::gateway_api::{GatewayApiObject, GatewayApiSpec};
+use crate::resources::gateway_api::{GatewayApiObject, GatewayApiSpec, json_items};
 
 /// Longer messages are cut. The API allows 32,768 characters, but a route repeats them for each parent.
 const MAX_MESSAGE_LENGTH: usize = 4096;
@@ -29,33 +29,58 @@ impl Condition {
     pub(super) fn new_false(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
         Self { kind, is_true: false, reason, message: message.into() }
     }
+
+    /// Creates a false `Accepted` condition.
+    pub(super) fn not_accepted(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new_false("Accepted", reason, message)
+    }
+
+    /// Creates a false `Programmed` condition.
+    pub(super) fn not_programmed(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new_false("Programmed", reason, message)
+    }
+
+    /// Creates a false `ResolvedRefs` condition.
+    pub(super) fn unresolved(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new_false("ResolvedRefs", reason, message)
+    }
 }
 
 /// The current time and the object's generation, for `lastTransitionTime` and `observedGeneration`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ConditionTimeAndGeneration {
+pub(super) struct ConditionContext {
     pub(super) now: Timestamp,
     pub(super) generation: Option<i64>,
 }
 
-impl ConditionTimeAndGeneration {
-    /// Serializes conditions for a status. A condition whose status is unchanged keeps its `lastTransitionTime`.
+impl ConditionContext {
+    /// Serializes the `desired` conditions of a status, which replace the stored list `current`.
     pub(super) fn conditions(self, desired: &[Condition], current: &Value) -> Value {
-        let current = current.as_array().map(Vec::as_slice).unwrap_or_default();
-        let serialized = desired.iter().map(|condition| {
-            let status = if condition.is_true { "True" } else { "False" };
-            let same = current.iter().find(|old| old["type"] == condition.kind && old["status"] == status);
-            let since = same.and_then(|old| old["lastTransitionTime"].as_str()).map(str::to_owned);
-            let now = || self.now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
-            let message = format!("{:.MAX_MESSAGE_LENGTH$}", condition.message);
-            let mut serialized = json!({"type": condition.kind, "status": status, "reason": condition.reason,
-                "message": message, "lastTransitionTime": since.unwrap_or_else(now)});
-            if let Some(generation) = self.generation {
-                serialized["observedGeneration"] = json!(generation);
-            }
-            serialized
+        desired.iter().map(|condition| self.serialize(condition, json_items(current))).collect()
+    }
+
+    fn serialize(self, condition: &Condition, current: &[Value]) -> Value {
+        let status = if condition.is_true { "True" } else { "False" };
+
+        // A condition whose status is unchanged keeps its time, or every rebuild would cause a write.
+        let unchanged =
+            current.iter().find(|stored| stored["type"] == condition.kind && stored["status"] == status);
+        let last_transition = match unchanged.and_then(|stored| stored["lastTransitionTime"].as_str()) {
+            Some(time) => time.to_owned(),
+            None => self.now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
+        };
+
+        let mut serialized = json!({
+            "type": condition.kind,
+            "status": status,
+            "reason": condition.reason,
+            "message": format!("{:.MAX_MESSAGE_LENGTH$}", condition.message),
+            "lastTransitionTime": last_transition,
         });
-        Value::Array(serialized.collect())
+        if let Some(generation) = self.generation {
+            serialized["observedGeneration"] = json!(generation);
+        }
+        serialized
     }
 }
 
@@ -65,7 +90,7 @@ pub(super) struct ControllerEntries<'a> {
     /// The field of an entry that names the parent or ancestor.
     reference_field: &'static str,
     controller: &'a str,
-    context: ConditionTimeAndGeneration,
+    context: ConditionContext,
     entries: Vec<Value>,
 }
 
@@ -75,27 +100,35 @@ impl<'a> ControllerEntries<'a> {
         current: &'a Value,
         reference_field: &'static str,
         controller: &'a str,
-        context: ConditionTimeAndGeneration,
+        context: ConditionContext,
     ) -> Self {
-        let current = current.as_array().map(Vec::as_slice).unwrap_or_default();
+        let current = json_items(current);
         let entries = current.iter().filter(|entry| entry["controllerName"] != controller).cloned().collect();
         Self { current, reference_field, controller, context, entries }
     }
 
+    /// Adds this controller's entry for a parent or ancestor.
     pub(super) fn push(&mut self, reference: &Value, conditions: &[Condition]) {
         let field = self.reference_field;
         let controller = self.controller;
-        let old =
-            self.current.iter().find(|old| old["controllerName"] == controller && old[field] == *reference);
-        let conditions =
-            self.context.conditions(conditions, old.map_or(&Value::Null, |old| &old["conditions"]));
+
+        let stored = self
+            .current
+            .iter()
+            .find(|entry| entry["controllerName"] == controller && entry[field] == *reference);
+        let stored_conditions = stored.map_or(&Value::Null, |entry| &entry["conditions"]);
+
+        let conditions = self.context.conditions(conditions, stored_conditions);
         self.entries.push(json!({field: reference, "controllerName": controller, "conditions": conditions}));
     }
 
     /// Returns the list, or `None` if it was and stays empty.
     pub(super) fn finish(mut self, max_entries: usize) -> Option<Vec<Value>> {
         self.entries.truncate(max_entries);
-        (!self.entries.is_empty() || !self.current.is_empty()).then_some(self.entries)
+        if self.entries.is_empty() && self.current.is_empty() {
+            return None;
+        }
+        Some(self.entries)
     }
 }
 
@@ -119,15 +152,20 @@ impl StatusUpdate {
         Self::for_resource(&ApiResource::erase::<GatewayApiObject<S>>(&()), metadata, current, status)
     }
 
+    /// Creates an update like [`Self::new`], for an object whose kind is known only at run time.
     pub(super) fn for_resource(
         resource: &ApiResource,
         metadata: &ObjectMeta,
         current: &Value,
         status: Value,
     ) -> Option<Self> {
+        // The update is a merge patch, so other fields of the current status do not matter.
         let fields = status.as_object()?;
-        let changes = fields.iter().any(|(name, value)| current.get(name) != Some(value));
-        changes.then(|| Self {
+        if fields.iter().all(|(name, value)| current.get(name) == Some(value)) {
+            return None;
+        }
+
+        Some(Self {
             resource: resource.clone(),
             key: Key::from(metadata),
             resource_version: metadata.resource_version.clone(),

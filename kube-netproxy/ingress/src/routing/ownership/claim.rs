@@ -1,5 +1,6 @@
 //! Host claims: the hosts that Ingresses, Gateways and routes declare.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -10,6 +11,7 @@ use rustls::sign::CertifiedKey;
 
 use crate::annotations::canary::is_canary;
 use crate::protocol::host::host_key;
+use crate::resources::ingress::{ingress_rules, rule_host, tls_entries, tls_hosts};
 
 /// The annotation of an Ingress or Gateway that lists the namespaces it shares its hosts with, or `*`.
 pub(crate) const SHARE_HOSTS_ANNOTATION: &str = "cluster.local/share-hosts-with";
@@ -29,10 +31,12 @@ pub(crate) struct HostClaimant {
     /// The namespace on whose behalf the host names are claimed. For a route this is its Gateway's namespace,
     /// since the Gateway decides which routes may attach.
     pub(crate) namespace: String,
-    pub(super) created: Option<Timestamp>,
+    created: Option<Timestamp>,
+    /// The namespaces in [`SHARE_HOSTS_ANNOTATION`].
     pub(super) shared_with: Vec<String>,
-    /// The objects that get a `HostConflict` Event if another object owns the claimed host name.
-    pub(super) objects: Vec<ObjectReference>,
+    /// The Ingress or Gateway.
+    pub(super) object: ObjectReference,
+    route: Option<ObjectReference>,
 }
 
 /// One object's claim on one host name.
@@ -54,14 +58,18 @@ pub(crate) struct HostClaimCertificate {
 
 impl HostClaimant {
     pub(crate) fn new(api: HostClaimSource, object: &impl Resource<DynamicType = ()>) -> Self {
-        let shared_with =
-            object.annotations().get(SHARE_HOSTS_ANNOTATION).into_iter().flat_map(|list| list.split(','));
+        let shared_with = match object.annotations().get(SHARE_HOSTS_ANNOTATION) {
+            Some(list) => list.split(',').map(|namespace| namespace.trim().to_owned()).collect(),
+            None => Vec::new(),
+        };
+
         Self {
             api,
             namespace: object.namespace().unwrap_or_default(),
             created: object.creation_timestamp().map(|time| time.0),
-            shared_with: shared_with.map(|namespace| namespace.trim().to_owned()).collect(),
-            objects: vec![object.object_ref(&())],
+            shared_with,
+            object: object.object_ref(&()),
+            route: None,
         }
     }
 
@@ -69,20 +77,20 @@ impl HostClaimant {
     /// host wins, so the claimant has the later of the two creation times, and neither object inherits the
     /// other's age.
     pub(crate) fn with_route(&self, route: ObjectReference, created: Option<Timestamp>) -> Self {
-        let mut joint = Self { created: self.created.max(created), ..self.clone() };
-        joint.objects.push(route);
-        joint
+        Self { created: self.created.max(created), route: Some(route), ..self.clone() }
     }
 
     /// Returns the route that claims the hosts together with its Gateway, if any.
     pub(crate) fn route(&self) -> Option<&ObjectReference> {
-        self.objects.get(1)
+        self.route.as_ref()
     }
 
-    /// Returns a sort key that orders the objects that claim a host name oldest first, identically on every
-    /// proxy replica.
-    pub(super) fn seniority(&self) -> (Option<Timestamp>, HostClaimSource, &str) {
-        (self.created, self.api, &self.namespace)
+    /// Orders claimants oldest first. Ties are broken in the same way on every proxy replica.
+    pub(super) fn cmp_by_age(&self, other: &Self) -> Ordering {
+        self.created
+            .cmp(&other.created)
+            .then(self.api.cmp(&other.api))
+            .then_with(|| self.namespace.cmp(&other.namespace))
     }
 }
 
@@ -100,15 +108,23 @@ impl HostClaim {
     }
 }
 
-/// Returns the claims for the hosts in an Ingress's rules and TLS section. Without rules, its default backend
-/// claims the catch-all host. A canary claims nothing.
+/// Returns the claims for the hosts in an Ingress's rules and TLS section. A canary claims nothing.
 pub(crate) fn ingress_claims(ingress: &Ingress) -> Vec<HostClaim> {
-    let Some(spec) = ingress.spec.as_ref().filter(|_| !is_canary(ingress)) else { return Vec::new() };
+    if ingress.spec.is_none() || is_canary(ingress) {
+        return Vec::new();
+    }
+
     let claimant = Arc::new(HostClaimant::new(HostClaimSource::Ingress, ingress));
-    let rules = spec.rules.as_deref().unwrap_or_default();
-    let rule_hosts = rules.iter().map(|rule| rule.host.as_deref().unwrap_or_default());
-    let tls_hosts = spec.tls.iter().flatten().flat_map(|tls| tls.hosts.iter().flatten()).map(String::as_str);
-    let names = rule_hosts.chain(rules.is_empty().then_some(""));
-    let tls_claims = tls_hosts.map(|name| HostClaim { is_tls_host: true, ..HostClaim::new(name, &claimant) });
-    names.map(|name| HostClaim::new(name, &claimant)).chain(tls_claims).collect()
+    let rules = ingress_rules(ingress);
+    let mut claims: Vec<_> = rules.iter().map(|rule| HostClaim::new(rule_host(rule), &claimant)).collect();
+
+    // Without rules, the default backend claims the catch-all host.
+    if rules.is_empty() {
+        claims.push(HostClaim::new("", &claimant));
+    }
+
+    for host in tls_entries(ingress).iter().flat_map(tls_hosts) {
+        claims.push(HostClaim { is_tls_host: true, ..HostClaim::new(host, &claimant) });
+    }
+    claims
 }

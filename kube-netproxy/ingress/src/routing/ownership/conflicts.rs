@@ -13,38 +13,59 @@ use crate::resources::events::WarningEvent;
 impl HostOwners {
     /// Returns each object that does not own all the hosts it claims or has an unusable alias, with the reason.
     pub(crate) fn conflicts(&self) -> Vec<(ObjectReference, WarningEvent)> {
-        let mut covered = HashMap::<&str, Vec<&NamespaceHostClaim>>::new();
-        for owner in self.claims.iter().filter_map(|claim| self.owner_of(&claim.name)) {
-            for wider in matching_host_keys(&owner.claim.name).filter(|wider| *wider != owner.claim.name) {
-                covered.entry(wider).or_default().push(owner);
-            }
-        }
+        let narrower_owners = self.narrower_owners();
         let mut conflicts = self.alias_problems.clone();
+
         for claim in &self.claims {
-            let narrower = covered.get(claim.name.as_str()).map_or(&[][..], Vec::as_slice);
-            for message in
-                self.conflict_with_older(claim).into_iter().chain(conflict_with_narrower(claim, narrower))
+            if let Some(message) = self.conflict_with_older(claim) {
+                push_conflict(&mut conflicts, claim, message);
+            }
+            if let Some(narrower) = narrower_owners.get(claim.name.as_str())
+                && let Some(message) = conflict_with_narrower(claim, narrower)
             {
-                let problem = WarningEvent::new("HostConflict", message);
-                conflicts
-                    .extend(claim.claimant.objects.iter().map(|object| (object.clone(), problem.clone())));
+                push_conflict(&mut conflicts, claim, message);
             }
         }
         conflicts
     }
 
+    /// Maps each wildcard, and the catch-all host, to the owners of the more specific names below it, oldest first.
+    fn narrower_owners(&self) -> HashMap<&str, Vec<&NamespaceHostClaim>> {
+        let mut narrower = HashMap::<&str, Vec<&NamespaceHostClaim>>::new();
+        for owner in self.claims.iter().filter_map(|claim| self.owner_of(&claim.name)) {
+            for wider in matching_host_keys(&owner.claim.name).filter(|wider| *wider != owner.claim.name) {
+                narrower.entry(wider).or_default().push(owner);
+            }
+        }
+        narrower
+    }
+
+    /// Describes a claim's conflict with an older claim on the same name.
     fn conflict_with_older(&self, claim: &HostClaim) -> Option<String> {
         let owner = self.owner_of(&claim.name)?;
-        let is_common = claim.name.is_empty()
-            && [claim, &owner.claim]
-                .iter()
-                .all(|candidate| candidate.claimant.api == HostClaimSource::Ingress);
-        (!is_common && !owner.includes(claim) && !owner.shares_with(claim)).then(|| {
-            format!(
-                "{}, which is older: its rules and certificate come first, unless it lists this namespace in {SHARE_HOSTS_ANNOTATION}",
-                describe_owner(owner)
-            )
-        })
+
+        // Ingresses without a host are merged across namespaces.
+        let is_merged = claim.name.is_empty()
+            && claim.claimant.api == HostClaimSource::Ingress
+            && owner.claim.claimant.api == HostClaimSource::Ingress;
+        if is_merged || owner.includes(claim) || owner.shares_with(claim) {
+            return None;
+        }
+
+        Some(format!(
+            "{}, which is older: its rules and certificate come first, unless it lists this namespace in \
+             {SHARE_HOSTS_ANNOTATION}",
+            describe_owner(owner)
+        ))
+    }
+}
+
+/// Adds an Event for the Ingress or Gateway of a claim, and another for its route.
+fn push_conflict(conflicts: &mut Vec<(ObjectReference, WarningEvent)>, claim: &HostClaim, message: String) {
+    let problem = WarningEvent::new("HostConflict", message);
+    conflicts.push((claim.claimant.object.clone(), problem.clone()));
+    if let Some(route) = claim.claimant.route() {
+        conflicts.push((route.clone(), problem));
     }
 }
 

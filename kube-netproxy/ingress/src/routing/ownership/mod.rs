@@ -3,6 +3,8 @@
 //! The most specific name that matches a host applies, and it belongs to the oldest object that claims it.
 //! The owner's rules come first, so a newer object gets only the requests that they do not match. Wildcards,
 //! rules without a host and certificates of other namespaces do not apply.
+//!
+//! An owner can share a host with other namespaces, its *guests*, whose Ingresses then count as its own.
 
 mod aliases;
 mod claim;

@@ -64,10 +64,14 @@ impl MergedIngressNamespaces<'_> {
 
 impl HostOwners {
     pub(crate) fn new(mut claims: Vec<HostClaim>, mut certificates: Vec<HostClaimCertificate>) -> Self {
-        claims.sort_by(|a, b| a.claimant.seniority().cmp(&b.claimant.seniority()));
-        certificates.sort_by(|a, b| a.claim.claimant.seniority().cmp(&b.claim.claimant.seniority()));
+        // The first claim that is added for a name becomes its owner.
+        claims.sort_by(|a, b| a.claimant.cmp_by_age(&b.claimant));
         let mut owners = Self::default();
-        claims.iter().for_each(|claim| owners.add(claim));
+        for claim in &claims {
+            owners.add(claim);
+        }
+
+        certificates.sort_by(|a, b| a.claim.claimant.cmp_by_age(&b.claim.claimant));
         for certificate in certificates {
             owners.certificates.entry(certificate.claim.name.clone()).or_default().push(certificate);
         }
@@ -96,9 +100,10 @@ impl HostOwners {
     /// Returns the sets of Ingress or Gateway rules that may handle requests for a host, in the order in
     /// which they are tried.
     pub(crate) fn candidates<'a>(&'a self, host: &'a str) -> impl Iterator<Item = NamespaceRouteSet<'a>> {
-        let mut holders = self.holders(host);
-        let owner = holders.next();
-        owner.into_iter().chain(holders).filter_map(move |holder| holder.candidate(owner?))
+        // The first holder is the owner, so there is one whenever the closure runs.
+        let mut holders = self.holders(host).peekable();
+        let owner = holders.peek().copied();
+        holders.filter_map(move |holder| holder.candidate(owner?))
     }
 
     /// Returns the certificate for a TLS server name.
@@ -113,14 +118,9 @@ impl HostOwners {
     /// is shared with its owner.
     pub(super) fn owned_certificate(&self, host: &str) -> Option<&Arc<CertifiedKey>> {
         let owner = self.holders(host).next();
-        let is_eligible = |HostClaimCertificate { claim, .. }: &&HostClaimCertificate| {
-            let is_shared = |owner: &NamespaceHostClaim| {
-                claim.claimant.seniority() < owner.claim.claimant.seniority()
-                    && includes_namespace(&claim.claimant.shared_with, &owner.claim.claimant.namespace)
-            };
-            owner.is_none_or(|owner| owner.trusts(claim) || is_shared(owner))
-        };
-        self.certificates_for(host).find(is_eligible).map(|certificate| &certificate.key)
+        self.certificates_for(host)
+            .find(|certificate| owner.is_none_or(|owner| owner.accepts_certificate(&certificate.claim)))
+            .map(|certificate| &certificate.key)
     }
 
     /// Returns the certificates of all namespaces for a host, most specific name first.
@@ -155,16 +155,18 @@ impl HostOwners {
     /// Whether a host has a certificate, or is in the `spec.tls` of a namespace that may give it one. Other
     /// namespaces do not count, since they could force clients to a certificate that no browser accepts.
     pub(crate) fn has_tls(&self, host: &str) -> bool {
-        let asks_for_tls = |holder: &NamespaceHostClaim| {
-            holder.has_tls && self.is_trusted(host, &holder.claim.claimant.namespace)
-        };
-        self.owned_certificate(host).is_some() || self.holders(host).any(asks_for_tls)
+        if self.owned_certificate(host).is_some() {
+            return true;
+        }
+        self.holders(host)
+            .any(|holder| holder.has_tls && self.is_trusted(host, &holder.claim.claimant.namespace))
     }
 
     pub(crate) fn claims(&self) -> &[HostClaim] {
         &self.claims
     }
 
+    /// Returns the owner of exactly this name, without regard to the wildcards that match it.
     pub(super) fn owner_of(&self, name: &str) -> Option<&NamespaceHostClaim> {
         self.holders.get(name)?.first()
     }
@@ -177,40 +179,60 @@ impl HostOwners {
 }
 
 impl NamespaceHostClaim {
+    /// Whether a claim has the same namespace and API as these.
     pub(super) fn includes(&self, other: &HostClaim) -> bool {
         let own = &self.claim.claimant;
         let other = &other.claimant;
         own.api == other.api && own.namespace == other.namespace
     }
 
+    /// Whether a claim comes from a guest of this namespace.
     pub(super) fn shares_with(&self, other: &HostClaim) -> bool {
         includes_namespace(&self.shared_with, &other.claimant.namespace)
     }
 
+    /// Whether a claim comes from this namespace or from one of its guests.
     pub(super) fn trusts(&self, other: &HostClaim) -> bool {
         self.claim.claimant.namespace == other.claimant.namespace || self.shares_with(other)
     }
 
+    /// Whether a host of this namespace may get the certificate of a claim: a trusted one, or an older one that is
+    /// shared with this namespace.
+    fn accepts_certificate(&self, claim: &HostClaim) -> bool {
+        if self.trusts(claim) {
+            return true;
+        }
+
+        let own = &self.claim.claimant;
+        let provider = &claim.claimant;
+        provider.cmp_by_age(own).is_lt() && includes_namespace(&provider.shared_with, &own.namespace)
+    }
+
     /// Returns this namespace's Ingress or Gateway rules, if they apply to a host that `owner` owns.
-    /// Ingresses of all namespaces share the catch-all host.
     fn candidate(&self, owner: &Self) -> Option<NamespaceRouteSet<'_>> {
+        // The wildcards and catch-all rules of other namespaces do not apply to the owner's host.
         if self.claim.name != owner.claim.name && !owner.trusts(&self.claim) {
             return None;
         }
+
         let namespace = &self.claim.claimant.namespace;
-        let shared_with = if std::ptr::eq(self, owner) { &self.shared_with[..] } else { &[] };
-        Some(match self.claim.claimant.api {
-            HostClaimSource::Gateway => NamespaceRouteSet::Gateways(namespace),
-            HostClaimSource::Ingress if owner.claim.name.is_empty() => {
-                NamespaceRouteSet::Ingresses(MergedIngressNamespaces::All)
-            }
-            HostClaimSource::Ingress => {
-                NamespaceRouteSet::Ingresses(MergedIngressNamespaces::One { namespace, shared_with })
-            }
-        })
+        if self.claim.claimant.api == HostClaimSource::Gateway {
+            return Some(NamespaceRouteSet::Gateways(namespace));
+        }
+
+        // Ingresses of all namespaces share the catch-all host. On other hosts, only the owner has guests.
+        let namespaces = if owner.claim.name.is_empty() {
+            MergedIngressNamespaces::All
+        } else if std::ptr::eq(self, owner) {
+            MergedIngressNamespaces::One { namespace, shared_with: &self.shared_with }
+        } else {
+            MergedIngressNamespaces::One { namespace, shared_with: &[] }
+        };
+        Some(NamespaceRouteSet::Ingresses(namespaces))
     }
 }
 
+/// Whether a list from the `share-hosts-with` annotation names a namespace, or has the wildcard `*`.
 fn includes_namespace(namespaces: &[String], name: &str) -> bool {
     namespaces.iter().any(|namespace| namespace == name || namespace == "*")
 }

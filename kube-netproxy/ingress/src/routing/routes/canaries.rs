@@ -1,6 +1,7 @@
 //! Pairs the rules of canary Ingresses with the main rules whose backend they may replace.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressServiceBackend};
@@ -14,6 +15,9 @@ use crate::annotations::options::NginxOptions;
 use crate::annotations::pattern::PathRegexCache;
 use crate::backends::lookups::ServiceLookups;
 use crate::resources::events::WarningEvent;
+use crate::resources::ingress::{
+    default_backend, ingress_namespace, ingress_rules, path_or_root, rule_host, rule_paths,
+};
 
 /// The parts that a canary's rule and its main rule have in common.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -29,21 +33,20 @@ pub(super) struct Canaries<'i> {
     rules: HashMap<(&'i str, RuleKey<'i>), CanaryRule<'i>>,
     /// The problems of each canary, by its position among all Ingresses.
     problems: HashMap<usize, Vec<WarningEvent>>,
-    /// The keys of `rules` that have a main rule.
-    matched: HashSet<(&'i str, RuleKey<'i>)>,
 }
 
 struct CanaryRule<'i> {
     ingress: &'i Ingress,
+    /// The position of `ingress` among all Ingresses.
     position: usize,
     service: &'i IngressServiceBackend,
     policy: Arc<CanaryPolicy>,
+    has_main_rule: bool,
 }
 
 impl<'i> RuleKey<'i> {
-    pub(super) fn new(host: &'i str, path: &'i HTTPIngressPath) -> Self {
-        let text = path.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
-        Self::Path { host, path: text, path_type: &path.path_type }
+    pub(super) fn new(host: &'i str, http_path: &'i HTTPIngressPath) -> Self {
+        Self::Path { host, path: path_or_root(http_path), path_type: &http_path.path_type }
     }
 
     fn describe(self) -> String {
@@ -58,8 +61,10 @@ impl<'i> Canaries<'i> {
     /// Collects the canaries among Ingresses that are ordered oldest first.
     pub(super) fn new(ingresses: &'i [Arc<Ingress>], patterns: &mut PathRegexCache) -> Self {
         let mut canaries = Self::default();
-        for (position, ingress) in ingresses.iter().enumerate().filter(|(_, ingress)| is_canary(ingress)) {
-            canaries.add(ingress, position, patterns);
+        for (position, ingress) in ingresses.iter().enumerate() {
+            if is_canary(ingress) {
+                canaries.add(ingress, position, patterns);
+            }
         }
         canaries
     }
@@ -74,11 +79,18 @@ impl<'i> Canaries<'i> {
                 continue;
             };
 
-            let rule = CanaryRule { ingress, position, service, policy: policy.clone() };
-            if self.rules.entry((namespace(ingress), key)).or_insert(rule).position != position {
-                let message =
-                    format!("an older canary has {}, so this one does not serve it", key.describe());
-                problems.push(WarningEvent::new("RuleConflict", message));
+            match self.rules.entry((ingress_namespace(ingress), key)) {
+                Entry::Vacant(entry) => {
+                    let policy = policy.clone();
+                    entry.insert(CanaryRule { ingress, position, service, policy, has_main_rule: false });
+                }
+                // A canary that repeats one of its own rules is not in conflict.
+                Entry::Occupied(entry) if entry.get().position == position => {}
+                Entry::Occupied(_) => {
+                    let message =
+                        format!("an older canary has {}, so this one does not serve it", key.describe());
+                    problems.push(WarningEvent::new("RuleConflict", message));
+                }
             }
         }
     }
@@ -91,43 +103,56 @@ impl<'i> Canaries<'i> {
         options: Option<&NginxOptions>,
         lookups: &ServiceLookups<'_>,
     ) -> Option<Arc<CanaryBackend>> {
-        let namespace = namespace(main);
-        let rule = self.rules.get(&(namespace, key))?;
+        let namespace = ingress_namespace(main);
+        let rule = self.rules.get_mut(&(namespace, key))?;
+        rule.has_main_rule = true;
+
         let problems = self.problems.entry(rule.position).or_default();
-        self.matched.insert((namespace, key));
         if let Some(problem) = unenforced_restriction(rule.ingress, main) {
             problems.push(problem);
             return None;
         }
 
         let mut backend = ServiceResolver { namespace, lookups, problems }.resolve(rule.service);
-        options.inspect(|options| options.configure_backend(&mut backend));
-        backend
-            .is_available()
-            .then(|| Arc::new(CanaryBackend { backend: backend.into(), policy: rule.policy.clone() }))
+        if let Some(options) = options {
+            options.configure_backend(&mut backend);
+        }
+
+        // A canary without a ready endpoint leaves all requests to the main backend.
+        if !backend.is_available() {
+            return None;
+        }
+        Some(Arc::new(CanaryBackend { backend: backend.into(), policy: rule.policy.clone() }))
     }
 
     /// Returns the problems of each canary by its position, once all main rules have been built.
     pub(super) fn into_problems(mut self) -> HashMap<usize, Vec<WarningEvent>> {
-        for (key, rule) in self.rules.iter().filter(|(key, _)| !self.matched.contains(*key)) {
-            let message = format!("no main Ingress of this namespace has {}", key.1.describe());
-            let problem = WarningEvent::new("MainIngressNotFound", message);
-            self.problems.entry(rule.position).or_default().push(problem);
+        for ((_, key), rule) in &self.rules {
+            if !rule.has_main_rule {
+                let message = format!("no main Ingress of this namespace has {}", key.describe());
+                let problem = WarningEvent::new("MainIngressNotFound", message);
+                self.problems.entry(rule.position).or_default().push(problem);
+            }
         }
         self.problems
     }
 }
 
+/// Returns a problem if a canary has an access restriction that its main Ingress lacks.
+///
 /// Only the main rule's checks run. ingress-nginx ignores a canary's own, which would publish a backend that its
 /// author meant to protect. A copy of the main Ingress's annotations is harmless.
 fn unenforced_restriction(canary: &Ingress, main: &Ingress) -> Option<WarningEvent> {
-    let inherited = Vec::from_iter(access_annotations(&main.metadata));
-    let is_canary_flag = |key: &str| key.to_ascii_lowercase().ends_with("/canary");
+    let inherited: Vec<_> = access_annotations(&main.metadata).collect();
     let missing =
         access_annotations(&canary.metadata).find(|key| !is_canary_flag(key) && !inherited.contains(key));
+
     let cause = match missing {
         Some(key) => format!("lacks {key}"),
-        None => format!("has another {}", differing_annotation(canary, main)?),
+        None => {
+            let key = differing_annotation(canary, main)?;
+            format!("has another {key}")
+        }
     };
 
     let message =
@@ -135,18 +160,21 @@ fn unenforced_restriction(canary: &Ingress, main: &Ingress) -> Option<WarningEve
     Some(WarningEvent::new("UnsupportedAnnotation", message))
 }
 
-fn backends(ingress: &Ingress) -> impl Iterator<Item = (RuleKey<'_>, &IngressBackend)> {
-    let rules = ingress.spec.iter().flat_map(|spec| spec.rules.iter().flatten());
-    let paths = rules.flat_map(|rule| {
-        let host = rule.host.as_deref().unwrap_or_default();
-        let paths = rule.http.iter().flat_map(|http| &http.paths);
-        paths.map(move |path| (RuleKey::new(host, path), &path.backend))
-    });
-
-    let default = ingress.spec.iter().flat_map(|spec| &spec.default_backend);
-    paths.chain(default.map(|backend| (RuleKey::DefaultBackend, backend)))
+/// Whether an annotation is some controller's `canary`, which counts as an access annotation elsewhere.
+fn is_canary_flag(key: &str) -> bool {
+    key.to_ascii_lowercase().ends_with("/canary")
 }
 
-fn namespace(ingress: &Ingress) -> &str {
-    ingress.metadata.namespace.as_deref().unwrap_or_default()
+/// Returns the backends of an Ingress's paths, and its default backend.
+fn backends(ingress: &Ingress) -> Vec<(RuleKey<'_>, &IngressBackend)> {
+    let mut backends = Vec::new();
+    for rule in ingress_rules(ingress) {
+        for http_path in rule_paths(rule) {
+            backends.push((RuleKey::new(rule_host(rule), http_path), &http_path.backend));
+        }
+    }
+    if let Some(backend) = default_backend(ingress) {
+        backends.push((RuleKey::DefaultBackend, backend));
+    }
+    backends
 }

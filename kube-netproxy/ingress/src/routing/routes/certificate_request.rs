@@ -20,13 +20,15 @@ impl Routes {
         };
         let is_trusted = |namespace: &str| self.owners.is_trusted(name, namespace);
 
+        // The path is unknown during the handshake, so the access rules of all paths count.
         let mut guards = Vec::new();
         for host in self.hosts(name) {
             let targets = host.paths.iter().map(|route| &route.target).chain(&host.defaults);
             guards.extend(targets.filter_map(|target| target.guard.as_ref()));
             guards.extend(host.guards.iter().map(|prefix_guard| &prefix_guard.guard));
             guards.extend(host.restrictions.iter().map(|restriction| &restriction.guard));
-            // The rules of less specific hosts get no request then.
+
+            // A rule for all paths leaves no requests to the rules of less specific hosts.
             if host.paths.iter().any(|route| route.matches_all() && is_trusted(&route.target.namespace)) {
                 break;
             }

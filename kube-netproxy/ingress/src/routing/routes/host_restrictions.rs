@@ -11,6 +11,7 @@ use crate::annotations::access::{HostRestriction, IngressAccessRules};
 use crate::annotations::canary::is_canary;
 use crate::protocol::host::host_key;
 use crate::resources::events::WarningEvent;
+use crate::resources::ingress::{ingress_rules, rule_host};
 use crate::routing::ownership::MergedIngressNamespaces;
 
 /// A rule of an Ingress or of a route, to which restrictions may apply.
@@ -19,7 +20,9 @@ pub(crate) struct RuleScope<'r> {
     /// The rule's host, in the routing table's key format.
     host: &'r str,
     namespace: &'r str,
+    /// The namespace of the Gateway, if the rule belongs to a route.
     gateway_namespace: Option<&'r str>,
+    /// The access rules of the rule's own Ingress.
     own_guard: Option<&'r IngressAccessRules>,
 }
 
@@ -60,11 +63,18 @@ impl Routes {
         applicable
     }
 
+    /// Whether the restrictions of `namespace` apply to a rule of the host `name`.
+    ///
     /// A namespace restricts only rules that it could also remove or shadow: its own, those attached to its Gateway,
     /// and those of the guests of a host that it owns. So no tenant gains a way to close another's paths.
     fn may_restrict(&self, name: &str, namespace: &str, rule: RuleScope<'_>) -> bool {
-        let controls = |other| namespace == other || self.owners.shares(name, namespace, other);
-        controls(rule.namespace) || rule.gateway_namespace.is_some_and(controls)
+        self.controls(name, namespace, rule.namespace)
+            || rule.gateway_namespace.is_some_and(|other| self.controls(name, namespace, other))
+    }
+
+    /// Whether `other` is `namespace` itself, or its guest on the host `name`.
+    fn controls(&self, name: &str, namespace: &str, other: &str) -> bool {
+        namespace == other || self.owners.shares(name, namespace, other)
     }
 
     /// Returns the host-wide access rules for the Ingress rule that matches a path.
@@ -77,11 +87,13 @@ impl Routes {
         if !self.has_restrictions(name) {
             return Vec::new();
         }
-        let rule = self.app_root(namespaces, name, path).or_else(|| self.target(namespaces, name, path));
-        let Some(rule) = rule else { return Vec::new() };
+        let Some(rule) = self.app_root_or_target(namespaces, name, path) else { return Vec::new() };
 
+        // A rule does not store its host, which may be a wildcard, so that is found by the rule's address.
         let host = self.keyed_hosts(name).find(|(_, host)| host.rules().any(|own| std::ptr::eq(own, rule)));
-        let scope = RuleScope::of_ingress(host.map_or("", |(key, _)| key), rule);
+        let rule_host = host.map_or("", |(key, _)| key.as_str());
+
+        let scope = RuleScope::of_ingress(rule_host, rule);
         self.restrictions(name, scope).into_iter().map(|restriction| &restriction.guard).collect()
     }
 
@@ -99,11 +111,14 @@ impl Routes {
             if is_canary(ingress) {
                 continue;
             }
-            for rule in ingress.spec.iter().flat_map(|spec| spec.rules.iter().flatten()) {
-                let key = host_key(rule.host.as_deref().unwrap_or_default());
-                let Some(host) = self.hosts.get(&key) else { continue };
-                if let Some(rule) = host.restricted_rule_of(ingress) {
-                    problems.extend(self.closed_host_event(RuleScope::of_ingress(&key, rule)));
+
+            for rule in ingress_rules(ingress) {
+                let key = host_key(rule_host(rule));
+                if let Some(host) = self.hosts.get(&key)
+                    && let Some(target) = host.restricted_rule_of(ingress)
+                    && let Some(event) = self.closed_host_event(RuleScope::of_ingress(&key, target))
+                {
+                    problems.push(event);
                 }
             }
         }
@@ -123,8 +138,11 @@ impl Routes {
         closed
     }
 
+    /// Returns the Event for a rule whose requests all fail because of a restriction of its host.
     fn closed_host_event(&self, rule: RuleScope<'_>) -> Option<WarningEvent> {
-        let cause = self.restrictions(rule.host, rule).into_iter().find(|it| it.guard.deny_all)?;
+        let restrictions = self.restrictions(rule.host, rule);
+        let cause = restrictions.into_iter().find(|restriction| restriction.guard.deny_all)?;
+
         let wildcard = if rule.host.starts_with('.') { "*" } else { "" };
         let message = format!(
             "only ACME challenges are served: {} of Ingress {}/{} protects the whole host \"{wildcard}{}\", and cannot \
@@ -140,7 +158,7 @@ impl HostRoutes {
         self.paths.iter().map(|route| &route.target).chain(&self.defaults).chain(&self.app_roots)
     }
 
-    /// Returns a rule of an Ingress that this host's restrictions do not spare.
+    /// Returns a rule of an Ingress that this host's restrictions can apply to. ACME challenges are exempt.
     fn restricted_rule_of(&self, ingress: &Ingress) -> Option<&IngressRuleBackend> {
         if self.restrictions.is_empty() {
             return None;

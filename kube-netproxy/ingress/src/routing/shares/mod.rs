@@ -1,4 +1,8 @@
-//! Bounds the routes that the Ingresses of one namespace compile to.
+//! Limits the memory that the routes of one namespace's Ingresses may take.
+//!
+//! An Ingress that does not fit cannot simply be left out, since its requests would reach a broader rule without its
+//! access checks. It is *closed* instead: replaced by a small stand-in that keeps its hosts and answers 503 on its
+//! paths. The stand-ins have a second budget of the same size.
 
 mod size;
 mod stand_in;
@@ -18,7 +22,7 @@ use crate::annotations::classify::find_access_annotation;
 use crate::resources::events::{TOO_LARGE, WarningEvent};
 use crate::resources::service::ServiceWithSlices;
 pub(crate) use size::regex_bytes;
-use size::{SizeEstimator, pay_for_certificates, stand_in_bytes};
+use size::{SizeEstimator, reserve_certificates, stand_in_bytes};
 use stand_in::closed_stand_in;
 
 /// The Ingresses to build routes from.
@@ -28,18 +32,19 @@ pub(crate) struct AdmittedIngresses {
     pub(crate) ingresses: Vec<Arc<Ingress>>,
     /// The positions of the stand-ins, in ascending order. Their own problems mean nothing to the user.
     pub(crate) closed: Vec<usize>,
+    /// A `TooLarge` Event for each Ingress that is not served.
     pub(crate) problems: Vec<(ObjectReference, WarningEvent)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Admission {
     Served,
-    /// Its hosts stay with its namespace, and its paths answer 503.
+    /// The hosts stay with the Ingress's namespace, and the paths answer 503.
     Closed {
         /// The number of leading `spec.tls` entries that keep their Secret.
         certificates: usize,
     },
-    /// There is no room even for its hosts and paths.
+    /// There is no room even for the hosts and paths.
     Omitted,
 }
 
@@ -61,32 +66,36 @@ pub(crate) fn admit_ingresses(
         candidates.push(Candidate { ingress, bytes: estimator.bytes(ingress), admission: Admission::Served });
     }
 
+    // Each namespace sorts references to its candidates, so that the Ingresses keep their order of age.
     let mut namespaces = HashMap::<_, Vec<_>>::new();
     for candidate in &mut candidates {
         let ingress = candidate.ingress;
         namespaces.entry(&ingress.metadata.namespace).or_default().push(candidate);
     }
     for namespace in namespaces.values_mut() {
-        decide(namespace, limit);
+        admit_namespace(namespace, limit);
     }
 
     let mut admitted = AdmittedIngresses::default();
     for Candidate { ingress, bytes, admission } in candidates {
-        if admission == Admission::Served {
-            admitted.ingresses.push(ingress.clone());
-            continue;
+        match admission {
+            Admission::Served => admitted.ingresses.push(ingress.clone()),
+            Admission::Closed { certificates } => {
+                admitted.closed.push(admitted.ingresses.len());
+                admitted.ingresses.push(Arc::new(closed_stand_in(ingress, certificates)));
+            }
+            Admission::Omitted => {}
         }
-        if let Admission::Closed { certificates } = admission {
-            admitted.closed.push(admitted.ingresses.len());
-            admitted.ingresses.push(Arc::new(closed_stand_in(ingress, certificates)));
+
+        if admission != Admission::Served {
+            admitted.problems.push((ingress.object_ref(&()), too_large(bytes, limit)));
         }
-        admitted.problems.push((ingress.object_ref(&()), too_large(bytes, limit)));
     }
     admitted
 }
 
-/// Decides on the Ingresses of one namespace. Among equal ones, the older come first.
-fn decide(candidates: &mut [&mut Candidate<'_>], limit: usize) {
+/// Sets the admission of each Ingress of one namespace. Among equal ones, the older come first.
+fn admit_namespace(candidates: &mut [&mut Candidate<'_>], limit: usize) {
     // An Ingress that restricts a whole host comes first. If it were omitted, the host's guests would be served
     // without that restriction.
     candidates.sort_by_cached_key(|candidate| (!may_restrict_host(candidate.ingress), candidate.bytes));
@@ -99,6 +108,7 @@ fn decide(candidates: &mut [&mut Candidate<'_>], limit: usize) {
         if let Some(rest) = free.checked_sub(candidate.bytes) {
             free = rest;
         } else if is_canary(ingress) {
+            // A canary needs no stand-in, since its requests go to the main rule.
             candidate.admission = Admission::Omitted;
         } else if let Some(rest) = free_for_closed.checked_sub(stand_in_bytes(ingress)) {
             free_for_closed = rest;
@@ -112,13 +122,13 @@ fn decide(candidates: &mut [&mut Candidate<'_>], limit: usize) {
     // Certificates come last, so that they take no room from the paths of another stand-in.
     for candidate in candidates.iter_mut() {
         if let Admission::Closed { certificates } = &mut candidate.admission {
-            *certificates = pay_for_certificates(candidate.ingress, &mut free_for_closed);
+            *certificates = reserve_certificates(candidate.ingress, &mut free_for_closed);
         }
     }
 
     // The requests for an omitted path would reach a broader rule, without their checks.
     if omits_restriction {
-        // These Ingresses have paid for their certificates already.
+        // The first budget already covers the certificates of these Ingresses.
         let closed = Admission::Closed { certificates: usize::MAX };
         for candidate in candidates.iter_mut().filter(|candidate| candidate.admission == Admission::Served) {
             candidate.admission = if is_canary(candidate.ingress) { Admission::Omitted } else { closed };

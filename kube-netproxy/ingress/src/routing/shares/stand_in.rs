@@ -1,18 +1,19 @@
-//! Builds the stand-in for an Ingress that exceeds the share of its namespace.
+//! Builds the stand-in for an Ingress that exceeds the memory limit of its namespace.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::networking::v1::{Ingress, IngressBackend, IngressSpec, IngressTLS};
+use k8s_openapi::api::networking::v1::{Ingress, IngressBackend, IngressRule, IngressSpec, IngressTLS};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 
 use super::size::uses_regex;
 use crate::annotations::access::may_restrict_host;
 use crate::annotations::reader::{NGINX_PREFIX, nginx_annotation};
+use crate::resources::ingress::{named_hosts, tls_entries, tls_hosts};
 use crate::routing::ownership::SHARE_HOSTS_ANNOTATION;
 
-/// Returns an Ingress with the same hosts and paths, no backends, and an access annotation that cannot be enforced. The
-/// routes treat that as they must: they fail its requests, and let none through to a broader rule.
+/// Returns an Ingress with the same hosts and paths, no backends, and an access annotation that cannot be enforced.
+/// The routes of such an Ingress fail all its requests, and let none through to a broader rule.
 ///
 /// The first `certificates` entries of `spec.tls` keep their Secret.
 pub(super) fn closed_stand_in(ingress: &Ingress, certificates: usize) -> Ingress {
@@ -28,20 +29,30 @@ pub(super) fn closed_stand_in(ingress: &Ingress, certificates: usize) -> Ingress
 
     let mut spec = IngressSpec::default();
     if let Some(original) = &ingress.spec {
-        spec.default_backend = original.default_backend.as_ref().map(|_| IngressBackend::default());
-        spec.rules.clone_from(&original.rules);
-        spec.tls = Some(tls_entries(original, certificates));
+        if original.default_backend.is_some() {
+            spec.default_backend = Some(IngressBackend::default());
+        }
+        spec.rules = original.rules.as_ref().map(|rules| rules.iter().map(without_backends).collect());
+        spec.tls = Some(reduced_tls_entries(ingress, certificates));
     }
-    for http in spec.rules.iter_mut().flatten().filter_map(|rule| rule.http.as_mut()) {
+
+    // The controller compares the status with its addresses, and would otherwise write it in every rebuild.
+    Ingress { metadata, spec: Some(spec), status: ingress.status.clone() }
+}
+
+fn without_backends(rule: &IngressRule) -> IngressRule {
+    let mut rule = rule.clone();
+    if let Some(http) = &mut rule.http {
         for path in &mut http.paths {
             path.backend = IngressBackend::default();
         }
     }
-    Ingress { metadata, spec: Some(spec), status: ingress.status.clone() }
+    rule
 }
 
 /// Returns the annotation that closes the paths, and those that other Ingresses of the same hosts depend on.
 fn annotations(ingress: &Ingress) -> BTreeMap<String, String> {
+    // Snippets are never enforced. A `server-snippet` closes the whole host, the other only the Ingress's own paths.
     let snippet = if may_restrict_host(ingress) { "server-snippet" } else { "configuration-snippet" };
     let mut annotations = BTreeMap::from([(format!("{NGINX_PREFIX}{snippet}"), "deny all;".to_owned())]);
 
@@ -63,21 +74,20 @@ fn annotations(ingress: &Ingress) -> BTreeMap<String, String> {
 
 /// Returns the first `certificates` entries, and one without a Secret for the hosts of the others. Those hosts get the
 /// default certificate, and still redirect to HTTPS.
-fn tls_entries(spec: &IngressSpec, certificates: usize) -> Vec<IngressTLS> {
-    let all = spec.tls.as_deref().unwrap_or_default();
+fn reduced_tls_entries(ingress: &Ingress, certificates: usize) -> Vec<IngressTLS> {
+    let all = tls_entries(ingress);
     let (kept, others) = all.split_at(certificates.min(all.len()));
 
-    let mut hosts = BTreeSet::from_iter(others.iter().flat_map(|tls| tls.hosts.iter().flatten()));
-    let covers_all =
-        |tls: &IngressTLS| tls.secret_name.is_some() && tls.hosts.as_ref().is_none_or(Vec::is_empty);
-    if others.iter().any(covers_all) {
-        let rule_hosts = spec.rules.iter().flatten().filter_map(|rule| rule.host.as_ref());
-        hosts.extend(rule_hosts.filter(|host| !host.is_empty()));
+    // A Secret without hosts applies to all hosts in the Ingress's rules.
+    let mut hosts: BTreeSet<_> = others.iter().flat_map(tls_hosts).map(String::as_str).collect();
+    if others.iter().any(|tls| tls.secret_name.is_some() && tls_hosts(tls).is_empty()) {
+        hosts.extend(named_hosts(ingress));
     }
 
     let mut entries = kept.to_vec();
     if !hosts.is_empty() {
-        entries.push(IngressTLS { hosts: Some(hosts.into_iter().cloned().collect()), secret_name: None });
+        let hosts = hosts.into_iter().map(str::to_owned).collect();
+        entries.push(IngressTLS { hosts: Some(hosts), secret_name: None });
     }
     entries
 }

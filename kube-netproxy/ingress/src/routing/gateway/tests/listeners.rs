@@ -105,7 +105,7 @@ fn gateway_service_follows_infrastructure_labels() {
         let mut object = gateway(json!([http_listener("l", None)]));
         object["spec"]["infrastructure"] = json!({"labels": labels});
         let mut service = GatewayFixture::new([object]).plan_with(true).services.remove(0);
-        service.current.0 = current.map(|current| Arc::new(from_json(current)));
+        service.stored_service = current.map(|current| Arc::new(from_json(current)));
         service.service_to_apply("ours", [192, 0, 2, 1].into())
     };
     let applied = service(json!({"a": "1"}), None).unwrap();
