@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use kube_shared_transport::crypto_provider;
 use parking_lot::RwLock;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
@@ -13,20 +12,24 @@ use rustls::sign::CertifiedKey;
 use super::ownership::HostOwners;
 use crate::error::Error;
 use crate::protocol::host::{matching_host_keys, normalize_host};
+use crate::protocol::pem;
 
 /// Parses a PEM certificate chain and its private key, which must match.
 ///
 /// # Errors
 /// Returns [`Error::Certificate`] if the certificate or key is invalid, or they do not match.
 pub(crate) fn parse_certified_key(cert: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, Error> {
-    let chain = CertificateDer::pem_slice_iter(cert)
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(|_| invalid("the certificate is not valid PEM"))?;
+    let Some(chain) = pem::parse_all::<CertificateDer<'static>>(cert) else {
+        return Err(invalid("the certificate is not valid PEM"));
+    };
     if chain.is_empty() {
         return Err(invalid("no PEM certificate found"));
     }
-    let key =
-        PrivateKeyDer::from_pem_slice(key).map_err(|_| invalid("no unencrypted PEM private key found"))?;
+
+    let keys = pem::parse_all::<PrivateKeyDer<'static>>(key).unwrap_or_default();
+    let Some(key) = keys.into_iter().next() else {
+        return Err(invalid("no unencrypted PEM private key found"));
+    };
 
     // The messages of rustls are worded for a handshake, and would blame a peer.
     match CertifiedKey::from_der(chain, key, &crypto_provider()) {
