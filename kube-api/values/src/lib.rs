@@ -19,6 +19,7 @@
 //! | [`quantity`] | quantities such as `500m` and `1Gi`: parsing, comparison and canonical form |
 //! | [`names`] | validation of object names, label keys and label values |
 //! | [`selector`] | label and field selectors: parsing and matching |
+//! | [`image_reference`] | container image references: their parts and their grammar |
 //! | [`taint`] | matching of tolerations |
 //! | [`totals`] | a pod's resources, totalled over its containers |
 //! | [`quota`] | an object's `ResourceQuota` usage, and whether the quota applies to it |
@@ -41,6 +42,7 @@ pub mod base64;
 pub mod cron;
 pub mod duration;
 pub mod eviction;
+pub mod image_reference;
 pub mod json;
 pub mod names;
 pub mod quantity;

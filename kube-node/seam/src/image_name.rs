@@ -1,5 +1,7 @@
 //! Normalization of image references.
 
+use kube_api_values::image_reference::Reference;
+
 /// Returns the fully qualified form of an image name. The registry and repository are defaulted as in Docker
 /// clients, and the tag `latest` is added if there is neither a tag nor a digest. The registry `localhost` is
 /// preserved.
@@ -12,25 +14,17 @@
 /// ```
 #[must_use]
 pub fn normalize(name: &str) -> String {
-    let (rest, digest) = name.split_once('@').map_or((name, None), |(rest, digest)| (rest, Some(digest)));
-    let (repository, tag) = match rest.rsplit_once(':') {
-        Some((repository, tag)) if !tag.contains('/') => (repository, Some(tag)),
-        _ => (rest, None),
-    };
-    let repository = qualify_repository(repository);
-    match (digest, tag) {
-        (Some(digest), _) => format!("{repository}@{digest}"),
-        (None, tag) => format!("{repository}:{}", tag.unwrap_or("latest")),
+    let reference = Reference::split(name);
+    let repository = qualified_repository(&reference);
+    match reference.digest {
+        Some(digest) => format!("{repository}@{digest}"),
+        None => format!("{repository}:{}", reference.tag.unwrap_or("latest")),
     }
 }
 
 /// Returns a normalized image name without its tag and digest.
 pub fn repository(normalized: &str) -> &str {
-    let rest = normalized.split_once('@').map_or(normalized, |(rest, _)| rest);
-    match rest.rsplit_once(':') {
-        Some((repository, tag)) if !tag.contains('/') => repository,
-        _ => rest,
-    }
+    Reference::split(normalized).name
 }
 
 /// Returns the `repository@digest` reference of an image that was pulled as `name` and has this manifest digest.
@@ -38,13 +32,12 @@ pub fn digest_name(name: &str, digest: &str) -> String {
     format!("{}@{digest}", repository(name))
 }
 
-fn qualify_repository(repository: &str) -> String {
-    match repository.split_once('/') {
-        Some(("docker.io" | "index.docker.io", path)) if path.contains('/') => format!("docker.io/{path}"),
-        Some(("docker.io" | "index.docker.io", path)) => format!("docker.io/library/{path}"),
-        Some((first, _)) if first == "localhost" || first.contains(['.', ':']) => repository.to_owned(),
-        Some(_) => format!("docker.io/{repository}"),
-        None => format!("docker.io/library/{repository}"),
+fn qualified_repository(reference: &Reference<'_>) -> String {
+    let (registry, path) = reference.registry_and_path();
+    match registry {
+        None | Some("docker.io" | "index.docker.io") if path.contains('/') => format!("docker.io/{path}"),
+        None | Some("docker.io" | "index.docker.io") => format!("docker.io/library/{path}"),
+        Some(_) => reference.name.to_owned(),
     }
 }
 

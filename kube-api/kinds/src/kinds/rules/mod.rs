@@ -7,7 +7,6 @@ mod custom_resource_definition;
 mod defaults;
 mod extensions;
 mod fields;
-mod image_reference;
 mod label_keys;
 mod lifecycle;
 mod pod;

@@ -7,10 +7,10 @@ use std::sync::LazyLock;
 use serde_json::{Value, json};
 
 use super::defaults::DefaultingRules;
-use super::image_reference::is_latest;
 use super::{BuiltinRules, app_armor, cleanup, label_keys, list, pod_resources, warnings};
 use kube_api_schema::Level;
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_values::image_reference::Reference;
 use kube_api_values::quantity::Quantity;
 
 static POD_SPEC_DEFAULTS: LazyLock<DefaultingRules> =
@@ -143,7 +143,7 @@ fn sync_service_account_alias(spec: &mut Value) {
 
 /// Defaults an image pull policy: `Always` for an image without a tag or with `:latest`, otherwise `IfNotPresent`.
 fn default_pull_policy(holder: &mut Value, image: &str, policy: &str) {
-    let latest = is_latest(holder.get(image).and_then(Value::as_str).unwrap_or_default());
+    let latest = Reference::split(holder.get(image).and_then(Value::as_str).unwrap_or_default()).is_latest();
     if let Value::Object(map) = holder {
         super::set_default(map, policy, if latest { "Always" } else { "IfNotPresent" });
     }
