@@ -1,15 +1,6 @@
 //! The command line of the `cluster` binary. Converts flags and `config.yaml` to a
 //! [`MachineConfig`](crate::machine::MachineConfig).
 
-/// Assigns fields of a `#[non_exhaustive]` struct from local variables of the same names.
-macro_rules! assign {
-    ($value:expr; $($field:ident),+ $(,)?) => {{
-        let mut value = $value;
-        $(value.$field = $field;)+
-        value
-    }};
-}
-
 mod command;
 mod config_file;
 mod flags;
@@ -27,7 +18,7 @@ use kube_cluster_programs::stdio;
 use command::Command;
 use flags::Flags;
 
-/// The subcommand that follows kind, also in its exit status 1 for a wrong command line.
+/// The name of the subcommand that emulates kind, and of a link to this program that runs it.
 const KIND: &str = "kind";
 
 /// The entry point of the `cluster` binary. Call it first in `main`, because the process may have been
@@ -72,23 +63,34 @@ impl CliRunner {
             set_build(version);
         }
         allow_upgrades();
+
         main_with(|| {
-            let definition = Command::command().version(self.version.unwrap_or(env!("CARGO_PKG_VERSION")));
-            let arguments = command_line();
-            let is_kind = arguments.get(1).is_some_and(|word| word == KIND);
-            let command = config_file::parse_with::<Command>(definition, arguments).unwrap_or_else(|error| {
-                let status = stdio::print_clap_error(&error);
-                std::process::exit(if is_kind && status != 0 { 1 } else { status.into() })
-            });
+            let command = parse_or_exit(self.version.unwrap_or(env!("CARGO_PKG_VERSION")));
             command.exit_if_standalone();
             (command.runtime(), command.log_setup(), move |shutdown| command.run(self.backends, shutdown))
         })
     }
 }
 
+/// Parses the command line and the config file. Exits after printing an error, the help or `version`.
+fn parse_or_exit(version: &'static str) -> Command {
+    let arguments = command_line();
+    let is_kind = arguments.get(1).is_some_and(|word| word == KIND);
+
+    match config_file::parse_with(Command::command().version(version), arguments) {
+        Ok(command) => command,
+        Err(error) => {
+            let status = stdio::print_clap_error(&error);
+            // For a wrong command line, kind exits with 1 where clap exits with 2.
+            let status = if is_kind && status != 0 { 1 } else { status };
+            std::process::exit(status.into())
+        }
+    }
+}
+
 /// Returns the arguments. Those of a program that is linked as `kind` are for that subcommand.
 fn command_line() -> Vec<OsString> {
-    let mut arguments = Vec::from_iter(std::env::args_os());
+    let mut arguments: Vec<OsString> = std::env::args_os().collect();
     if arguments.first().is_some_and(|program| Path::new(program).ends_with(KIND)) {
         arguments.splice(..1, ["cluster".into(), KIND.into()]);
     }

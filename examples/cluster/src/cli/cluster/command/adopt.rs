@@ -13,12 +13,14 @@ pub(super) struct AdoptCommand {
     #[arg(value_name = "ID")]
     id: String,
     #[command(flatten)]
-    of: DataDirFlag,
+    dir: DataDirFlag,
 }
 
 impl AdoptCommand {
     pub(super) fn run(self) -> Result<(), Failure> {
-        admin::adopt_cluster(&self.of.data_dir, Some(self.id.as_str()).filter(|id| *id != "any"))?;
+        let id = if self.id == "any" { None } else { Some(self.id.as_str()) };
+        admin::adopt_cluster(&self.dir.data_dir, id)?;
+
         Progress::new()
             .say("adopted: the node removes the pods that this cluster does not know, and keeps its volumes");
         Ok(())

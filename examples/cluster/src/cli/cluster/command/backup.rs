@@ -29,21 +29,24 @@ pub(super) struct BackupCommand {
     #[arg(long, conflicts_with = "file")]
     list: bool,
     #[command(flatten)]
-    of: DataDirFlag,
+    dir: DataDirFlag,
     #[command(flatten)]
-    flags: BackupFlags,
+    target: BackupFlags,
 }
 
 impl BackupCommand {
     pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
         let word = self.file.as_deref().and_then(Path::to_str).unwrap_or_default().to_lowercase();
         if SUBCOMMAND_LIKE_WORDS.contains(&word.as_str()) {
-            return Err(format!("`cluster backup` has no subcommand {word}: see --help, or write ./{word} for a file of that name").into());
+            let remedy = format!("see --help, or write ./{word} for a file of that name");
+            return Err(format!("`cluster backup` has no subcommand {word}: {remedy}").into());
         }
 
-        let mut backup = assign!(Backup::new(self.of.data_dir); backends);
-        backup.target = self.flags.into();
-        if self.list || ["list", "ls"].contains(&word.as_str()) {
+        let mut backup = Backup::new(self.dir.data_dir);
+        backup.backends = backends;
+        backup.target = self.target.into();
+
+        if self.list || word == "list" || word == "ls" {
             print_paths(&backup.local_files()?);
             print_paths(&backup.remote_files().await?);
             return Ok(());

@@ -39,23 +39,26 @@ fn check(dir: &Path) -> Result<(), Failure> {
     let files = admin::certificates(dir)?;
     let now = Timestamp::now();
 
-    let rows = files.iter().filter_map(|file| {
-        let certificate = file.certificate.as_ref()?;
+    let mut rows = Vec::new();
+    for file in &files {
+        let Some(certificate) = &file.certificate else { continue };
+        let days_left = certificate.not_after.duration_since(now).as_hours() / 24;
         let renewed_by = if file.is_renewed() { "cluster" } else { "operator" };
-        let expires = certificate.not_after.strftime("%F");
-        let days = certificate.not_after.duration_since(now).as_hours() / 24;
-        Some([
+        rows.push([
             file.path.display().to_string(),
-            expires.to_string(),
-            days.to_string(),
+            certificate.not_after.strftime("%F").to_string(),
+            days_left.to_string(),
             certificate.issuer.clone(),
             renewed_by.to_owned(),
-        ])
-    });
+        ]);
+    }
     Progress::new().say(&format_table(["CERTIFICATE", "EXPIRES", "DAYS", "ISSUER", "RENEWED BY"], rows));
 
     let warnings: Vec<String> = files.iter().filter_map(|file| file.warning(now)).collect();
-    if warnings.is_empty() { Ok(()) } else { Err(warnings.join("\n").into()) }
+    if !warnings.is_empty() {
+        return Err(warnings.join("\n").into());
+    }
+    Ok(())
 }
 
 fn rotate(dir: &Path) -> Result<(), Failure> {
@@ -118,12 +121,12 @@ pub(super) struct RotateCaOptions {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    of: DataDirFlag,
+    dir: DataDirFlag,
 }
 
 impl RotateCaCommand {
     async fn run(self) -> Result<(), Failure> {
-        let (phase, force, options) = match self {
+        match self {
             Self::Create { file, only_service_account_key } => {
                 if only_service_account_key {
                     CaRotationProcedure::write_service_account_key(&file)?;
@@ -134,16 +137,27 @@ impl RotateCaCommand {
                 let file = file.display();
                 Progress::new()
                     .say(&format!("{file} holds the new keys; keep it secret, and delete it after `trust`"));
-                return Ok(());
+                Ok(())
             }
-            Self::Trust { file, options } => (CaRotationPhase::Trust(file), false, options),
-            Self::Switch(RotateCaStepArgs { force, options }) => (CaRotationPhase::Switch, force, options),
-            Self::Finish(RotateCaStepArgs { force, options }) => (CaRotationPhase::Finish, force, options),
-            Self::Abort { force, options } => (CaRotationPhase::Abort, force, options),
-        };
+            Self::Trust { file, options } => {
+                RotateCaStepArgs { force: false, options }.run(CaRotationPhase::Trust(file)).await
+            }
+            Self::Switch(step) => step.run(CaRotationPhase::Switch).await,
+            Self::Finish(step) => step.run(CaRotationPhase::Finish).await,
+            Self::Abort { force, options } => {
+                RotateCaStepArgs { force, options }.run(CaRotationPhase::Abort).await
+            }
+        }
+    }
+}
 
-        let RotateCaOptions { dry_run, of: DataDirFlag { data_dir } } = options;
-        let procedure = assign!(CaRotationProcedure::default(); data_dir, force, dry_run);
+impl RotateCaStepArgs {
+    async fn run(self, phase: CaRotationPhase) -> Result<(), Failure> {
+        let mut procedure = CaRotationProcedure::default();
+        procedure.data_dir = self.options.dir.data_dir;
+        procedure.dry_run = self.options.dry_run;
+        procedure.force = self.force;
+
         perform::rotate_ca(&procedure, phase, &Reporter::printing()).await
     }
 }

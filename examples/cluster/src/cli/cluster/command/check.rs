@@ -43,33 +43,45 @@ pub(super) struct CheckCommand {
 }
 
 impl CheckCommand {
-    /// Runs the check as the whole program. The usual runtime handles signals, for which it opens a socket pair.
+    /// Runs the check as the whole program, and exits with its status.
     pub(super) fn exit(&self) -> ! {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-        let result = runtime.map_err(Failure::from).and_then(|runtime| runtime.block_on(self.run()));
-        std::process::exit(result.map_or_else(|error| print_error(&error), |()| 0).into())
+        let Err(error) = self.run_on_own_runtime() else { std::process::exit(0) };
+
+        stdio::eprint_line(format!("error: {error}"));
+        let status = error.downcast_ref::<ExitError>().map_or(EXIT_NO_VERDICT, |error| error.status);
+        std::process::exit(status.into())
     }
 
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let exit = |status, message| Failure::from(ExitError { status, message });
-        let report = self.check().await.map_err(|error| exit(EXIT_NO_VERDICT, error.to_string()))?;
+        let report = self.check().await.map_err(no_verdict)?;
 
-        stdio::print_line(match self.output {
+        let output = match self.output {
             OutputFormat::Text => report.to_string(),
             OutputFormat::Json => serde_json::to_string_pretty(&report)?,
-        });
-        stdio::ensure_written().map_err(|error| exit(EXIT_NO_VERDICT, error.to_string()))?;
+        };
+        stdio::print_line(output);
+        stdio::ensure_written().map_err(no_verdict)?;
 
-        let doubts = report.count(Severity::Warning) + report.count(Severity::Unchecked);
-        if report.has_errors() || (self.warnings_as_errors && doubts > 0) {
-            return Err(exit(EXIT_REJECTED, "the manifests did not pass".to_owned()));
+        let warnings = report.count(Severity::Warning) + report.count(Severity::Unchecked);
+        if report.has_errors() || (self.warnings_as_errors && warnings > 0) {
+            let message = "the manifests did not pass".to_owned();
+            return Err(ExitError { status: EXIT_REJECTED, message }.into());
         }
         Ok(())
     }
 
+    fn run_on_own_runtime(&self) -> Result<(), Failure> {
+        // A check opens no socket, but the usual runtime handles signals, for which it opens a socket pair.
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+        runtime.block_on(self.run())
+    }
+
     async fn check(&self) -> Result<Report, Failure> {
         let mut manifests = Manifests::default();
-        self.paths.iter().try_for_each(|path| manifests.read(path))?;
+        for path in &self.paths {
+            manifests.read(path)?;
+        }
+
         // A renderer that fails at the start of a pipe leaves the input empty, which must not pass.
         if manifests.is_empty() {
             return Err("the input has no objects".into());
@@ -84,7 +96,6 @@ impl CheckCommand {
     }
 }
 
-fn print_error(error: &Failure) -> u8 {
-    stdio::eprint_line(format!("error: {error}"));
-    error.downcast_ref::<ExitError>().map_or(EXIT_NO_VERDICT, |error| error.status)
+fn no_verdict(error: impl ToString) -> ExitError {
+    ExitError { status: EXIT_NO_VERDICT, message: error.to_string() }
 }

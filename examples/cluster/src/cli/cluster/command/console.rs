@@ -1,22 +1,26 @@
 //! The `cluster console` subcommand, which serves the web UI on loopback.
 
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use kube::config::{Kubeconfig, KubeconfigError};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
-use kube_cluster_programs::{client, host, reach};
+use kube_cluster_programs::{client, reach};
 use kube_console::{Access, Console};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::context::load_kubeconfig;
+use super::named::{self, ClustersDirFlag};
+
 const MAX_CONNECTIONS: usize = 256;
+/// The pause after a failed `accept`, without which a lasting error would keep the loop spinning.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(clap::Args, Debug)]
 pub(super) struct ConsoleCommand {
@@ -24,7 +28,7 @@ pub(super) struct ConsoleCommand {
     #[arg(conflicts_with_all = ["kubeconfig", "context"])]
     name: Option<String>,
     #[command(flatten)]
-    clusters: super::named::ClustersDirFlag,
+    clusters: ClustersDirFlag,
     /// Path to the kubeconfig file [default: as kubectl finds it, or else that of this machine's cluster].
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
@@ -38,71 +42,64 @@ pub(super) struct ConsoleCommand {
 
 impl ConsoleCommand {
     pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
-        let named = self.name.as_ref().map(|name| self.clusters.clusters().open(name)).transpose()?;
-        let addresses = match &named {
-            Some(cluster) => super::named::host_addresses_of(cluster).await,
-            None => super::named::host_addresses(self.kubeconfig.as_deref(), self.context.as_deref()).await,
+        // The addresses that the console shows for a named cluster exist only inside it, so those on the host are printed.
+        let context = self.context.as_deref();
+        let (kubeconfig_path, host_addresses) = match &self.name {
+            Some(name) => {
+                let cluster = self.clusters.clusters().open(name)?;
+                (Some(cluster.kubeconfig()), named::host_addresses_of(&cluster).await)
+            }
+            None => {
+                (self.kubeconfig.clone(), named::host_addresses(self.kubeconfig.as_deref(), context).await)
+            }
         };
-        let path = named.map(|cluster| cluster.kubeconfig()).or(self.kubeconfig);
 
-        let mut kubeconfig = load_kubeconfig(path.as_deref())?;
-        kubeconfig.current_context = self.context.or(kubeconfig.current_context);
-        let context = self.name.or(kubeconfig.current_context.clone()).unwrap_or_default();
+        let kubeconfig = load_kubeconfig(kubeconfig_path.as_deref(), context)?;
+        let cluster_name = self.name.or(kubeconfig.current_context.clone()).unwrap_or_default();
         let config = client::config(kubeconfig).await?;
-        let title = format!("{context} at {}", config.cluster_url.to_string().trim_end_matches('/'));
+        let title = format!("{cluster_name} at {}", config.cluster_url.to_string().trim_end_matches('/'));
+
+        // Every user of the host can reach loopback, so the console requires a random token.
         let token = uuid::Uuid::new_v4().simple().to_string();
-        let port = self.port.unwrap_or(0);
         let console = Console::new(reach::client(config)?, Access::token(&token))
             .titled(&title)
             .with_editor()
             .with_terminal();
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
-        let listener = listener.map_err(|error| format!("listen on 127.0.0.1:{port}: {error}"))?;
-        addresses.iter().for_each(|table| Progress::new().say(&format!("{table}\n")));
+
+        let port = self.port.unwrap_or(0);
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
+            .await
+            .map_err(|error| format!("listen on 127.0.0.1:{port}: {error}"))?;
+
+        if let Some(table) = host_addresses {
+            Progress::new().say(&format!("{table}\n"));
+        }
         Progress::new().say(&format!(
             "The console of {title}:\n\n  http://{}/#token={token}\n\nWhoever has this link acts as you, until Ctrl-C.",
             listener.local_addr()?
         ));
+
         shutdown.run_until_cancelled(serve(listener, console)).await;
         Ok(())
     }
 }
 
-pub(super) fn load_kubeconfig(path: Option<&Path>) -> Result<Kubeconfig, Failure> {
-    let admin_kubeconfig = host::default_data_dir().join("admin.kubeconfig");
-    if let Some(path) = path {
-        return client::read_kubeconfig(path);
-    }
-
-    let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
-    let paths = Vec::from_iter(std::env::split_paths(&listed).filter(|path| !path.is_empty()));
-    if !paths.is_empty() {
-        let mut merged = Kubeconfig::default();
-        for path in paths {
-            merged = merged.merge(client::read_kubeconfig(&path)?)?;
-        }
-        return Ok(merged);
-    }
-
-    let own = std::env::home_dir().ok_or_else(|| KubeconfigError::FindPath.into());
-    match own.and_then(|home| client::read_kubeconfig(&home.join(".kube/config"))) {
-        Err(_) if admin_kubeconfig.exists() => client::read_kubeconfig(&admin_kubeconfig),
-        read => read,
-    }
-}
-
+/// Serves connections until the future is dropped, which closes them all.
 async fn serve(listener: TcpListener, console: Console) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
+            // A connection that has ended, even with an error, only makes room for another.
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                 Ok((stream, _)) => {
-                    let (stream, service) = (TokioIo::new(stream), TowerToHyperService::new(console.clone()));
-                    let connection = http1::Builder::new().timer(TokioTimer::new()).serve_connection(stream, service);
+                    let service = TowerToHyperService::new(console.clone());
+                    let connection = http1::Builder::new()
+                        .timer(TokioTimer::new())
+                        .serve_connection(TokioIo::new(stream), service);
                     connections.spawn(connection.with_upgrades());
                 }
-                Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+                Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
             },
         }
     }

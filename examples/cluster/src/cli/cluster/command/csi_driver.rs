@@ -30,10 +30,12 @@ impl CsiDriverCommand {
         let socket = PathBuf::from(self.endpoint.trim_start_matches("unix://"));
         let volumes =
             Arc::new(LocalVolumes::new(VolumeFolders::new(self.dir)).named(self.name).on_node(&self.node_id));
-        shutdown
-            .run_until_cancelled(CsiServer::new(volumes.clone()).with_provisioner(volumes).listen(&socket)?)
-            .await;
+
+        let serving = CsiServer::new(volumes.clone()).with_provisioner(volumes).listen(&socket)?;
+        shutdown.run_until_cancelled(serving).await;
+
         // The kubelet deregisters a CSI driver when its socket is removed.
-        Ok(std::fs::remove_file(socket)?)
+        std::fs::remove_file(&socket)?;
+        Ok(())
     }
 }

@@ -1,6 +1,5 @@
-//! The `cluster doctor` subcommand.
+//! The `cluster doctor` subcommand, which runs the preflight checks and prints their results.
 
-use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -10,7 +9,12 @@ use kube_cluster_machine::internal::{DoctorOptions, diagnose, write_bundle};
 use kube_cluster_machine::{Finding, MachineConfig, Severity};
 use kube_cluster_programs::progress::Progress;
 
-use crate::cli::cluster::Flags;
+use crate::cli::cluster::flags::{Flags, parse_network};
+
+/// The subject of the check of the configuration.
+const CONFIG_SUBJECT: &str = "config";
+/// The column at which a row's message starts, and so its remedy on the next line.
+const MESSAGE_COLUMN: usize = 24;
 
 #[derive(Args, Debug)]
 pub(super) struct DoctorCommand {
@@ -20,11 +24,11 @@ pub(super) struct DoctorCommand {
     bundle: Option<PathBuf>,
     /// IP addresses or CIDRs of all nodes, for the firewall commands.
     /// By default, the subnets of this node's private addresses.
-    #[arg(long, value_name = "SOURCES", value_delimiter = ',', value_parser = parse_source)]
+    #[arg(long, value_name = "SOURCES", value_delimiter = ',', value_parser = parse_network)]
     allow_nodes: Vec<IpNet>,
     /// IP addresses or CIDRs of the control plane nodes, to which the firewall commands open etcd.
     /// By default, an etcd member admits all nodes.
-    #[arg(long, value_name = "SOURCES", value_delimiter = ',', value_parser = parse_source)]
+    #[arg(long, value_name = "SOURCES", value_delimiter = ',', value_parser = parse_network)]
     allow_control_plane: Vec<IpNet>,
     /// An error in the config file. Reading the file adds this argument, so that the other checks still run.
     #[arg(long = "config-error", hide = true)]
@@ -35,26 +39,28 @@ pub(super) struct DoctorCommand {
 
 impl DoctorCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let Self { bundle, allow_nodes, allow_control_plane, config_errors, flags } = self;
-        let config = MachineConfig::try_from(flags)?;
-        let run_container = true;
-        let options = assign!(DoctorOptions::default(); allow_nodes, allow_control_plane, run_container);
+        let config = MachineConfig::try_from(self.flags)?;
+        let mut options = DoctorOptions::default();
+        options.allow_nodes = self.allow_nodes;
+        options.allow_control_plane = self.allow_control_plane;
+        options.run_container = true;
 
+        // The check of the configuration sees only the valid entries, so its success would contradict the errors.
         let mut findings = diagnose(&config, &options).await;
-        if !config_errors.is_empty() {
-            findings.retain(|finding| finding.subject != "config" || finding.severity.is_some());
+        if !self.config_errors.is_empty() {
+            findings.retain(|finding| finding.subject != CONFIG_SUBJECT || finding.severity.is_some());
         }
-        Progress::new().say(&render(config_errors.iter().map(String::as_str), &findings));
+        Progress::new().say(&render(self.config_errors.iter().map(String::as_str), &findings));
 
-        if let Some(file) = bundle {
+        if let Some(file) = self.bundle {
             // The cause of an error may quote the file, so the bundle gets only its location.
-            let locations = config_errors.iter().filter_map(|error| error.split(": ").next());
+            let locations = self.config_errors.iter().filter_map(|error| error.split(": ").next());
             write_bundle(config, render(locations, &findings), &file).await?;
             Progress::new().say(&format!("wrote {}; look through it before you share it", file.display()));
         }
 
         let failures = findings.iter().filter(|finding| finding.severity == Some(Severity::Error));
-        match failures.count() + config_errors.len() {
+        match failures.count() + self.config_errors.len() {
             0 => Ok(()),
             1 => Err("1 check has failed".into()),
             failed => Err(format!("{failed} checks have failed").into()),
@@ -63,9 +69,14 @@ impl DoctorCommand {
 }
 
 fn render<'e>(config_errors: impl Iterator<Item = &'e str>, findings: &[Finding]) -> String {
-    let errors = config_errors.map(|error| row("config", Some(Severity::Error), error, "correct the file"));
-    let rest = findings.iter().map(|it| row(it.subject, it.severity, &it.message, &it.remedy));
-    Vec::from_iter(errors.chain(rest)).join("\n")
+    let mut rows = Vec::new();
+    for error in config_errors {
+        rows.push(row(CONFIG_SUBJECT, Some(Severity::Error), error, "correct the file"));
+    }
+    for finding in findings {
+        rows.push(row(finding.subject, finding.severity, &finding.message, &finding.remedy));
+    }
+    rows.join("\n")
 }
 
 fn row(subject: &str, severity: Option<Severity>, message: &str, remedy: &str) -> String {
@@ -75,11 +86,9 @@ fn row(subject: &str, severity: Option<Severity>, message: &str, remedy: &str) -
         Some(_) => "FAILED",
     };
 
-    let remedy = if remedy.is_empty() { String::new() } else { format!("\n{:24}remedy: {remedy}", "") };
-    format!("  {level:<8} {subject:<13}{message}{remedy}")
-}
-
-fn parse_source(text: &str) -> Result<IpNet, &'static str> {
-    let address = text.parse::<IpAddr>().map(IpNet::from);
-    address.or_else(|_| text.parse()).map_err(|_| "expected an IP address or a CIDR")
+    let line = format!("  {level:<8} {subject:<13}{message}");
+    if remedy.is_empty() {
+        return line;
+    }
+    format!("{line}\n{}remedy: {remedy}", " ".repeat(MESSAGE_COLUMN))
 }

@@ -22,18 +22,20 @@ pub(super) enum EncryptionCommand {
 
 impl EncryptionCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let change =
-            async |flags: AdminFlags, change| change_encryption(&flags.into(), change, Progress::new()).await;
         let status = match self {
-            Self::Enable(flags) => change(flags, EncryptionChange::Enable).await?,
-            Self::Rotate(flags) => change(flags, EncryptionChange::Rotate).await?,
-            Self::Disable(flags) => change(flags, EncryptionChange::Disable).await?,
+            Self::Enable(flags) => apply(flags, EncryptionChange::Enable).await?,
+            Self::Rotate(flags) => apply(flags, EncryptionChange::Rotate).await?,
+            Self::Disable(flags) => apply(flags, EncryptionChange::Disable).await?,
             Self::Status(flags) => ClusterAdminAccess::from(flags).encryption_status().await?,
         };
 
         Progress::new().say(&describe(&status));
         Ok(())
     }
+}
+
+async fn apply(flags: AdminFlags, change: EncryptionChange) -> Result<EncryptionStatus, Failure> {
+    change_encryption(&ClusterAdminAccess::from(flags), change, Progress::new()).await
 }
 
 fn describe(status: &EncryptionStatus) -> String {

@@ -1,16 +1,23 @@
 //! The `cluster envtest` subcommand, which installs the binaries that controller-runtime's envtest expects.
+//!
+//! | File | Contents |
+//! |---|---|
+//! | `libexec/kube-apiserver` | A copy of this binary, which selects its behaviour by the name it is invoked under |
+//! | `etcd` | A link to that copy |
+//! | `kube-apiserver` | A script that runs the copy with the flags of this command |
+//! | `kubectl` | A link to the kubectl on `PATH`, if there is one |
 
-use std::fs;
-use std::io::ErrorKind;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
+use std::{env, fs, io};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::binaries::kube_apiserver::simulation::SimulatedClusterFlags;
 use kube_cluster_programs::{host, stdio};
 
-/// The subdirectory for the copy of this binary, which selects its behaviour by the name it is invoked under.
 const LIBEXEC_DIR: &str = "libexec";
+/// The path of the copy of this binary, relative to the directory.
+const OWN_BINARY: &str = "libexec/kube-apiserver";
 
 #[derive(clap::Args, Debug)]
 pub(super) struct EnvtestCommand {
@@ -29,43 +36,61 @@ impl EnvtestCommand {
     }
 
     fn install_binaries(&self) -> Result<(), Failure> {
-        let dir = &self.dir;
-        let libexec = self.dir.join(LIBEXEC_DIR);
-        let own_binary = Path::new(LIBEXEC_DIR).join("kube-apiserver");
-        let is_installed = dir.join("etcd").read_link().is_ok_and(|target| target == own_binary);
-        if !is_installed && ["etcd", "kube-apiserver"].iter().any(|name| dir.join(name).exists()) {
+        let etcd = self.dir.join("etcd");
+        let api_server = self.dir.join("kube-apiserver");
+        let kubectl = self.dir.join("kubectl");
+
+        // The link shows that an earlier run has written the files, which may therefore be replaced.
+        let is_own_installation = etcd.read_link().is_ok_and(|target| target == Path::new(OWN_BINARY));
+        if !is_own_installation && (etcd.exists() || api_server.exists()) {
             return Err("it holds other binaries, which are not replaced: name another folder".into());
         }
-        fs::create_dir_all(&libexec)?;
-        replace_atomically(&libexec.join("kube-apiserver"), |temp_path| {
-            fs::copy(std::env::current_exe()?, temp_path).map(drop)
-        })?;
-        replace_atomically(&dir.join("etcd"), |temp_path| symlink(&own_binary, temp_path))?;
-        let flags = self.simulation.args().join(" ");
-        let script =
-            format!("#!/bin/sh\nexec \"$(dirname \"$0\")/{LIBEXEC_DIR}/kube-apiserver\" {flags} \"$@\"\n");
-        replace_atomically(&dir.join("kube-apiserver"), |temp_path| {
-            fs::write(temp_path, script)?;
-            fs::set_permissions(temp_path, fs::Permissions::from_mode(0o755))
-        })?;
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let mut kubectl_paths =
-            std::env::split_paths(&path).filter_map(|path_dir| path_dir.join("kubectl").canonicalize().ok());
-        match kubectl_paths.next().filter(|_| !dir.join("kubectl").exists()) {
-            Some(kubectl) => {
-                Ok(replace_atomically(&dir.join("kubectl"), |temp_path| symlink(kubectl, temp_path))?)
-            }
-            None => Ok(()),
+
+        fs::create_dir_all(self.dir.join(LIBEXEC_DIR))?;
+        replace_atomically(&self.dir.join(OWN_BINARY), copy_own_binary)?;
+        replace_atomically(&etcd, |temp_path| symlink(OWN_BINARY, temp_path))?;
+        replace_atomically(&api_server, |temp_path| self.write_api_server_script(temp_path))?;
+
+        if !kubectl.exists()
+            && let Some(target) = find_kubectl()
+        {
+            replace_atomically(&kubectl, |temp_path| symlink(target, temp_path))?;
         }
+        Ok(())
+    }
+
+    fn write_api_server_script(&self, path: &Path) -> io::Result<()> {
+        let flags = self.simulation.args().join(" ");
+        fs::write(path, format!("#!/bin/sh\nexec \"$(dirname \"$0\")/{OWN_BINARY}\" {flags} \"$@\"\n"))?;
+        fs::set_permissions(path, fs::Permissions::from_mode(0o755))
     }
 }
 
+fn copy_own_binary(path: &Path) -> io::Result<()> {
+    fs::copy(env::current_exe()?, path)?;
+    Ok(())
+}
+
+/// Returns the canonical path of the first kubectl on `PATH`.
+fn find_kubectl() -> Option<PathBuf> {
+    let search_path = env::var_os("PATH").unwrap_or_default();
+    env::split_paths(&search_path).find_map(|dir| dir.join("kubectl").canonicalize().ok())
+}
+
 /// Replaces `path` atomically by renaming a temporary sibling, so that concurrent tests never see a partial file.
-fn replace_atomically(path: &Path, create: impl FnOnce(&Path) -> std::io::Result<()>) -> std::io::Result<()> {
+fn replace_atomically(path: &Path, create: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+    // A file that an earlier process with this ID has left would make the creation of a link fail.
     let temp_path = path.with_extension(format!("{}.new", std::process::id()));
-    fs::remove_file(&temp_path)
-        .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
-    create(&temp_path)
-        .and_then(|()| fs::rename(&temp_path, path))
-        .inspect_err(|_| drop(fs::remove_file(&temp_path)))
+    if let Err(error) = fs::remove_file(&temp_path)
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        return Err(error);
+    }
+
+    let result = create(&temp_path).and_then(|()| fs::rename(&temp_path, path));
+    if result.is_err() {
+        // The temporary file may not exist, and the first error is the one to report.
+        let _ = fs::remove_file(&temp_path);
+    }
+    result
 }

@@ -50,23 +50,28 @@ pub(super) struct ExploreCommand {
 
 impl ExploreCommand {
     pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
-        let exit = |status, message: &str| Err(ExitError { status, message: message.to_owned() }.into());
-        let report = match tokio::task::spawn_blocking(move || self.explore(shutdown)).await? {
-            Ok(report) => report,
-            Err(error) => return exit(EXIT_NOT_RUN, &explained(&*error)),
-        };
+        let explored = tokio::task::spawn_blocking(move || self.explore(shutdown)).await?;
+        let report =
+            explored.map_err(|error| ExitError { status: EXIT_NOT_RUN, message: explained(&*error) })?;
 
-        match report.findings() {
-            [] => Ok(()),
-            findings if findings.iter().all(|finding| finding.perturbation().is_none()) => {
-                exit(EXIT_CLEAN_RUN_FAILED, "the operator fails without a perturbation")
-            }
-            _ => exit(EXIT_FINDINGS, "the operator fails under perturbations"),
+        let findings = report.findings();
+        if findings.is_empty() {
+            return Ok(());
         }
+
+        let (status, message) = if findings.iter().all(|finding| finding.perturbation().is_none()) {
+            (EXIT_CLEAN_RUN_FAILED, "the operator fails without a perturbation")
+        } else {
+            (EXIT_FINDINGS, "the operator fails under perturbations")
+        };
+        Err(ExitError { status, message: message.to_owned() }.into())
     }
 
+    /// Runs the exploration, and prints its report. Blocks until all runs have ended.
     fn explore(&self, shutdown: CancellationToken) -> Result<Report, Failure> {
         let explorer = self.explorer()?.until(shutdown);
+
+        // A directory that cannot be created should fail the command before the runs, and not after them.
         if let Some(dir) = self.junit.as_ref().and_then(|path| path.parent()) {
             std::fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         }
@@ -76,8 +81,10 @@ impl ExploreCommand {
             Err(error) => return Err(error.into()),
         };
 
-        for finding in report.findings().iter().filter(|_| self.replay.is_some()) {
-            stdio::eprint_line(finding.output());
+        if self.replay.is_some() {
+            for finding in report.findings() {
+                stdio::eprint_line(finding.output());
+            }
         }
         stdio::print(report.to_string());
 

@@ -88,36 +88,47 @@ impl ImageCommand {
             }
             ImageAction::Remove { images } => {
                 for image in images {
-                    print_images("Removed", &self.connect()?.request(&ImageRequest::Remove(image.clone()))?);
+                    let removed = self.connect()?.request(&ImageRequest::Remove(image.clone()))?;
+                    print_images("Removed", &removed);
                 }
             }
         }
         Ok(())
     }
 
+    /// Loads the images of a directory, of standard input, of Docker or Podman, or of a file.
     fn load(&self, path: &Path) -> Result<Vec<ImageStatus>, Failure> {
-        let with_path = |error: io::Error| format!("{}: {error}", path.display());
         refuse_terminal(path)?;
 
+        // The node reads a directory itself, from another working directory.
         if path.is_dir() {
-            self.connect()?.request(&ImageRequest::LoadFolder(path.canonicalize().map_err(with_path)?))
-        } else if path == "-" {
-            self.connect()?.load_stream(io::stdin(), Path::new("stdin"), None)
-        } else if image_name(path).is_some() {
-            self.connect()?.load(&ImageArchive::open(path, &self.data_dir)?)
-        } else {
-            let file = File::open(path).map_err(with_path)?;
-            let size = file.metadata().ok().filter(|meta| meta.is_file()).map(|meta| meta.len());
-            self.connect()?.load_stream(file, path, size)
+            let connection = self.connect()?;
+            let dir = path.canonicalize().map_err(|error| format!("{}: {error}", path.display()))?;
+            return connection.request(&ImageRequest::LoadFolder(dir));
         }
+        if path == "-" {
+            return self.connect()?.load_stream(io::stdin(), Path::new("stdin"), None);
+        }
+        if image_name(path).is_some() {
+            return self.connect()?.load(&ImageArchive::open(path, &self.data_dir)?);
+        }
+
+        // The size serves only the progress bar, and a pipe has none.
+        let file = File::open(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let size = match file.metadata() {
+            Ok(metadata) if metadata.is_file() => Some(metadata.len()),
+            _ => None,
+        };
+        self.connect()?.load_stream(file, path, size)
     }
 
     fn connect(&self) -> Result<NodeConnection, Failure> {
-        let dir = self.data_dir.display();
-        let remedy = "start it first, or set --data-dir (as root, if it runs as root) or --cluster";
-
-        NodeConnection::open(&self.data_dir)?
-            .ok_or_else(|| format!("no node with real containers is running in {dir}: {remedy}").into())
+        let Some(connection) = NodeConnection::open(&self.data_dir)? else {
+            let dir = self.data_dir.display();
+            let remedy = "start it first, or set --data-dir (as root, if it runs as root) or --cluster";
+            return Err(format!("no node with real containers is running in {dir}: {remedy}").into());
+        };
+        Ok(connection)
     }
 }
 
@@ -128,9 +139,14 @@ pub(super) async fn in_thread<T: Send + 'static>(
 ) -> Result<T, Failure> {
     let (sender, receiver) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || sender.send(work()));
-    shutdown.run_until_cancelled(receiver).await.ok_or("interrupted")??
+
+    match shutdown.run_until_cancelled(receiver).await {
+        Some(received) => received?,
+        None => Err("interrupted".into()),
+    }
 }
 
+/// Fails if the archive is to come from a terminal, where the command would wait without saying why.
 fn refuse_terminal(source: &Path) -> Result<(), Failure> {
     if source == "-" && io::stdin().is_terminal() {
         return Err("name a file, or pipe an archive in: docker save IMAGE | cluster image load".into());
@@ -139,9 +155,9 @@ fn refuse_terminal(source: &Path) -> Result<(), Failure> {
 }
 
 fn print_images(verb: &str, images: &[ImageStatus]) {
-    for (name, image) in
-        images.iter().flat_map(|image| output::image_names(image).into_iter().map(move |name| (name, image)))
-    {
-        stdio::print_line(format!("{verb} {name} ({})", format_size(image.size)));
+    for image in images {
+        for name in output::image_names(image) {
+            stdio::print_line(format!("{verb} {name} ({})", format_size(image.size)));
+        }
     }
 }

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use clap::{Args, CommandFactory};
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::{
-    self as machine, CertificateKey, ClusterSettings, ControlPlaneConfig, CustomBackends, JoinRequest,
-    MachineConfig, NodeConfig, RuntimeChoice, StoreChoice,
+    self as machine, CertificateKey, ClusterSettings, CustomBackends, JoinRequest, MachineConfig,
+    RuntimeChoice, StoreChoice,
 };
 use kube_cluster_programs::etcd_flags::EtcdFlags;
 use kube_cluster_programs::host;
@@ -105,20 +105,24 @@ impl JoinFlags {
         backends: CustomBackends,
         shutdown: CancellationToken,
     ) -> Result<(), Failure> {
-        let (config, mut request) = self.into_config();
-        let args =
-            Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
+        let (mut config, mut request) = self.into_config();
+        config.backends = backends;
+
+        // Every user of the host can read a process's command line, so the process restarts without the token.
+        let args: Vec<String> =
+            std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
         let has_explicit_settings = config.cluster != ClusterSettings::default();
         request.restart_arguments =
             restart_args_without_token(&args, &config.data_dir, has_explicit_settings);
-        Ok(machine::join(assign!(config; backends), request, shutdown).await?)
+
+        Ok(machine::join(config, request, shutdown).await?)
     }
 
     pub(super) fn log_setup(&self) -> LogSetup<'static> {
-        match self.dry_run {
-            true => LogSetup::command(),
-            false => LogSetup::server(self.log.or(machine::internal::saved_log_flags(&self.data_dir))),
+        if self.dry_run {
+            return LogSetup::command();
         }
+        LogSetup::server(self.log.or(machine::internal::saved_log_flags(&self.data_dir)))
     }
 
     /// Returns whether `--dry-run` or `--force` is set. Both apply to one invocation only, and must not be
@@ -127,26 +131,65 @@ impl JoinFlags {
         self.dry_run || self.force
     }
 
-    #[rustfmt::skip]
     pub(crate) fn into_config(self) -> (MachineConfig, JoinRequest) {
+        // The pattern is exhaustive, so that a flag without an effect is a compile error.
         let Self {
-            address, token, ca_hash, control_plane: _, certificate_key, store, etcd, wait, dry_run, force,
-            node_name: name, node_ip, network, runtime, cgroup_driver, kubelet_port, images,
-            node_tunnel: tunnel, no_firewall_rules, data_dir, options, maintenance, cluster, has_empty_config: keeps_settings, log: _,
+            has_empty_config,
+            address,
+            token,
+            ca_hash,
+            control_plane: _,
+            certificate_key,
+            store,
+            etcd,
+            wait,
+            dry_run,
+            force,
+            data_dir,
+            node_name,
+            node_ip,
+            node_tunnel,
+            network,
+            options,
+            runtime,
+            cgroup_driver,
+            kubelet_port,
+            images,
+            no_firewall_rules,
+            maintenance,
+            log: _,
+            cluster,
         } = self;
-        let ips = node_ip.unwrap_or_default();
-        let cni = network.into();
-        let images = images.into();
-        let node = assign!(NodeConfig::default();
-            name, ips, tunnel, cni, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules);
-        let roles = options.into();
-        let maintenance = maintenance.into();
-        let cluster = cluster.into();
-        let etcd = etcd.into();
-        let store = store.unwrap_or(StoreChoice::Embedded);
-        let control_plane = assign!(ControlPlaneConfig::default(); store, etcd);
-        let config = assign!(MachineConfig::new(data_dir); node, control_plane, roles, maintenance, cluster, keeps_settings);
-        (config, assign!(JoinRequest::default(); address, token, ca_hash, certificate_key, wait, dry_run, force))
+
+        let mut config = MachineConfig::new(data_dir);
+        config.keeps_settings = has_empty_config;
+        config.roles = options.into();
+        config.maintenance = maintenance.into();
+        config.cluster = cluster.into();
+
+        config.node.name = node_name;
+        config.node.ips = node_ip.unwrap_or_default();
+        config.node.tunnel = node_tunnel;
+        config.node.cni = network.into();
+        config.node.kubelet_port = kubelet_port;
+        config.node.runtime = runtime;
+        config.node.cgroup_driver = cgroup_driver;
+        config.node.images = images.into();
+        config.node.no_firewall_rules = no_firewall_rules;
+
+        config.control_plane.store = store.unwrap_or(StoreChoice::Embedded);
+        config.control_plane.etcd = etcd.into();
+
+        let mut request = JoinRequest::default();
+        request.address = address;
+        request.token = token;
+        request.ca_hash = ca_hash;
+        request.certificate_key = certificate_key;
+        request.wait = wait;
+        request.dry_run = dry_run;
+        request.force = force;
+
+        (config, request)
     }
 }
 
@@ -158,24 +201,27 @@ fn restart_args_without_token(
     data_dir: &Path,
     has_explicit_settings: bool,
 ) -> Option<Vec<OsString>> {
-    let flags = args
-        .strip_prefix(&["join".to_owned()])
-        .filter(|flags| flags.iter().any(|word| word.starts_with("--token")))?;
+    let (subcommand, flags) = args.split_first()?;
+    if subcommand != "join" || !flags.iter().any(|word| word.starts_with("--token")) {
+        return None;
+    }
+
+    // Cluster-wide settings are not remembered, so their flags stay, and so does the file that may have them.
+    let mut setting_flags = Vec::new();
+    if has_explicit_settings {
+        setting_flags = ClusterFlags::names();
+        setting_flags.push("config".to_owned());
+    }
+
     // A machine that has joined before saves the store's flags only once they have worked.
-    let is_store_flag = |name: &str| name == "store" || name.starts_with("etcd-");
-    let cluster_wide = ClusterFlags::names();
-    let is_kept = |name: &str| {
-        is_store_flag(name)
-            || has_explicit_settings && (cluster_wide.iter().any(|flag| flag == name) || name == "config")
-    };
-    let kept =
-        merge::select_flags(&Flags::command().arg(clap::Arg::new("config").long("config")), flags, is_kept);
-    Some(
-        ["join".into(), "--data-dir".into(), data_dir.into()]
-            .into_iter()
-            .chain(kept.into_iter().map(OsString::from))
-            .collect(),
-    )
+    let command = Flags::command().arg(clap::Arg::new("config").long("config"));
+    let kept = merge::select_flags(&command, flags, |name| {
+        name == "store" || name.starts_with("etcd-") || setting_flags.iter().any(|flag| flag == name)
+    });
+
+    let mut restart_args: Vec<OsString> = vec!["join".into(), "--data-dir".into(), data_dir.into()];
+    restart_args.extend(kept.into_iter().map(OsString::from));
+    Some(restart_args)
 }
 
 #[cfg(test)]

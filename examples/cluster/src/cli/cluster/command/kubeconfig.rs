@@ -42,17 +42,25 @@ pub(super) struct CreateFlags {
 
 impl KubeconfigCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let Self::Create(CreateFlags { user, groups, validity, namespace, server, output, administrator }) =
-            self;
-        let kubeconfig = assign!(UserKubeconfig::new(user); groups, validity, namespace, server, output);
-        kubeconfig.create(&administrator.into(), &Progress::new()).await
+        let Self::Create(flags) = self;
+
+        let mut kubeconfig = UserKubeconfig::new(flags.user);
+        kubeconfig.groups = flags.groups;
+        kubeconfig.validity = flags.validity;
+        kubeconfig.namespace = flags.namespace;
+        kubeconfig.server = flags.server;
+        kubeconfig.output = flags.output;
+
+        kubeconfig.create(&flags.administrator.into(), &Progress::new()).await
     }
 }
 
+/// Parses whole days, for which Go's durations have no unit, or such a duration. The error is the message that clap shows.
 fn parse_validity(text: &str) -> Result<Duration, &'static str> {
-    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
-    let duration = days.map(|days| Duration::from_secs(u64::from(days) * 24 * 3600));
-    duration
-        .or_else(|| kube_api_values::duration::parse_unsigned(text).ok())
-        .ok_or("expected a duration such as 8h or 90d")
+    if let Some(days) = text.strip_suffix('d')
+        && let Ok(days) = days.parse::<u32>()
+    {
+        return Ok(Duration::from_hours(u64::from(days) * 24));
+    }
+    kube_api_values::duration::parse_unsigned(text).map_err(|_| "expected a duration such as 8h or 90d")
 }

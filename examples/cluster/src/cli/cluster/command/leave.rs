@@ -32,10 +32,16 @@ pub(super) struct LeaveFlags {
 
 impl LeaveFlags {
     pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
-        let dir = self.data_dir.clone();
         let Self { data_dir, timeout, force, dry_run } = self;
-        let timeout = Duration::from_secs(timeout);
-        let procedure = assign!(LeaveProcedure::default(); data_dir, timeout, force, dry_run, backends);
-        perform::leave(procedure, async || service::uninstall_for(&dir).await, &Reporter::printing()).await
+
+        let mut procedure = LeaveProcedure::default();
+        procedure.data_dir = data_dir.clone();
+        procedure.timeout = Duration::from_secs(timeout);
+        procedure.force = force;
+        procedure.dry_run = dry_run;
+        procedure.backends = backends;
+
+        perform::leave(procedure, async || service::uninstall_for(&data_dir).await, &Reporter::printing())
+            .await
     }
 }

@@ -7,6 +7,7 @@ mod check;
 mod completion;
 mod config;
 mod console;
+mod context;
 mod csi_driver;
 mod doctor;
 mod encryption;
@@ -33,6 +34,7 @@ mod volume;
 mod why;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use kube_cluster_compose::Failure;
@@ -172,7 +174,10 @@ impl Command {
             None if self.flags.clean || self.flags.certificates_only => Ok(None),
             None => self.flags.try_into().map(Some),
             Some(ClusterSubcommand::Join(flags)) if flags.is_one_time() => Ok(None),
-            Some(ClusterSubcommand::Join(flags)) => Ok(Some(flags.into_config().0)),
+            Some(ClusterSubcommand::Join(flags)) => {
+                let (config, _request) = flags.into_config();
+                Ok(Some(config))
+            }
             Some(_) => Ok(None),
         }
     }
@@ -184,9 +189,11 @@ impl Command {
         }
     }
 
-    /// Returns the runtime of `main`. Beside a machine, which has its own, it only waits for signals.
+    /// Returns the builder of the tokio runtime for `main`.
     pub(super) fn runtime(&self) -> tokio::runtime::Builder {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
+
+        // A machine has a runtime of its own, so this one only waits for signals.
         if matches!(self.subcommand, None | Some(ClusterSubcommand::Join(_))) && !self.flags.clean {
             runtime.worker_threads(1);
         }
@@ -216,7 +223,9 @@ impl Command {
         }
 
         let Flags { certificates_only, clean, .. } = self.flags;
-        let mut config = assign!(MachineConfig::try_from(self.flags)?; backends);
+        let mut config = MachineConfig::try_from(self.flags)?;
+        config.backends = backends;
+
         if certificates_only {
             return Ok(machine::write_certificates(config)?);
         }
@@ -225,13 +234,14 @@ impl Command {
         }
 
         if let Some(seconds) = self.max_grace_period {
-            config.max_grace_period = std::time::Duration::from_secs(seconds);
+            config.max_grace_period = Duration::from_secs(seconds);
         }
         let reporter = Reporter::printing();
         if self.force {
-            return interruptible(&shutdown, RETRY_HINT, perform::force_clean(config, &reporter)).await;
+            interruptible(&shutdown, RETRY_HINT, perform::force_clean(config, &reporter)).await
+        } else {
+            interruptible(&shutdown, RETRY_HINT, perform::clean(config, &reporter)).await
         }
-        interruptible(&shutdown, RETRY_HINT, perform::clean(config, &reporter)).await
     }
 }
 
@@ -275,12 +285,16 @@ impl ClusterSubcommand {
     }
 }
 
+/// Runs a command until it ends or the user interrupts it. `hint` tells the user what to do after an interruption.
 async fn interruptible<T>(
     shutdown: &CancellationToken,
     hint: &str,
     command: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    shutdown.run_until_cancelled(command).await.unwrap_or_else(|| Err(format!("interrupted: {hint}").into()))
+    match shutdown.run_until_cancelled(command).await {
+        Some(result) => result,
+        None => Err(format!("interrupted: {hint}").into()),
+    }
 }
 
 #[cfg(test)]

@@ -167,18 +167,31 @@ impl From<HostPortsFlag> for HostPorts {
 impl ClustersDirFlag {
     /// Returns the named cluster of the current context, and says so, if `data_dir` is the default and is not there.
     pub(super) fn announce_current_cluster(&self, data_dir: &Path) -> Option<NamedCluster> {
+        // A directory that cannot be inspected may still be that of a cluster on this machine.
         if *data_dir != host::default_data_dir() || data_dir.try_exists().unwrap_or(true) {
             return None;
         }
 
-        let cluster = self.clusters().of_context(&kubeconfigs(None).ok()?, None)?;
+        let cluster = self.cluster_of_context(None, None)?;
         output::notify(&format!("The current context is the named cluster {}.", cluster.name()));
         Some(cluster)
     }
 
     pub(super) fn clusters(&self) -> Clusters {
-        let variable = std::env::var_os("KUBE_CLUSTERS_DIR").filter(|dir| !dir.is_empty()).map(PathBuf::from);
-        Clusters::new(self.clusters_dir.clone().or(variable).unwrap_or_else(Clusters::default_dir))
+        if let Some(dir) = &self.clusters_dir {
+            return Clusters::new(dir.clone());
+        }
+
+        match std::env::var_os("KUBE_CLUSTERS_DIR") {
+            Some(dir) if !dir.is_empty() => Clusters::new(PathBuf::from(dir)),
+            _ => Clusters::new(Clusters::default_dir()),
+        }
+    }
+
+    fn cluster_of_context(&self, kubeconfig: Option<&Path>, context: Option<&str>) -> Option<NamedCluster> {
+        // Without a home directory there is no kubeconfig, and so no context.
+        let files = kubeconfigs(kubeconfig).ok()?;
+        self.clusters().of_context(&files, context)
     }
 }
 
@@ -196,15 +209,19 @@ impl DeleteCommand {
         }
 
         let cluster = self.cluster.open()?;
-        match self.force {
-            true => cluster.force_delete().await?.iter().for_each(output::warn),
-            false => cluster.delete().await?,
+        if self.force {
+            for warning in cluster.force_delete().await? {
+                output::warn(&warning);
+            }
+        } else {
+            cluster.delete().await?;
         }
 
-        Ok(match cluster.dir().exists() {
-            true => format!("deleted {}; other files remain in {}", cluster.name(), cluster.dir().display()),
-            false => format!("deleted {}", cluster.name()),
-        })
+        if cluster.dir().exists() {
+            Ok(format!("deleted {}; other files remain in {}", cluster.name(), cluster.dir().display()))
+        } else {
+            Ok(format!("deleted {}", cluster.name()))
+        }
     }
 }
 
@@ -228,11 +245,12 @@ impl StopCommand {
 impl StartCommand {
     async fn run(self) -> Result<String, Failure> {
         let cluster = self.target.cluster.open()?;
-        let is_changed = settings::reload(&cluster)?;
-        let has_other_ports =
-            self.host_ports.map(|ports| cluster.set_host_ports(ports.into())).transpose()?;
-        if (is_changed || has_other_ports == Some(true)) && cluster.nodes().iter().any(NamedNode::is_running)
-        {
+        let mut is_changed = settings::reload(&cluster)?;
+        if let Some(ports) = self.host_ports {
+            is_changed |= cluster.set_host_ports(ports.into())?;
+        }
+
+        if is_changed && cluster.nodes().iter().any(NamedNode::is_running) {
             output::warn(
                 &"the nodes that are running get the new settings after `cluster stop` and `cluster start`",
             );
@@ -258,16 +276,23 @@ impl ListCommand {
             });
         }
 
+        // The clusters are asked at the same time, so that those that do not respond share one wait.
         let clusters = clusters.list()?;
-        let query = |cluster: NamedCluster| tokio::spawn(async move { cluster.status().await });
-        let queries = Vec::from_iter(clusters.iter().cloned().map(query));
+        let queries: Vec<_> = clusters
+            .iter()
+            .cloned()
+            .map(|cluster| tokio::spawn(async move { cluster.status().await }))
+            .collect();
 
         let mut statuses = Vec::new();
         let mut unresponsive = Vec::new();
         for (cluster, query) in clusters.iter().zip(queries) {
-            match query.await?.inspect_err(output::warn) {
+            match query.await? {
                 Ok(status) => statuses.push(status),
-                Err(_) => unresponsive.push(cluster.name()),
+                Err(error) => {
+                    output::warn(&error);
+                    unresponsive.push(cluster.name());
+                }
             }
         }
 
@@ -280,29 +305,33 @@ impl ListCommand {
 
 /// Returns `file`, or else the files that kubectl merges. An entry in the first hides one of that name in the others.
 fn kubeconfigs(file: Option<&Path>) -> Result<Vec<PathBuf>, Failure> {
-    let variable = std::env::var_os("KUBECONFIG").unwrap_or_default();
-    let files = Vec::from_iter(std::env::split_paths(&variable).filter(|file| !file.as_os_str().is_empty()));
+    if let Some(file) = file {
+        return Ok(vec![file.to_owned()]);
+    }
 
-    Ok(match file {
-        Some(file) => vec![file.to_owned()],
-        None if files.is_empty() => vec![host::absolute("~/.kube/config")?],
-        None => files,
-    })
-}
-
-/// Returns the table of a named cluster's addresses on the host, if the context is that of one.
-pub(super) async fn host_addresses(kubeconfig: Option<&Path>, context: Option<&str>) -> Option<String> {
-    host_addresses_of(&of_context(kubeconfig, context)?).await
+    let files = super::context::kubeconfig_variable_paths();
+    if files.is_empty() {
+        return Ok(vec![host::absolute("~/.kube/config")?]);
+    }
+    Ok(files)
 }
 
 /// Returns the named cluster that a kubeconfig context leads to.
 pub(super) fn of_context(kubeconfig: Option<&Path>, context: Option<&str>) -> Option<NamedCluster> {
-    let clusters = ClustersDirFlag { clusters_dir: None }.clusters();
-    clusters.of_context(&kubeconfigs(kubeconfig).ok()?, context)
+    ClustersDirFlag { clusters_dir: None }.cluster_of_context(kubeconfig, context)
 }
 
+/// Returns the table of a named cluster's addresses on the host, if the context is that of one.
+pub(super) async fn host_addresses(kubeconfig: Option<&Path>, context: Option<&str>) -> Option<String> {
+    let cluster = of_context(kubeconfig, context)?;
+    host_addresses_of(&cluster).await
+}
+
+/// Returns the table of a named cluster's addresses on the host, if it has any.
 pub(super) async fn host_addresses_of(cluster: &NamedCluster) -> Option<String> {
-    output::endpoints(&cluster.status().await.ok()?)
+    // The table only adds to the output of other commands, which work without it.
+    let status = cluster.status().await.ok()?;
+    output::endpoints(&status)
 }
 
 /// Replaces this process with a command in a node, by default the first that runs. Returns only on failure.
@@ -311,12 +340,16 @@ pub(super) fn exec(
     node: Option<&str>,
     command: &[impl AsRef<OsStr>],
 ) -> Result<(), Failure> {
-    let stopped = || format!("{0} is stopped: run `cluster start {0}`", cluster.name());
     let node = match node {
         Some(name) => cluster.node(name)?,
-        None => cluster.nodes().into_iter().find(NamedNode::is_running).ok_or_else(stopped)?,
+        None => cluster
+            .nodes()
+            .into_iter()
+            .find(NamedNode::is_running)
+            .ok_or_else(|| format!("{0} is stopped: run `cluster start {0}`", cluster.name()))?,
     };
 
     let (program, arguments) = command.split_first().ok_or("no command")?;
-    Err(node.command(program)?.args(arguments).exec().into())
+    let error = node.command(program)?.args(arguments).exec();
+    Err(error.into())
 }

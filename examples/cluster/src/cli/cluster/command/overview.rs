@@ -75,13 +75,17 @@ const GROUPS: [(&str, &[(&str, &str)]); 6] = [
 
 /// Returns clap's template for the help of the root command.
 pub(super) fn help_template() -> String {
-    let group = |(task, commands): (&str, &[(&str, &str)])| {
-        let lines = commands.iter().map(|(name, summary)| format!("  {name:<15}{summary}\n"));
-        format!("{task}:\n{}\n", String::from_iter(lines))
-    };
+    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
+    for (task, commands) in GROUPS {
+        template.push_str(&format!("{task}:\n"));
+        for (name, summary) in commands {
+            template.push_str(&format!("  {name:<15}{summary}\n"));
+        }
+        template.push('\n');
+    }
 
-    let commands = String::from_iter(GROUPS.map(group));
-    format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{commands}Options:\n{{options}}")
+    template.push_str("Options:\n{options}");
+    template
 }
 
 #[cfg(test)]

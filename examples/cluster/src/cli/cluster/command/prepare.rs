@@ -27,7 +27,11 @@ pub(super) struct PrepareCommand {
 impl PrepareCommand {
     pub(super) fn run(self) -> Result<(), Failure> {
         let Self { dir, address, control_plane, ttl } = self;
-        let prepared = assign!(UnattendedInstall::new(address); control_plane, ttl).write(&dir)?;
+
+        let mut install = UnattendedInstall::new(address);
+        install.control_plane = control_plane;
+        install.ttl = ttl;
+        let prepared = install.write(&dir)?;
 
         let terminal = Progress::new();
         terminal.say(&format!("CA hash: {}", prepared.ca_hash));

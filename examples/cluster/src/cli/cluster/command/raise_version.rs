@@ -21,13 +21,15 @@ pub(super) struct RaiseVersionCommand {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    of: DataDirFlag,
+    dir: DataDirFlag,
 }
 
 impl RaiseVersionCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let Self { version, dry_run, force, of } = self;
-        let procedure = assign!(VersionUpgradeProcedure::new(of.data_dir, version); dry_run, force);
+        let mut procedure = VersionUpgradeProcedure::new(self.dir.data_dir, self.version);
+        procedure.dry_run = self.dry_run;
+        procedure.force = self.force;
+
         perform::raise_version(procedure, &Reporter::printing()).await
     }
 }

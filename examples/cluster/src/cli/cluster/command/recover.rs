@@ -17,13 +17,16 @@ pub(super) struct RecoverCommand {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    of: DataDirFlag,
+    dir: DataDirFlag,
 }
 
 impl RecoverCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let Self { force, dry_run, of: DataDirFlag { data_dir } } = self;
-        let procedure = assign!(QuorumRecoveryProcedure::default(); data_dir, force, dry_run);
+        let mut procedure = QuorumRecoveryProcedure::default();
+        procedure.data_dir = self.dir.data_dir;
+        procedure.force = self.force;
+        procedure.dry_run = self.dry_run;
+
         perform::recover(procedure, &Reporter::printing()).await
     }
 }

@@ -36,26 +36,26 @@ pub(super) struct RestoreCommand {
     #[arg(long, value_name = "CIDR")]
     cluster_cidr: Option<IpNet>,
     #[command(flatten)]
-    of: DataDirFlag,
+    dir: DataDirFlag,
     #[command(flatten)]
-    flags: BackupFlags,
+    target: BackupFlags,
 }
 
 impl RestoreCommand {
     pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
-        let Self {
-            file,
-            identity,
-            dry_run,
-            force,
-            service_cidr,
-            cluster_cidr,
-            of: DataDirFlag { data_dir },
-            flags,
-        } = self;
-        let target = flags.into();
-        let procedure = assign!(Restore::default();
-            file, identity, dry_run, force, service_cidr, cluster_cidr, data_dir, target, backends);
+        let Self { file, identity, dry_run, force, service_cidr, cluster_cidr, dir, target } = self;
+
+        let mut procedure = Restore::default();
+        procedure.file = file;
+        procedure.identity = identity;
+        procedure.dry_run = dry_run;
+        procedure.force = force;
+        procedure.service_cidr = service_cidr;
+        procedure.cluster_cidr = cluster_cidr;
+        procedure.data_dir = dir.data_dir;
+        procedure.target = target.into();
+        procedure.backends = backends;
+
         perform::restore(procedure, &Reporter::printing()).await
     }
 }

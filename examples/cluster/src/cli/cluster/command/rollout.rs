@@ -20,7 +20,7 @@ pub(super) struct RolloutCommand {
     #[arg(long, group = "action")]
     abort: bool,
     #[command(flatten)]
-    of: DataDirFlag,
+    dir: DataDirFlag,
     /// With --dry-run, all flags of the next start [default: those of the running process].
     #[arg(last = true, requires = "dry_run", conflicts_with_all = ["retry", "abort"], value_name = "FLAGS")]
     flags: Vec<String>,
@@ -28,17 +28,24 @@ pub(super) struct RolloutCommand {
 
 impl RolloutCommand {
     pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
-        let action = match self {
-            Self { dry_run: true, .. } => RolloutAction::DryRun,
-            Self { retry: true, .. } => RolloutAction::Retry,
-            Self { abort: true, .. } => RolloutAction::Abort,
-            _ => RolloutAction::Follow,
+        let action = if self.dry_run {
+            RolloutAction::DryRun
+        } else if self.retry {
+            RolloutAction::Retry
+        } else if self.abort {
+            RolloutAction::Abort
+        } else {
+            RolloutAction::Follow
         };
 
-        let config = match action {
-            RolloutAction::DryRun => StartArguments::in_data_dir(self.flags, self.of.data_dir).config()?,
-            _ => MachineConfig::new(self.of.data_dir),
+        // Only a dry run uses more of the configuration than its data directory.
+        let mut config = if self.dry_run {
+            StartArguments::in_data_dir(self.flags, self.dir.data_dir).config()?
+        } else {
+            MachineConfig::new(self.dir.data_dir)
         };
-        RolloutProcedure::new(assign!(config; backends), action).perform(&Reporter::printing()).await
+        config.backends = backends;
+
+        RolloutProcedure::new(config, action).perform(&Reporter::printing()).await
     }
 }

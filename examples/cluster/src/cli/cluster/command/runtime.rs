@@ -36,26 +36,32 @@ impl RuntimeCommand {
     pub(super) async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
         let dir = &self.data_dir;
         let mut progress = Progress::new();
+
+        // Opening the runtime in a copy of a running node's directory would kill that node's containers.
         kube_cluster_machine::internal::refuse_copy_of_running(dir)?;
         let _state_dir_lock = DataDir::inspect(dir)?.open()?;
+
         let mut options = ImageOptions::default();
         options.private_registry.clone_from(&self.private_registry);
-        let network =
-            cni::choose(&self.network.into(), dir, pod_network(dir, &self.cluster_cidr, None)?).await?;
-        let (runtime, work) = images::open_without_cri(&options, dir, network).await?;
+        let built_in_network = pod_network(dir, &self.cluster_cidr, None)?;
+        let network = cni::choose(&self.network.into(), dir, built_in_network).await?;
+        let (runtime, background_work) = images::open_without_cri(&options, dir, network).await?;
+
+        // Without the flag, the pod CIDRs come from the kubelet, and are kept in a file for the next start.
         let mut server = cri::server(dir, &runtime);
-        match self.pod_cidr.as_slice() {
-            [] => server = server.with_pod_cidr_file(dir.join("pod-cidrs")),
-            cidrs => runtime.set_pod_cidrs(cidrs).await?,
+        if self.pod_cidr.is_empty() {
+            server = server.with_pod_cidr_file(dir.join("pod-cidrs"));
+        } else {
+            runtime.set_pod_cidrs(&self.pod_cidr).await?;
         }
         let serving = cri::listen(dir, server).await?;
+
+        let socket = dir.join(cri::SOCKET);
         let adopted = runtime.sandboxes(&SandboxFilter::default()).await?.len();
-        progress.ready(
-            "containers",
-            &format!("unix://{}, {adopted} pods adopted", dir.join(cri::SOCKET).display()),
-        );
+        progress.ready("containers", &format!("unix://{}, {adopted} pods adopted", socket.display()));
         systemd::notify("READY=1");
-        shutdown.run_until_cancelled(async { tokio::join!(work, serving) }).await;
+
+        shutdown.run_until_cancelled(async { tokio::join!(background_work, serving) }).await;
         Ok(())
     }
 }

@@ -34,16 +34,23 @@ impl StatusCommand {
             Some(name) => Some(self.clusters.clusters().open(name)?),
             None => self.clusters.announce_current_cluster(&self.dir.data_dir),
         };
+
+        // A named cluster's machines are its nodes, so this same command runs in one of them.
         if let Some(cluster) = cluster {
             let format = self.output.to_possible_value().unwrap_or_default();
             return named::exec(&cluster, None, &["cluster", "status", "--output", format.get_name()]);
         }
 
         let report = StatusReport::read(&self.dir.data_dir).await?;
-        Progress::new().say(&match self.output {
+        let output = match self.output {
             OutputFormat::Text => report.to_string(),
             OutputFormat::Json => serde_json::to_string_pretty(&report)?,
-        });
-        if report.healthy { Ok(()) } else { Err(report.faults().into()) }
+        };
+        Progress::new().say(&output);
+
+        if !report.healthy {
+            return Err(report.faults().into());
+        }
+        Ok(())
     }
 }

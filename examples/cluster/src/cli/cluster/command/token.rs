@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use jiff::SignedDuration;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::JoinRequest;
-use kube_cluster_machine::admin::{self, JoinRole, TokenInfo};
+use kube_cluster_machine::admin::{ClusterAdminAccess, JoinRole, TokenInfo};
 use kube_cluster_machine::internal::format_token;
 use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
@@ -31,12 +30,12 @@ pub(super) enum TokenCommand {
         #[arg(long, requires = "print_join_command")]
         control_plane: bool,
         #[command(flatten)]
-        of: AdminFlags,
+        admin: AdminFlags,
     },
     /// List bootstrap tokens.
     List {
         #[command(flatten)]
-        of: AdminFlags,
+        admin: AdminFlags,
     },
     /// Delete a bootstrap token. Nodes that joined with it are not affected.
     Delete {
@@ -44,7 +43,7 @@ pub(super) enum TokenCommand {
         #[arg(value_name = "TOKEN")]
         token: String,
         #[command(flatten)]
-        of: AdminFlags,
+        admin: AdminFlags,
     },
 }
 
@@ -59,38 +58,40 @@ pub(super) struct AdminFlags {
     kubeconfig: Option<PathBuf>,
 }
 
-fn parse_ttl(text: &str) -> Result<Duration, String> {
-    kube_api_values::duration::parse(text)
-        .ok()
-        .filter(|time| !time.is_negative())
-        .map(SignedDuration::unsigned_abs)
-        .ok_or_else(|| "expected a duration such as 30m or 24h, or 0".to_owned())
-}
-
-impl From<AdminFlags> for admin::ClusterAdminAccess {
-    fn from(AdminFlags { data_dir, kubeconfig }: AdminFlags) -> Self {
-        Self::new(data_dir, kubeconfig)
+impl From<AdminFlags> for ClusterAdminAccess {
+    fn from(flags: AdminFlags) -> Self {
+        Self::new(flags.data_dir, flags.kubeconfig)
     }
 }
 
 impl TokenCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let output = match self {
-            Self::Create { ttl, description, print_join_command, control_plane, of } => {
+            Self::Create { ttl, description, print_join_command, control_plane, admin } => {
                 let role = if control_plane { JoinRole::ControlPlane } else { JoinRole::Worker };
-                let issued = admin::ClusterAdminAccess::from(of).issue_token(role, ttl, description).await?;
+                let issued = ClusterAdminAccess::from(admin).issue_token(role, ttl, description).await?;
                 if print_join_command { join_command(&issued.request)? } else { format_token(&issued.token) }
             }
-            Self::List { of } => table(&admin::ClusterAdminAccess::from(of).tokens().await?),
-            Self::Delete { token, of } => {
-                admin::ClusterAdminAccess::from(of).revoke_token(&token).await?;
-                format!("the token {} is deleted", token.split('.').next().unwrap_or_default())
+            Self::List { admin } => {
+                let tokens = ClusterAdminAccess::from(admin).tokens().await?;
+                table(&tokens)
+            }
+            Self::Delete { token, admin } => {
+                ClusterAdminAccess::from(admin).revoke_token(&token).await?;
+                let id = token.split_once('.').map_or(token.as_str(), |(id, _secret)| id);
+                format!("the token {id} is deleted")
             }
         };
 
         Progress::new().say(&output);
         Ok(())
     }
+}
+
+/// Parses a token's lifetime. The error is the message that clap shows.
+fn parse_ttl(text: &str) -> Result<Duration, &'static str> {
+    kube_api_values::duration::parse_unsigned(text)
+        .map_err(|_| "expected a duration such as 30m or 24h, or 0")
 }
 
 /// Returns the `cluster join` command to run on a new machine.
@@ -102,12 +103,11 @@ fn join_command(request: &JoinRequest) -> Result<String, Failure> {
         return Err("the join request is incomplete".into());
     };
 
-    let host = server.rsplit_once(':').map_or(server.as_str(), |(host, _)| host).trim_matches(['[', ']']);
-    if host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
-        return Err(format!(
-            "the API server is at {server}, which other machines cannot reach: start the cluster with --advertise-address"
-        )
-        .into());
+    if is_loopback(server) {
+        let remedy = "start the cluster with --advertise-address";
+        return Err(
+            format!("the API server is at {server}, which other machines cannot reach: {remedy}").into()
+        );
     }
 
     let mut command = format!("cluster join {server} --token {} --ca-hash {hash}", format_token(token));
@@ -117,17 +117,24 @@ fn join_command(request: &JoinRequest) -> Result<String, Failure> {
     Ok(command)
 }
 
-fn table(tokens: &[TokenInfo]) -> String {
-    let row = |token: &str, expires: &str, description: &str| {
-        format!("{token:<24} {expires:<21} {description}").trim_end().to_owned()
-    };
+/// Returns whether the host of `HOST:PORT` is a loopback address.
+fn is_loopback(server: &str) -> bool {
+    let host = server.rsplit_once(':').map_or(server, |(host, _port)| host);
+    host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
 
+fn table(tokens: &[TokenInfo]) -> String {
     let mut rows = vec![row("TOKEN", "EXPIRES", "DESCRIPTION")];
     for info in tokens {
         let expires = info.expires.map_or("never".to_owned(), |time| time.to_string());
         rows.push(row(&format_token(&info.token), &expires, &info.description));
     }
     rows.join("\n")
+}
+
+/// Formats a row. Tokens and timestamps have fixed lengths, so the columns have fixed widths.
+fn row(token: &str, expires: &str, description: &str) -> String {
+    format!("{token:<24} {expires:<21} {description}").trim_end().to_owned()
 }
 
 #[cfg(test)]
@@ -138,10 +145,11 @@ mod tests {
     fn join_command_includes_server_token_and_ca_hash() {
         let hash = format!("sha256:{}", "0".repeat(64));
         let line = |server: &str| {
-            let address = Some(server.to_owned());
-            let token = "abcdef.0123456789abcdef".parse().ok();
-            let ca_hash = hash.parse().ok();
-            join_command(&assign!(JoinRequest::default(); address, token, ca_hash))
+            let mut request = JoinRequest::default();
+            request.address = Some(server.to_owned());
+            request.token = "abcdef.0123456789abcdef".parse().ok();
+            request.ca_hash = hash.parse().ok();
+            join_command(&request)
         };
 
         let expected =

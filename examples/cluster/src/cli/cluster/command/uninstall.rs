@@ -28,33 +28,52 @@ pub(super) struct UninstallCommand {
     #[arg(long, value_parser = parse_runtime, value_name = "RUNTIME")]
     runtime: Option<RuntimeChoice>,
     #[command(flatten)]
-    of: DataDirFlag,
+    dir: DataDirFlag,
 }
 
 impl UninstallCommand {
     pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
-        let Self { yes, force, dry_run, runtime, of: DataDirFlag { data_dir } } = self;
-        let dir = data_dir.clone();
+        let Self { yes, force, dry_run, runtime, dir } = self;
+
+        let mut procedure = UninstallProcedure::default();
+        procedure.data_dir = dir.data_dir.clone();
+        procedure.runtime = runtime;
+        procedure.force = force;
+        procedure.dry_run = dry_run;
+        procedure.backends = backends;
+
         perform::uninstall(
-            assign!(UninstallProcedure::default(); data_dir, runtime, force, dry_run, backends),
+            procedure,
             async |consequences: String| if yes { Ok(()) } else { confirm(&consequences).await },
-            async || service::uninstall_for(&dir).await,
+            async || service::uninstall_for(&dir.data_dir).await,
             &Reporter::printing(),
         )
         .await
     }
 }
 
+/// Shows the consequences, and fails unless the user types `yes`.
 async fn confirm(consequences: &str) -> Result<(), Failure> {
-    if !(std::io::stdin().is_terminal() && std::io::stdout().is_terminal()) {
+    if !std::io::stdin().is_terminal() || !std::io::stdout().is_terminal() {
         return Err(format!("{consequences}\nThere is no terminal to confirm that on: pass --yes").into());
     }
+
     Progress::new().say(&format!("{consequences}\nType yes to continue:"));
+    let answer = read_line().await?;
+    if answer.trim() != "yes" {
+        return Err("not confirmed; nothing was changed".into());
+    }
+    Ok(())
+}
+
+/// Reads a line of standard input, which is empty at its end.
+async fn read_line() -> Result<String, Failure> {
     // Unlike a blocking task, a thread does not delay the exit after Ctrl-C.
-    let (sender, answer) = tokio::sync::oneshot::channel();
-    std::thread::Builder::new().spawn(move || drop(sender.send(std::io::stdin().lines().next())))?;
-    match answer.await?.transpose()?.as_deref().map(str::trim) {
-        Some("yes") => Ok(()),
-        _ => Err("not confirmed; nothing was changed".into()),
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    std::thread::Builder::new().spawn(move || sender.send(std::io::stdin().lines().next()))?;
+
+    match receiver.await? {
+        Some(line) => Ok(line?),
+        None => Ok(String::new()),
     }
 }

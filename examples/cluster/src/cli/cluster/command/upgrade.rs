@@ -23,18 +23,24 @@ pub(super) struct UpgradeCommand {
     #[arg(long, default_value = "5m", value_parser = parse_timeout, value_name = "DURATION")]
     timeout: Duration,
     #[command(flatten)]
-    of: DataDirFlag,
+    dir: DataDirFlag,
 }
 
 impl UpgradeCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let Self { dry_run, force, timeout, of } = self;
-        let procedure = assign!(UpgradeProcedure::new(of.data_dir); dry_run, force, timeout);
+        let mut procedure = UpgradeProcedure::new(self.dir.data_dir);
+        procedure.dry_run = self.dry_run;
+        procedure.force = self.force;
+        procedure.timeout = self.timeout;
+
         perform::upgrade(procedure, &Reporter::printing()).await
     }
 }
 
+/// Parses a duration of at least one second. The error is the message that clap shows.
 fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
-    let timeout = text.parse::<SignedDuration>().ok().filter(|timeout| timeout.as_secs() > 0);
-    timeout.map(SignedDuration::unsigned_abs).ok_or("expected a duration such as 90s or 10m")
+    match text.parse::<SignedDuration>() {
+        Ok(timeout) if timeout.as_secs() > 0 => Ok(timeout.unsigned_abs()),
+        _ => Err("expected a duration such as 90s or 10m"),
+    }
 }

@@ -34,13 +34,16 @@ pub(super) struct MoveFlags {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    of: AdminFlags,
+    admin: AdminFlags,
 }
 
 impl VolumeCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let output = match self {
-            Self::List(of) => VolumeInfo::table(&ClusterAdminAccess::from(of).volumes().await?),
+            Self::List(admin) => {
+                let volumes = ClusterAdminAccess::from(admin).volumes().await?;
+                VolumeInfo::table(&volumes)
+            }
             Self::Move(flags) => flags.run().await?,
         };
 
@@ -50,18 +53,23 @@ impl VolumeCommand {
 }
 
 impl MoveFlags {
+    /// Moves the volumes, and returns the text to print.
     async fn run(self) -> Result<String, Failure> {
-        let Self { volumes, from, to, dry_run, force, of } = self;
-        let volumes = from.map_or(VolumeSelection::Named(volumes), VolumeSelection::OfNode);
-        let request = assign!(VolumeMove::new(volumes, to); dry_run, force);
-        let report = request.execute(&of.into()).await?;
+        let selection = match self.from {
+            Some(node) => VolumeSelection::OfNode(node),
+            None => VolumeSelection::Named(self.volumes),
+        };
+        let mut request = VolumeMove::new(selection, self.to);
+        request.dry_run = self.dry_run;
+        request.force = self.force;
 
-        Ok(if dry_run && !report.steps.is_empty() {
-            format!("dry run: nothing was changed; the steps would be\n  {}", report.steps.join("\n  "))
+        let report = request.execute(&self.admin.into()).await?;
+        if self.dry_run && !report.steps.is_empty() {
+            Ok(format!("dry run: nothing was changed; the steps would be\n  {}", report.steps.join("\n  ")))
         } else if report.notes.is_empty() {
-            format!("the volumes are on {} already", request.to)
+            Ok(format!("the volumes are on {} already", request.to))
         } else {
-            report.notes.join("\n")
-        })
+            Ok(report.notes.join("\n"))
+        }
     }
 }

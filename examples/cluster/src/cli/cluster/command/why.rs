@@ -1,17 +1,21 @@
 //! The `cluster why` subcommand, which prints the console's diagnosis.
 
+use std::error::Error;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 use kube_cluster_compose::{Failure, explained};
+use kube_cluster_machine::named::Endpoint;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::roles::ExitError;
 use kube_cluster_programs::{client, reach, stdio};
 use kube_console::why::{Diagnoser, Report, Severity};
 
-use super::console::load_kubeconfig;
+use super::context::load_kubeconfig;
+use super::named;
 use super::status::OutputFormat;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -64,33 +68,34 @@ enum Threshold {
 
 impl WhyCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let not_run = |error: Failure| ExitError { status: EXIT_NOT_RUN, message: explained(&*error) };
-        let report = self.report().await.map_err(not_run)?;
+        let report = self.report().await.map_err(|error| not_run(&*error))?;
 
-        Progress::new().say(&match self.output {
+        let output = match self.output {
             OutputFormat::Text => self.with_host_addresses(report.to_string()).await,
             OutputFormat::Json => serde_json::to_string_pretty(&report)?,
-        });
-        stdio::ensure_written().map_err(|error| not_run(error.into()))?;
+        };
+        Progress::new().say(&output);
+        stdio::ensure_written().map_err(|error| not_run(&error))?;
 
         let threshold = match self.fail_on {
             Threshold::Info => Severity::Info,
             Threshold::Warning => Severity::Warning,
             Threshold::Error => Severity::Error,
         };
+        if report.severity() < threshold {
+            return Ok(());
+        }
+
         match report.count(threshold) {
-            _ if report.severity() < threshold => Ok(()),
             0 => Err("not everything was checked".into()),
             1 => Err("1 object needs attention".into()),
             count => Err(format!("{count} objects need attention").into()),
         }
     }
 
-    /// The addresses in the report of a named cluster exist only inside it.
+    /// Appends a named cluster's addresses on the host, because those in the report exist only inside the cluster.
     async fn with_host_addresses(&self, report: String) -> String {
-        let addresses =
-            super::named::host_addresses(self.kubeconfig.as_deref(), self.context.as_deref()).await;
-        match addresses {
+        match named::host_addresses(self.kubeconfig.as_deref(), self.context.as_deref()).await {
             Some(table) => format!("{report}\n\n{table}"),
             None => report,
         }
@@ -98,14 +103,16 @@ impl WhyCommand {
 
     async fn report(&self) -> Result<Report, Failure> {
         let diagnoser = self.diagnoser().await?;
-        let targets = Vec::from_iter(self.targets.iter().map(String::as_str));
-        let report = tokio::time::timeout(TIMEOUT, diagnoser.diagnose(&targets)).await;
-        Ok(report.map_err(|_| "timed out reading the objects of the cluster")??)
+        let targets: Vec<&str> = self.targets.iter().map(String::as_str).collect();
+
+        let Ok(report) = tokio::time::timeout(TIMEOUT, diagnoser.diagnose(&targets)).await else {
+            return Err("timed out reading the objects of the cluster".into());
+        };
+        Ok(report?)
     }
 
     async fn diagnoser(&self) -> Result<Diagnoser, Failure> {
-        let mut kubeconfig = load_kubeconfig(self.kubeconfig.as_deref())?;
-        kubeconfig.current_context = self.context.clone().or(kubeconfig.current_context);
+        let kubeconfig = load_kubeconfig(self.kubeconfig.as_deref(), self.context.as_deref())?;
         let config = client::config(kubeconfig).await?;
         let namespace = self.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
 
@@ -118,18 +125,30 @@ impl WhyCommand {
         if self.probe {
             diagnoser = diagnoser.with_probe();
         }
-        if self.request { self.with_request(diagnoser).await } else { Ok(diagnoser) }
+        if self.request {
+            diagnoser = self.with_request(diagnoser).await?;
+        }
+        Ok(diagnoser)
     }
 
-    /// The addresses that a named cluster publishes may belong to other machines on the host's network.
+    /// Lets the diagnoser send requests to the ingress.
     async fn with_request(&self, diagnoser: Diagnoser) -> Result<Diagnoser, Failure> {
-        let Some(cluster) = super::named::of_context(self.kubeconfig.as_deref(), self.context.as_deref())
-        else {
+        let Some(cluster) = named::of_context(self.kubeconfig.as_deref(), self.context.as_deref()) else {
             return Ok(diagnoser.with_request());
         };
 
+        // The addresses that a named cluster publishes may belong to other machines on the host's network.
         let endpoints = cluster.status().await?.endpoints;
-        let address = |name: &str| endpoints.iter().find(|it| it.name == name).map(|it| it.address);
-        Ok(diagnoser.with_forwarded_request(address("HTTP ingress"), address("HTTPS ingress")))
+        let http = host_address(&endpoints, "HTTP ingress");
+        let https = host_address(&endpoints, "HTTPS ingress");
+        Ok(diagnoser.with_forwarded_request(http, https))
     }
+}
+
+fn host_address(endpoints: &[Endpoint], name: &str) -> Option<SocketAddr> {
+    endpoints.iter().find(|endpoint| endpoint.name == name).map(|endpoint| endpoint.address)
+}
+
+fn not_run(error: &(dyn Error + 'static)) -> ExitError {
+    ExitError { status: EXIT_NOT_RUN, message: explained(error) }
 }

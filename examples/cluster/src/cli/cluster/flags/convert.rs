@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use jiff::SignedDuration;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::{ClusterCidrs, ClusterSettings, ControlPlaneConfig, MachineConfig, NodeConfig};
+use kube_cluster_machine::{ClusterSettings, MachineConfig};
 use kube_cluster_programs::defaulted::{Defaulted, DefaultedParser};
 use kube_cluster_programs::role_arguments::API_SERVER;
 use kube_node::EvictionHard;
@@ -68,8 +68,15 @@ impl From<ClusterFlags> for ClusterSettings {
         let KubeletFlags { eviction_hard, image_gc_high_threshold, shutdown_grace_period, system_reserved } =
             kubelet;
 
-        let mut settings = assign!(Self::default();
-            disable, ingress_class, ingress_trusted_proxies, cluster_domain, virtual_ip, load_balancer_range);
+        let mut settings = Self::default();
+        settings.disable = disable;
+        settings.ingress_class = ingress_class;
+        settings.ingress_trusted_proxies = ingress_trusted_proxies;
+        settings.cluster_domain = cluster_domain;
+        settings.virtual_ip = virtual_ip;
+        settings.load_balancer_range = load_balancer_range;
+
+        // A flag that is omitted leaves its setting unset, so that its default does not override another machine's value.
         settings.ingress_http_port = ingress_http_port.given();
         settings.ingress_https_port = ingress_https_port.given();
         settings.pod_network = pod_network.given();
@@ -111,18 +118,55 @@ impl TryFrom<Flags> for MachineConfig {
     }
 }
 
-#[rustfmt::skip]
+#[expect(clippy::too_many_lines, reason = "each flag takes one line in the pattern, and one to assign it")]
 fn config_without_encryption(flags: Flags) -> MachineConfig {
     let Flags {
-        data_dir, options, maintenance, has_empty_config: keeps_settings, encryption: _, certificates_only: _, clean: _, log: _,
-        node_name: name, node_ip, network, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules,
-        store, etcd, secure_port, advertise_address, authorization_mode, static_pods, kubeconfig,
-        addons_dir, nodes: simulated_nodes, no_demo,
-        service_cidr, cluster_cidr, load_balancer_cidr,
-        features, ingress_http_port, ingress_https_port, gateway_api, pod_network, kubelet,
+        has_empty_config,
+        data_dir,
+        kubeconfig,
+        node_name,
+        addons_dir,
+        features,
+        options,
+        secure_port,
+        kubelet_port,
+        ingress_http_port,
+        ingress_https_port,
+        gateway_api,
+        no_demo,
+        store,
+        etcd,
+        runtime,
+        cgroup_driver,
+        images,
+        nodes,
+        cluster_cidr,
+        service_cidr,
+        load_balancer_cidr,
+        pod_network,
+        network,
+        no_firewall_rules,
+        kubelet,
+        authorization_mode,
+        node_ip,
+        static_pods,
+        advertise_address,
+        maintenance,
+        // The callers handle these.
+        encryption: _,
+        log: _,
+        certificates_only: _,
+        clean: _,
     } = flags;
 
-    let mut node = assign!(NodeConfig::default(); name, runtime);
+    let mut config = MachineConfig::new(data_dir);
+    config.keeps_settings = has_empty_config;
+    config.roles = options.into();
+    config.maintenance = maintenance.into();
+
+    let node = &mut config.node;
+    node.name = node_name;
+    node.runtime = runtime;
     node.ips = node_ip.unwrap_or_default();
     node.cni = network.into();
     node.images = images.into();
@@ -130,20 +174,24 @@ fn config_without_encryption(flags: Flags) -> MachineConfig {
     node.cgroup_driver = cgroup_driver.given();
     node.no_firewall_rules = no_firewall_rules.then_some(true);
 
-    let mut control_plane = assign!(ControlPlaneConfig::default();
-        store, advertise_address, static_pods, kubeconfig, addons_dir, simulated_nodes);
+    let control_plane = &mut config.control_plane;
+    control_plane.store = store;
     control_plane.etcd = etcd.into();
+    control_plane.advertise_address = advertise_address;
     control_plane.secure_port = secure_port.given();
     control_plane.authorization_modes = authorization_mode.into_iter().filter_map(Defaulted::given).collect();
+    control_plane.static_pods = static_pods;
+    control_plane.kubeconfig = kubeconfig;
+    control_plane.addons_dir = addons_dir;
+    control_plane.simulated_nodes = nodes;
     control_plane.demo = !no_demo;
 
-    let mut ranges = ClusterCidrs::default();
-    ranges.services = service_cidr.given().unwrap_or_default();
-    ranges.pods = cluster_cidr.given().unwrap_or_default();
-    ranges.load_balancers = load_balancer_cidr.given();
+    config.ranges.services = service_cidr.given().unwrap_or_default();
+    config.ranges.pods = cluster_cidr.given().unwrap_or_default();
+    config.ranges.load_balancers = load_balancer_cidr.given();
 
-    let cluster = ClusterFlags { features, ingress_http_port, ingress_https_port, gateway_api, pod_network, kubelet }.into();
-    let roles = options.into();
-    let maintenance = maintenance.into();
-    assign!(MachineConfig::new(data_dir); node, control_plane, roles, ranges, cluster, keeps_settings, maintenance)
+    let cluster_flags =
+        ClusterFlags { features, ingress_http_port, ingress_https_port, gateway_api, pod_network, kubelet };
+    config.cluster = cluster_flags.into();
+    config
 }

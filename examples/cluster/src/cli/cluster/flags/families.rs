@@ -5,14 +5,23 @@ use std::str::FromStr;
 /// One value, or one for each IP family with the primary first. The alias keeps clap from repeating the flag.
 pub(crate) type PerFamily<T> = Vec<T>;
 
-/// Parses `A`, or `A,B` with values of different IP families.
+/// Parses `A`, or `A,B` with values of different IP families. The error is the message that clap shows.
 pub(crate) fn parse<T: FromStr<Err: ToString>>(text: &str) -> Result<PerFamily<T>, String> {
-    if let Some((primary, secondary)) = text.split_once(',')
-        && (secondary.contains(',') || primary.contains(':') == secondary.contains(':'))
-    {
+    let values: Vec<&str> = text.split(',').collect();
+    let is_one_per_family = match values[..] {
+        [_] => true,
+        [primary, secondary] => is_ipv6(primary) != is_ipv6(secondary),
+        _ => false,
+    };
+    if !is_one_per_family {
         return Err("expected one value, or one for IPv4 and one for IPv6".to_owned());
     }
-    text.split(',').map(|value| value.parse::<T>().map_err(|error| error.to_string())).collect()
+
+    values.iter().map(|value| value.parse::<T>().map_err(|error| error.to_string())).collect()
+}
+
+fn is_ipv6(address_or_cidr: &str) -> bool {
+    address_or_cidr.contains(':')
 }
 
 #[cfg(test)]

@@ -40,69 +40,109 @@ pub(crate) struct Features {
     pub(super) dns_pods: bool,
 }
 
-/// Parses a built-in component. The aliases are the names of the equivalent k3s components.
+/// A value of `--disable`.
+struct ComponentValue {
+    component: BuiltinComponent,
+    name: &'static str,
+    /// The name of the equivalent k3s component, which is accepted as an alias.
+    k3s_name: Option<&'static str>,
+    help: &'static str,
+}
+
+const COMPONENTS: &[ComponentValue] = &[
+    ComponentValue {
+        component: BuiltinComponent::Dns,
+        name: "dns",
+        k3s_name: Some("coredns"),
+        help: "Cluster DNS; pods still use the tenth address of the Service CIDR as their nameserver",
+    },
+    ComponentValue {
+        component: BuiltinComponent::Ingress,
+        name: "ingress",
+        k3s_name: Some("traefik"),
+        help: "The controller for Ingresses and Gateways",
+    },
+    ComponentValue {
+        component: BuiltinComponent::IngressOnWorkers,
+        name: "ingress-on-workers",
+        k3s_name: None,
+        help: "The ingress controller on worker nodes; if disabled, workers cannot read the Secrets of \
+               Ingresses and Gateways",
+    },
+    ComponentValue {
+        component: BuiltinComponent::KubeProxy,
+        name: "kube-proxy",
+        k3s_name: None,
+        help: "kube-proxy, which programs the packet forwarding rules for Services",
+    },
+    ComponentValue {
+        component: BuiltinComponent::LoadBalancer,
+        name: "load-balancer",
+        k3s_name: Some("servicelb"),
+        help: "IP allocation for Services of type LoadBalancer",
+    },
+    ComponentValue {
+        component: BuiltinComponent::LocalStorage,
+        name: "local-storage",
+        k3s_name: None,
+        help: "The StorageClasses local-path and local-sized, with their provisioner",
+    },
+    ComponentValue {
+        component: BuiltinComponent::MetricsServer,
+        name: "metrics-server",
+        k3s_name: None,
+        help: "The metrics.k8s.io API",
+    },
+    ComponentValue {
+        component: BuiltinComponent::NetworkPolicy,
+        name: "network-policy",
+        k3s_name: None,
+        help: "Enforcement of NetworkPolicies",
+    },
+];
+
+/// Returns a parser of built-in components that also lists them in the help.
 fn component_parser() -> impl TypedValueParser<Value = BuiltinComponent> {
-    use BuiltinComponent::{
-        Dns, Ingress, IngressOnWorkers, KubeProxy, LoadBalancer, LocalStorage, MetricsServer, NetworkPolicy,
-    };
-
-    let value = |name, help| PossibleValue::new(name).help(help);
-    let components = [
-        (
-            Dns,
-            value(
-                "dns",
-                "Cluster DNS; pods still use the tenth address of the Service CIDR as their nameserver",
-            )
-            .alias("coredns"),
-        ),
-        (Ingress, value("ingress", "The controller for Ingresses and Gateways").alias("traefik")),
-        (
-            IngressOnWorkers,
-            value(
-                "ingress-on-workers",
-                "The ingress controller on worker nodes; if disabled, workers cannot read the Secrets of \
-            Ingresses and Gateways",
-            ),
-        ),
-        (
-            KubeProxy,
-            value("kube-proxy", "kube-proxy, which programs the packet forwarding rules for Services"),
-        ),
-        (
-            LoadBalancer,
-            value("load-balancer", "IP allocation for Services of type LoadBalancer").alias("servicelb"),
-        ),
-        (
-            LocalStorage,
-            value("local-storage", "The StorageClasses local-path and local-sized, with their provisioner"),
-        ),
-        (MetricsServer, value("metrics-server", "The metrics.k8s.io API")),
-        (NetworkPolicy, value("network-policy", "Enforcement of NetworkPolicies")),
-    ];
-
-    PossibleValuesParser::new(components.clone().map(|(_, value)| value)).try_map(move |name| {
-        let found = components.iter().find(|(_, value)| value.matches(&name, false));
-        found.map(|(component, _)| *component).ok_or("expected a built-in component")
-    })
+    let values = COMPONENTS
+        .iter()
+        .map(|value| PossibleValue::new(value.name).help(value.help).aliases(value.k3s_name));
+    PossibleValuesParser::new(values)
+        .try_map(|name| find_component(&name).ok_or("expected a built-in component"))
 }
 
-fn parse_network(text: &str) -> Result<IpNet, &'static str> {
-    text.parse()
-        .or_else(|_| text.parse::<IpAddr>().map(IpNet::from))
-        .map_err(|_| "expected an IP address or a CIDR")
+fn find_component(name: &str) -> Option<BuiltinComponent> {
+    let value = COMPONENTS.iter().find(|value| value.name == name || value.k3s_name == Some(name))?;
+    Some(value.component)
 }
 
+/// Parses a CIDR, or an address as the network of only that address. The error is the message that clap shows.
+pub(crate) fn parse_network(text: &str) -> Result<IpNet, &'static str> {
+    if let Ok(address) = text.parse::<IpAddr>() {
+        return Ok(IpNet::from(address));
+    }
+    text.parse().map_err(|_| "expected an IP address or a CIDR")
+}
+
+/// Parses `FIRST-LAST` or a CIDR into its first and last address. The error is the message that clap shows.
 fn parse_ip_range(text: &str) -> Result<(IpAddr, IpAddr), &'static str> {
-    let bounds = match text.split_once('-') {
-        Some((first, last)) => first.trim().parse().ok().zip(last.trim().parse().ok()),
-        None => {
-            text.parse::<IpNet>().ok().and_then(|range| range.hosts().next().zip(range.hosts().next_back()))
-        }
-    };
-    bounds
-        .filter(|bounds| parse::check_ip_range(*bounds).is_ok())
-        .ok_or("expected a CIDR, or a first and a last address such as 192.168.1.240-192.168.1.250")
+    match parse_bounds(text) {
+        Some(bounds) if parse::check_ip_range(bounds).is_ok() => Ok(bounds),
+        _ => Err("expected a CIDR, or a first and a last address such as 192.168.1.240-192.168.1.250"),
+    }
+}
+
+fn parse_bounds(text: &str) -> Option<(IpAddr, IpAddr)> {
+    if let Some((first, last)) = text.split_once('-') {
+        let first = first.trim().parse().ok()?;
+        let last = last.trim().parse().ok()?;
+        return Some((first, last));
+    }
+
+    // The hosts of an IPv4 network exclude its network and broadcast addresses.
+    let network: IpNet = text.parse().ok()?;
+    let first = network.hosts().next()?;
+    let last = network.hosts().next_back()?;
+    Some((first, last))
 }
 
 #[cfg(test)]

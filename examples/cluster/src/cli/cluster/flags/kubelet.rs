@@ -12,7 +12,8 @@ pub(crate) struct KubeletFlags {
     /// Hard eviction thresholds. Omitted signals have none, except `pid.available`.
     #[arg(
         long,
-        default_value = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%,pid.available<10%", value_parser = DefaultedParser(str::parse::<EvictionHard>),
+        default_value = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%,pid.available<10%",
+        value_parser = DefaultedParser(str::parse::<EvictionHard>),
         value_name = "THRESHOLDS"
     )]
     pub(super) eviction_hard: Defaulted<EvictionHard>,
@@ -27,7 +28,8 @@ pub(crate) struct KubeletFlags {
     pub(super) system_reserved: Vec<(String, String)>,
 }
 
-fn parse_resource_quantity(text: &str) -> Result<(String, String), String> {
+/// Splits `RESOURCE=QUANTITY`. The error is the message that clap shows.
+fn parse_resource_quantity(text: &str) -> Result<(String, String), &'static str> {
     let (resource, amount) = text.split_once('=').ok_or("expected RESOURCE=QUANTITY")?;
     Ok((resource.to_owned(), amount.to_owned()))
 }

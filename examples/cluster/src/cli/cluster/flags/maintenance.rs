@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use jiff::SignedDuration;
 use kube_cluster_backup::Recipient;
+use kube_cluster_compose::Failure;
 use kube_cluster_machine::internal::parse;
 use kube_cluster_machine::{BackupTarget, MaintenanceConfig};
 use kube_cluster_programs::host;
@@ -58,20 +59,34 @@ impl From<MaintenanceFlags> for MaintenanceConfig {
             backup_retention,
             maintenance_metrics_address,
         } = flags;
-        let target = target.into();
-        assign!(Self::default(); tls_san, target, backup_interval, backup_retention, maintenance_metrics_address)
+
+        let mut config = Self::default();
+        config.tls_san = tls_san;
+        config.target = target.into();
+        config.backup_interval = backup_interval;
+        config.backup_retention = backup_retention;
+        config.maintenance_metrics_address = maintenance_metrics_address;
+        config
     }
 }
 
 impl From<BackupFlags> for BackupTarget {
-    fn from(
-        BackupFlags { backup_dir, backup_recipient, backup_s3_url, backup_s3_region }: BackupFlags,
-    ) -> Self {
-        assign!(Self::default(); backup_dir, backup_recipient, backup_s3_url, backup_s3_region)
+    fn from(flags: BackupFlags) -> Self {
+        let BackupFlags { backup_dir, backup_recipient, backup_s3_url, backup_s3_region } = flags;
+
+        let mut target = Self::default();
+        target.backup_dir = backup_dir;
+        target.backup_recipient = backup_recipient;
+        target.backup_s3_url = backup_s3_url;
+        target.backup_s3_region = backup_s3_region;
+        target
     }
 }
 
-fn parse_interval(text: &str) -> Result<SignedDuration, String> {
+/// Parses `--backup-interval`.
+fn parse_interval(text: &str) -> Result<SignedDuration, Failure> {
+    // Text that is no duration counts as a negative one, so that both get the message with the expected format.
     let interval = kube_api_values::duration::parse(text).unwrap_or(SignedDuration::MIN);
-    parse::check_backup_interval(interval).map(|()| interval)
+    parse::check_backup_interval(interval)?;
+    Ok(interval)
 }

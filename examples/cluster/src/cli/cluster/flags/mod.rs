@@ -28,9 +28,9 @@ use kube_node::internal::network::mesh::Mode;
 pub(super) use convert::ClusterFlags;
 use families::PerFamily;
 use features::Features;
+pub(super) use features::parse_network;
 use kubelet::KubeletFlags;
-pub(super) use maintenance::BackupFlags;
-pub(super) use maintenance::MaintenanceFlags;
+pub(super) use maintenance::{BackupFlags, MaintenanceFlags};
 pub(super) use roles::RoleOptions;
 
 /// The hidden flag that stands for a config file without any text.

@@ -20,16 +20,17 @@ pub(crate) fn has_value_type<T: 'static>(arg: &Arg) -> bool {
 /// Enables `~` expansion for a path flag. Path flags are detected by their value type, so new flags are
 /// covered automatically.
 pub(crate) fn with_home_expansion(arg: Arg) -> Arg {
-    if has_value_type::<PathBuf>(&arg) && !arg.is_positional() {
-        let reads_stdin = arg.get_long().is_some_and(|flag| STDIN_FLAGS.contains(&flag));
-        let absolute = move |path: PathBuf| match path.to_str() {
-            Some("-") if reads_stdin => Ok(path),
-            _ => std::path::absolute(home::expand(&path)?),
-        };
-        arg.value_parser(PathBufValueParser::new().try_map(absolute))
-    } else {
-        arg
+    if !has_value_type::<PathBuf>(&arg) || arg.is_positional() {
+        return arg;
     }
+
+    let reads_stdin = arg.get_long().is_some_and(|flag| STDIN_FLAGS.contains(&flag));
+    arg.value_parser(PathBufValueParser::new().try_map(move |path: PathBuf| {
+        if reads_stdin && path.as_os_str() == "-" {
+            return Ok(path);
+        }
+        std::path::absolute(home::expand(&path)?)
+    }))
 }
 
 /// Parses a runtime, and expands `~` in the path of its socket.

@@ -71,6 +71,22 @@ impl From<RoleOptions> for ComponentOptions {
             kube_proxy_arg,
             metrics_bind_address,
         } = flags;
-        assign!(Self::default(); emulated_version, store_quota, local_storage_path, node_label, node_taint, node_external_ip, kube_apiserver_arg, kube_controller_manager_arg, kube_scheduler_arg, kubelet_arg, kube_proxy_arg, metrics_bind_address)
+
+        let mut options = Self::default();
+        options.emulated_version = emulated_version;
+        options.store_quota = store_quota;
+        options.local_storage_path = local_storage_path;
+        options.metrics_bind_address = metrics_bind_address;
+
+        options.node_label = node_label;
+        options.node_taint = node_taint;
+        options.node_external_ip = node_external_ip;
+
+        options.kube_apiserver_arg = kube_apiserver_arg;
+        options.kube_controller_manager_arg = kube_controller_manager_arg;
+        options.kube_scheduler_arg = kube_scheduler_arg;
+        options.kubelet_arg = kubelet_arg;
+        options.kube_proxy_arg = kube_proxy_arg;
+        options
     }
 }

@@ -15,13 +15,25 @@ use super::{ImageAction, output, print_images, refuse_terminal};
 pub(super) fn run(action: &ImageAction, cluster: &NamedCluster) -> Result<(), Failure> {
     match action {
         ImageAction::Load { files } => {
-            files.iter().try_for_each(|file| load_into(cluster, cluster.nodes(), file))
+            for file in files {
+                load_into(cluster, cluster.nodes(), file)?;
+            }
         }
-        ImageAction::List => cluster.nodes().iter().try_for_each(list),
-        ImageAction::Remove { images } => images.iter().try_for_each(|image| remove(cluster, image)),
+        ImageAction::List => {
+            for node in cluster.nodes() {
+                list(&node)?;
+            }
+        }
+        ImageAction::Remove { images } => {
+            for image in images {
+                remove(cluster, image)?;
+            }
+        }
     }
+    Ok(())
 }
 
+/// Loads the images of `source` into some nodes of a cluster. A stopped node loads them at its next start.
 pub(in super::super) fn load_into(
     cluster: &NamedCluster,
     mut nodes: Vec<NamedNode>,
@@ -41,22 +53,27 @@ pub(in super::super) fn load_into(
 
 fn load_or_queue(node: &NamedNode, archive: &ImageArchive) -> Result<(), Failure> {
     let data_dir = node.data_dir();
-    let mut connection = NodeConnection::open(&data_dir)?;
-
-    if connection.is_none() {
-        let queued = queue::push(&data_dir, archive.reader()?, &archive.origin)?;
-        // A node that has started meanwhile may have read its queue already.
-        connection = NodeConnection::open(&data_dir)?.inspect(|_| _ = std::fs::remove_file(queued));
+    if let Some(connection) = NodeConnection::open(&data_dir)? {
+        return load(node, connection, archive);
     }
 
-    match connection {
-        Some(connection) => print_images(&format!("{}: loaded", node.name()), &connection.load(archive)?),
-        None => stdio::print_line(format!(
-            "{}: stopped, and loads {} at its next start",
-            node.name(),
-            archive.origin.display()
-        )),
+    let queued_file = queue::push(&data_dir, archive.reader()?, &archive.origin)?;
+
+    // A node that has started meanwhile may have read its queue already.
+    if let Some(connection) = NodeConnection::open(&data_dir)? {
+        // The node may also have taken the file, so it need not exist.
+        let _ = std::fs::remove_file(queued_file);
+        return load(node, connection, archive);
     }
+
+    let origin = archive.origin.display();
+    stdio::print_line(format!("{}: stopped, and loads {origin} at its next start", node.name()));
+    Ok(())
+}
+
+fn load(node: &NamedNode, connection: NodeConnection, archive: &ImageArchive) -> Result<(), Failure> {
+    let images = connection.load(archive)?;
+    print_images(&format!("{}: loaded", node.name()), &images);
     Ok(())
 }
 
@@ -72,18 +89,27 @@ fn list(node: &NamedNode) -> Result<(), Failure> {
 
 /// Removes an image from the nodes that have it.
 fn remove(cluster: &NamedCluster, image: &str) -> Result<(), Failure> {
+    // All nodes are connected first, so that a stopped one fails the command before it has removed anything.
     let mut connections = Vec::new();
     for node in cluster.nodes() {
-        let stopped = || format!("{} is stopped, and would keep the image: start it first", node.name());
-        connections.push((NodeConnection::open(&node.data_dir())?.ok_or_else(stopped)?, node));
+        let Some(connection) = NodeConnection::open(&node.data_dir())? else {
+            return Err(
+                format!("{} is stopped, and would keep the image: start it first", node.name()).into()
+            );
+        };
+        connections.push((node, connection));
     }
 
     let request = ImageRequest::RemoveIfPresent(image.to_owned());
     let mut is_found = false;
-    for (connection, node) in connections {
+    for (node, connection) in connections {
         let removed = connection.request(&request).map_err(|error| format!("{}: {error}", node.name()))?;
         print_images(&format!("{}: removed", node.name()), &removed);
         is_found |= !removed.is_empty();
     }
-    if is_found { Ok(()) } else { Err(format!("no such image: {image}").into()) }
+
+    if !is_found {
+        return Err(format!("no such image: {image}").into());
+    }
+    Ok(())
 }

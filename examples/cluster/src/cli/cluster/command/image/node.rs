@@ -52,10 +52,11 @@ impl NodeConnection {
     ) -> Result<Vec<ImageStatus>, Failure> {
         self.send(&ImageRequest::Load(origin.to_owned()))?;
 
+        // The node reports its progress while it reads, so the archive is sent from another thread.
         let mut stream = self.0.try_clone()?;
         std::thread::spawn(move || {
-            // Ignores copy errors, because the node reports a truncated archive.
-            let _copy_result = io::copy(&mut archive, &mut stream);
+            // A failed copy needs no report here, because the node reports a truncated archive.
+            let _ = io::copy(&mut archive, &mut stream);
             stream.shutdown(Shutdown::Write)
         });
         self.receive(&ProgressBar::on_terminal(size))
@@ -65,6 +66,7 @@ impl NodeConnection {
         writeln!(self.0, "{}", serde_json::to_string(request)?)
     }
 
+    /// Reads the replies, one on each line, up to the final one. A broken connection counts as a stopped node.
     fn receive(self, bar: &ProgressBar) -> Result<Vec<ImageStatus>, Failure> {
         for line in BufReader::new(self.0).lines().map_while(Result::ok) {
             match serde_json::from_str(&line)? {

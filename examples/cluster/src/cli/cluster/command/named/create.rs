@@ -72,101 +72,127 @@ pub(super) struct NewCluster {
     pub(super) config: String,
     /// The files that kubectl merges. The first gets the context.
     pub(super) kubeconfigs: Vec<PathBuf>,
+    /// Whether the cluster is kept if it fails to start.
     pub(super) retain: bool,
 }
 
+/// The files that `--kind-config` and `--config` name, by their format.
+struct InputFiles<'a> {
+    kind: Option<&'a Path>,
+    settings: Option<&'a Path>,
+}
+
 impl CreateCommand {
+    /// Creates and starts the cluster, and returns the text to print.
     pub(super) async fn run(self, shutdown: &CancellationToken) -> Result<String, Failure> {
-        let new = self.describe()?;
+        let new = self.new_cluster()?;
         let cluster = new.create(&self.dir.clusters(), shutdown).await?;
 
         let details = output::details(&cluster.status().await?);
-        let target = new.kubeconfigs.first().ok_or("no kubeconfig")?.display();
+        let target = new.target_kubeconfig()?.display();
         let notice = kubeconfig::missing_kubectl_notice().unwrap_or("Try `kubectl get nodes`.");
         Ok(format!("{details}\n\nThe current context in {target} is now {}.\n{notice}", new.name))
     }
 
-    fn describe(&self) -> Result<NewCluster, Failure> {
-        let (kind_file, settings_file) = self.files()?;
-        let (name, mut spec) = match kind_file.map(|file| read_kind_config(Some(file), None)).transpose()? {
-            Some(KindConfig { name, spec, .. }) => (name, spec),
+    fn new_cluster(&self) -> Result<NewCluster, Failure> {
+        let files = self.input_files()?;
+        let (name_in_file, mut spec) = match files.kind {
+            Some(file) => {
+                let config = read_kind_config(Some(file), None)?;
+                (config.name, config.spec)
+            }
             None => (None, ClusterSpec::new(self.control_planes.into(), self.workers.into())),
         };
+        self.apply_flags(&mut spec);
 
-        spec.demo = self.demo;
-        spec.host_ports = self.host_ports.into();
-        spec.registry = self.registry.clone().or(spec.registry);
-        spec.nodes.iter_mut().for_each(|node| node.mounts.extend_from_slice(&self.mount));
-        if let Some(first) = spec.nodes.iter_mut().find(|node| node.role == NodeRole::ControlPlane) {
-            first.ports.extend(&self.port);
-        }
-
-        let parsed = self.settings.parse(settings_file)?;
+        // The paths in the settings are checked against the mounts, so those must be complete by now.
+        let parsed = self.settings.parse(files.settings)?;
         parsed.check_paths(&spec.nodes)?;
         let config = parsed.to_yaml();
         spec.settings = parsed.settings;
 
-        let name =
-            self.name.clone().or(name).ok_or("the file has no name: give one after `cluster create`")?;
-        Ok(NewCluster {
-            name,
-            spec,
-            config,
-            kubeconfigs: kubeconfigs(self.kubeconfig.as_deref())?,
-            retain: self.retain,
-        })
+        let Some(name) = self.name.clone().or(name_in_file) else {
+            return Err("the file has no name: give one after `cluster create`".into());
+        };
+        let kubeconfigs = kubeconfigs(self.kubeconfig.as_deref())?;
+        Ok(NewCluster { name, spec, config, kubeconfigs, retain: self.retain })
     }
 
-    /// Returns kind's file and the file with settings.
-    fn files(&self) -> Result<(Option<&Path>, Option<&Path>), Failure> {
-        match self.config.as_deref() {
-            Some(file) if self.kind_config.is_none() && !is_settings_file(file) => {
-                if (self.control_planes, self.workers) != (1, 0) {
-                    return Err("kind's file lists the nodes: omit --workers and --control-planes".into());
-                }
-                Ok((Some(file), None))
+    fn input_files(&self) -> Result<InputFiles<'_>, Failure> {
+        // `--config` takes kind's file too, as kind's own flag of that name does.
+        if self.kind_config.is_none()
+            && let Some(file) = self.config.as_deref()
+            && !is_settings_file(file)
+        {
+            if self.control_planes != 1 || self.workers != 0 {
+                return Err("kind's file lists the nodes: omit --workers and --control-planes".into());
             }
-            settings => Ok((self.kind_config.as_deref(), settings)),
+            return Ok(InputFiles { kind: Some(file), settings: None });
+        }
+        Ok(InputFiles { kind: self.kind_config.as_deref(), settings: self.config.as_deref() })
+    }
+
+    fn apply_flags(&self, spec: &mut ClusterSpec) {
+        spec.demo = self.demo;
+        spec.host_ports = self.host_ports.into();
+        if let Some(registry) = &self.registry {
+            spec.registry = Some(registry.clone());
+        }
+
+        for node in &mut spec.nodes {
+            node.mounts.extend_from_slice(&self.mount);
+        }
+        if let Some(first) = spec.nodes.iter_mut().find(|node| node.role == NodeRole::ControlPlane) {
+            first.ports.extend(&self.port);
         }
     }
 }
 
 impl NewCluster {
+    /// Creates and starts the cluster. If the start fails or is interrupted, deletes it again unless it is retained.
     pub(super) async fn create(
         &self,
         clusters: &Clusters,
         shutdown: &CancellationToken,
     ) -> Result<NamedCluster, Failure> {
         let name = &self.name;
-        let target = self.kubeconfigs.first().ok_or("no kubeconfig")?;
+        let kubeconfig = self.target_kubeconfig()?;
 
         // An existing cluster is the better explanation of a taken context.
         if clusters.open(name).is_err() {
             let context = self.spec.context.as_ref().unwrap_or(name);
-            self.kubeconfigs.iter().try_for_each(|file| check_context(file, context))?;
+            for file in &self.kubeconfigs {
+                check_context(file, context)?;
+            }
         }
         let cluster = clusters.define(name, self.spec.clone())?;
 
         let _activity = Progress::new().activity(format!("creating {name}"));
-        let start = async {
-            kube_shared_base::file::replace(&cluster.config_file(), 0o600, self.config.as_bytes())?;
-            cluster.add_context(target)?;
-            Ok(cluster.start().await?)
-        };
-        let Err(error) = interruptible(shutdown, "the cluster is not created", start).await else {
-            return Ok(cluster);
-        };
+        let started =
+            interruptible(shutdown, "the cluster is not created", self.start(&cluster, kubeconfig)).await;
+        let Err(error) = started else { return Ok(cluster) };
 
-        let is_left = self.retain || cluster.delete().await.is_err();
-        // Another command may have deleted it.
-        if is_left && clusters.open(name).is_ok() {
-            return Err(format!(
-                "{error}\n{} remains until `cluster delete {name}`",
-                cluster.dir().display()
-            )
-            .into());
+        // The error of the start is the one to report. A failed deletion shows in the note about what remains.
+        let is_deleted = if self.retain { false } else { cluster.delete().await.is_ok() };
+
+        // Another command may have deleted it too.
+        if is_deleted || clusters.open(name).is_err() {
+            return Err(error);
         }
-        Err(error)
+        Err(format!("{error}\n{} remains until `cluster delete {name}`", cluster.dir().display()).into())
+    }
+
+    async fn start(&self, cluster: &NamedCluster, kubeconfig: &Path) -> Result<(), Failure> {
+        kube_shared_base::file::replace(&cluster.config_file(), 0o600, self.config.as_bytes())?;
+        cluster.add_context(kubeconfig)?;
+        cluster.start().await?;
+        Ok(())
+    }
+
+    /// Returns the kubeconfig that gets the cluster's context.
+    fn target_kubeconfig(&self) -> Result<&Path, Failure> {
+        let first = self.kubeconfigs.first().ok_or("no kubeconfig")?;
+        Ok(first)
     }
 }
 
@@ -176,34 +202,52 @@ pub(super) fn read_kind_config(file: Option<&Path>, image: Option<&str>) -> Resu
     Ok(KindConfig::read(file, replacement.as_deref().or(image))?)
 }
 
-/// A pipe can be read only once, and is taken for kind's file.
+/// Returns whether a file has settings, as opposed to being kind's file.
 fn is_settings_file(file: &Path) -> bool {
-    let text = file.is_file().then(|| kube_shared_base::text::read(file).ok()).flatten();
-    let document = text.and_then(|text| kube_api_values::yaml::from_str::<Value>(&text).ok());
-    document.is_some_and(|document| document.get("kind").is_none() && document.get("apiVersion").is_none())
+    // A pipe can be read only once, and is taken for kind's file.
+    if !file.is_file() {
+        return false;
+    }
+
+    // So is a file that cannot be read or parsed, whose error the reader of kind's file then reports.
+    let Ok(text) = kube_shared_base::text::read(file) else { return false };
+    let Ok(document) = kube_api_values::yaml::from_str::<Value>(&text) else { return false };
+    document.get("kind").is_none() && document.get("apiVersion").is_none()
 }
 
+/// Parses `[IP:]HOST:NODE[/udp]`. The error is the message that clap shows.
 fn parse_port(text: &str) -> Result<PortMapping, &'static str> {
     const EXPECTED: &str = "expected ports such as 8080:80, 0.0.0.0:8080:80 or 5353:30053/udp";
-    let (ports, protocol) = match text.split_once('/').unwrap_or((text, "tcp")) {
-        (ports, "tcp") => (ports, Protocol::Tcp),
-        (ports, "udp") => (ports, Protocol::Udp),
-        _ => return Err(EXPECTED),
+
+    let (ports, protocol) = match text.split_once('/') {
+        None => (text, Protocol::Tcp),
+        Some((ports, "tcp")) => (ports, Protocol::Tcp),
+        Some((ports, "udp")) => (ports, Protocol::Udp),
+        Some(_) => return Err(EXPECTED),
     };
 
-    let (host, node) = ports.rsplit_once(':').ok_or(EXPECTED)?;
-    let on_loopback = host.parse().map(|port: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-    let host = on_loopback.or_else(|_| host.parse()).map_err(|_| EXPECTED)?;
-    Ok(assign!(PortMapping::new(host, node.parse().map_err(|_| EXPECTED)?); protocol))
+    let (host, node_port) = ports.rsplit_once(':').ok_or(EXPECTED)?;
+    let host_address = match host.parse::<u16>() {
+        Ok(port) => SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
+        Err(_) => host.parse().map_err(|_| EXPECTED)?,
+    };
+    let node_port = node_port.parse().map_err(|_| EXPECTED)?;
+
+    let mut mapping = PortMapping::new(host_address, node_port);
+    mapping.protocol = protocol;
+    Ok(mapping)
 }
 
+/// Parses `HOST:NODE[:ro]`.
 fn parse_mount(text: &str) -> Result<Mount, Failure> {
-    let (source, target, read_only) = match Vec::from_iter(text.split(':'))[..] {
-        [source, target] | [source, target, "rw"] => (source, target, false),
-        [source, target, "ro"] => (source, target, true),
-        _ => return Err("expected paths such as ./src:/src or ./src:/src:ro".into()),
+    let parts: Vec<&str> = text.split(':').collect();
+    let ([source, target] | [source, target, "rw" | "ro"]) = parts[..] else {
+        return Err("expected paths such as ./src:/src or ./src:/src:ro".into());
     };
-    Ok(assign!(Mount::new(host::absolute(source)?, target); read_only))
+
+    let mut mount = Mount::new(host::absolute(source)?, target);
+    mount.read_only = matches!(parts[..], [_, _, "ro"]);
+    Ok(mount)
 }
 
 #[cfg(test)]

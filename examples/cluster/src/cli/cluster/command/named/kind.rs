@@ -70,7 +70,11 @@ impl KindCommand {
         };
 
         match output {
-            Output::Results(lines) => lines.iter().for_each(|line| Progress::new().say(line)),
+            Output::Results(lines) => {
+                for line in lines {
+                    Progress::new().say(&line);
+                }
+            }
             Output::Notice(text) if !self.quiet => output::notify(&text),
             Output::Notice(_) => {}
         }
@@ -91,28 +95,29 @@ impl CreateArguments {
 
         let mut spec = config.spec;
         spec.context = Some(context(&name));
-        // Docker creates the missing source of a mount.
+
+        // Under kind, Docker creates the missing source of a mount.
         for mount in spec.nodes.iter().flat_map(|node| &node.mounts).filter(|mount| !mount.host.exists()) {
             fs::create_dir_all(&mount.host).map_err(|error| format!("{}: {error}", mount.host.display()))?;
         }
 
-        let config = SettingFlags::default().parse(None)?.to_yaml();
         let new = NewCluster {
             name,
             spec,
-            config,
+            config: SettingFlags::default().parse(None)?.to_yaml(),
             kubeconfigs: self.kubeconfig.files()?,
             retain: self.retain == Some(true),
         };
         let cluster = new.create(clusters, shutdown).await?;
+
         let details = output::details(&cluster.status().await?);
         Ok(Output::Notice(format!("{details}\n\nThe current context is now {}.", context(&new.name))))
     }
 }
 
 impl Delete {
-    /// A cluster remembers the kubeconfigs that have its context.
     async fn run(self, name: &NameFlag, clusters: &Clusters) -> Result<Output, Failure> {
+        // `--kubeconfig` is ignored, because a cluster remembers the kubeconfigs that have its context.
         let mut selected = made_by_kind(clusters)?;
         selected.retain(|cluster| match &self {
             Self::Cluster { .. } => cluster.name() == name.or_default(),
@@ -120,44 +125,56 @@ impl Delete {
         });
 
         for cluster in &selected {
-            cluster.force_delete().await?.iter().for_each(output::warn);
+            for warning in cluster.force_delete().await? {
+                output::warn(&warning);
+            }
         }
-        let names = Vec::from_iter(selected.iter().map(NamedCluster::name));
+
+        let names: Vec<&str> = selected.iter().map(NamedCluster::name).collect();
         Ok(Output::Notice(format!("Deleted clusters: {names:?}")))
     }
 }
 
 impl Get {
     fn run(self, name: &NameFlag, clusters: &Clusters) -> Result<Output, Failure> {
-        let mut all = made_by_kind(clusters)?;
-        let lines = match self {
-            Self::Clusters => Vec::from_iter(all.iter().map(|cluster| cluster.name().to_owned())),
+        let mut selected = made_by_kind(clusters)?;
+        let lines: Vec<String> = match self {
+            Self::Clusters => selected.iter().map(|cluster| cluster.name().to_owned()).collect(),
             Self::Nodes { all_clusters } => {
-                all.retain(|cluster| all_clusters || cluster.name() == name.or_default());
-                all.iter().flat_map(NamedCluster::nodes).map(|node| node.name().to_owned()).collect()
+                if !all_clusters {
+                    selected.retain(|cluster| cluster.name() == name.or_default());
+                }
+                selected.iter().flat_map(NamedCluster::nodes).map(|node| node.name().to_owned()).collect()
             }
             Self::Kubeconfig { internal } => {
                 let cluster = name.open(clusters)?;
-                let text = cluster.export_kubeconfig()?;
-                let text = if internal { with_internal_server(&text, &cluster)? } else { text };
+                let mut text = cluster.export_kubeconfig()?;
+                if internal {
+                    text = with_internal_server(&text, &cluster)?;
+                }
                 vec![text.trim_end().to_owned()]
             }
         };
 
-        Ok(if lines.is_empty() {
-            Output::Notice("No kind clusters found.".to_owned())
-        } else {
-            Output::Results(lines)
-        })
+        if lines.is_empty() {
+            return Ok(Output::Notice("No kind clusters found.".to_owned()));
+        }
+        Ok(Output::Results(lines))
     }
 }
 
 impl LoadArguments {
     fn run(self, cluster: &NamedCluster) -> Result<(), Failure> {
-        let nodes = self.nodes.iter().map(|name| cluster.node(name)).collect::<Result<Vec<_>, _>>()?;
-        let nodes = if nodes.is_empty() { cluster.nodes() } else { nodes };
+        let nodes = if self.nodes.is_empty() {
+            cluster.nodes()
+        } else {
+            self.nodes.iter().map(|name| cluster.node(name)).collect::<Result<Vec<_>, _>>()?
+        };
 
-        self.sources.iter().try_for_each(|source| image::load_into(cluster, nodes.clone(), source))
+        for source in &self.sources {
+            image::load_into(cluster, nodes.clone(), source)?;
+        }
+        Ok(())
     }
 }
 
@@ -199,20 +216,24 @@ impl NameFlag {
 
 impl KubeconfigFlag {
     fn files(&self) -> Result<Vec<PathBuf>, Failure> {
-        let file = non_empty(self.kubeconfig.clone()).map(|file| host::absolute(&file));
-        kubeconfigs(file.transpose()?.as_deref())
+        match non_empty(self.kubeconfig.clone()) {
+            Some(file) => kubeconfigs(Some(&host::absolute(&file)?)),
+            None => kubeconfigs(None),
+        }
     }
 }
 
-/// A Makefile passes an empty value for a variable that is not set.
+/// Treats an empty value as absent, because a Makefile passes one for a variable that is not set.
 fn non_empty(value: Option<String>) -> Option<String> {
     value.filter(|value| !value.is_empty())
 }
 
+/// Returns the name that kind gives to a cluster's context.
 fn context(name: &str) -> String {
     format!("kind-{name}")
 }
 
+/// Returns the clusters that `kind create cluster` has made, which are recognized by their context.
 fn made_by_kind(clusters: &Clusters) -> Result<Vec<NamedCluster>, Failure> {
     let mut all = clusters.list()?;
     all.retain(|cluster| cluster.spec().context == Some(context(cluster.name())));
@@ -220,11 +241,16 @@ fn made_by_kind(clusters: &Clusters) -> Result<Vec<NamedCluster>, Failure> {
 }
 
 /// Replaces the API server's address on the host by the one that nodes and pods reach.
-fn with_internal_server(text: &str, cluster: &NamedCluster) -> Result<String, Failure> {
-    let own = cluster.export_kubeconfig()?;
-    let (_, server) =
-        own.lines().find_map(|line| line.split_once("server: ")).ok_or("the kubeconfig has no server")?;
-    Ok(text.replace(&format!("{server}\n"), &format!("https://{}-control-plane:6443\n", cluster.name())))
+fn with_internal_server(kubeconfig: &str, cluster: &NamedCluster) -> Result<String, Failure> {
+    // `kubeconfig` may have other clusters too, so the address is taken from one that has only this cluster.
+    let exported = cluster.export_kubeconfig()?;
+    let (_, host_url) = exported
+        .lines()
+        .find_map(|line| line.split_once("server: "))
+        .ok_or("the kubeconfig has no server")?;
+
+    let internal_url = format!("https://{}-control-plane:6443", cluster.name());
+    Ok(kubeconfig.replace(&format!("{host_url}\n"), &format!("{internal_url}\n")))
 }
 
 fn export_logs(cluster: &NamedCluster, dir: &Path) -> std::io::Result<()> {
@@ -237,18 +263,20 @@ fn export_logs(cluster: &NamedCluster, dir: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Skips symlinks, and the files that are deleted meanwhile.
+/// Copies a file or a directory. Skips symlinks, and whatever cannot be opened, since logs may be deleted meanwhile.
 fn copy_tree(source: &Path, target: &Path) -> std::io::Result<()> {
     let Ok(metadata) = source.symlink_metadata() else { return Ok(()) };
 
     if metadata.is_dir() {
-        for entry in fs::read_dir(source).into_iter().flatten().flatten() {
+        let Ok(entries) = fs::read_dir(source) else { return Ok(()) };
+        for entry in entries.flatten() {
             copy_tree(&entry.path(), &target.join(entry.file_name()))?;
         }
-    } else if metadata.is_file()
-        && let Ok(mut file) = fs::File::open(source)
-    {
-        target.parent().map_or(Ok(()), fs::create_dir_all)?;
+    } else if metadata.is_file() {
+        let Ok(mut file) = fs::File::open(source) else { return Ok(()) };
+        if let Some(parent) = target.parent() {
+            fs::create_dir_all(parent)?;
+        }
         std::io::copy(&mut file, &mut fs::File::create(target)?)?;
     }
     Ok(())

@@ -35,20 +35,21 @@ impl NodeCommand {
         match self {
             Self::Add { cluster, control_plane } => {
                 let cluster = cluster.open()?;
-                let spec = cluster.node_template(if control_plane {
-                    NodeRole::ControlPlane
-                } else {
-                    NodeRole::Worker
-                });
-                let _activity = Progress::new().activity("adding a node".to_owned());
-                Ok(format!("added {}", cluster.add_node(spec).await?.name()))
+                let role = if control_plane { NodeRole::ControlPlane } else { NodeRole::Worker };
+                let spec = cluster.node_template(role);
+
+                let _activity = Progress::new().activity("adding a node");
+                let node = cluster.add_node(spec).await?;
+                Ok(format!("added {}", node.name()))
             }
             Self::Remove { cluster, node, force } => {
                 let cluster = cluster.open()?;
+
                 let _activity = Progress::new().activity(format!("removing {node}"));
-                match force {
-                    true => cluster.force_remove_node(&node).await?,
-                    false => cluster.remove_node(&node).await?,
+                if force {
+                    cluster.force_remove_node(&node).await?;
+                } else {
+                    cluster.remove_node(&node).await?;
                 }
                 Ok(format!("removed {node} and deleted its files, including hostPath data outside a --mount"))
             }

@@ -117,6 +117,7 @@ pub(super) fn reload(cluster: &NamedCluster) -> Result<bool, Failure> {
     let mut is_changed = match reload_file(cluster, None, &cluster.config_file()) {
         Ok(is_changed) => is_changed,
         Err(error) if cluster.has_config_files() => return Err(error),
+        // The release that created this cluster ignored the file, so it may be invalid or unrelated.
         Err(error) => {
             output::warn(&format!("ignoring {error}"));
             false

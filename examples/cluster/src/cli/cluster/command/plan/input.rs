@@ -8,7 +8,7 @@ use kube_cluster_programs::{client, reach};
 use kube_sched::Settings;
 use kube_sched::framework::{Profile, Registry};
 
-use crate::cli::cluster::command::console::load_kubeconfig;
+use crate::cli::cluster::command::context::load_kubeconfig;
 use crate::plan::{Planner, Source};
 
 #[derive(Args, Debug)]
@@ -53,9 +53,9 @@ impl InputFlags {
 
     async fn connect(&self) -> Result<Planner, Failure> {
         if self.from.is_empty() {
-            let mut kubeconfig = load_kubeconfig(self.kubeconfig.as_deref())?;
-            kubeconfig.current_context = self.context.clone().or(kubeconfig.current_context);
-            return Ok(Planner::live(reach::client(client::config(kubeconfig).await?)?));
+            let kubeconfig = load_kubeconfig(self.kubeconfig.as_deref(), self.context.as_deref())?;
+            let config = client::config(kubeconfig).await?;
+            return Ok(Planner::live(reach::client(config)?));
         }
 
         if self.kubeconfig.is_some() || self.context.is_some() {
