@@ -1,6 +1,6 @@
 //! Runs the plan of a workload's controller on pods that the caller describes, without a cluster.
 //!
-//! No time passes, but nothing waits for it either: backoffs and `minReadySeconds` are over, and deadlines never come.
+//! The result does not depend on time: backoffs and `minReadySeconds` count as elapsed, and deadlines are ignored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use crate::runner::{Action, Object};
 use crate::workloads::workload::{Dependent, dependent};
 use crate::workloads::{job, replicaset, statefulset};
 
-/// The time of every change of a pod.
+/// The timestamp of every pod condition and deletion. It is so long before [`NOW`] that every delay has passed.
 const LONG_AGO: Time = Time(Timestamp::UNIX_EPOCH);
 /// The time of every reconcile.
 const NOW: Timestamp = Timestamp::constant(1_800_000_000, 0);
-/// The exit code of a process that SIGTERM ends.
-const TERMINATED: i32 = 143;
+/// The exit code of a process that was killed by SIGTERM.
+const SIGTERM_EXIT_CODE: i32 = 143;
 
 /// A workload that controls pods directly.
 #[derive(Debug, Clone)]
@@ -35,7 +35,7 @@ pub struct Workload(Owner);
 enum Owner {
     ReplicaSet(Arc<ReplicaSet>),
     ReplicationController(Arc<ReplicationController>),
-    StatefulSet(Arc<StatefulSet>, Vec<Arc<ControllerRevision>>),
+    StatefulSet { set: Arc<StatefulSet>, revisions: Vec<Arc<ControllerRevision>> },
     Job(Arc<Job>),
 }
 
@@ -94,14 +94,19 @@ impl Workload {
     /// # Errors
     /// Fails if an object does not decode as its kind.
     pub fn parse(workload: &Value, revisions: &[Value]) -> Result<Option<Self>> {
-        let text = |key: &str| workload[key].as_str().unwrap_or_default();
-        let owner = match (text("apiVersion"), text("kind")) {
+        let api_version = workload["apiVersion"].as_str().unwrap_or_default();
+        let kind = workload["kind"].as_str().unwrap_or_default();
+
+        let owner = match (api_version, kind) {
             ("apps/v1", "ReplicaSet") => Owner::ReplicaSet(Arc::new(from_value(workload)?)),
             ("v1", "ReplicationController") => Owner::ReplicationController(Arc::new(from_value(workload)?)),
-            ("apps/v1", "StatefulSet") => {
-                let revisions = revisions.iter().map(|revision| from_value(revision).map(Arc::new));
-                Owner::StatefulSet(Arc::new(from_value(workload)?), revisions.collect::<Result<_>>()?)
-            }
+            ("apps/v1", "StatefulSet") => Owner::StatefulSet {
+                set: Arc::new(from_value(workload)?),
+                revisions: revisions
+                    .iter()
+                    .map(|revision| from_value(revision).map(Arc::new))
+                    .collect::<Result<_>>()?,
+            },
             ("batch/v1", "Job") => match job::dry_run::without_deadline(from_value(workload)?) {
                 Some(job) => Owner::Job(Arc::new(job)),
                 None => return Ok(None),
@@ -116,28 +121,28 @@ impl Workload {
     /// # Errors
     /// Fails if a new object cannot be encoded.
     pub fn reconcile(&self, members: &[Member<'_>], minor: u32) -> Result<Step> {
-        let present = || members.iter().filter(|member| member.state != MemberState::Disrupted);
-        let active = || present().filter(|member| member.state != MemberState::Terminating).count();
-
         let mut step = Step::default();
-        let (plan, account) = match &self.0 {
-            Owner::ReplicaSet(set) => (replicaset::dry_run(set, active(), NOW), "replicaset-controller"),
-            Owner::ReplicationController(set) => {
-                (replicaset::dry_run(set, active(), NOW), "replication-controller")
-            }
-            Owner::StatefulSet(set, revisions) => {
-                let pods = present().map(|member| Arc::new(member.to_pod())).collect();
-                (statefulset::dry_run(set, pods, revisions.clone(), minor, NOW), "statefulset-controller")
+        let plan = match &self.0 {
+            Owner::ReplicaSet(set) => replicaset::dry_run(set, count_active(members), NOW),
+            Owner::ReplicationController(set) => replicaset::dry_run(set, count_active(members), NOW),
+            Owner::StatefulSet { set, revisions } => {
+                let pods = members
+                    .iter()
+                    .filter(|member| member.state != MemberState::Disrupted)
+                    .map(|member| Arc::new(member.to_pod()))
+                    .collect();
+                statefulset::dry_run(set, pods, revisions.clone(), minor, NOW)
             }
             Owner::Job(job) => {
                 let pods = members.iter().map(|member| Arc::new(member.to_job_pod(job))).collect();
                 let (plan, failure) = job::dry_run::plan(job, pods, NOW);
                 step.failure = failure;
-                (plan, "job-controller")
+                plan
             }
         };
+        step.add(&plan.actions, self.0.service_account())?;
 
-        step.add(&plan.actions, account)?;
+        // These plans were made from a count of the pods, so their deletions have no names.
         if matches!(self.0, Owner::ReplicaSet(_) | Owner::ReplicationController(_)) {
             step.delete.fill(Deletion::Surplus);
         }
@@ -145,7 +150,20 @@ impl Workload {
     }
 }
 
+impl Owner {
+    /// Returns the ServiceAccount of the workload's controller.
+    fn service_account(&self) -> &'static str {
+        match self {
+            Self::ReplicaSet(_) => "replicaset-controller",
+            Self::ReplicationController(_) => "replication-controller",
+            Self::StatefulSet { .. } => "statefulset-controller",
+            Self::Job(_) => "job-controller",
+        }
+    }
+}
+
 impl Step {
+    /// Adds the pods and PVCs that `actions` create, and the pods that they delete.
     fn add(&mut self, actions: &[Action], account: &'static str) -> Result<()> {
         for action in actions {
             match action {
@@ -169,23 +187,26 @@ impl Step {
 }
 
 impl Member<'_> {
+    fn is_deleted(self) -> bool {
+        matches!(self.state, MemberState::Terminating | MemberState::Disrupted)
+    }
+
     fn to_pod(self) -> Pod {
+        let metadata = ObjectMeta {
+            name: Some(self.name.to_owned()),
+            uid: Some(self.name.to_owned()),
+            annotations: self.annotations.cloned(),
+            deletion_timestamp: if self.is_deleted() { Some(LONG_AGO) } else { None },
+            ..self.metadata.clone()
+        };
+        let mut pod = Pod { metadata, ..Pod::default() };
+
         let (phase, condition) = match self.state {
             MemberState::Pending => ("Pending", None),
             MemberState::Unready | MemberState::Terminating => ("Running", None),
             MemberState::Ready => ("Running", Some("Ready")),
             MemberState::Disrupted => ("Failed", Some("DisruptionTarget")),
         };
-        let is_deleted = matches!(self.state, MemberState::Terminating | MemberState::Disrupted);
-        let metadata = ObjectMeta {
-            name: Some(self.name.to_owned()),
-            uid: Some(self.name.to_owned()),
-            annotations: self.annotations.cloned(),
-            deletion_timestamp: is_deleted.then_some(LONG_AGO),
-            ..self.metadata.clone()
-        };
-
-        let mut pod = Pod { metadata, ..Pod::default() };
         let status = pod.status.get_or_insert_default();
         status.phase = Some(phase.to_owned());
         status.conditions = condition.map(|name| [true_condition(name)].into());
@@ -199,19 +220,24 @@ impl Member<'_> {
             pod.metadata.finalizers = Some(vec![job::TRACKING_FINALIZER.to_owned()]);
         }
 
+        // A pod failure policy may match on the containers' exit codes.
         if self.state == MemberState::Disrupted {
-            let containers =
-                job.spec.iter().flat_map(|spec| &spec.template.spec).flat_map(|pod| &pod.containers);
-            pod.status.get_or_insert_default().container_statuses =
-                Some(containers.map(terminated).collect());
+            let template = job.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
+            let containers = template.iter().flat_map(|template| &template.containers);
+            let statuses = containers.map(killed_container_status).collect();
+            pod.status.get_or_insert_default().container_statuses = Some(statuses);
         }
         pod
     }
 }
 
-fn terminated(container: &Container) -> ContainerStatus {
+fn count_active(members: &[Member<'_>]) -> usize {
+    members.iter().filter(|member| !member.is_deleted()).count()
+}
+
+fn killed_container_status(container: &Container) -> ContainerStatus {
     let terminated =
-        ContainerStateTerminated { exit_code: TERMINATED, ..ContainerStateTerminated::default() };
+        ContainerStateTerminated { exit_code: SIGTERM_EXIT_CODE, ..ContainerStateTerminated::default() };
     let state = ContainerState { terminated: Some(terminated), ..ContainerState::default() };
     ContainerStatus { name: container.name.clone(), state: Some(state), ..ContainerStatus::default() }
 }

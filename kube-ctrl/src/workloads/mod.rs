@@ -1,10 +1,15 @@
 //! The controllers that create, scale and remove pods.
 //!
+//! Each controller is a folder whose `mod.rs` implements [`Reconcile`](crate::runner::Reconcile): it sets up the
+//! watches and reads the caches. The decisions are pure functions of what it has read, which start in `plan.rs` and,
+//! for the status update after a plan has run, in `status.rs`. `replicaset` is the simplest one to read first.
+//!
 //! A module uses only those before it.
 //!
 //! | module | purpose |
 //! |---|---|
 //! | `int_or_percent` | counts that may be percentages, such as `maxUnavailable` |
+//! | `fields` | converting counts and lists to the fields of API objects |
 //! | `scales` | the `scale` subresource of any kind |
 //! | `claim` | adopting and releasing dependents by label selector |
 //! | `zeros`, `pod_template`, `revisions` | normalizing, hashing and comparing pod templates; ControllerRevisions |
@@ -23,6 +28,7 @@ pub(crate) mod daemonset;
 pub(crate) mod deployment;
 pub(crate) mod disruption;
 pub(crate) mod dry_run;
+mod fields;
 pub(crate) mod horizontalpodautoscaler;
 mod int_or_percent;
 pub(crate) mod job;

@@ -1,10 +1,13 @@
 //! Reads the `scale` subresource of objects of any kind.
 
+use crate::error::Error;
 use crate::runner::Informers;
 use crate::runner::discovery::{DiscoveredResource, DiscoveryResult};
 use k8s_openapi::api::autoscaling::v1::Scale;
 use kube::Resource;
 use kube::api::{DynamicObject, Request};
+use kube::core::Status;
+use kube_shared_base::plain_message;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
@@ -17,23 +20,25 @@ pub(crate) struct ScaleClient {
 }
 
 /// An error from reading a `scale` subresource.
-#[derive(Clone, Debug, PartialEq, Eq)]
+///
+/// The message goes into Events and conditions, so it includes that of the source, without the client's type names.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum ScaleSubresourceError {
-    /// The object or the subresource was not found. Holds the group resource and the API server's message.
-    NotFound(String, String),
-    /// Any other failure, with its message.
-    Failed(String),
-}
-
-impl ScaleSubresourceError {
-    pub(crate) fn message(self) -> String {
-        let (Self::NotFound(_, message) | Self::Failed(message)) = self;
-        message
-    }
-}
-
-fn failed(error: impl ToString) -> ScaleSubresourceError {
-    ScaleSubresourceError::Failed(kube_shared_base::plain_message(&error.to_string()).into_owned())
+    /// The object does not exist, or its resource has no `scale` subresource.
+    #[error("{}", .source.message)]
+    NotFound { group_resource: String, source: Box<Status> },
+    /// The API server does not serve the kind.
+    #[error("no matches for kind {kind:?} in group {group:?}")]
+    UnknownKind { group: String, kind: String },
+    /// API discovery failed.
+    #[error("{}", plain_message(&.0.to_string()))]
+    Discovery(#[source] Error),
+    /// The request could not be built.
+    #[error("{}", plain_message(&.0.to_string()))]
+    InvalidRequest(#[source] kube::core::request::Error),
+    /// The request failed.
+    #[error("{}", plain_message(&.0.to_string()))]
+    Request(#[source] kube::Error),
 }
 
 impl ScaleClient {
@@ -45,41 +50,56 @@ impl ScaleClient {
     pub(crate) async fn get(
         &self,
         namespace: &str,
-        (api_version, kind): (&str, &str),
+        api_version: &str,
+        kind: &str,
         name: &str,
     ) -> Result<(DiscoveredResource, Scale), ScaleSubresourceError> {
-        let kind = self.resolve_kind(api_version, kind).await?;
-        let path = Request::new(DynamicObject::url_path(&kind.resource, Some(namespace)));
-        let request = path.get_subresource("scale", name).map_err(failed)?;
+        let discovered = self.resolve_kind(api_version, kind).await?;
+        let request = Request::new(DynamicObject::url_path(&discovered.resource, Some(namespace)))
+            .get_subresource("scale", name)
+            .map_err(ScaleSubresourceError::InvalidRequest)?;
+
         match self.informers.client().request::<Scale>(request).await {
-            Ok(scale) => Ok((kind, scale)),
-            Err(kube::Error::Api(status)) if status.code == 404 => {
-                Err(ScaleSubresourceError::NotFound(kind.group_resource(), status.message))
-            }
-            Err(error) => Err(failed(error)),
+            Ok(scale) => Ok((discovered, scale)),
+            Err(kube::Error::Api(status)) if status.code == 404 => Err(ScaleSubresourceError::NotFound {
+                group_resource: discovered.group_resource(),
+                source: status,
+            }),
+            Err(error) => Err(ScaleSubresourceError::Request(error)),
         }
     }
 
+    /// Finds the resource of a kind through API discovery. Only the group of `api_version` matters.
     pub(crate) async fn resolve_kind(
         &self,
         api_version: &str,
         kind: &str,
     ) -> Result<DiscoveredResource, ScaleSubresourceError> {
-        let group = api_version.split_once('/').map_or("", |(group, _)| group);
-        let find = |all: &DiscoveryResult| {
-            all.resources
-                .iter()
-                .find(|cached| cached.resource.group == group && cached.resource.kind == kind)
-                .cloned()
-        };
+        let group = api_group(api_version);
         let cached = self.discovery.lock().clone();
-        if let Some(cached) = find(&cached) {
-            return Ok(cached);
+        if let Some(discovered) = find_kind(&cached, group, kind) {
+            return Ok(discovered);
         }
-        let all = self.informers.resources().await.map_err(failed)?;
-        *self.discovery.lock() = all.clone();
-        find(&all).ok_or_else(|| {
-            ScaleSubresourceError::Failed(format!("no matches for kind {kind:?} in group {group:?}"))
+
+        // The kind may have been installed since the last discovery.
+        let fresh = self.informers.resources().await.map_err(ScaleSubresourceError::Discovery)?;
+        *self.discovery.lock() = fresh.clone();
+        find_kind(&fresh, group, kind).ok_or_else(|| ScaleSubresourceError::UnknownKind {
+            group: group.to_owned(),
+            kind: kind.to_owned(),
         })
     }
+}
+
+/// Returns the group of an `apiVersion`, which is empty for the core group.
+pub(crate) fn api_group(api_version: &str) -> &str {
+    api_version.split_once('/').map_or("", |(group, _version)| group)
+}
+
+fn find_kind(discovery: &DiscoveryResult, group: &str, kind: &str) -> Option<DiscoveredResource> {
+    discovery
+        .resources
+        .iter()
+        .find(|discovered| discovered.resource.group == group && discovered.resource.kind == kind)
+        .cloned()
 }

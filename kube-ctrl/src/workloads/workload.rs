@@ -11,12 +11,14 @@ use serde::Serialize;
 use serde_json::{Result, Value};
 
 use crate::workloads::replicaset::pod_from_template;
-use crate::workloads::{cronjob, daemonset, deployment, job, revisions, statefulset};
+use crate::workloads::revisions::RevisionName;
+use crate::workloads::{cronjob, daemonset, deployment, job, statefulset};
 
+/// The path of a workload's pod template.
 const POD_TEMPLATE: &str = "spec.template";
-/// The node of a DaemonSet's pod.
+/// The placeholder for the node that a DaemonSet's pod is pinned to.
 const NODE_NAME: &str = "node";
-/// The time of a CronJob's run. A Job's name ends with it, so it has as many digits as today's.
+/// The placeholder for the time of a CronJob's run. The Job's name ends with it, so its length is realistic.
 const SCHEDULED_TIME: Timestamp = Timestamp::constant(1_800_000_000, 0);
 
 /// An object that a controller creates for a workload.
@@ -45,8 +47,10 @@ pub struct Dependent {
 /// # Errors
 /// Fails if the workload does not decode as its kind.
 pub fn dependents(workload: &Value, replica: i32) -> Result<Vec<Dependent>> {
-    let text = |key: &str| workload[key].as_str().unwrap_or_default();
-    match (text("apiVersion"), text("kind")) {
+    let api_version = workload["apiVersion"].as_str().unwrap_or_default();
+    let kind = workload["kind"].as_str().unwrap_or_default();
+
+    match (api_version, kind) {
         ("apps/v1", "Deployment") => of_deployment(&from_value(workload)?),
         ("apps/v1", "ReplicaSet") => of_replica_set(&from_value(workload)?),
         ("apps/v1", "StatefulSet") => of_stateful_set(&from_value(workload)?, replica),
@@ -59,8 +63,9 @@ pub fn dependents(workload: &Value, replica: i32) -> Result<Vec<Dependent>> {
 }
 
 fn of_deployment(owner: &Deployment) -> Result<Vec<Dependent>> {
-    let set = deployment::first_replica_set(owner);
-    set.iter().map(|set| dependent(set, "deployment-controller", "")).collect()
+    let Some(spec) = owner.spec.given() else { return Ok(Vec::new()) };
+    let set = deployment::first_replica_set(owner, spec);
+    Ok(vec![dependent(&set, "deployment-controller", "")?])
 }
 
 fn of_replica_set(set: &ReplicaSet) -> Result<Vec<Dependent>> {
@@ -78,33 +83,39 @@ fn of_stateful_set(set: &StatefulSet, replica: i32) -> Result<Vec<Dependent>> {
 
     let Some(spec) = set.spec.given() else { return Ok(Vec::new()) };
     let ordinal = statefulset::ordinal_range(spec).start.saturating_add(replica);
-    let claims = spec.volume_claim_templates.iter().flatten().enumerate().map(|(index, template)| {
-        let claim = statefulset::new_claim(set, template, ordinal);
-        dependent(&claim, ACCOUNT, &format!("spec.volumeClaimTemplates[{index}]"))
-    });
 
-    let (revision, _) = revisions::name(set, &spec.template, None);
-    let pod = statefulset::new_pod(set, &spec.template, &revision, ordinal);
-    claims.chain([dependent(&pod, ACCOUNT, POD_TEMPLATE)]).collect()
+    let mut dependents = Vec::new();
+    for (index, template) in spec.volume_claim_templates.iter().flatten().enumerate() {
+        let claim = statefulset::new_claim(set, template, ordinal);
+        dependents.push(dependent(&claim, ACCOUNT, &format!("spec.volumeClaimTemplates[{index}]"))?);
+    }
+
+    let revision = RevisionName::new(set, &spec.template, None);
+    let pod = statefulset::new_pod(set, &spec.template, &revision.name, ordinal);
+    dependents.push(dependent(&pod, ACCOUNT, POD_TEMPLATE)?);
+    Ok(dependents)
 }
 
 fn of_daemon_set(set: &DaemonSet) -> Result<Vec<Dependent>> {
     let Some(spec) = set.spec.given() else { return Ok(Vec::new()) };
-    let (_, hash) = revisions::name(set, &spec.template, None);
-    let pod = daemonset::new_pod(set, &hash, NODE_NAME);
+    let revision = RevisionName::new(set, &spec.template, None);
+    let pod = daemonset::new_pod(set, &revision.hash, NODE_NAME);
     Ok(vec![dependent(&pod, "daemon-set-controller", POD_TEMPLATE)?])
 }
 
 fn of_job(owner: &Job, replica: i32) -> Result<Vec<Dependent>> {
-    let pod = owner.spec.as_ref().map(|spec| job::first_pod(owner, spec, replica));
-    pod.iter().map(|pod| dependent(pod, "job-controller", POD_TEMPLATE)).collect()
+    let Some(spec) = &owner.spec else { return Ok(Vec::new()) };
+    let pod = job::first_pod(owner, spec, replica);
+    Ok(vec![dependent(&pod, "job-controller", POD_TEMPLATE)?])
 }
 
 fn of_cron_job(owner: &CronJob) -> Result<Vec<Dependent>> {
-    let job = owner.spec.given().map(|spec| cronjob::build_job(owner, spec, SCHEDULED_TIME, &TimeZone::UTC));
-    job.iter().map(|job| dependent(job, "cronjob-controller", "spec.jobTemplate")).collect()
+    let Some(spec) = owner.spec.given() else { return Ok(Vec::new()) };
+    let job = cronjob::build_job(owner, spec, SCHEDULED_TIME, &TimeZone::UTC);
+    Ok(vec![dependent(&job, "cronjob-controller", "spec.jobTemplate")?])
 }
 
+/// Encodes an object that the controller with this ServiceAccount builds from the workload's field at `path`.
 pub(crate) fn dependent(
     object: &impl Serialize,
     service_account: &'static str,

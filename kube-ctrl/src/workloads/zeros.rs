@@ -88,37 +88,45 @@ const NON_POINTER_STRUCT_FIELDS: [&str; 5] =
 /// Returns an equivalent template without insignificant zero values.
 pub(crate) fn without_zeros(template: &PodTemplateSpec) -> PodTemplateSpec {
     let Ok(Value::Object(mut fields)) = serde_json::to_value(template) else { return template.clone() };
-    strip(&mut fields);
+    strip_object(&mut fields);
     kube_ctrl_json::from_value(&Value::Object(fields)).unwrap_or_else(|_| template.clone())
 }
 
-fn strip(fields: &mut Map<String, Value>) {
+fn strip_object(fields: &mut Map<String, Value>) {
     fields.retain(|name, value| {
-        let is_map = MAP_FIELDS.contains(&name.as_str());
-        if !is_map {
-            strip_within(value);
+        // Nested values go first, since a struct may become empty.
+        if !MAP_FIELDS.contains(&name.as_str()) {
+            strip_value(value);
         }
-        match value {
-            Value::Null => false,
-            Value::Array(items) => !items.is_empty(),
-            Value::Object(fields) => {
-                !fields.is_empty() || !(is_map || NON_POINTER_STRUCT_FIELDS.contains(&name.as_str()))
-            }
-            // A `divisor` of `"0"` is the zero value of a quantity, and defaults to one.
-            Value::String(text) if name == "divisor" => text != "0",
-            _ if POINTER_FIELDS.contains(&name.as_str()) => true,
-            Value::String(text) => !text.is_empty(),
-            Value::Bool(flag) => *flag,
-            Value::Number(number) => number.as_i64() != Some(0),
-        }
+        !is_equivalent_to_absent(name, value)
     });
 }
 
-fn strip_within(value: &mut Value) {
+fn strip_value(value: &mut Value) {
     match value {
-        Value::Object(fields) => strip(fields),
-        Value::Array(items) => items.iter_mut().for_each(strip_within),
+        Value::Object(fields) => strip_object(fields),
+        Value::Array(items) => {
+            for item in items {
+                strip_value(item);
+            }
+        }
         _ => {}
+    }
+}
+
+fn is_equivalent_to_absent(name: &str, value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => {
+            fields.is_empty() && (MAP_FIELDS.contains(&name) || NON_POINTER_STRUCT_FIELDS.contains(&name))
+        }
+        // A `divisor` of `"0"` is the zero value of a quantity, and defaults to one.
+        Value::String(text) if name == "divisor" => text == "0",
+        _ if POINTER_FIELDS.contains(&name) => false,
+        Value::String(text) => text.is_empty(),
+        Value::Bool(flag) => !*flag,
+        Value::Number(number) => number.as_i64() == Some(0),
     }
 }
 

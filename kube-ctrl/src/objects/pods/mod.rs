@@ -24,6 +24,11 @@ pub(crate) fn is_terminating(pod: &Pod) -> bool {
     pod.metadata.deletion_timestamp.is_some()
 }
 
+/// Whether a pod is terminating, but has not reached a terminal phase.
+pub(crate) fn is_stopping(pod: &Pod) -> bool {
+    is_terminating(pod) && !is_terminal(pod)
+}
+
 /// Whether a pod is neither terminal nor terminating.
 pub(crate) fn is_active(pod: &Pod) -> bool {
     !is_terminal(pod) && !is_terminating(pod)

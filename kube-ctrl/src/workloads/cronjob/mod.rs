@@ -3,13 +3,15 @@
 //! A Job's name is derived from its scheduled time, so a crash never starts one twice. Schedules without a time zone
 //! are in UTC.
 
+mod jobs;
 mod plan;
 mod schedule;
+mod status;
 #[cfg(test)]
 mod tests;
 mod timing;
 
-pub(crate) use plan::build_job;
+pub(crate) use jobs::build_job;
 
 use crate::error::Result;
 use crate::metrics::MetricSample;
@@ -21,6 +23,9 @@ use kube_ctrl_informer::Field;
 use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::sync::Arc;
+
+/// The histogram of the time between a Job's scheduled time and its creation.
+const CREATION_SKEW: &str = "cronjob_controller_job_creation_skew_duration_seconds";
 
 /// The `cronjob-controller`, which creates Jobs on a cron schedule.
 #[derive(Debug)]
@@ -50,11 +55,6 @@ impl CronJobController {
     }
 }
 
-fn is_schedule_change(change: &Change<CronJob>) -> bool {
-    let [old, new] = [&change.old, &change.new].map(|cron| cron.as_ref()?.spec.given());
-    old.zip(new).is_some_and(|(old, new)| old.schedule != new.schedule || old.time_zone != new.time_zone)
-}
-
 impl Reconcile for CronJobController {
     type View = CronJobReconcileInput;
 
@@ -67,13 +67,10 @@ impl Reconcile for CronJobController {
     }
 
     fn wire(&self, wiring: &Wiring) {
+        // Only a watch sees the previous schedule. This one enqueues nothing, which is left to the next.
         let rescheduled = self.rescheduled.clone();
         wiring.watch::<CronJob>(move |change| {
-            let Some(key) = change.latest().map(|cron| Key::of(cron.as_ref())) else { return Vec::new() };
-            match is_schedule_change(change) {
-                true => rescheduled.lock().insert(key),
-                false => rescheduled.lock().remove(&key),
-            };
+            track_rescheduling(&rescheduled, change);
             Vec::new()
         });
         wiring.primary::<CronJob>();
@@ -83,30 +80,39 @@ impl Reconcile for CronJobController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<CronJobReconcileInput>> {
-        let Some(cron) = self.cron_jobs.get(key) else { return Ok(None) };
-        let jobs = self.jobs.by_index(BY_CONTROLLER, cron.metadata.uid.as_deref().unwrap_or_default());
+        let Some(cron_job) = self.cron_jobs.get(key) else { return Ok(None) };
+        let jobs = self.jobs.by_index(BY_CONTROLLER, cron_job.metadata.uid.as_deref().unwrap_or_default());
         let is_rescheduled = self.rescheduled.lock().remove(key);
-        Ok(Some(CronJobReconcileInput { cron_job: cron, jobs, is_rescheduled }))
+        Ok(Some(CronJobReconcileInput { cron_job, jobs, is_rescheduled }))
     }
 
     fn plan(&self, view: &CronJobReconcileInput, now: Timestamp) -> Plan {
         plan::plan(view, now)
     }
 
-    fn count(
-        &self,
-        view: &CronJobReconcileInput,
-        reconciliation: &ReconcileSummary<'_>,
-    ) -> Vec<MetricSample> {
-        let started = reconciliation.steps.created > 0 && reconciliation.outcome.is_ok();
-        let due = if started { plan::due_time(view, reconciliation.now) } else { None };
-        let skew = |at| {
-            MetricSample::of(
-                "cronjob_controller_job_creation_skew_duration_seconds",
-                [],
-                reconciliation.seconds_since(at),
-            )
-        };
-        due.map(skew).into_iter().collect()
+    fn count(&self, view: &CronJobReconcileInput, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        if summary.steps.created == 0 || summary.outcome.is_err() {
+            return Vec::new();
+        }
+        let Some(scheduled_at) = plan::due_time(view, summary.now) else { return Vec::new() };
+        vec![MetricSample::of(CREATION_SKEW, [], summary.seconds_since(scheduled_at))]
     }
+}
+
+/// Records whether a CronJob's latest change was to its schedule.
+fn track_rescheduling(rescheduled: &Mutex<HashSet<Key>>, change: &Change<CronJob>) {
+    let Some(cron_job) = change.latest() else { return };
+    let key = Key::of(cron_job.as_ref());
+
+    if is_schedule_change(change) {
+        rescheduled.lock().insert(key);
+    } else {
+        rescheduled.lock().remove(&key);
+    }
+}
+
+fn is_schedule_change(change: &Change<CronJob>) -> bool {
+    let Some(old) = change.old.as_ref().and_then(|cron_job| cron_job.spec.given()) else { return false };
+    let Some(new) = change.new.as_ref().and_then(|cron_job| cron_job.spec.given()) else { return false };
+    old.schedule != new.schedule || old.time_zone != new.time_zone
 }

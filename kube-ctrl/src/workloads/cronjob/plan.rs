@@ -1,278 +1,237 @@
 //! Plans the actions for one CronJob.
 
 use super::CronJobReconcileInput;
+use super::jobs::{build_job, create_job, delete_job};
 use super::schedule::{CronSchedule, time_zone};
-use super::timing::{ScheduleTimeCalculator, UnmetScheduleTime};
-use crate::runner::{
-    Action, Delete, EventToRecord, Plan, SuccessFailureEvents, Target, controller_reference, reference,
-};
+use super::timing::ScheduleTimeCalculator;
+use crate::runner::{Action, EventToRecord, Key, Plan, reference};
 use crate::workloads::job::{finished_condition, is_finished};
-use jiff::{SignedDuration, Timestamp, tz::TimeZone};
+use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::{CronJob, CronJobSpec, CronJobStatus, Job};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::api::{ObjectMeta, PropagationPolicy};
 use kube_ctrl_informer::Field;
 use std::sync::Arc;
 
-/// The annotation that holds a Job's scheduled time.
-const SCHEDULED_TIMESTAMP_ANNOTATION: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
-
-/// Accumulates the new status and the actions while a CronJob is planned.
-struct CronJobPlanner<'a> {
-    cron: &'a CronJob,
-    spec: &'a CronJobSpec,
-    jobs: &'a [Arc<Job>],
-    status: CronJobStatus,
-    actions: Vec<Action>,
-}
+const DEFAULT_SUCCESSFUL_JOBS_LIMIT: i32 = 3;
+const DEFAULT_FAILED_JOBS_LIMIT: i32 = 1;
 
 /// Plans one reconcile of a CronJob. The status is written before a new Job is created, so `status.active`
 /// lists that Job only after a later reconcile.
 pub(super) fn plan(view: &CronJobReconcileInput, now: Timestamp) -> Plan {
-    let cron = view.cron_job.as_ref();
-    let Some(spec) = cron.spec.given() else { return Plan::nothing() };
-    let status = cron.status.clone().unwrap_or_default();
-    let mut planner = CronJobPlanner { cron, spec, jobs: &view.jobs, status, actions: Vec::new() };
-    let mut job_writes = planner.enforce_history_limits();
-    planner.update_status_from_jobs();
-    planner.remove_missing_jobs();
+    let cron_job = view.cron_job.as_ref();
+    let Some(spec) = cron_job.spec.given() else { return Plan::nothing() };
+    let mut planner = CronJobPlanner::new(view, spec);
 
+    planner.truncate_history(
+        "Complete",
+        spec.successful_jobs_history_limit.unwrap_or(DEFAULT_SUCCESSFUL_JOBS_LIMIT),
+    );
+    planner.truncate_history("Failed", spec.failed_jobs_history_limit.unwrap_or(DEFAULT_FAILED_JOBS_LIMIT));
+    planner.update_status();
+
+    // A suspended or deleted CronJob still keeps track of its Jobs, but starts none.
     let mut requeue_at = None;
-    if cron.metadata.deletion_timestamp.is_none() && spec.suspend != Some(true) {
-        match planner.parse_schedule() {
-            Ok((schedule, zone)) => {
-                let last_scheduled =
-                    planner.status.last_schedule_time.as_ref().or(cron.metadata.creation_timestamp.as_ref());
-                let timing = ScheduleTimeCalculator {
-                    schedule: &schedule,
-                    last_scheduled: last_scheduled.map_or(now, |time| time.0),
-                    now,
-                };
-                if !view.is_rescheduled {
-                    job_writes.extend(planner.start_due_job(&timing, &zone));
-                }
-                requeue_at = timing.requeue_time();
-            }
-            Err(event) => planner.actions.push((*event).into()),
+    let may_start = cron_job.metadata.deletion_timestamp.is_none() && spec.suspend != Some(true);
+    if may_start && let Some((schedule, zone)) = planner.parse_schedule() {
+        let timing = planner.timing(&schedule, now);
+        if view.is_rescheduled {
+            tracing::debug!(cron_job = %Key::of(cron_job), "schedule has changed, skipping times that have passed");
+        } else {
+            planner.start_due_job(&timing, &zone);
         }
+        requeue_at = timing.requeue_time();
     }
 
-    if planner.status != cron.status.clone().unwrap_or_default() {
-        let updated = CronJob { status: Some(planner.status), ..cron.clone() };
-        planner.actions.push(Action::UpdateStatus(updated.into()));
-    }
-    // An old Job that cannot be deleted must not hold up the new one, nor the other way round.
-    planner.actions.extend((!job_writes.is_empty()).then_some(Action::Together(job_writes)));
-    Plan::of(planner.actions).again_at(requeue_at, now)
+    Plan::of(planner.into_actions()).again_at(requeue_at, now)
 }
 
 /// Returns the scheduled time of the Job that is due now.
 pub(super) fn due_time(view: &CronJobReconcileInput, now: Timestamp) -> Option<Timestamp> {
-    let cron = view.cron_job.as_ref();
     let spec = view.cron_job.spec.given()?;
-    let status = cron.status.clone().unwrap_or_default();
-    let last_scheduled =
-        status.last_schedule_time.as_ref().or(cron.metadata.creation_timestamp.as_ref()).map(|time| time.0);
-    let mut planner = CronJobPlanner { cron, spec, jobs: &[], status, actions: Vec::new() };
-    let (schedule, _) = planner.parse_schedule().ok()?;
-    let timing =
-        ScheduleTimeCalculator { schedule: &schedule, last_scheduled: last_scheduled.unwrap_or(now), now };
-    timing.due(spec.starting_deadline_seconds).map(|due| due.at)
+    let mut planner = CronJobPlanner::new(view, spec);
+
+    let (schedule, _zone) = planner.parse_schedule()?;
+    let due = planner.timing(&schedule, now).due(spec.starting_deadline_seconds)?;
+    Some(due.at)
 }
 
-fn job_name(job: &Job) -> &str {
-    job.metadata.name.as_deref().unwrap_or_default()
+/// Accumulates the new status and the actions while a CronJob is planned.
+pub(super) struct CronJobPlanner<'a> {
+    cron_job: &'a CronJob,
+    spec: &'a CronJobSpec,
+    pub(super) jobs: &'a [Arc<Job>],
+    pub(super) status: CronJobStatus,
+    /// The actions that precede the status update: Events, and the deletions of replaced Jobs.
+    actions: Vec<Action>,
+    /// The actions that follow the status update: the deletions of finished Jobs, and the creation of a new one.
+    job_writes: Vec<Action>,
 }
 
-/// Returns a Job's scheduled time from its annotation.
-fn scheduled_time(job: &Job) -> Option<Timestamp> {
-    job.metadata.annotations.as_ref()?.get(SCHEDULED_TIMESTAMP_ANNOTATION)?.parse().ok()
-}
-
-impl CronJobPlanner<'_> {
-    fn record_event(&mut self, event: EventToRecord) {
-        self.actions.push(event.into());
+impl<'a> CronJobPlanner<'a> {
+    fn new(view: &'a CronJobReconcileInput, spec: &'a CronJobSpec) -> Self {
+        Self {
+            cron_job: &view.cron_job,
+            spec,
+            jobs: &view.jobs,
+            status: view.cron_job.status.clone().unwrap_or_default(),
+            actions: Vec::new(),
+            job_writes: Vec::new(),
+        }
     }
 
-    /// Updates the status from the CronJob's existing Jobs.
-    fn update_status_from_jobs(&mut self) {
-        let last = self.status.last_schedule_time.as_ref().map(|time| time.0);
-        for job in self.jobs {
-            let active = self.status.active.get_or_insert_default();
-            let recorded = active.iter().position(|recorded| recorded.uid == job.metadata.uid);
-            let new = scheduled_time(job).filter(|at| last.is_none_or(|last| *at > last));
-            match (recorded, finished_condition(job)) {
-                (Some(at), Some(condition)) => {
-                    active.remove(at);
-                    let message =
-                        format!("Saw completed job: {}, condition: {}", job_name(job), condition.type_);
-                    self.record_event(EventToRecord::normal(self.cron, "SawCompletedJob", message));
-                }
-                // The controller created this Job, but has not recorded it in the status yet.
-                (None, None) if new.is_some() => active.push(reference(job.as_ref())),
-                (None, None) => {
-                    let message =
-                        format!("Saw a job that the controller did not create or forgot: {}", job_name(job));
-                    self.record_event(EventToRecord::warning(self.cron, "UnexpectedJob", message));
-                }
-                _ => {}
+    pub(super) fn record_normal(&mut self, reason: &'static str, message: impl Into<String>) {
+        self.actions.push(EventToRecord::normal(self.cron_job, reason, message).into());
+    }
+
+    pub(super) fn record_warning(&mut self, reason: &'static str, message: impl Into<String>) {
+        self.actions.push(EventToRecord::warning(self.cron_job, reason, message).into());
+    }
+
+    fn into_actions(self) -> Vec<Action> {
+        let mut actions = self.actions;
+        if self.status != self.cron_job.status.clone().unwrap_or_default() {
+            let updated = CronJob { status: Some(self.status), ..self.cron_job.clone() };
+            actions.push(Action::UpdateStatus(updated.into()));
+        }
+
+        // An old Job that cannot be deleted must not hold up the new one, nor the other way round.
+        if !self.job_writes.is_empty() {
+            actions.push(Action::Together(self.job_writes));
+        }
+        actions
+    }
+
+    /// Deletes the oldest Jobs that have finished with this condition, beyond the history limit.
+    fn truncate_history(&mut self, condition_type: &str, limit: i32) {
+        let mut finished: Vec<&Arc<Job>> = self
+            .jobs
+            .iter()
+            .filter(|job| finished_condition(job).is_some_and(|condition| condition.type_ == condition_type))
+            .collect();
+
+        // Jobs without a start time sort last.
+        finished.sort_by_key(|job| {
+            let started =
+                job.status.as_ref().and_then(|status| status.start_time.as_ref()).map(|time| time.0);
+            (started.is_none(), started, job.metadata.name.clone())
+        });
+
+        let surplus = finished.len().saturating_sub(usize::try_from(limit).unwrap_or(0));
+        for job in finished.into_iter().take(surplus) {
+            if let Some(active) = &mut self.status.active {
+                active.retain(|entry| entry.uid != job.metadata.uid);
             }
-            let recorded = self.status.last_schedule_time.as_ref().map(|time| time.0);
-            self.status.last_schedule_time = new.max(recorded).map(Time);
-            let success = job.status.as_ref().and_then(|status| status.completion_time.clone());
-            let success = success
-                .filter(|_| finished_condition(job).is_some_and(|condition| condition.type_ == "Complete"));
-            let recorded = self.status.last_successful_time.take().map(|time| time.0);
-            self.status.last_successful_time = success.map(|time| time.0).max(recorded).map(Time);
-        }
-    }
-
-    fn remove_missing_jobs(&mut self) {
-        let exists = |uid: &Option<String>| self.jobs.iter().any(|job| job.metadata.uid == *uid);
-        let active = self.status.active.take().unwrap_or_default();
-        let (left, gone): (Vec<_>, Vec<_>) = active.into_iter().partition(|recorded| exists(&recorded.uid));
-        self.status.active = Some(left).filter(|left| !left.is_empty());
-        for job in gone {
-            let message = format!("Active job went missing: {}", job.name.unwrap_or_default());
-            self.record_event(EventToRecord::normal(self.cron, "MissingJob", message));
-        }
-    }
-
-    /// Returns the deletions of the oldest finished Jobs beyond the history limits.
-    fn enforce_history_limits(&mut self) -> Vec<Action> {
-        let mut deletions = Vec::new();
-        let limits = [
-            ("Complete", self.spec.successful_jobs_history_limit.unwrap_or(3)),
-            ("Failed", self.spec.failed_jobs_history_limit.unwrap_or(1)),
-        ];
-        for (condition_type, limit) in limits {
-            let is_match = |job: &&Arc<Job>| {
-                finished_condition(job).is_some_and(|condition| condition.type_ == condition_type)
-            };
-            let mut finished_jobs: Vec<&Arc<Job>> = self.jobs.iter().filter(is_match).collect();
-            let start = |job: &Job| Some(job.status.as_ref()?.start_time.as_ref()?.0);
-            finished_jobs.sort_by_key(|job| (start(job).is_none(), start(job), job.metadata.name.clone()));
-            let surplus = finished_jobs.len().saturating_sub(usize::try_from(limit).unwrap_or(0));
-            for job in finished_jobs.into_iter().take(surplus) {
-                self.status.active.get_or_insert_default().retain(|active| active.uid != job.metadata.uid);
-                deletions.extend(delete_job(self.cron, job));
+            if let Some(deletion) = delete_job(self.cron_job, job) {
+                self.job_writes.push(deletion);
             }
         }
-        deletions
     }
 
-    fn parse_schedule(&mut self) -> Result<(CronSchedule, TimeZone), Box<EventToRecord>> {
-        let text = &self.spec.schedule;
-        let name = self.spec.time_zone.as_deref();
-        let zone = time_zone(name).map_err(|why| {
-            let message = format!("invalid timeZone: {:?}: {why}", name.unwrap_or_default());
-            Box::new(EventToRecord::warning(self.cron, "UnknownTimeZone", message))
-        })?;
+    /// Returns the schedule and `spec.timeZone`. If either is invalid, records a warning and returns `None`.
+    fn parse_schedule(&mut self) -> Option<(CronSchedule, TimeZone)> {
+        let spec = self.spec;
+        let text = &spec.schedule;
+
+        let zone = match time_zone(spec.time_zone.as_deref()) {
+            Ok(zone) => zone,
+            Err(error) => {
+                let name = spec.time_zone.as_deref().unwrap_or_default();
+                self.record_warning("UnknownTimeZone", format!("invalid timeZone: {name:?}: {error}"));
+                return None;
+            }
+        };
+
         if text.contains("TZ") {
             let message = format!(
-                "CRON_TZ or TZ used in schedule {text:?} is not officially supported, see https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details"
+                "CRON_TZ or TZ used in schedule {text:?} is not officially supported, see \
+                 https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details"
             );
-            self.record_event(EventToRecord::warning(self.cron, "UnsupportedSchedule", message));
+            self.record_warning("UnsupportedSchedule", message);
         }
-        let schedule = CronSchedule::parse(text, zone.clone()).map_err(|why| {
-            let message = format!("unparseable schedule: {text:?} : {why}");
-            Box::new(EventToRecord::warning(self.cron, "UnparseableSchedule", message))
-        })?;
-        let created =
-            self.cron.metadata.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
-        if schedule.next(created).is_none() {
+
+        let schedule = match CronSchedule::parse(text, zone.clone()) {
+            Ok(schedule) => schedule,
+            Err(error) => {
+                self.record_warning(
+                    "UnparseableSchedule",
+                    format!("unparseable schedule: {text:?} : {error}"),
+                );
+                return None;
+            }
+        };
+
+        // A schedule may parse and yet name an impossible date, such as 31 February.
+        let created = self.cron_job.metadata.creation_timestamp.as_ref();
+        if schedule.next(created.map_or(Timestamp::UNIX_EPOCH, |time| time.0)).is_none() {
             let message = format!(
                 "invalid schedule: {text} : time difference between two schedules is less than 1 second"
             );
-            return Err(Box::new(EventToRecord::warning(self.cron, "InvalidSchedule", message)));
+            self.record_warning("InvalidSchedule", message);
+            return None;
         }
-        Ok((schedule, zone))
+        Some((schedule, zone))
     }
 
-    /// Returns the action that creates the Job now due, unless the starting deadline has passed or the
-    /// concurrency policy forbids it.
-    fn start_due_job(&mut self, timing: &ScheduleTimeCalculator<'_>, zone: &TimeZone) -> Option<Action> {
-        let UnmetScheduleTime { at, too_many_missed: many_missed } =
-            timing.due(self.spec.starting_deadline_seconds)?;
-        if many_missed {
-            let message = "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew";
-            self.record_event(EventToRecord::warning(self.cron, "TooManyMissedTimes", message));
-        }
-        let deadline = self.spec.starting_deadline_seconds.map(SignedDuration::from_secs);
-        if deadline.is_some_and(|deadline| timing.now.duration_since(at) > deadline) {
-            let message =
-                format!("Missed scheduled time to start a job: {}", at.strftime("%a, %d %b %Y %H:%M:%S %z"));
-            self.record_event(EventToRecord::warning(self.cron, "MissSchedule", message));
-            return None;
+    fn timing<'s>(&self, schedule: &'s CronSchedule, now: Timestamp) -> ScheduleTimeCalculator<'s> {
+        let created = self.cron_job.metadata.creation_timestamp.as_ref();
+        let last_scheduled = self.status.last_schedule_time.as_ref().or(created).map_or(now, |time| time.0);
+        ScheduleTimeCalculator { schedule, last_scheduled, now }
+    }
+
+    /// Creates the Job that is due now, unless the starting deadline has passed or the concurrency policy forbids it.
+    fn start_due_job(&mut self, timing: &ScheduleTimeCalculator<'_>, zone: &TimeZone) {
+        let Some(due) = timing.due(self.spec.starting_deadline_seconds) else { return };
+        if due.too_many_missed {
+            let message = "too many missed start times. \
+                           Set or decrease .spec.startingDeadlineSeconds or check clock skew";
+            self.record_warning("TooManyMissedTimes", message);
         }
 
-        let job = build_job(self.cron, self.spec, at, zone);
-        // Runs within one minute share a name, and Jobs of old releases lack the annotation.
+        if let Some(deadline) = self.spec.starting_deadline_seconds
+            && timing.now.duration_since(due.at) > SignedDuration::from_secs(deadline)
+        {
+            let time = due.at.strftime("%a, %d %b %Y %H:%M:%S %z");
+            self.record_warning("MissSchedule", format!("Missed scheduled time to start a job: {time}"));
+            return;
+        }
+
+        // The Job may exist although the status does not say so: runs within one minute share a name, and Jobs of
+        // old releases lack the annotation.
+        let job = build_job(self.cron_job, self.spec, due.at, zone);
         let existing = self.jobs.iter().find(|existing| existing.metadata.name == job.metadata.name);
         if existing.is_some_and(|existing| self.is_active(existing)) {
-            return None;
+            return;
         }
 
-        let running: Vec<Arc<Job>> = self.jobs.iter().filter(|job| self.is_active(job)).cloned().collect();
+        let running: Vec<&Arc<Job>> = self.jobs.iter().filter(|job| self.is_active(job)).collect();
         match self.spec.concurrency_policy.as_deref() {
             Some("Forbid") if !running.is_empty() => {
                 let message =
                     "Not starting job because prior execution is running and concurrency policy is Forbid";
-                self.record_event(EventToRecord::normal(self.cron, "JobAlreadyActive", message));
-                return None;
+                self.record_normal("JobAlreadyActive", message);
+                return;
             }
+            // These deletions precede the creation, which is skipped if one of them fails.
             Some("Replace") => {
-                self.actions.extend(running.iter().filter_map(|job| delete_job(self.cron, job)));
+                self.actions.extend(running.into_iter().filter_map(|job| delete_job(self.cron_job, job)));
                 self.status.active = None;
             }
             _ => {}
         }
 
-        if let Some(existing) = existing {
-            self.status.active.get_or_insert_default().push(reference(existing.as_ref()));
-            self.status.last_schedule_time = Some(Time(at));
-            return None;
+        match existing {
+            Some(existing) => {
+                self.status.active.get_or_insert_default().push(reference(existing.as_ref()));
+                self.status.last_schedule_time = Some(Time(due.at));
+            }
+            None => self.job_writes.push(create_job(self.cron_job, job)),
         }
-
-        let done = ("SuccessfulCreate", "Created job ");
-        let failed = ("FailedCreate", "Error creating job: ".into());
-        let announce = SuccessFailureEvents { about: reference(self.cron), done: Some(done), failed };
-        Some(Action::Create(job.into(), Some(Box::new(announce))))
     }
 
+    /// Whether a Job is unfinished and listed in `status.active`.
     fn is_active(&self, job: &Job) -> bool {
-        let mut active = self.status.active.iter().flatten();
-        !is_finished(job) && active.any(|recorded| recorded.uid == job.metadata.uid)
+        let active = self.status.active.as_deref().unwrap_or_default();
+        !is_finished(job) && active.iter().any(|entry| entry.uid == job.metadata.uid)
     }
-}
-
-/// Builds the Job for the scheduled time `at`.
-pub(crate) fn build_job(owner: &CronJob, spec: &CronJobSpec, at: Timestamp, zone: &TimeZone) -> Job {
-    let template = spec.job_template.clone();
-    let meta = template.metadata.unwrap_or_default();
-    let mut annotations = meta.annotations.unwrap_or_default();
-    let local = at.to_zoned(zone.clone());
-    let format = if local.offset().seconds() == 0 { "%Y-%m-%dT%H:%M:%SZ" } else { "%Y-%m-%dT%H:%M:%S%:z" };
-    annotations.insert(SCHEDULED_TIMESTAMP_ANNOTATION.into(), local.strftime(format).to_string());
-    let cron = owner.metadata.name.as_deref().unwrap_or_default();
-    let metadata = ObjectMeta {
-        name: Some(format!("{cron}-{}", at.as_second() / 60)),
-        namespace: owner.metadata.namespace.clone(),
-        labels: meta.labels,
-        annotations: Some(annotations),
-        owner_references: Some(vec![controller_reference(owner)]),
-        ..ObjectMeta::default()
-    };
-    Job { metadata, spec: template.spec, status: None }
-}
-
-fn delete_job(cron: &CronJob, job: &Arc<Job>) -> Option<Action> {
-    if job.metadata.deletion_timestamp.is_some() {
-        return None;
-    }
-    let done = ("SuccessfulDelete", "Deleted job ");
-    let failed = ("FailedDelete", "Deleted job: ".into());
-    let announce = Some(SuccessFailureEvents { about: reference(cron), done: Some(done), failed });
-    let propagation = Some(PropagationPolicy::Background);
-    Some(Delete { announce, propagation, ..Delete::of(Target::of(job.as_ref())) }.into())
 }

@@ -1,11 +1,11 @@
 //! Evaluates cron schedules in a time zone.
 
-use jiff::civil::Weekday;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Timestamp, ToSpan, Zoned};
 use kube_api_values::cron::{self, CronFields, Recurrence};
 use std::sync::LazyLock;
 
+/// The bundled time zone database, so that a schedule means the same on every machine.
 static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
 
 /// How many years ahead to search for the next matching time.
@@ -18,17 +18,25 @@ pub(super) struct CronSchedule {
     zone: TimeZone,
 }
 
-/// Looks up a time zone by name, defaulting to UTC if no name is given.
-pub(super) fn time_zone(name: Option<&str>) -> Result<TimeZone, String> {
-    let name = name.filter(|name| !name.is_empty()).unwrap_or("UTC");
-    ZONES.get(name).map_err(|_| format!("unknown time zone {name}"))
+/// An error from parsing a schedule or its time zone.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ScheduleError {
+    /// The schedule is malformed. Holds the message with which the API server's validation rejects it.
+    #[error("{0}")]
+    Syntax(String),
+    /// The time zone is not in the database.
+    #[error("unknown time zone {name}")]
+    UnknownTimeZone { name: String, source: jiff::Error },
 }
 
 impl CronSchedule {
     /// Parses a schedule in the given time zone. A `CRON_TZ=` or `TZ=` prefix overrides the zone.
-    pub(super) fn parse(text: &str, zone: TimeZone) -> Result<Self, String> {
-        let schedule = cron::parse(text)?;
-        let zone = schedule.time_zone.map_or(Ok(zone), |name| time_zone(Some(name)))?;
+    pub(super) fn parse(text: &str, zone: TimeZone) -> Result<Self, ScheduleError> {
+        let schedule = cron::parse(text).map_err(ScheduleError::Syntax)?;
+        let zone = match schedule.time_zone {
+            Some(name) => time_zone(Some(name))?,
+            None => zone,
+        };
         Ok(Self { recurrence: schedule.recurrence, zone })
     }
 
@@ -36,42 +44,57 @@ impl CronSchedule {
     pub(super) fn next(&self, after: Timestamp) -> Option<Timestamp> {
         match &self.recurrence {
             Recurrence::EverySeconds(seconds) => {
-                let interval = SignedDuration::from_secs(*seconds);
-                Timestamp::from_second(after.as_second()).ok()?.checked_add(interval).ok()
+                let whole_second = Timestamp::from_second(after.as_second()).ok()?;
+                whole_second.checked_add(SignedDuration::from_secs(*seconds)).ok()
             }
             Recurrence::Cron(fields) => next_match(fields, after, &self.zone),
         }
     }
 }
 
-fn matches_day(fields: &CronFields, at: &Zoned) -> bool {
-    let day = has_bit(fields.days, at.day());
-    let weekday = has_bit(fields.weekdays, Weekday::to_sunday_zero_offset(at.weekday()));
-    if fields.either_day { day || weekday } else { day && weekday }
+/// Looks up a time zone by name, defaulting to UTC if no name is given.
+pub(super) fn time_zone(name: Option<&str>) -> Result<TimeZone, ScheduleError> {
+    let name = name.filter(|name| !name.is_empty()).unwrap_or("UTC");
+    ZONES.get(name).map_err(|source| ScheduleError::UnknownTimeZone { name: name.to_owned(), source })
 }
 
 /// Finds the next matching time by advancing the largest field that does not match. Times skipped by a
 /// daylight saving change never fire, and repeated times fire twice.
+///
+/// The arithmetic fails only at the end of the supported range of dates, after which there is no next time either.
 fn next_match(fields: &CronFields, after: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
-    let minute = after.as_second().div_euclid(60) + 1;
-    let mut at = Timestamp::from_second(minute * 60).ok()?.to_zoned(zone.clone());
-    let last_year = at.year().saturating_add(MAX_SEARCH_YEARS);
-    while at.year() <= last_year {
-        at = if !has_bit(fields.months, at.month()) {
-            at.date().last_of_month().tomorrow().ok()?.to_zoned(zone.clone()).ok()?
-        } else if !matches_day(fields, &at) {
-            at.date().tomorrow().ok()?.to_zoned(zone.clone()).ok()?
-        } else if !has_bit(fields.hours, at.hour()) {
-            at.checked_add((60 - i64::from(at.minute())).minutes()).ok()?
-        } else if !has_bit(fields.minutes, at.minute()) {
-            at.checked_add(1.minute()).ok()?
+    let next_minute = after.as_second().div_euclid(60) + 1;
+    let mut time = Timestamp::from_second(next_minute * 60).ok()?.to_zoned(zone.clone());
+    let last_year = time.year().saturating_add(MAX_SEARCH_YEARS);
+
+    while time.year() <= last_year {
+        let next = if !has_bit(fields.months, time.month()) {
+            time.date().last_of_month().tomorrow().ok()?.to_zoned(zone.clone())
+        } else if !matches_day(fields, &time) {
+            time.date().tomorrow().ok()?.to_zoned(zone.clone())
+        } else if !has_bit(fields.hours, time.hour()) {
+            let minutes_to_next_hour = 60 - i64::from(time.minute());
+            time.checked_add(minutes_to_next_hour.minutes())
+        } else if !has_bit(fields.minutes, time.minute()) {
+            time.checked_add(1.minute())
         } else {
-            return Some(at.timestamp());
+            return Some(time.timestamp());
         };
+        time = next.ok()?;
     }
     None
 }
 
+fn matches_day(fields: &CronFields, time: &Zoned) -> bool {
+    let day = has_bit(fields.days, time.day());
+    let weekday = has_bit(fields.weekdays, time.weekday().to_sunday_zero_offset());
+
+    // In cron, if both the day of the month and the day of the week are restricted, either one may match.
+    if fields.either_day { day || weekday } else { day && weekday }
+}
+
+/// Whether a cron field, stored as a bit set, contains a number.
 fn has_bit(bits: u64, number: i8) -> bool {
-    u32::try_from(number).is_ok_and(|number| bits.checked_shr(number).unwrap_or(0) & 1 == 1)
+    let Ok(position) = u32::try_from(number) else { return false };
+    bits.checked_shr(position).is_some_and(|shifted| shifted & 1 == 1)
 }

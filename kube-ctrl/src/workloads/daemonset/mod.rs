@@ -2,8 +2,13 @@
 //!
 //! Each pod is pinned to its node by node affinity and bound by the scheduler. The pods tolerate the node condition
 //! taints.
+//!
+//! A reconcile first gives each eligible node one pod and deletes the surplus (`manage`). Once that leaves nothing to
+//! do, it replaces the pods of old revisions (`rollout`).
 
 mod backoff;
+mod history;
+mod manage;
 mod node;
 mod plan;
 mod pod;
@@ -15,10 +20,11 @@ mod tests;
 pub(crate) use pod::new_pod;
 
 use crate::error::Result;
+use crate::objects::nodes;
 use crate::objects::pods::{self, Pod};
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::workloads::claim::{self, BY_CONTROLLER, ClaimedObjects};
-use crate::workloads::revisions;
+use crate::workloads::revisions::{self, RevisionName};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ControllerRevision, DaemonSet};
 use k8s_openapi::api::core::v1::Node;
@@ -58,6 +64,7 @@ impl DaemonSetController {
         let revisions: Informer<ControllerRevision> = informers.get();
         pods.index(BY_CONTROLLER, claim::controller_index_keys);
         revisions.index(BY_CONTROLLER, claim::controller_index_keys);
+
         Self {
             sets: informers.get(),
             nodes: informers.get(),
@@ -68,39 +75,24 @@ impl DaemonSetController {
         }
     }
 
-    fn failed_pod_backoffs(&self, set: &DaemonSet, pods: &ClaimedObjects<Pod>) -> HashMap<String, Duration> {
+    /// Records the DaemonSet's failed pods, and returns the remaining backoff of each by pod UID.
+    fn failed_pod_backoffs(&self, set: &DaemonSet, claim: &ClaimedObjects<Pod>) -> HashMap<String, Duration> {
         // An edit of the DaemonSet may have removed the cause of the failures, so it resets the backoff.
         let set_uid = set.metadata.uid.as_deref().unwrap_or_default();
-        let set = format!("{set_uid}/{}", set.metadata.generation.unwrap_or(0));
+        let set_version = format!("{set_uid}/{}", set.metadata.generation.unwrap_or(0));
 
-        let members = pods.members().into_iter();
-        let failed = members.filter(|pod| pods::phase(pod) == "Failed" && !pods::is_terminating(pod));
-        let remaining = |pod: Arc<Pod>| {
-            let uid = pod.metadata.uid.clone()?;
-            Some((uid.clone(), self.backoff.remaining(&set, pod::target_node(&pod)?, &uid)))
-        };
-        failed.filter_map(remaining).collect()
-    }
-}
-
-/// Returns the DaemonSets for which a node's eligibility changed, or all of them if the node was added or deleted.
-fn affected_daemon_sets(sets: &Informer<DaemonSet>, change: &Change<Node>) -> Vec<Key> {
-    let taints = |node: &Node| node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
-    let is_affected = |set: &DaemonSet| match (&change.old, &change.new) {
-        (Some(old), Some(new)) => {
-            let requirements = node::DaemonPodNodeConstraints::new(set);
-            requirements.eligibility(old) != requirements.eligibility(new)
+        let mut backoffs = HashMap::new();
+        for pod in claim.members() {
+            if pods::phase(&pod) == "Failed"
+                && !pods::is_terminating(&pod)
+                && let Some(uid) = &pod.metadata.uid
+                && let Some(node) = pod::target_node(&pod)
+            {
+                let remaining = self.backoff.remaining(&set_version, node, uid);
+                backoffs.insert(uid.clone(), remaining);
+            }
         }
-        _ => true,
-    };
-    match (&change.old, &change.new) {
-        // Only labels and taints affect eligibility, so the frequent node status updates are ignored.
-        (Some(old), Some(new))
-            if old.metadata.labels == new.metadata.labels && taints(old) == taints(new) =>
-        {
-            Vec::new()
-        }
-        _ => sets.list().iter().filter(|set| is_affected(set)).map(|set| Key::of(set.as_ref())).collect(),
+        backoffs
     }
 }
 
@@ -117,10 +109,13 @@ impl Reconcile for DaemonSetController {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<DaemonSet>();
+
         let sets = self.sets.clone();
         wiring.watch::<Pod>(move |change| claim::affected_owners(&sets, change));
+
         let sets = self.sets.clone();
         wiring.watch::<ControllerRevision>(move |change| revisions::owners_of_revision(&sets, change));
+
         let sets = self.sets.clone();
         wiring.watch::<Node>(move |change| affected_daemon_sets(&sets, change));
     }
@@ -130,18 +125,19 @@ impl Reconcile for DaemonSetController {
         let Some(spec) = set.spec.given() else { return Ok(None) };
         let pods = ClaimedObjects::new(&self.informers, set.as_ref(), &self.pods, |_| true).await?;
         let revisions = ClaimedObjects::new(&self.informers, set.as_ref(), &self.revisions, |_| true).await?;
-        let collisions = set.status.as_ref().and_then(|status| status.collision_count);
-        let (name, _) = revisions::name(set.as_ref(), &spec.template, collisions);
-        let same_name_revision = self.revisions.get(&Key::new(&key.namespace, name));
+
+        let next_revision = RevisionName::new(set.as_ref(), &spec.template, collision_count(&set));
+        let same_name_revision = self.revisions.get(&Key::new(&key.namespace, next_revision.name));
+
         let remaining_backoff = self.failed_pod_backoffs(&set, &pods);
         let nodes = self.nodes.list();
         Ok(Some(DaemonSetReconcileInput {
-            remaining_backoff,
+            set,
             pods,
             revisions,
             same_name_revision,
             nodes,
-            set: set.clone(),
+            remaining_backoff,
         }))
     }
 
@@ -152,4 +148,29 @@ impl Reconcile for DaemonSetController {
     fn report(&self, view: &DaemonSetReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
         status::report(view, outcome, now)
     }
+}
+
+fn collision_count(set: &DaemonSet) -> Option<i32> {
+    set.status.as_ref()?.collision_count
+}
+
+/// Returns the DaemonSets for which a node's eligibility changed, or all of them if the node was added or deleted.
+fn affected_daemon_sets(sets: &Informer<DaemonSet>, change: &Change<Node>) -> Vec<Key> {
+    let (Some(old), Some(new)) = (&change.old, &change.new) else {
+        return sets.list().iter().map(|set| Key::of(set.as_ref())).collect();
+    };
+
+    // Only labels and taints affect eligibility, so the frequent node status updates are ignored.
+    if old.metadata.labels == new.metadata.labels && nodes::taints(old) == nodes::taints(new) {
+        return Vec::new();
+    }
+
+    let mut keys = Vec::new();
+    for set in sets.list() {
+        let constraints = node::DaemonPodNodeConstraints::new(&set);
+        if constraints.eligibility(old) != constraints.eligibility(new) {
+            keys.push(Key::of(set.as_ref()));
+        }
+    }
+    keys
 }

@@ -1,15 +1,16 @@
 //! Decides whether a DaemonSet's pod should run on a node.
 
-use super::pod::tolerations;
-use crate::objects::nodes::tolerates;
+use super::pod::{NODE_NAME_FIELD, tolerations};
+use crate::objects::label_index::Labels;
+use crate::objects::nodes::{self, tolerates};
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{
-    Node, NodeSelectorRequirement, NodeSelectorTerm, PodSpec, Taint, Toleration,
+    Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodSpec, Toleration,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
 use kube::core::{Expression, SelectorExt};
 use kube_ctrl_informer::Field;
-use std::collections::BTreeMap;
+use std::cmp::Ordering;
 
 /// A node's eligibility for a DaemonSet's pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +27,7 @@ pub(super) enum NodeEligibility {
 #[derive(Debug)]
 pub(super) struct DaemonPodNodeConstraints {
     pod: PodSpec,
+    /// The template's tolerations, and those that the controller adds to every pod.
     tolerations: Vec<Toleration>,
 }
 
@@ -36,62 +38,77 @@ impl DaemonPodNodeConstraints {
     }
 
     pub(super) fn eligibility(&self, node: &Node) -> NodeEligibility {
-        let name = node.metadata.name.as_deref().unwrap_or_default();
-        let named =
-            self.pod.node_name.as_deref().is_none_or(|node_name| node_name.is_empty() || node_name == name);
-        if !named || !self.matches_node(node, name) {
-            return NodeEligibility::Ineligible;
-        }
-        let taints = node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default();
-        let is_tolerated =
-            |taint: &Taint| self.tolerations.iter().any(|toleration| tolerates(toleration, taint));
-        let has_untolerated =
-            |effect: &str| taints.iter().any(|taint| taint.effect == effect && !is_tolerated(taint));
-        match (has_untolerated("NoExecute"), has_untolerated("NoSchedule")) {
-            (true, _) => NodeEligibility::Ineligible,
-            (false, true) => NodeEligibility::KeepRunning,
-            (false, false) => NodeEligibility::ShouldRun,
+        if !self.selects(node) || self.has_untolerated_taint(node, "NoExecute") {
+            NodeEligibility::Ineligible
+        } else if self.has_untolerated_taint(node, "NoSchedule") {
+            NodeEligibility::KeepRunning
+        } else {
+            NodeEligibility::ShouldRun
         }
     }
 
-    fn matches_node(&self, node: &Node, name: &str) -> bool {
-        let none = BTreeMap::new();
-        let labels = node.metadata.labels.as_ref().unwrap_or(&none);
-        let mut node_selector = self.pod.node_selector.iter().flatten();
-        let affinity = self.pod.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
-        let required =
-            affinity.and_then(|node| node.required_during_scheduling_ignored_during_execution.as_ref());
-        node_selector.all(|(label, value)| labels.get(label) == Some(value))
-            && required.is_none_or(|required| {
-                required.node_selector_terms.iter().any(|term| matches_term(term, labels, name))
-            })
+    /// Whether a node matches the template's `nodeName`, `nodeSelector` and required node affinity.
+    fn selects(&self, node: &Node) -> bool {
+        let name = node.metadata.name.as_deref().unwrap_or_default();
+        let required_name = self.pod.node_name.as_deref().unwrap_or_default();
+        if !required_name.is_empty() && required_name != name {
+            return false;
+        }
+
+        let no_labels = Labels::new();
+        let labels = node.metadata.labels.as_ref().unwrap_or(&no_labels);
+        if self.pod.node_selector.iter().flatten().any(|(key, value)| labels.get(key) != Some(value)) {
+            return false;
+        }
+
+        let Some(affinity) = self.required_node_affinity() else { return true };
+        affinity.node_selector_terms.iter().any(|term| matches_term(term, labels, name))
+    }
+
+    fn required_node_affinity(&self) -> Option<&NodeSelector> {
+        let affinity = self.pod.affinity.as_ref()?.node_affinity.as_ref()?;
+        affinity.required_during_scheduling_ignored_during_execution.as_ref()
+    }
+
+    fn has_untolerated_taint(&self, node: &Node, effect: &str) -> bool {
+        nodes::taints(node)
+            .iter()
+            .filter(|taint| taint.effect == effect)
+            .any(|taint| !self.tolerations.iter().any(|toleration| tolerates(toleration, taint)))
     }
 }
 
 /// Whether a node meets all requirements of a node selector term. An empty term matches no node.
-fn matches_term(term: &NodeSelectorTerm, labels: &BTreeMap<String, String>, name: &str) -> bool {
-    let expressions = term.match_expressions.iter().flatten();
-    let fields = term.match_fields.iter().flatten();
-    let names = BTreeMap::from([("metadata.name".to_owned(), name.to_owned())]);
-    let has_requirements = expressions.clone().next().is_some() || fields.clone().next().is_some();
-    has_requirements
-        && expressions.into_iter().all(|requirement| matches_requirement(requirement, labels))
-        && fields.into_iter().all(|requirement| matches_requirement(requirement, &names))
+fn matches_term(term: &NodeSelectorTerm, labels: &Labels, name: &str) -> bool {
+    let label_requirements = term.match_expressions.as_deref().unwrap_or_default();
+    let field_requirements = term.match_fields.as_deref().unwrap_or_default();
+    if label_requirements.is_empty() && field_requirements.is_empty() {
+        return false;
+    }
+
+    // Fields are matched with the same operators as labels.
+    let fields = Labels::from([(NODE_NAME_FIELD.to_owned(), name.to_owned())]);
+    label_requirements.iter().all(|requirement| matches_requirement(requirement, labels))
+        && field_requirements.iter().all(|requirement| matches_requirement(requirement, &fields))
 }
 
-fn matches_requirement(requirement: &NodeSelectorRequirement, labels: &BTreeMap<String, String>) -> bool {
-    let compare = |ordering: fn(&i64, &i64) -> bool| {
-        let limit = requirement.values.iter().flatten().next().and_then(|value| value.parse().ok());
-        let value = labels.get(&requirement.key).and_then(|value| value.parse().ok());
-        value.zip(limit).is_some_and(|(value, limit)| ordering(&value, &limit))
-    };
+/// Whether labels meet a requirement. An invalid requirement is never met.
+fn matches_requirement(requirement: &NodeSelectorRequirement, labels: &Labels) -> bool {
     match requirement.operator.as_str() {
-        "Gt" => compare(i64::gt),
-        "Lt" => compare(i64::lt),
+        "Gt" => compare_as_integers(requirement, labels) == Some(Ordering::Greater),
+        "Lt" => compare_as_integers(requirement, labels) == Some(Ordering::Less),
+        // The other operators are those of label selectors.
         _ => {
             let NodeSelectorRequirement { key, operator, values } = requirement.clone();
             let expression = Expression::try_from(LabelSelectorRequirement { key, operator, values });
             expression.is_ok_and(|expression| expression.matches(labels))
         }
     }
+}
+
+/// Compares a label's value with the requirement's. Returns `None` if either is missing or not an integer.
+fn compare_as_integers(requirement: &NodeSelectorRequirement, labels: &Labels) -> Option<Ordering> {
+    let value: i64 = labels.get(&requirement.key)?.parse().ok()?;
+    let limit: i64 = requirement.values.as_ref()?.first()?.parse().ok()?;
+    Some(value.cmp(&limit))
 }

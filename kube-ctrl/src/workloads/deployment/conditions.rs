@@ -1,16 +1,22 @@
-//! Helpers for the conditions in a Deployment's status.
+//! Reads and changes the conditions in a Deployment's status.
 
+use crate::runner::{Patch, Target};
+use crate::workloads::fields::omit_empty;
 use jiff::Timestamp;
-use k8s_openapi::api::apps::v1::{DeploymentCondition, DeploymentStatus};
+use k8s_openapi::api::apps::v1::{Deployment, DeploymentCondition, DeploymentStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube_ctrl_informer::Field;
+use serde_json::json;
 
+// The condition types.
 pub(super) const PROGRESSING: &str = "Progressing";
 pub(super) const AVAILABLE: &str = "Available";
 pub(super) const REPLICA_FAILURE: &str = "ReplicaFailure";
 
+// The reasons of the `Progressing` condition for which the progress deadline is not checked.
 pub(super) const TIMED_OUT: &str = "ProgressDeadlineExceeded";
 pub(super) const NEW_REPLICA_SET_AVAILABLE: &str = "NewReplicaSetAvailable";
+pub(super) const PAUSED: &str = "DeploymentPaused";
 
 /// Creates a condition whose update and transition times are `now`.
 pub(super) fn new(
@@ -32,28 +38,39 @@ pub(super) fn new(
 
 /// Returns the Deployment condition of the given type.
 pub(super) fn get<'a>(status: &'a DeploymentStatus, type_: &str) -> Option<&'a DeploymentCondition> {
-    status.conditions.iter().flatten().find(|condition| condition.type_.is(type_))
+    status.conditions.as_ref()?.iter().find(|condition| condition.type_.is(type_))
 }
 
 /// Sets a condition, unless the existing one has the same status and reason. `lastTransitionTime` is kept if
 /// the status is unchanged.
 pub(super) fn set(status: &mut DeploymentStatus, mut condition: DeploymentCondition) {
     let type_ = condition.type_.clone().value();
-    if let Some(existing) = get(status, &type_) {
-        if existing.status == condition.status && existing.reason == condition.reason {
+    if let Some(existing) = get(status, &type_)
+        && existing.status == condition.status
+    {
+        if existing.reason == condition.reason {
             return;
         }
-        if existing.status == condition.status {
-            condition.last_transition_time = existing.last_transition_time.clone();
-        }
+        condition.last_transition_time = existing.last_transition_time.clone();
     }
+
     remove(status, &type_);
     status.conditions.get_or_insert_default().push(condition);
 }
 
 /// Removes the Deployment condition of the given type.
 pub(super) fn remove(status: &mut DeploymentStatus, type_: &str) {
-    let remaining: Vec<_> =
-        status.conditions.take().into_iter().flatten().filter(|existing| !existing.type_.is(type_)).collect();
-    status.conditions = Some(remaining).filter(|remaining| !remaining.is_empty());
+    let mut conditions = status.conditions.take().unwrap_or_default();
+    conditions.retain(|condition| !condition.type_.is(type_));
+    status.conditions = omit_empty(conditions);
+}
+
+/// Returns a patch that sets a condition. It serves where a status update would conflict, because an earlier action in
+/// the same reconcile may have changed the Deployment's resourceVersion.
+pub(super) fn patch(deployment: &Deployment, condition: DeploymentCondition) -> Patch {
+    let mut status = deployment.status.clone().unwrap_or_default();
+    set(&mut status, condition);
+
+    let body = json!({"status": {"conditions": status.conditions}});
+    Patch { target: Target::of(deployment), subresource: Some("status"), body }
 }

@@ -1,7 +1,8 @@
 //! A working copy of a Deployment's ReplicaSets, used during planning.
 
-use super::{DeploymentReconcileInput, history, strategy::RolloutBounds, template};
-use crate::runner::{Action, EventToRecord, Severity, reference};
+use super::strategy::RolloutBounds;
+use super::{DeploymentReconcileInput, history, template};
+use crate::runner::{Action, EventToRecord};
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, ReplicaSet};
 use kube_ctrl_informer::Field;
 use std::sync::Arc;
@@ -13,52 +14,34 @@ pub(super) struct PlannedReplicaSets<'a> {
     pub(super) deployment: &'a Deployment,
     pub(super) spec: &'a DeploymentSpec,
     pub(super) bounds: RolloutBounds,
+    /// The ReplicaSets, oldest first.
     all: Vec<PlannedReplicaSet>,
+    /// The position of the new ReplicaSet in `all`, if it exists.
     newest: Option<usize>,
 }
 
 #[derive(Debug)]
 struct PlannedReplicaSet {
+    /// The ReplicaSet as it is in the cache.
     observed: Arc<ReplicaSet>,
+    /// The ReplicaSet with the planned changes.
     set: ReplicaSet,
     /// One Event for each step by which the ReplicaSet was scaled.
     events: Vec<Action>,
 }
 
-/// Returns a ReplicaSet's `spec.replicas`, which defaults to 1.
-pub(super) fn spec_replicas(set: &ReplicaSet) -> i32 {
-    set.spec.given().and_then(|spec| spec.replicas).unwrap_or(1)
-}
-
-/// Returns a ReplicaSet's `status.availableReplicas`.
-pub(super) fn available_replicas(set: &ReplicaSet) -> i32 {
-    set.status.as_ref().and_then(|status| status.available_replicas).unwrap_or(0)
-}
-
-/// Returns the available replicas that remain once the ReplicaSet has carried out its last scale-down.
-pub(super) fn remaining_available_replicas(set: &ReplicaSet) -> i32 {
-    available_replicas(set).min(spec_replicas(set))
-}
-
-/// Whether a ReplicaSet's status was computed from its current spec.
-pub(super) fn is_observed(set: &ReplicaSet) -> bool {
-    observed_generation(set).unwrap_or(0) >= set.metadata.generation.unwrap_or(0)
-}
-
-pub(super) fn observed_generation(set: &ReplicaSet) -> Option<i64> {
-    set.status.as_ref()?.observed_generation
-}
-
 impl<'a> PlannedReplicaSets<'a> {
     pub(super) fn new(view: &'a DeploymentReconcileInput, spec: &'a DeploymentSpec) -> Self {
         let mut members = view.claim.members();
-        let age = |set: &Arc<ReplicaSet>| {
-            (set.metadata.creation_timestamp.as_ref().map(|time| time.0), set.metadata.name.clone())
-        };
-        members.sort_by_key(age);
+        members.sort_by_key(|set| {
+            let created = set.metadata.creation_timestamp.as_ref().map(|time| time.0);
+            (created, set.metadata.name.clone())
+        });
+
         // If several ReplicaSets match the template, the oldest is the new ReplicaSet, so that the choice is
         // deterministic.
         let newest = members.iter().position(|set| template::has_template(set, &spec.template));
+
         let all = members
             .into_iter()
             .map(|observed| PlannedReplicaSet {
@@ -77,7 +60,8 @@ impl<'a> PlannedReplicaSets<'a> {
 
     /// Returns the new ReplicaSet: the one with the Deployment's current template.
     pub(super) fn newest(&self) -> Option<&ReplicaSet> {
-        self.newest.and_then(|at| self.all.get(at)).map(|planned| &planned.set)
+        let planned = self.all.get(self.newest?)?;
+        Some(&planned.set)
     }
 
     /// Returns all ReplicaSets, oldest first.
@@ -91,7 +75,7 @@ impl<'a> PlannedReplicaSets<'a> {
         self.all
             .iter()
             .enumerate()
-            .filter(move |(at, _)| Some(*at) != newest)
+            .filter(move |(index, _)| Some(*index) != newest)
             .map(|(_, planned)| &planned.set)
     }
 
@@ -133,6 +117,7 @@ impl<'a> PlannedReplicaSets<'a> {
             events.push(scaling_event(deployment, name, from, to));
         }
 
+        // The annotations are set even if the size stays, since they mark a scaling event as handled.
         set.spec.given_mut().replicas = Some(to);
         history::set_replicas_annotations(set, bounds);
     }
@@ -140,9 +125,11 @@ impl<'a> PlannedReplicaSets<'a> {
     /// Returns the updates of the changed ReplicaSets, each followed by its Events.
     pub(super) fn update_actions(&self) -> Vec<Action> {
         let mut actions = Vec::new();
-        for planned in self.all.iter().filter(|planned| planned.set != *planned.observed) {
-            actions.push(Action::Update(planned.set.clone().into()));
-            actions.extend_from_slice(&planned.events);
+        for planned in &self.all {
+            if planned.set != *planned.observed {
+                actions.push(Action::Update(planned.set.clone().into()));
+                actions.extend_from_slice(&planned.events);
+            }
         }
         actions
     }
@@ -152,13 +139,45 @@ impl<'a> PlannedReplicaSets<'a> {
     }
 }
 
+/// Returns a copy of a ReplicaSet's name, by which [`PlannedReplicaSets`] can then change it.
+pub(super) fn name(set: &ReplicaSet) -> String {
+    set.metadata.name.clone().unwrap_or_default()
+}
+
+/// Returns a ReplicaSet's `spec.replicas`, which defaults to 1.
+pub(super) fn spec_replicas(set: &ReplicaSet) -> i32 {
+    set.spec.given().and_then(|spec| spec.replicas).unwrap_or(1)
+}
+
+pub(super) fn status_replicas(set: &ReplicaSet) -> i32 {
+    set.status.as_ref().map_or(0, |status| status.replicas)
+}
+
+pub(super) fn ready_replicas(set: &ReplicaSet) -> i32 {
+    set.status.as_ref().and_then(|status| status.ready_replicas).unwrap_or(0)
+}
+
+pub(super) fn available_replicas(set: &ReplicaSet) -> i32 {
+    set.status.as_ref().and_then(|status| status.available_replicas).unwrap_or(0)
+}
+
+/// Returns the available replicas that remain once the ReplicaSet has carried out its last scale-down.
+pub(super) fn remaining_available_replicas(set: &ReplicaSet) -> i32 {
+    available_replicas(set).min(spec_replicas(set))
+}
+
+/// Whether a ReplicaSet's status was computed from its current spec.
+pub(super) fn is_observed(set: &ReplicaSet) -> bool {
+    observed_generation(set).unwrap_or(0) >= set.metadata.generation.unwrap_or(0)
+}
+
+pub(super) fn observed_generation(set: &ReplicaSet) -> Option<i64> {
+    set.status.as_ref()?.observed_generation
+}
+
 /// Builds the `ScalingReplicaSet` Event.
 pub(super) fn scaling_event(deployment: &Deployment, name: &str, from: i32, to: i32) -> Action {
     let direction = if from < to { "up" } else { "down" };
-    Action::from(EventToRecord {
-        about: reference(deployment),
-        severity: Severity::Normal,
-        reason: "ScalingReplicaSet",
-        message: format!("Scaled {direction} replica set {name} from {from} to {to}"),
-    })
+    let message = format!("Scaled {direction} replica set {name} from {from} to {to}");
+    EventToRecord::normal(deployment, "ScalingReplicaSet", message).into()
 }

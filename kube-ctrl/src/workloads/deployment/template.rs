@@ -1,7 +1,7 @@
 //! Names and labels a Deployment's ReplicaSets after the hash of their pod template.
 
 use crate::workloads::pod_template::{HASH_LABEL, hash, is_same_template};
-use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, ReplicaSet};
+use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube_ctrl_informer::Field;
@@ -9,22 +9,22 @@ use kube_ctrl_informer::Field;
 /// The maximum length of a generated ReplicaSet name.
 const MAX_NAME_LEN: usize = 253;
 
-fn spec_hash(deployment: &Deployment, spec: &DeploymentSpec) -> String {
-    hash(&spec.template, deployment.status.as_ref().and_then(|status| status.collision_count))
-}
-
 /// Returns the hash of a Deployment's current pod template.
 pub(super) fn current_hash(deployment: &Deployment) -> String {
-    deployment.spec.given().map(|spec| spec_hash(deployment, spec)).unwrap_or_default()
+    let Some(spec) = deployment.spec.given() else { return String::new() };
+    let collisions = deployment.status.as_ref().and_then(|status| status.collision_count);
+    hash(&spec.template, collisions)
 }
 
 /// Returns the ReplicaSet name for a Deployment's current pod template.
 pub(super) fn new_replica_set_name(deployment: &Deployment) -> String {
     let hash = current_hash(deployment);
     let name = deployment.metadata.name.as_deref().unwrap_or_default();
+
+    // A long name is cut to leave room for the hyphen and the whole hash, which keeps the result unique.
     let max_prefix_len = MAX_NAME_LEN.saturating_sub(hash.len() + 1);
-    let cut = name.floor_char_boundary(max_prefix_len);
-    format!("{}-{hash}", &name[..cut])
+    let prefix = &name[..name.floor_char_boundary(max_prefix_len)];
+    format!("{prefix}-{hash}")
 }
 
 /// Returns a copy of a template with the `pod-template-hash` label added.

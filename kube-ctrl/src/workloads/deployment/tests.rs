@@ -1,4 +1,5 @@
-use super::plan::{plan, report};
+use super::create_failure::report;
+use super::plan::plan;
 use super::strategy::RolloutBounds;
 use super::{DeploymentReconcileInput, history, replica_sets::PlannedReplicaSets, rollout, scale, template};
 use crate::error::Error;

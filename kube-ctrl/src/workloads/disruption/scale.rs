@@ -2,12 +2,13 @@
 
 use crate::objects::pods::Pod;
 use crate::runner::{Informer, Informers, Key, TypedResource, controller_of};
-use crate::workloads::scales::{ScaleClient, ScaleSubresourceError};
+use crate::workloads::scales::{ScaleClient, ScaleSubresourceError, api_group};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::ReplicationController;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::core::Status;
 use kube_ctrl_informer::Field;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The total desired replicas of the controllers that own a PDB's pods.
@@ -17,6 +18,20 @@ pub(super) struct ExpectedScale {
     pub(super) replicas: i32,
     /// Whether any pod has no controller.
     pub(super) has_unmanaged: bool,
+}
+
+/// The reason why the scale of a pod's controller is unknown.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ExpectedScaleError {
+    /// The controller does not exist, or has been replaced by another object of the same name.
+    #[error("found no controllers for pod {pod:?}")]
+    ControllerNotFound { pod: String },
+    /// The API server answered 404 for the controller's `scale` subresource.
+    #[error("{group_resource} does not implement the scale subresource")]
+    NotScalable { group_resource: String, source: Box<Status> },
+    /// The `scale` subresource could not be read.
+    #[error(transparent)]
+    Subresource(ScaleSubresourceError),
 }
 
 /// Finds pod controllers in the informer caches, or through the `scale` subresource.
@@ -30,17 +45,16 @@ pub(super) struct ControllerFinder {
 }
 
 /// A controller's UID and desired replicas.
-type ControllerScale = (String, i32);
+struct ControllerScale {
+    uid: String,
+    replicas: i32,
+}
 
-fn cached_scale<K: TypedResource>(
-    informer: &Informer<K>,
-    namespace: &str,
-    owner: &OwnerReference,
-    replicas: impl Fn(&K) -> Option<i32>,
-) -> Option<ControllerScale> {
-    let cached = informer.get(&Key::new(namespace, &owner.name))?;
-    let same = cached.meta().uid.as_ref() == Some(&owner.uid);
-    same.then(|| (owner.uid.clone(), replicas(&cached).unwrap_or(1)))
+impl ControllerScale {
+    /// Takes the `spec.replicas` of a built-in workload, which defaults to 1.
+    fn of_workload(owner: &OwnerReference, replicas: Option<i32>) -> Self {
+        Self { uid: owner.uid.clone(), replicas: replicas.unwrap_or(1) }
+    }
 }
 
 impl ControllerFinder {
@@ -54,68 +68,97 @@ impl ControllerFinder {
         }
     }
 
-    /// Sums the desired replicas of these pods' controllers. Fails if a controller cannot be found or its
-    /// scale cannot be read.
-    pub(super) async fn expected_scale(&self, pods: &[Arc<Pod>]) -> Result<ExpectedScale, String> {
-        let mut owners = BTreeMap::new();
-        let mut scale = ExpectedScale::default();
-        let mut seen = BTreeMap::new();
+    /// Sums the desired replicas of these pods' controllers.
+    pub(super) async fn expected_scale(
+        &self,
+        pods: &[Arc<Pod>],
+    ) -> Result<ExpectedScale, ExpectedScaleError> {
+        let mut has_unmanaged = false;
+        let mut seen_owners = BTreeSet::new();
+        // Several owners may resolve to one controller: the ReplicaSets of a Deployment do.
+        let mut replicas_by_uid = BTreeMap::new();
+
         for pod in pods {
             let Some(owner) = controller_of(pod.as_ref()) else {
-                scale.has_unmanaged = true;
+                has_unmanaged = true;
                 continue;
             };
-            if seen.insert(owner.uid.clone(), ()).is_none() {
-                let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-                let not_found = || {
-                    format!(
-                        "found no controllers for pod {:?}",
-                        pod.metadata.name.as_deref().unwrap_or_default()
-                    )
-                };
-                let (uid, replicas) = self.find(namespace, owner).await?.ok_or_else(not_found)?;
-                owners.insert(uid, replicas);
+            if !seen_owners.insert(owner.uid.as_str()) {
+                continue;
             }
+
+            let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+            let Some(scale) = self.find(namespace, owner).await? else {
+                let pod = pod.metadata.name.clone().unwrap_or_default();
+                return Err(ExpectedScaleError::ControllerNotFound { pod });
+            };
+            replicas_by_uid.insert(scale.uid, scale.replicas);
         }
-        scale.replicas = owners.into_values().fold(0, i32::saturating_add);
-        Ok(scale)
+
+        let replicas = replicas_by_uid.into_values().fold(0, i32::saturating_add);
+        Ok(ExpectedScale { replicas, has_unmanaged })
     }
 
-    async fn find(&self, namespace: &str, owner: &OwnerReference) -> Result<Option<ControllerScale>, String> {
-        let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
-        let cached = match (group, owner.kind.as_str()) {
-            ("", "ReplicationController") => {
-                cached_scale(&self.replication_controllers, namespace, owner, |cached| {
-                    cached.spec.as_ref()?.replicas
-                })
-            }
-            ("apps", "StatefulSet") => {
-                cached_scale(&self.stateful_sets, namespace, owner, |cached| cached.spec.given()?.replicas)
-            }
-            ("apps", "Deployment") => {
-                cached_scale(&self.deployments, namespace, owner, |cached| cached.spec.given()?.replicas)
-            }
+    async fn find(
+        &self,
+        namespace: &str,
+        owner: &OwnerReference,
+    ) -> Result<Option<ControllerScale>, ExpectedScaleError> {
+        let cached = match (api_group(&owner.api_version), owner.kind.as_str()) {
+            ("", "ReplicationController") => self.replication_controller_scale(namespace, owner),
+            ("apps", "StatefulSet") => self.stateful_set_scale(namespace, owner),
+            ("apps", "Deployment") => self.deployment_scale(namespace, owner),
             ("apps" | "extensions", "ReplicaSet") => self.replica_set_scale(namespace, owner),
             _ => return self.subresource_scale(namespace, owner).await,
         };
-
-        // The pod's cache may be ahead of its owner's.
-        match cached {
-            None => Ok(self.subresource_scale(namespace, owner).await.unwrap_or_default()),
-            found => Ok(found),
+        if cached.is_some() {
+            return Ok(cached);
         }
+
+        // The pod's cache may be ahead of its owner's. If the API server does not help either, the owner counts as
+        // missing: these kinds all have the subresource, so a 404 must not be reported as its absence.
+        match self.subresource_scale(namespace, owner).await {
+            Ok(scale) => Ok(scale),
+            Err(error) => {
+                tracing::debug!(
+                    namespace,
+                    owner = owner.name.as_str(),
+                    %error,
+                    "failed to read the scale of an uncached controller, treating it as missing"
+                );
+                Ok(None)
+            }
+        }
+    }
+
+    fn replication_controller_scale(
+        &self,
+        namespace: &str,
+        owner: &OwnerReference,
+    ) -> Option<ControllerScale> {
+        let controller = cached_owner(&self.replication_controllers, namespace, owner)?;
+        Some(ControllerScale::of_workload(owner, controller.spec.as_ref().and_then(|spec| spec.replicas)))
+    }
+
+    fn stateful_set_scale(&self, namespace: &str, owner: &OwnerReference) -> Option<ControllerScale> {
+        let set = cached_owner(&self.stateful_sets, namespace, owner)?;
+        Some(ControllerScale::of_workload(owner, set.spec.given().and_then(|spec| spec.replicas)))
+    }
+
+    fn deployment_scale(&self, namespace: &str, owner: &OwnerReference) -> Option<ControllerScale> {
+        let deployment = cached_owner(&self.deployments, namespace, owner)?;
+        Some(ControllerScale::of_workload(owner, deployment.spec.given().and_then(|spec| spec.replicas)))
     }
 
     /// Returns a ReplicaSet's scale, or the scale of its Deployment, so that sibling ReplicaSets are counted once.
     fn replica_set_scale(&self, namespace: &str, owner: &OwnerReference) -> Option<ControllerScale> {
-        let set = cached_scale(&self.replica_sets, namespace, owner, |cached| cached.spec.given()?.replicas)?;
-        let cached = self.replica_sets.get(&Key::new(namespace, &owner.name))?;
-        match controller_of(cached.as_ref()).filter(|owner| owner.kind == "Deployment") {
-            Some(owner) => {
-                cached_scale(&self.deployments, namespace, owner, |cached| cached.spec.given()?.replicas)
-            }
-            None => Some(set),
+        let set = cached_owner(&self.replica_sets, namespace, owner)?;
+        if let Some(set_owner) = controller_of(set.as_ref())
+            && set_owner.kind == "Deployment"
+        {
+            return self.deployment_scale(namespace, set_owner);
         }
+        Some(ControllerScale::of_workload(owner, set.spec.given().and_then(|spec| spec.replicas)))
     }
 
     /// Reads the scale of a controller from its `scale` subresource.
@@ -123,16 +166,32 @@ impl ControllerFinder {
         &self,
         namespace: &str,
         owner: &OwnerReference,
-    ) -> Result<Option<ControllerScale>, String> {
-        match self.scales.get(namespace, (&owner.api_version, &owner.kind), &owner.name).await {
-            Ok((_, scale)) if scale.metadata.uid.as_ref() != Some(&owner.uid) => Ok(None),
-            Ok((_, scale)) => {
-                Ok(Some((owner.uid.clone(), scale.spec.and_then(|spec| spec.replicas).unwrap_or(0))))
+    ) -> Result<Option<ControllerScale>, ExpectedScaleError> {
+        let scale = match self.scales.get(namespace, &owner.api_version, &owner.kind, &owner.name).await {
+            Ok((_resource, scale)) => scale,
+            Err(ScaleSubresourceError::NotFound { group_resource, source }) => {
+                return Err(ExpectedScaleError::NotScalable { group_resource, source });
             }
-            Err(ScaleSubresourceError::NotFound(resource, _)) => {
-                Err(format!("{resource} does not implement the scale subresource"))
-            }
-            Err(ScaleSubresourceError::Failed(why)) => Err(why),
+            Err(error) => return Err(ExpectedScaleError::Subresource(error)),
+        };
+
+        // Another object may have taken the owner's name.
+        if scale.metadata.uid.as_ref() != Some(&owner.uid) {
+            return Ok(None);
         }
+
+        // Unlike a workload, a `Scale` omits `replicas` if it is zero.
+        let replicas = scale.spec.and_then(|spec| spec.replicas).unwrap_or(0);
+        Ok(Some(ControllerScale { uid: owner.uid.clone(), replicas }))
     }
+}
+
+/// Returns the cached object with an ownerReference's name and UID.
+fn cached_owner<K: TypedResource>(
+    informer: &Informer<K>,
+    namespace: &str,
+    owner: &OwnerReference,
+) -> Option<Arc<K>> {
+    let cached = informer.get(&Key::new(namespace, &owner.name));
+    cached.filter(|object| object.meta().uid.as_ref() == Some(&owner.uid))
 }

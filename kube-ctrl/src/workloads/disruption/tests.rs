@@ -1,4 +1,4 @@
-use super::scale::ExpectedScale;
+use super::scale::{ExpectedScale, ExpectedScaleError};
 use super::{plan, selects, stale};
 use crate::objects::pods::Pod;
 use crate::runner::Action;
@@ -27,7 +27,7 @@ fn pod(name: &str, ready: bool) -> Arc<Pod> {
 fn planned_status(
     budget: &PodDisruptionBudget,
     pods: &[Arc<Pod>],
-    scale: Result<ExpectedScale, String>,
+    scale: Result<ExpectedScale, ExpectedScaleError>,
 ) -> PodDisruptionBudgetStatus {
     let plan = plan::plan(budget, pods, &scale, now());
     let Some(Action::UpdateStatus(object)) = plan.actions.last() else { panic!("{plan:?}") };
@@ -75,7 +75,8 @@ fn pdb_disrupted_pods_expire_on_deletion_or_timeout() {
 #[test]
 fn pdb_allows_no_disruptions_when_scale_lookup_fails() {
     let budget = budget(json!({"maxUnavailable": 1}), json!({"disruptionsAllowed": 2}));
-    let status = planned_status(&budget, &[pod("a", true)], Err("no".into()));
+    let error = ExpectedScaleError::ControllerNotFound { pod: "a".into() };
+    let status = planned_status(&budget, &[pod("a", true)], Err(error));
     assert_eq!(status.disruptions_allowed.value(), 0);
     assert_eq!(status.conditions.unwrap()[0].reason, "SyncFailed");
 }

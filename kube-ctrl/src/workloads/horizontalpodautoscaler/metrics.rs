@@ -1,4 +1,6 @@
 //! A client for the resource, custom and external metrics APIs.
+//!
+//! k8s-openapi has no types for these aggregated APIs. The ones here have only the fields that the HPA reads.
 
 use std::collections::BTreeMap;
 
@@ -13,20 +15,13 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::ScaleTarget;
+use super::error::{MetricError, MetricsApiError};
 use super::fetch_error::MetricsFetchError;
 use super::quantity::parse_milli;
 use crate::workloads::scales::ScaleClient;
 
 /// The sampling window assumed for a metric value that reports none.
 const DEFAULT_WINDOW: SignedDuration = SignedDuration::from_mins(1);
-
-/// One pod's metric value in milli-units, with its timestamp and sampling window.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PodMetricSample {
-    pub(super) value: i64,
-    pub(super) at: Timestamp,
-    pub(super) window: SignedDuration,
-}
 
 /// The values fetched for one metric.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,6 +32,14 @@ pub(super) enum MetricReading {
     Total(i64),
 }
 
+/// One pod's metric value in milli-units, with its timestamp and sampling window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PodMetricSample {
+    pub(super) value: i64,
+    pub(super) at: Timestamp,
+    pub(super) window: SignedDuration,
+}
+
 /// Fetches the metrics for one HPA's scale target.
 pub(super) struct MetricsClient<'a> {
     pub(super) client: Client,
@@ -45,12 +48,231 @@ pub(super) struct MetricsClient<'a> {
     pub(super) target: &'a ScaleTarget,
 }
 
+impl MetricsClient<'_> {
+    /// Fetches the current values of a metric from the API for its source type.
+    pub(super) async fn read(&self, metric: &MetricSpec) -> Result<MetricReading, MetricError> {
+        if let Some(source) = &metric.resource {
+            self.resource_metric(&source.name, None).await
+        } else if let Some(source) = &metric.container_resource {
+            self.resource_metric(&source.name, Some(&source.container)).await
+        } else if let Some(source) = &metric.pods {
+            self.pods_metric(&source.metric).await
+        } else if let Some(source) = &metric.object {
+            self.object_metric(&source.described_object, &source.metric).await
+        } else if let Some(source) = &metric.external {
+            self.external_metric(&source.metric).await
+        } else {
+            Err(MetricError::UnknownSourceType(metric.type_.clone()))
+        }
+    }
+
+    async fn resource_metric(
+        &self,
+        resource: &str,
+        container: Option<&str>,
+    ) -> Result<MetricReading, MetricError> {
+        // Most providers have only `v1beta1`, and both versions have the same fields.
+        let response = match self.list_pod_metrics("v1beta1").await {
+            Err(MetricsFetchError::NotServed { .. }) => self.list_pod_metrics("v1").await,
+            response => response,
+        };
+        let pods = require_values("resource", response).map_err(|error| MetricError::Resource {
+            resource: resource.to_owned(),
+            source: Box::new(error),
+        })?;
+
+        let mut samples = BTreeMap::new();
+        for pod in pods {
+            if let Some(sample) = pod.sample(resource, container) {
+                samples.insert(pod.metadata.name, sample);
+            }
+        }
+        Ok(MetricReading::Pods(samples))
+    }
+
+    async fn pods_metric(&self, metric: &MetricIdentifier) -> Result<MetricReading, MetricError> {
+        let subpath = format!("pods/*/{}", url::escape(&metric.name));
+        let mut query = vec![query_parameter("labelSelector", &self.target.selector)];
+        if let Some(selector) = metric_selector(metric)? {
+            query.push(query_parameter("metricLabelSelector", &selector));
+        }
+
+        let values = self
+            .list_custom_values(&subpath, &query.join("&"))
+            .await
+            .map_err(|error| MetricError::Pods { metric: metric.name.clone(), source: Box::new(error) })?;
+
+        let mut samples = BTreeMap::new();
+        for value in values {
+            if let Some(sample) = value.sample()
+                && let Some(pod) = value.described_object
+            {
+                samples.insert(pod.name, sample);
+            }
+        }
+        Ok(MetricReading::Pods(samples))
+    }
+
+    async fn object_metric(
+        &self,
+        object: &CrossVersionObjectReference,
+        metric: &MetricIdentifier,
+    ) -> Result<MetricReading, MetricError> {
+        let object_path = self.object_path(object).await;
+        let subpath = format!("{object_path}/{}", url::escape(&metric.name));
+        let query = metric_selector(metric)?
+            .map_or_default(|selector| query_parameter("metricLabelSelector", &selector));
+
+        let values =
+            self.list_custom_values(&subpath, &query).await.map_err(|error| MetricError::Object {
+                metric: metric.name.clone(),
+                kind: object.kind.clone(),
+                namespace: self.namespace.to_owned(),
+                name: object.name.clone(),
+                source: Box::new(error),
+            })?;
+        if values.len() > 1 {
+            return Err(MetricError::SeveralValues(values.len()));
+        }
+        Ok(total(&values))
+    }
+
+    async fn external_metric(&self, metric: &MetricIdentifier) -> Result<MetricReading, MetricError> {
+        let path = format!(
+            "/apis/external.metrics.k8s.io/v1beta1/namespaces/{}/{}",
+            self.namespace,
+            url::escape(&metric.name)
+        );
+        // The external metrics API takes the metric's selector as `labelSelector`.
+        let query =
+            metric_selector(metric)?.map_or_default(|selector| query_parameter("labelSelector", &selector));
+
+        let resource = format!("{}.external.metrics.k8s.io", metric.name);
+        let response = self.list_values(&path, &query, &resource).await;
+        let values = require_values("external", response).map_err(|error| MetricError::External {
+            namespace: self.namespace.to_owned(),
+            metric: metric.name.clone(),
+            source: Box::new(error),
+        })?;
+        Ok(total(&values))
+    }
+
+    /// Returns the path of an object's metrics within the namespace.
+    async fn object_path(&self, object: &CrossVersionObjectReference) -> String {
+        let api_version = object.api_version.as_deref().unwrap_or_default();
+        let group = api_version.split_once('/').map(|(group, _version)| group);
+        if group.is_none() && object.kind == "Namespace" {
+            return "metrics".into();
+        }
+
+        let resource = match self.scales.resolve_kind(api_version, &object.kind).await {
+            Ok(discovered) => discovered.resource,
+            Err(error) => {
+                tracing::debug!(
+                    kind = object.kind.as_str(),
+                    %error,
+                    "failed to discover the kind of an object metric, guessing its plural"
+                );
+                ApiResource::from_gvk(&GroupVersionKind::gvk("", "", &object.kind))
+            }
+        };
+
+        let name = url::escape(&object.name);
+        match group {
+            Some(group) => format!("{}.{group}/{name}", resource.plural),
+            None => format!("{}/{name}", resource.plural),
+        }
+    }
+
+    async fn list_pod_metrics(&self, version: &str) -> Result<Vec<PodMetrics>, MetricsFetchError> {
+        let path = format!("/apis/metrics.k8s.io/{version}/namespaces/{}/pods", self.namespace);
+        let request = Request::new(path).list(&ListParams::default().labels(&self.target.selector))?;
+        self.list(request)
+            .await
+            .map_err(|error| MetricsFetchError::from_kube_error(error, "pods.metrics.k8s.io"))
+    }
+
+    /// Fetches at least one value from `custom.metrics.k8s.io`, using the newest version that is served.
+    async fn list_custom_values(
+        &self,
+        subpath: &str,
+        query: &str,
+    ) -> Result<Vec<MetricValue>, MetricsApiError> {
+        for version in ["v1beta2", "v1beta1"] {
+            let path =
+                format!("/apis/custom.metrics.k8s.io/{version}/namespaces/{}/{subpath}", self.namespace);
+            let response = self.list_values(&path, query, "pods.custom.metrics.k8s.io").await;
+            if !matches!(response, Err(MetricsFetchError::NotServed { .. })) {
+                return require_values("custom", response);
+            }
+        }
+        Err(MetricsApiError::CustomApiNotServed)
+    }
+
+    /// Fetches the values of a custom or external metric. `resource` names them in errors.
+    async fn list_values(
+        &self,
+        path: &str,
+        query: &str,
+        resource: &str,
+    ) -> Result<Vec<MetricValue>, MetricsFetchError> {
+        let uri = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
+        let request = http::Request::get(uri).body(Vec::new())?;
+        self.list(request).await.map_err(|error| MetricsFetchError::from_kube_error(error, resource))
+    }
+
+    async fn list<T: DeserializeOwned>(&self, request: http::Request<Vec<u8>>) -> kube::Result<Vec<T>> {
+        let text = self.client.request_text(request).await?;
+        let list: MetricList<T> =
+            kube_api_values::json::from_slice(text.as_bytes()).map_err(kube::Error::SerdeError)?;
+        Ok(list.items)
+    }
+}
+
+/// Returns the values of a response. An empty list is an error, since it must not be mistaken for zero load.
+fn require_values<T>(
+    api: &'static str,
+    response: Result<Vec<T>, MetricsFetchError>,
+) -> Result<Vec<T>, MetricsApiError> {
+    let values = response.map_err(|source| MetricsApiError::Fetch { api, source })?;
+    if values.is_empty() {
+        return Err(MetricsApiError::Empty { api });
+    }
+    Ok(values)
+}
+
+/// Formats a metric's label selector. Returns `None` if it has none, or an empty one.
+fn metric_selector(metric: &MetricIdentifier) -> Result<Option<String>, MetricError> {
+    let Some(selector) = metric.selector.clone() else { return Ok(None) };
+    let text = Selector::try_from(selector)
+        .map_err(|source| MetricError::InvalidSelector { metric: metric.name.clone(), source })?
+        .to_string();
+    Ok(if text.is_empty() { None } else { Some(text) })
+}
+
+fn query_parameter(name: &str, value: &str) -> String {
+    format!("{name}={}", url::escape(value))
+}
+
+/// Sums the values that are valid quantities.
+fn total(values: &[MetricValue]) -> MetricReading {
+    let sum = values.iter().filter_map(|value| parse_milli(&value.value)).fold(0, i64::saturating_add);
+    MetricReading::Total(sum)
+}
+
 #[derive(Deserialize)]
 struct MetricList<T> {
     #[serde(default = "Vec::new")]
     items: Vec<T>,
 }
 
+#[derive(Deserialize)]
+struct ObjectNameRef {
+    #[serde(default)]
+    name: String,
+}
+
+/// A pod's resource usage, from `metrics.k8s.io`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct PodMetrics {
@@ -62,18 +284,35 @@ struct PodMetrics {
 }
 
 #[derive(Deserialize)]
-struct ObjectNameRef {
-    #[serde(default)]
-    name: String,
-}
-
-#[derive(Deserialize)]
 struct ContainerMetrics {
     name: String,
     #[serde(default)]
     usage: BTreeMap<String, Quantity>,
 }
 
+impl PodMetrics {
+    /// Returns the resource usage of one container, or the sum over all containers.
+    fn sample(&self, resource: &str, container: Option<&str>) -> Option<PodMetricSample> {
+        // A partial sum would understate the usage, so the pod has no sample if any container lacks a value.
+        let values: Vec<i64> = self
+            .containers
+            .iter()
+            .filter(|metrics| container.is_none_or(|name| name == metrics.name))
+            .map(|metrics| metrics.usage.get(resource).and_then(parse_milli))
+            .collect::<Option<_>>()?;
+        if values.is_empty() {
+            return None;
+        }
+
+        Some(PodMetricSample {
+            value: values.into_iter().fold(0, i64::saturating_add),
+            at: self.timestamp.unwrap_or_default(),
+            window: self.window.as_ref().and_then(|window| window.parse().ok()).unwrap_or(DEFAULT_WINDOW),
+        })
+    }
+}
+
+/// A value from `custom.metrics.k8s.io` or `external.metrics.k8s.io`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct MetricValue {
@@ -84,202 +323,12 @@ struct MetricValue {
     value: Quantity,
 }
 
-impl PodMetrics {
-    /// Returns the resource usage of one container, or the sum over all containers. Returns `None` if any
-    /// of them has no value.
-    fn resource_usage(&self, resource: &str, container: Option<&str>) -> Option<i64> {
-        let mut containers =
-            self.containers.iter().filter(|usage| container.is_none_or(|name| name == usage.name));
-        let values: Option<Vec<i64>> =
-            containers.by_ref().map(|usage| parse_milli(usage.usage.get(resource)?)).collect();
-        values
-            .filter(|values| !values.is_empty())
-            .map(|values| values.into_iter().fold(0, i64::saturating_add))
+impl MetricValue {
+    fn sample(&self) -> Option<PodMetricSample> {
+        Some(PodMetricSample {
+            value: parse_milli(&self.value)?,
+            at: self.timestamp.unwrap_or_default(),
+            window: self.window_seconds.map_or(DEFAULT_WINDOW, SignedDuration::from_secs),
+        })
     }
-}
-
-/// Builds the query string with `labelSelector` for the objects and `metricLabelSelector` for the metric.
-fn selector_query(objects: Option<&str>, metric: &MetricIdentifier) -> Result<String, String> {
-    let labels = metric.selector.clone().map(Selector::try_from).transpose();
-    let labels = labels.map_err(|why| format!("invalid selector of metric {}: {why}", metric.name))?;
-    let labels = labels.map(|labels| labels.to_string()).filter(|labels| !labels.is_empty());
-    let pairs = [("labelSelector", objects.map(str::to_owned)), ("metricLabelSelector", labels)];
-    let pairs =
-        pairs.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", url::escape(&value?))));
-    Ok(pairs.collect::<Vec<_>>().join("&"))
-}
-
-impl MetricsClient<'_> {
-    async fn list<T: DeserializeOwned>(&self, request: http::Request<Vec<u8>>) -> kube::Result<Vec<T>> {
-        let text = self.client.request_text(request).await?;
-        let list: MetricList<T> =
-            kube_api_values::json::from_slice(text.as_bytes()).map_err(kube::Error::SerdeError)?;
-        Ok(list.items)
-    }
-
-    /// Fetches the current values of a metric from the API for its source type.
-    pub(super) async fn read(&self, metric: &MetricSpec) -> Result<MetricReading, String> {
-        if let Some(resource) = &metric.resource {
-            return self.resource_metric(&resource.name, None).await;
-        }
-        if let Some(resource) = &metric.container_resource {
-            return self.resource_metric(&resource.name, Some(&resource.container)).await;
-        }
-        if let Some(pods) = &metric.pods {
-            return self.pods_metric(&pods.metric).await;
-        }
-        if let Some(object) = &metric.object {
-            return self.object_metric(&object.described_object, &object.metric).await;
-        }
-        match &metric.external {
-            Some(external) => self.external_metric(&external.metric).await,
-            None => Err(format!("unknown metric source type {:?}", metric.type_)),
-        }
-    }
-
-    async fn resource_metric(
-        &self,
-        resource: &str,
-        container: Option<&str>,
-    ) -> Result<MetricReading, String> {
-        let failed = |why: &str| format!("unable to get metrics for resource {resource}: {why}");
-        // Most providers have only `v1beta1`, and both versions have the same fields.
-        let list = match self.pod_metrics("v1beta1").await {
-            Err(MetricsFetchError::NotServed) => self.pod_metrics("v1").await,
-            result => result,
-        };
-        let list = list.map_err(|error| {
-            let why = error.into_message("pods.metrics.k8s.io");
-            failed(&format!("unable to fetch metrics from resource metrics API: {why}"))
-        })?;
-        if list.is_empty() {
-            return Err(failed("no metrics returned from resource metrics API"));
-        }
-        let sample = |usage: &PodMetrics| {
-            let window =
-                usage.window.as_ref().and_then(|window| window.parse().ok()).unwrap_or(DEFAULT_WINDOW);
-            Some((
-                usage.metadata.name.clone(),
-                PodMetricSample {
-                    value: usage.resource_usage(resource, container)?,
-                    at: usage.timestamp.unwrap_or_default(),
-                    window,
-                },
-            ))
-        };
-        Ok(MetricReading::Pods(list.iter().filter_map(sample).collect()))
-    }
-
-    async fn pod_metrics(&self, version: &str) -> Result<Vec<PodMetrics>, MetricsFetchError> {
-        let path = format!("/apis/metrics.k8s.io/{version}/namespaces/{}/pods", self.namespace);
-        let request = Request::new(path).list(&ListParams::default().labels(&self.target.selector));
-        let request = request.map_err(|error| MetricsFetchError::Other(error.to_string()))?;
-        self.list(request).await.map_err(MetricsFetchError::from_kube_error)
-    }
-
-    async fn list_values(&self, path: &str, query: &str) -> Result<Vec<MetricValue>, MetricsFetchError> {
-        let uri = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
-        let request = http::Request::get(uri)
-            .body(Vec::new())
-            .map_err(|error| MetricsFetchError::Other(error.to_string()))?;
-        self.list(request).await.map_err(MetricsFetchError::from_kube_error)
-    }
-
-    /// Fetches values from `custom.metrics.k8s.io`, using the newest version that is served.
-    async fn custom_metric_values(&self, subpath: &str, query: &str) -> Result<Vec<MetricValue>, String> {
-        for version in ["v1beta2", "v1beta1"] {
-            let path =
-                format!("/apis/custom.metrics.k8s.io/{version}/namespaces/{}/{subpath}", self.namespace);
-            let why = match self.list_values(&path, query).await {
-                Ok(values) if values.is_empty() => {
-                    return Err("no metrics returned from custom metrics API".into());
-                }
-                Ok(values) => return Ok(values),
-                Err(MetricsFetchError::NotServed) => continue,
-                Err(why) => why.into_message("pods.custom.metrics.k8s.io"),
-            };
-            return Err(format!("unable to fetch metrics from custom metrics API: {why}"));
-        }
-        let why = "no custom metrics API (custom.metrics.k8s.io) registered";
-        Err(format!("unable to fetch metrics from custom metrics API: {why}"))
-    }
-
-    async fn pods_metric(&self, metric: &MetricIdentifier) -> Result<MetricReading, String> {
-        let subpath = format!("pods/*/{}", url::escape(&metric.name));
-        let query = selector_query(Some(&self.target.selector), metric)?;
-        let values = self
-            .custom_metric_values(&subpath, &query)
-            .await
-            .map_err(|why| format!("unable to get metric {}: {why}", metric.name))?;
-        let sample = |value: &MetricValue| {
-            let window = value.window_seconds.map_or(DEFAULT_WINDOW, SignedDuration::from_secs);
-            let sample = PodMetricSample {
-                value: parse_milli(&value.value)?,
-                at: value.timestamp.unwrap_or_default(),
-                window,
-            };
-            Some((value.described_object.as_ref()?.name.clone(), sample))
-        };
-        Ok(MetricReading::Pods(values.iter().filter_map(sample).collect()))
-    }
-
-    async fn object_metric(
-        &self,
-        object: &CrossVersionObjectReference,
-        metric: &MetricIdentifier,
-    ) -> Result<MetricReading, String> {
-        let subpath = format!("{}/{}", self.object_path(object).await, url::escape(&metric.name));
-        let values =
-            self.custom_metric_values(&subpath, &selector_query(None, metric)?).await.map_err(|why| {
-                format!(
-                    "unable to get metric {}: {} on {} {}/{why}",
-                    metric.name, object.kind, self.namespace, object.name
-                )
-            })?;
-        match &values[..] {
-            [_] => Ok(total(&values)),
-            _ => Err(format!("the custom metrics API returned {} values for one object", values.len())),
-        }
-    }
-
-    /// Returns the path of an object's metrics within the namespace.
-    async fn object_path(&self, object: &CrossVersionObjectReference) -> String {
-        let api_version = object.api_version.as_deref().unwrap_or_default();
-        let group = api_version.split_once('/').map(|(group, _)| group);
-        if group.is_none() && object.kind == "Namespace" {
-            return "metrics".into();
-        }
-
-        let guess = |_| ApiResource::from_gvk(&GroupVersionKind::gvk("", "", &object.kind));
-        let discovered = self.scales.resolve_kind(api_version, &object.kind).await;
-        let plural = discovered.map_or_else(guess, |kind| kind.resource).plural;
-        let suffix = group.map(|group| format!(".{group}")).unwrap_or_default();
-        format!("{plural}{suffix}/{}", url::escape(&object.name))
-    }
-
-    async fn external_metric(&self, metric: &MetricIdentifier) -> Result<MetricReading, String> {
-        let path = format!(
-            "/apis/external.metrics.k8s.io/v1beta1/namespaces/{}/{}",
-            self.namespace,
-            url::escape(&metric.name)
-        );
-        // The external metrics API takes the metric's selector as `labelSelector`.
-        let labels = selector_query(None, metric)?.replace("metricLabelSelector", "labelSelector");
-        let failed =
-            |why: &str| format!("unable to get external metric {}/{}: {why}", self.namespace, metric.name);
-        let values = self.list_values(&path, &labels).await.map_err(|why| {
-            let why = why.into_message(&format!("{}.external.metrics.k8s.io", metric.name));
-            failed(&format!("unable to fetch metrics from external metrics API: {why}"))
-        })?;
-        if values.is_empty() {
-            return Err(failed("no metrics returned from external metrics API"));
-        }
-        Ok(total(&values))
-    }
-}
-
-fn total(values: &[MetricValue]) -> MetricReading {
-    MetricReading::Total(
-        values.iter().filter_map(|value| parse_milli(&value.value)).fold(0, i64::saturating_add),
-    )
 }

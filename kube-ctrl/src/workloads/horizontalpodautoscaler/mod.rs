@@ -4,10 +4,16 @@
 //! 15 seconds. Recent recommendations are kept in memory, as upstream does, so a restarted controller does not scale
 //! down for five minutes. [`AutoscalingConfig`] sets these periods.
 //!
+//! A reconcile fetches each metric (`metrics`) and turns it into a replica count (`calculator`, `replicas`). The
+//! highest count wins (`proposal`), is stabilized and rate-limited (`limits`), and is written to the target (`plan`).
+//!
 //! With `minReplicas: 0` a target can be scaled to zero and back up, and the `ScaledToZero` condition is true
 //! while it is at zero. A target that was scaled to zero manually stays at zero.
 
+mod calculator;
+mod error;
 mod fetch_error;
+mod history;
 mod limits;
 mod metrics;
 mod plan;
@@ -15,29 +21,31 @@ mod proposal;
 mod quantity;
 mod replicas;
 mod selectors;
+mod status;
 mod telemetry;
 #[cfg(test)]
 mod tests;
 
-use crate::config::AutoscalingConfig;
-
 use crate::Clock;
-use crate::config::Config;
+use crate::config::{AutoscalingConfig, Config};
 use crate::error::{Error, Result};
 use crate::metrics::MetricSample;
 use crate::objects::label_index;
 use crate::objects::pods::Pod;
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
 use crate::workloads::scales::{ScaleClient, ScaleSubresourceError};
+use calculator::ReplicaCalculator;
+use history::ScalingHistory;
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec};
 use kube::api::ApiResource;
 use kube_api_values::selector::LabelSelector;
 use kube_ctrl_informer::Field;
-use limits::ScalingHistory;
+use metrics::MetricsClient;
 use parking_lot::Mutex;
 use proposal::{MetricFailure, ReplicaProposalResult};
 use selectors::{TargetSelectors, required_labels, selects};
+use status::{SCALED_TO_ZERO, SCALING_ACTIVE, find_condition};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,8 +69,8 @@ pub(crate) struct HorizontalPodAutoscalerController {
 #[derive(Debug)]
 pub(crate) struct AutoscalerReconcileInput {
     hpa: Arc<HorizontalPodAutoscaler>,
-    /// The scale target, or the error from reading its `scale` subresource.
-    target: Result<ScaleTarget, String>,
+    /// The scale target. A failure to read it is reported in the HPA's status.
+    target: Result<ScaleTarget, ScaleSubresourceError>,
     /// The replica count computed from each metric. Empty if no metrics had to be fetched.
     proposals: Vec<ReplicaProposalResult>,
     /// The time taken to compute the replica count for each metric.
@@ -76,27 +84,10 @@ pub(crate) struct AutoscalerReconcileInput {
 struct ScaleTarget {
     resource: ApiResource,
     uid: String,
-    /// The target's `spec.replicas`.
     spec_replicas: i32,
     status_replicas: i32,
+    /// The label selector of the target's pods, in its text form.
     selector: String,
-}
-
-/// Returns an HPA's `minReplicas` and `maxReplicas`.
-fn replica_bounds(spec: &HorizontalPodAutoscalerSpec) -> (i32, i32) {
-    (spec.min_replicas.unwrap_or(1), spec.max_replicas)
-}
-
-/// Whether the target was scaled to zero by something other than the HPA, which disables autoscaling.
-fn is_paused(hpa: &HorizontalPodAutoscaler, target: &ScaleTarget) -> bool {
-    let Some(status) = &hpa.status else { return target.spec_replicas == 0 };
-    let condition_status = |type_: &str| {
-        status.conditions.iter().flatten().find(|c| c.type_ == type_).map(|c| c.status == "True")
-    };
-    // Controllers before Kubernetes 1.36 scale to zero without setting the `ScaledToZero` condition.
-    let scaled_by_hpa = condition_status(plan::SCALED_TO_ZERO)
-        .unwrap_or(status.desired_replicas == 0 && condition_status("ScalingActive") == Some(true));
-    target.spec_replicas == 0 && !scaled_by_hpa
 }
 
 impl HorizontalPodAutoscalerController {
@@ -119,17 +110,14 @@ impl HorizontalPodAutoscalerController {
         &self,
         namespace: &str,
         spec: &HorizontalPodAutoscalerSpec,
-    ) -> Result<ScaleTarget, String> {
-        let target_ref = &spec.scale_target_ref;
-        let kind = (target_ref.api_version.as_deref().unwrap_or_default(), target_ref.kind.as_str());
-        let (kind, scale) = self
-            .scales
-            .get(namespace, kind, &target_ref.name)
-            .await
-            .map_err(ScaleSubresourceError::message)?;
+    ) -> Result<ScaleTarget, ScaleSubresourceError> {
+        let target = &spec.scale_target_ref;
+        let api_version = target.api_version.as_deref().unwrap_or_default();
+        let (discovered, scale) = self.scales.get(namespace, api_version, &target.kind, &target.name).await?;
+
         let status = scale.status.unwrap_or_default();
         Ok(ScaleTarget {
-            resource: kind.resource,
+            resource: discovered.resource,
             uid: scale.metadata.uid.unwrap_or_default(),
             spec_replicas: scale.spec.and_then(|spec| spec.replicas).unwrap_or(0),
             status_replicas: status.replicas,
@@ -141,35 +129,27 @@ impl HorizontalPodAutoscalerController {
     /// same pods.
     fn target_pods(&self, key: &Key, target: &ScaleTarget) -> Result<Vec<Arc<Pod>>, MetricFailure> {
         if target.selector.is_empty() {
-            let message = "the HPA target's scale is missing a selector";
-            let failure =
-                MetricFailure::new("InvalidSelector", message.into(), "selector is required".into());
-            return Err(MetricFailure { event_reason: "SelectorRequired", ..failure });
+            return Err(MetricFailure::missing_selector());
         }
-        let selector = LabelSelector::parse(&target.selector).map_err(|why| {
-            let why =
-                format!("couldn't convert selector into a corresponding internal selector object: {why}");
-            MetricFailure::new("InvalidSelector", why.clone(), why)
-        })?;
+        let selector = LabelSelector::parse(&target.selector)
+            .map_err(|error| MetricFailure::invalid_selector(&error))?;
+
+        // The index covers only exact labels, so it returns candidates.
         let mut pods =
             label_index::with_labels(&self.pods, &key.namespace, Some(&required_labels(&selector)));
         pods.retain(|pod| selects(&selector, pod.metadata.labels.as_ref()));
+
+        // Two HPAs over the same pods would undo each other's scaling, so neither may act.
         let mut selectors = self.selectors.lock();
         selectors.insert(key, selector);
-        let overlapping: BTreeSet<&Key> = pods
+        let hpas: BTreeSet<&Key> = pods
             .iter()
             .flat_map(|pod| selectors.selecting(&key.namespace, pod.metadata.labels.as_ref()))
             .collect();
-        if overlapping.len() < 2 {
-            return Ok(pods);
+        if hpas.len() > 1 {
+            return Err(MetricFailure::ambiguous_selector(&target.selector, &hpas));
         }
-        let overlapping: Vec<String> = overlapping.iter().map(ToString::to_string).collect();
-        let why = format!(
-            "pods by selector {} are controlled by multiple HPAs: [{}]",
-            target.selector,
-            overlapping.join(" ")
-        );
-        Err(MetricFailure::new("AmbiguousSelector", why.clone(), why))
+        Ok(pods)
     }
 
     /// Computes the desired replica count for each metric, and measures how long each computation takes.
@@ -179,28 +159,29 @@ impl HorizontalPodAutoscalerController {
         spec: &HorizontalPodAutoscalerSpec,
         target: &ScaleTarget,
     ) -> (Vec<ReplicaProposalResult>, Vec<Duration>) {
-        let (min_replicas, max_replicas) = replica_bounds(spec);
         // Metrics are irrelevant while the replicas are outside `minReplicas` and `maxReplicas`.
-        if target.spec_replicas > max_replicas || target.spec_replicas < min_replicas {
+        if target.spec_replicas > spec.max_replicas || target.spec_replicas < min_replicas(spec) {
             return (Vec::new(), Vec::new());
         }
         let pods = match self.target_pods(key, target) {
             Ok(pods) => pods,
             Err(failure) => return (vec![Err(failure)], Vec::new()),
         };
+
+        let client = MetricsClient {
+            client: self.informers.client(),
+            scales: &self.scales,
+            namespace: &key.namespace,
+            target,
+        };
         let mut proposals = Vec::new();
         let mut computation_times = Vec::new();
         for metric in spec.metrics.iter().flatten() {
             let started = Instant::now();
-            let source = metrics::MetricsClient {
-                client: self.informers.client(),
-                scales: &self.scales,
-                namespace: &key.namespace,
-                target,
-            };
-            let reading = source.read(metric).await;
-            let now = self.clock.now();
-            proposals.push(proposal::propose(spec, metric, reading, target, &pods, (&self.config, now)));
+            let reading = client.read(metric).await;
+
+            let calculator = ReplicaCalculator::new(spec, target, &pods, &self.config, self.clock.now());
+            proposals.push(calculator.propose(metric, reading));
             computation_times.push(started.elapsed());
         }
         (proposals, computation_times)
@@ -216,13 +197,16 @@ impl HorizontalPodAutoscalerController {
         let now = self.clock.now();
         let mut histories = self.histories.lock();
         let history = histories.entry(key.clone()).or_default();
+
         history.adjust_for_clock_jump(self.clock.step());
         history.prune_and_seed(now, target.spec_replicas);
         history.confirm_scale_event(target.spec_replicas);
+
+        // Failed metrics recommend nothing. `plan` reports them.
         if !proposals.is_empty()
-            && let Ok((replicas, _)) = proposal::highest_proposal(proposals, target.spec_replicas)
+            && let Ok(highest) = proposal::highest_proposal(proposals, target.spec_replicas)
         {
-            history.record_recommendation(now, replicas);
+            history.record_recommendation(now, highest.replicas);
         }
         history.clone()
     }
@@ -230,20 +214,19 @@ impl HorizontalPodAutoscalerController {
     /// Counts a rescale against the HPA's scaling policies.
     fn record_rescale(&self, view: &AutoscalerReconcileInput, outcome: &Result<()>, now: Timestamp) {
         let has_policies = view.hpa.spec.given().is_some_and(|spec| spec.behavior.is_some());
-        let Some(rescale) = plan::rescale(view).filter(|_| has_policies) else { return };
+        if !has_policies {
+            return;
+        }
+        let Some(rescale) = plan::rescale(view) else { return };
 
         let mut histories = self.histories.lock();
         let history = histories.entry(Key::of(view.hpa.as_ref())).or_default();
         match outcome {
             Ok(()) => history.record_scale_event(now, rescale),
+            // The failure may be that of the status update, after the target was scaled.
             Err(_) => history.record_unconfirmed_scale_event(now, rescale),
         }
     }
-}
-
-/// Whether a change should enqueue the HPA. A status-only update waits for the next sync period.
-fn is_spec_change(change: &Change<HorizontalPodAutoscaler>) -> bool {
-    change.old.as_ref().zip(change.new.as_ref()).is_none_or(|(old, new)| old.spec != new.spec)
 }
 
 impl Reconcile for HorizontalPodAutoscalerController {
@@ -255,10 +238,7 @@ impl Reconcile for HorizontalPodAutoscalerController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        wiring.watch::<HorizontalPodAutoscaler>(|change| {
-            let hpa = change.latest().filter(|_| is_spec_change(change));
-            hpa.map(|hpa| Key::of(hpa.as_ref())).into_iter().collect()
-        });
+        wiring.watch::<HorizontalPodAutoscaler>(keys_to_enqueue);
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<AutoscalerReconcileInput>> {
@@ -268,24 +248,22 @@ impl Reconcile for HorizontalPodAutoscalerController {
             return Ok(None);
         };
         let Some(spec) = hpa.spec.given() else { return Ok(None) };
-        let target = self.scale_target(&key.namespace, spec).await;
-        let mut proposals = Vec::new();
-        let mut computation_times = Vec::new();
-        let mut history = ScalingHistory::default();
-        if let Ok(target) = &target {
-            if !is_paused(&hpa, target) {
-                (proposals, computation_times) = self.compute_proposals(key, spec, target).await;
-            }
-            history = self.update_history(key, target, &proposals);
-        }
-        Ok(Some(AutoscalerReconcileInput {
-            target,
-            proposals,
-            computation_times,
-            history,
+
+        let mut view = AutoscalerReconcileInput {
             hpa: hpa.clone(),
+            target: self.scale_target(&key.namespace, spec).await,
+            proposals: Vec::new(),
+            computation_times: Vec::new(),
+            history: ScalingHistory::default(),
             config: self.config,
-        }))
+        };
+        if let Ok(target) = &view.target {
+            if !is_paused(&hpa, target) {
+                (view.proposals, view.computation_times) = self.compute_proposals(key, spec, target).await;
+            }
+            view.history = self.update_history(key, target, &view.proposals);
+        }
+        Ok(Some(view))
     }
 
     fn plan(&self, view: &AutoscalerReconcileInput, now: Timestamp) -> Plan {
@@ -301,11 +279,39 @@ impl Reconcile for HorizontalPodAutoscalerController {
         }
     }
 
-    fn count(
-        &self,
-        view: &AutoscalerReconcileInput,
-        reconciliation: &ReconcileSummary<'_>,
-    ) -> Vec<MetricSample> {
-        telemetry::reconcile_metrics(view, reconciliation)
+    fn count(&self, view: &AutoscalerReconcileInput, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        telemetry::reconcile_metrics(view, summary)
     }
+}
+
+/// Enqueues a changed HPA, unless only its status or metadata has changed. That waits for the next sync period, or the
+/// controller's own status updates would keep it fetching metrics.
+fn keys_to_enqueue(change: &Change<HorizontalPodAutoscaler>) -> Vec<Key> {
+    match (&change.old, &change.new) {
+        (Some(old), Some(new)) if old.spec == new.spec => Vec::new(),
+        (_, Some(hpa)) | (Some(hpa), None) => vec![Key::of(hpa.as_ref())],
+        (None, None) => Vec::new(),
+    }
+}
+
+/// Returns an HPA's `minReplicas`, which defaults to 1.
+fn min_replicas(spec: &HorizontalPodAutoscalerSpec) -> i32 {
+    spec.min_replicas.unwrap_or(1)
+}
+
+/// Whether the target was scaled to zero by something other than the HPA, which disables autoscaling.
+fn is_paused(hpa: &HorizontalPodAutoscaler, target: &ScaleTarget) -> bool {
+    target.spec_replicas == 0 && !has_scaled_to_zero(hpa)
+}
+
+fn has_scaled_to_zero(hpa: &HorizontalPodAutoscaler) -> bool {
+    let Some(status) = &hpa.status else { return false };
+    if let Some(condition) = find_condition(status, SCALED_TO_ZERO) {
+        return condition.status == "True";
+    }
+
+    // Controllers before Kubernetes 1.36 scale to zero without setting the `ScaledToZero` condition.
+    let is_active =
+        find_condition(status, SCALING_ACTIVE).is_some_and(|condition| condition.status == "True");
+    is_active && status.desired_replicas == 0
 }

@@ -8,25 +8,40 @@ use std::collections::{BTreeSet, HashMap};
 /// The last known selector of each HPA.
 #[derive(Debug, Default)]
 pub(super) struct TargetSelectors {
-    /// Each HPA's selector, and its key in `by_label`.
-    by_hpa: HashMap<Key, (LabelSelector, String)>,
+    by_hpa: HashMap<Key, IndexedSelector>,
     /// Each HPA under the least used label that its selector requires, or under its namespace if there is none.
     by_label: HashMap<String, BTreeSet<Key>>,
 }
 
+#[derive(Debug)]
+struct IndexedSelector {
+    selector: LabelSelector,
+    /// The HPA's key in `by_label`.
+    label: String,
+}
+
 impl TargetSelectors {
+    /// Records an HPA's selector, replacing its previous one.
     pub(super) fn insert(&mut self, hpa: &Key, selector: LabelSelector) {
         self.remove(hpa);
-        let rarest = label_keys(&hpa.namespace, Some(&required_labels(&selector)))
+
+        // A matching pod has every required label, so any one of them finds the HPA. The rarest one
+        // yields the fewest other candidates.
+        let required = required_labels(&selector);
+        let rarest = label_keys(&hpa.namespace, Some(&required))
             .min_by_key(|label| self.by_label.get(label).map_or(0, BTreeSet::len));
         let label = rarest.unwrap_or_else(|| hpa.namespace.clone());
+
         self.by_label.entry(label.clone()).or_default().insert(hpa.clone());
-        self.by_hpa.insert(hpa.clone(), (selector, label));
+        self.by_hpa.insert(hpa.clone(), IndexedSelector { selector, label });
     }
 
     pub(super) fn remove(&mut self, hpa: &Key) {
-        let Some((_, label)) = self.by_hpa.remove(hpa) else { return };
-        if self.by_label.get_mut(&label).is_some_and(|hpas| hpas.remove(hpa) && hpas.is_empty()) {
+        let Some(IndexedSelector { label, .. }) = self.by_hpa.remove(hpa) else { return };
+        let Some(hpas) = self.by_label.get_mut(&label) else { return };
+
+        hpas.remove(hpa);
+        if hpas.is_empty() {
             self.by_label.remove(&label);
         }
     }
@@ -36,11 +51,12 @@ impl TargetSelectors {
         let keys = label_keys(namespace, labels).chain([namespace.to_owned()]);
         let candidates = keys.filter_map(|key| self.by_label.get(&key)).flatten();
         candidates
-            .filter(|hpa| self.by_hpa.get(*hpa).is_some_and(|(selector, _)| selects(selector, labels)))
+            .filter(|hpa| self.by_hpa.get(*hpa).is_some_and(|indexed| selects(&indexed.selector, labels)))
             .collect()
     }
 }
 
+/// Whether a selector matches an object's labels.
 pub(super) fn selects(selector: &LabelSelector, labels: Option<&Labels>) -> bool {
     selector.matches(|key| labels?.get(key).map(String::as_str))
 }

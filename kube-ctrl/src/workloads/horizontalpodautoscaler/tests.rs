@@ -1,11 +1,14 @@
 use super::AutoscalingConfig;
-use super::limits::{Rescale, ScalingHistory, ScalingLimits};
+use super::calculator::ReplicaCalculator;
+use super::history::{Rescale, ScalingHistory};
+use super::limits::ScalingLimits;
 use super::metrics::{MetricReading, PodMetricSample};
-use super::proposal::{ReplicaProposalResult, highest_proposal, metric_statuses, propose};
-use super::quantity::{format_milli, parse_milli};
+use super::proposal::{ReplicaProposalResult, highest_proposal, metric_statuses};
+use super::quantity::{Suffixes, format_milli, parse_milli};
 use super::{AutoscalerReconcileInput, ScaleTarget, plan, telemetry};
 use crate::objects::pods::Pod;
 use crate::runner::{Action, ActionCounts, Plan, ReconcileSummary};
+use crate::workloads::scales::ScaleSubresourceError;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -35,15 +38,19 @@ fn hpa_quantities_parse_and_format_as_milli_units() {
     }
     assert_eq!(parse_milli(&Quantity("much".into())), None);
     assert_eq!(parse_milli(&Quantity("5E".into())), None);
-    for (value, binary, text) in [
-        (250, false, "250m"),
-        (2_000_000, false, "2k"),
-        (2_097_152_000, true, "2Mi"),
-        (5000, true, "5"),
-        (0, false, "0"),
+    for (value, suffixes, text) in [
+        (250, Suffixes::Decimal, "250m"),
+        (2_000_000, Suffixes::Decimal, "2k"),
+        (2_097_152_000, Suffixes::Binary, "2Mi"),
+        (5000, Suffixes::Binary, "5"),
+        (0, Suffixes::Decimal, "0"),
     ] {
-        assert_eq!(format_milli(value, binary).0, text);
+        assert_eq!(format_milli(value, suffixes).0, text);
     }
+}
+
+fn unknown_kind() -> ScaleSubresourceError {
+    ScaleSubresourceError::UnknownKind { group: "apps".into(), kind: "Gone".into() }
 }
 
 fn pod(name: &str, ready: bool) -> Arc<Pod> {
@@ -91,7 +98,9 @@ fn proposal(
 ) -> ReplicaProposalResult {
     let spec = spec(json!({"metrics": [metrics]}));
     let metric = &spec.metrics.as_ref().unwrap()[0];
-    propose(&spec, metric, Ok(reading), &target(replicas), pods, (&AutoscalingConfig::default(), now()))
+    let target = target(replicas);
+    let config = AutoscalingConfig::default();
+    ReplicaCalculator::new(&spec, &target, pods, &config, now()).propose(metric, Ok(reading))
 }
 
 #[test]
@@ -127,9 +136,9 @@ fn hpa_with_failed_metric_only_scales_up() {
     let pods = [pod("a", true)];
     let good = |value| proposal(percent(), cpu(&[("a", value)]), &pods, 1);
     let bad = || proposal(percent(), MetricReading::Total(1), &pods, 1);
-    assert_eq!(highest_proposal(&[good(200), bad()], 1).unwrap().0, 4);
+    assert_eq!(highest_proposal(&[good(200), bad()], 1).unwrap().replicas, 4);
     assert!(highest_proposal(&[good(200), bad()], 5).is_err());
-    assert_eq!(highest_proposal(&[bad(), bad()], 1).unwrap_err().1, 2);
+    assert_eq!(highest_proposal(&[bad(), bad()], 1).unwrap_err().count, 2);
 
     let statuses = metric_statuses(&[bad(), good(200)]).unwrap();
     assert_eq!([&statuses[0].type_, &statuses[1].type_], ["", "Resource"]);
@@ -154,9 +163,10 @@ fn hpa_applies_stabilization_and_scaling_policies() {
             current,
             now: now(),
         };
-        let (stable, why, _) = limits.stabilize(replicas);
-        let (size, limit, _) = limits.limit(stable);
-        assert_eq!((stable, why, size, limit), expected, "{behavior} {current} {replicas}");
+        let stable = limits.stabilize(replicas);
+        let limited = limits.limit(stable.replicas);
+        let actual = (stable.replicas, stable.reason, limited.replicas, limited.reason);
+        assert_eq!(actual, expected, "{behavior} {current} {replicas}");
     };
     let none = json!(null);
     check(none.clone(), 8, 2, (6, "ScaleDownStabilized", 6, "DesiredWithinRange"));
@@ -245,7 +255,7 @@ fn hpa_rescale_updates_status_events_and_metrics() {
     };
     let resource = ["scale_up none Resource 1", "scale_up none Resource 0.003"];
     assert_eq!(labels(&view), [["scale_up none 1"; 2], resource].concat());
-    let lost = AutoscalerReconcileInput { target: Err("gone".into()), proposals: Vec::new(), ..view };
+    let lost = AutoscalerReconcileInput { target: Err(unknown_kind()), proposals: Vec::new(), ..view };
     assert_eq!(labels(&lost), ["none internal 1"; 2]);
     let result = plan::plan(&lost, now());
     let Some(Action::UpdateStatus(object)) = result.actions.last() else { panic!("{result:?}") };
@@ -264,7 +274,7 @@ fn hpa_with_a_generation_records_it_in_the_conditions_that_it_sets() {
         json!({"metadata": {"name": "web", "generation": 4}, "spec": spec(json!({})), "status": earlier});
     let view = AutoscalerReconcileInput {
         hpa: Arc::new(serde_json::from_value(hpa).unwrap()),
-        target: Err("gone".into()),
+        target: Err(unknown_kind()),
         proposals: Vec::new(),
         computation_times: Vec::new(),
         history: ScalingHistory::default(),

@@ -1,7 +1,7 @@
 //! Exponential backoff for replacing the failed pods of a Job.
 
-use super::is_tracked;
-use super::sync_context::{finish_time, has_failed};
+use super::pod_state::{finish_time, has_failed};
+use super::tracking::is_tracked;
 use crate::objects::pods::{self, Pod};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::Job;
@@ -10,7 +10,9 @@ use std::sync::Arc;
 
 /// The backoff after the first pod failure. It doubles with each further failure.
 const INITIAL_BACKOFF: SignedDuration = SignedDuration::from_secs(10);
-const MAX_BACKOFF: SignedDuration = SignedDuration::from_secs(600);
+const MAX_BACKOFF: SignedDuration = SignedDuration::from_mins(10);
+/// A bound that keeps the factor from overflowing. The backoff reaches [`MAX_BACKOFF`] earlier.
+const MAX_DOUBLINGS: u32 = 10;
 
 /// A Job's pod failures since its last success. They are kept in memory, because evicted and preempted pods
 /// disappear. After a restart, only the pods that still exist count.
@@ -27,24 +29,39 @@ impl JobBackoff {
     /// Records the pods that have finished since the last call, and returns when the backoff ends.
     pub(super) fn update(&mut self, job: &Job, pods: &[Arc<Pod>]) -> Option<Timestamp> {
         let spec = job.spec.as_ref()?;
+
+        // A Job that is recreated under the same name starts afresh.
         let is_first_update = self.job_uid != job.metadata.uid;
         if is_first_update {
             *self = Self { job_uid: job.metadata.uid.clone(), ..Self::default() };
         }
 
-        // A terminating pod without the finalizer may be one that the controller deleted, which is no failure.
-        let counts = |pod: &&Arc<Pod>| is_tracked(pod) || (is_first_update && !pods::is_terminating(pod));
-        let finished =
-            pods.iter().filter(counts).filter(|pod| pods::is_terminal(pod) || has_failed(spec, pod));
-        let is_new =
-            |pod: &&Arc<Pod>| pod.metadata.uid.as_ref().is_some_and(|uid| !self.recorded.contains(uid));
+        let mut newly_finished = Vec::new();
+        let mut recorded = HashSet::new();
+        for pod in pods {
+            // The first update also recovers the pods that were counted before a restart. But a terminating pod
+            // without the finalizer may be one that the controller deleted, which is no failure.
+            let counts = is_tracked(pod) || (is_first_update && !pods::is_terminating(pod));
+            let is_finished = pods::is_terminal(pod) || has_failed(spec, pod);
+            if !counts || !is_finished {
+                continue;
+            }
 
-        let mut new = Vec::from_iter(finished.clone().filter(is_new));
-        new.sort_by_cached_key(|pod| (finish_time(pod), pods::phase(pod) == "Succeeded"));
-        new.into_iter().for_each(|pod| self.record(pod));
+            let Some(uid) = &pod.metadata.uid else { continue };
+            if !self.recorded.contains(uid) {
+                newly_finished.push(pod);
+            }
+            if is_tracked(pod) {
+                recorded.insert(uid.clone());
+            }
+        }
+        self.recorded = recorded;
 
-        self.recorded =
-            finished.filter(|pod| is_tracked(pod)).filter_map(|pod| pod.metadata.uid.clone()).collect();
+        // A success resets only the failures up to its own time, so the order matters.
+        newly_finished.sort_by_cached_key(|pod| (finish_time(pod), pods::phase(pod) == "Succeeded"));
+        for pod in newly_finished {
+            self.record(pod);
+        }
         backoff_end(self.failures, self.last_failure)
     }
 
@@ -58,9 +75,13 @@ impl JobBackoff {
     }
 }
 
-/// Returns when the backoff ends after this many consecutive failures.
-pub(super) fn backoff_end(failures: i32, last: Option<Timestamp>) -> Option<Timestamp> {
-    let doublings = u32::try_from(failures).ok()?.checked_sub(1)?;
-    let backoff = INITIAL_BACKOFF.saturating_mul(1 << doublings.min(10)).min(MAX_BACKOFF);
-    last?.checked_add(backoff).ok()
+/// Returns when the backoff ends after this many consecutive failures, or `None` if there were none.
+pub(super) fn backoff_end(failures: i32, last_failure: Option<Timestamp>) -> Option<Timestamp> {
+    if failures < 1 {
+        return None;
+    }
+
+    let doublings = (failures.unsigned_abs() - 1).min(MAX_DOUBLINGS);
+    let backoff = INITIAL_BACKOFF.saturating_mul(1 << doublings).min(MAX_BACKOFF);
+    last_failure?.checked_add(backoff).ok()
 }

@@ -1,5 +1,6 @@
 //! Plans a Job without informers.
 
+use super::outcome::FAILED_INDEXES;
 use super::sync_context::JobSyncContext;
 use super::{JobReconcileInput, is_finished, is_managed_externally};
 use crate::objects::pods::Pod;
@@ -9,28 +10,36 @@ use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use std::sync::Arc;
 
-/// Returns a Job whose deadline never comes, or `None` if another controller manages it.
+/// Removes a Job's `activeDeadlineSeconds`. Returns `None` if the Job has no spec, or another controller manages it.
 pub(crate) fn without_deadline(mut job: Job) -> Option<Job> {
+    if is_managed_externally(&job) {
+        return None;
+    }
     job.spec.as_mut()?.active_deadline_seconds = None;
-    Some(job).filter(|job| !is_managed_externally(job))
+    Some(job)
 }
 
-/// Returns the plan for a Job, and why it or one of its indexes has failed.
+/// Returns the plan for a Job, and the condition reason if the Job or one of its indexes has failed.
 pub(crate) fn plan(job: &Arc<Job>, pods: Vec<Arc<Pod>>, now: Timestamp) -> (Plan, Option<String>) {
-    let running = (!is_finished(job)).then(|| (Arc::clone(job), ClaimedObjects::all_owned(pods)));
-    let view = JobReconcileInput { running, orphan_pods: Vec::new(), backoff_end: None };
+    if is_finished(job) {
+        return (Plan::nothing(), None);
+    }
 
-    let failure = JobSyncContext::new(&view, now).and_then(|context| context.failure_reason());
+    let view = JobReconcileInput {
+        running: Some((Arc::clone(job), ClaimedObjects::all_owned(pods))),
+        orphan_pods: Vec::new(),
+        backoff_end: None,
+    };
+    let failure = JobSyncContext::new(&view, now).and_then(|context| failure_reason(&context));
     (super::plan::plan(&view, now), failure)
 }
 
-impl JobSyncContext<'_> {
-    fn failure_reason(&self) -> Option<String> {
-        match &self.finish_condition {
-            Some(outcome) => (!outcome.success).then(|| outcome.reason.clone()),
-            None => {
-                self.failed_indexes.as_ref().filter(|all| all.len() > 0).map(|_| "FailedIndexes".to_owned())
-            }
-        }
+fn failure_reason(context: &JobSyncContext<'_>) -> Option<String> {
+    let has_failed_index = context.failed_indexes.as_ref().is_some_and(|failed| !failed.is_empty());
+    match &context.finish_condition {
+        Some(outcome) if !outcome.success => Some(outcome.reason.clone()),
+        // The Job itself fails only once its other indexes have finished.
+        None if has_failed_index => Some(FAILED_INDEXES.to_owned()),
+        _ => None,
     }
 }

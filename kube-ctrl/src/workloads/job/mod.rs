@@ -1,9 +1,10 @@
 //! Runs the pods of each Job until enough have succeeded or too many have failed.
 //!
 //! Pods carry a tracking finalizer until the Job's status counts them, so none is lost or counted twice whenever the
-//! controller stops: the status first lists the terminated pods, then their finalizers are removed, then the counters
-//! are updated. A pod whose Job is deleted or finished loses the finalizer immediately. Updates of running pods are
-//! batched once a second.
+//! controller stops (`tracking`). A pod whose Job is deleted or finished loses the finalizer immediately.
+//!
+//! A reconcile counts the pods (`sync_context`), checks whether the Job has succeeded or failed (`outcome`), and
+//! otherwise creates and deletes pods (`manage`). Updates of running pods are batched once a second.
 
 mod backoff;
 pub(crate) mod dry_run;
@@ -13,11 +14,13 @@ mod metrics;
 mod new_pod;
 mod outcome;
 mod plan;
+mod pod_state;
 mod policy;
 mod status;
 mod sync_context;
 #[cfg(test)]
 mod tests;
+mod tracking;
 
 use crate::error::Result;
 use crate::metrics::MetricSample;
@@ -32,14 +35,16 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tracking::is_tracked;
 
 pub(crate) use new_pod::first_pod;
 pub(crate) use outcome::{finished_condition, is_finished};
+pub(crate) use tracking::TRACKING_FINALIZER;
 
-/// The finalizer that keeps a pod until the Job's status has counted it.
-pub(crate) const TRACKING_FINALIZER: &str = "batch.kubernetes.io/job-tracking";
 /// The name of the index of pods with the tracking finalizer, by the name of their Job.
 const BY_JOB: &str = "tracked by job";
+/// The Job name under which pods are indexed and enqueued that have the tracking finalizer but no controller.
+const NO_JOB: &str = "";
 /// The period over which updates of running pods are batched into one reconcile.
 const SYNC_BATCH_PERIOD: Duration = Duration::from_secs(1);
 /// The default of `spec.managedBy`, which denotes this controller.
@@ -66,32 +71,6 @@ pub(crate) struct JobReconcileInput {
     backoff_end: Option<Timestamp>,
 }
 
-fn is_managed_externally(job: &Job) -> bool {
-    let manager = job.spec.as_ref().and_then(|spec| spec.managed_by.as_deref());
-    manager.is_some_and(|manager| manager != CONTROLLER_NAME)
-}
-
-fn is_tracked(pod: &Pod) -> bool {
-    pod.metadata.finalizers.iter().flatten().any(|finalizer| finalizer == TRACKING_FINALIZER)
-}
-
-/// Returns the name of the Job that tracks a pod, which is empty if the pod has the tracking finalizer but no
-/// controller.
-fn tracking_job_name(pod: &Pod) -> Option<String> {
-    let owner = controller_of(pod);
-    let name = match owner {
-        None => String::new(),
-        Some(owner) if owner.kind == "Job" && owner.api_version == "batch/v1" => owner.name.clone(),
-        Some(_) => return None,
-    };
-    is_tracked(pod).then_some(name)
-}
-
-fn tracking_index_keys(pod: &Pod) -> Vec<String> {
-    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    tracking_job_name(pod).map(|job| format!("{namespace}/{job}")).into_iter().collect()
-}
-
 impl JobController {
     /// Creates the controller from shared informers.
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
@@ -101,33 +80,15 @@ impl JobController {
         Self { informers: informers.clone(), jobs: informers.get(), pods, backoffs: Mutex::default() }
     }
 
-    /// Returns the pods that have the tracking finalizer for this Job name, but do not belong to an
-    /// unfinished Job with that name.
-    fn find_orphan_pods(&self, key: &Key, running: Option<&Job>) -> Vec<Arc<Pod>> {
+    /// Returns the pods that have the tracking finalizer for this Job name, but do not belong to `job`.
+    fn find_orphan_pods(&self, key: &Key, job: Option<&Job>) -> Vec<Arc<Pod>> {
+        let job_uid = job.and_then(|job| job.metadata.uid.as_ref());
+
+        // The index is by name, so it also has the pods of a deleted Job that had the same name.
         let mut pods = self.pods.by_index(BY_JOB, &key.to_string());
-        let uid = running.and_then(|job| job.metadata.uid.as_ref());
-        pods.retain(|pod| {
-            controller_of(pod.as_ref()).map(|owner| &owner.uid).is_none_or(|owner_uid| Some(owner_uid) != uid)
-        });
+        pods.retain(|pod| controller_of(pod.as_ref()).is_none_or(|owner| Some(&owner.uid) != job_uid));
         pods
     }
-}
-
-/// Whether the reconcile after a pod update may be delayed for batching, as for the kubelet's status updates:
-/// the update changes neither the tracking finalizer nor the controller ownerReference.
-fn can_batch(change: &Change<Pod>) -> bool {
-    change.old.as_ref().zip(change.new.as_ref()).is_some_and(|(old, new)| {
-        is_tracked(old) == is_tracked(new) && controller_of(old.as_ref()) == controller_of(new.as_ref())
-    })
-}
-
-/// Returns the keys of the Jobs affected by a pod change. An orphan with the tracking finalizer maps to a key
-/// with an empty name.
-fn affected_jobs(jobs: &Informer<Job>, change: &Change<Pod>) -> Vec<Key> {
-    let mut keys = claim::affected_owners(jobs, change);
-    let orphan = change.new.as_ref().filter(|pod| tracking_job_name(pod).is_some_and(|job| job.is_empty()));
-    keys.extend(orphan.map(|pod| Key::new(pod.metadata.namespace.clone().unwrap_or_default(), "")));
-    keys
 }
 
 impl Reconcile for JobController {
@@ -143,18 +104,22 @@ impl Reconcile for JobController {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<Job>();
+
         let jobs = self.jobs.clone();
         wiring.watch_with_delay::<Pod>(move |change| {
-            (if can_batch(change) { SYNC_BATCH_PERIOD } else { Duration::ZERO }, affected_jobs(&jobs, change))
+            let delay = if can_batch(change) { SYNC_BATCH_PERIOD } else { Duration::ZERO };
+            (delay, affected_jobs(&jobs, change))
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<JobReconcileInput>> {
+        // The pods of a finished Job count as orphans, unless their finalizers are another controller's concern.
         let job = self
             .jobs
             .get(key)
             .filter(|job| is_managed_externally(job) || (job.spec.is_some() && !is_finished(job)));
         let orphan_pods = self.find_orphan_pods(key, job.as_deref());
+
         let Some(job) = job.filter(|job| !is_managed_externally(job)) else {
             self.backoffs.lock().remove(key);
             return Ok(Some(JobReconcileInput { running: None, orphan_pods, backoff_end: None }));
@@ -173,7 +138,52 @@ impl Reconcile for JobController {
         status::report(view, outcome, now)
     }
 
-    fn count(&self, view: &JobReconcileInput, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
-        view.running.as_ref().map(|(job, _)| metrics::sync_metrics(job, reconciliation)).unwrap_or_default()
+    fn count(&self, view: &JobReconcileInput, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        let Some((job, _)) = &view.running else { return Vec::new() };
+        metrics::sync_metrics(job, summary)
     }
+}
+
+fn is_managed_externally(job: &Job) -> bool {
+    let manager = job.spec.as_ref().and_then(|spec| spec.managed_by.as_deref());
+    manager.is_some_and(|manager| manager != CONTROLLER_NAME)
+}
+
+/// Returns the name of the Job that is responsible for a pod's tracking finalizer, which may be [`NO_JOB`].
+fn tracking_job_name(pod: &Pod) -> Option<&str> {
+    if !is_tracked(pod) {
+        return None;
+    }
+    match controller_of(pod) {
+        None => Some(NO_JOB),
+        Some(owner) if owner.kind == "Job" && owner.api_version == "batch/v1" => Some(owner.name.as_str()),
+        Some(_) => None,
+    }
+}
+
+fn tracking_index_keys(pod: &Pod) -> Vec<String> {
+    let Some(job) = tracking_job_name(pod) else { return Vec::new() };
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    vec![format!("{namespace}/{job}")]
+}
+
+/// Whether the reconcile after a pod update may be delayed for batching, as for the kubelet's status updates:
+/// the update changes neither the tracking finalizer nor the controller ownerReference.
+fn can_batch(change: &Change<Pod>) -> bool {
+    let (Some(old), Some(new)) = (change.old.as_deref(), change.new.as_deref()) else { return false };
+    is_tracked(old) == is_tracked(new) && controller_of(old) == controller_of(new)
+}
+
+/// Returns the keys of the Jobs affected by a pod change.
+fn affected_jobs(jobs: &Informer<Job>, change: &Change<Pod>) -> Vec<Key> {
+    let mut keys = claim::affected_owners(jobs, change);
+
+    // An orphan could never be deleted if no reconcile removed its finalizer.
+    if let Some(pod) = &change.new
+        && tracking_job_name(pod) == Some(NO_JOB)
+    {
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        keys.push(Key::new(namespace, NO_JOB));
+    }
+    keys
 }

@@ -2,8 +2,10 @@
 
 use super::indexes::CompletionIndexes;
 use crate::objects::pods::Pod;
+use crate::runner::Key;
 use k8s_openapi::api::batch::v1::{
-    JobSpec, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyRule, SuccessPolicyRule,
+    JobSpec, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyOnPodConditionsPattern,
+    PodFailurePolicyRule, SuccessPolicyRule,
 };
 use k8s_openapi::api::core::v1::{ContainerStatus, PodCondition};
 
@@ -22,70 +24,101 @@ pub(super) enum PodFailureAction {
 
 /// Returns the action of the first pod failure policy rule that matches a pod, or `Count` if none matches.
 pub(super) fn match_pod_failure_policy(spec: &JobSpec, pod: &Pod) -> PodFailureAction {
-    let rules = spec.pod_failure_policy.iter().flat_map(|policy| policy.rules.iter().enumerate());
-    let mut actions = rules.filter_map(|(at, rule)| {
-        let why = match_rule(rule, pod)?;
+    let Some(policy) = &spec.pod_failure_policy else { return PodFailureAction::Count };
+
+    for (index, rule) in policy.rules.iter().enumerate() {
+        let Some(cause) = match_rule(rule, pod) else { continue };
         match rule.action.as_str() {
-            "Ignore" => Some(PodFailureAction::Ignore),
-            "Count" => Some(PodFailureAction::Count),
-            "FailIndex" => Some(PodFailureAction::FailIndex),
+            "Ignore" => return PodFailureAction::Ignore,
+            "Count" => return PodFailureAction::Count,
+            "FailIndex" => return PodFailureAction::FailIndex,
             "FailJob" => {
-                Some(PodFailureAction::FailJob(format!("{why} matching {} rule at index {at}", rule.action)))
+                return PodFailureAction::FailJob(format!("{cause} matching FailJob rule at index {index}"));
             }
-            _ => None,
+            // The API may gain actions, and tells clients to skip a rule with one that they do not know.
+            _ => {}
         }
-    });
-    actions.next().unwrap_or(PodFailureAction::Count)
+    }
+    PodFailureAction::Count
+}
+
+/// Returns a message naming the first success policy rule that the succeeded indexes satisfy.
+pub(super) fn match_success_policy(spec: &JobSpec, succeeded: &CompletionIndexes) -> Option<String> {
+    let policy = spec.success_policy.as_ref()?;
+    if succeeded.is_empty() {
+        return None;
+    }
+
+    let completions = spec.completions.unwrap_or(0);
+    let index = policy.rules.iter().position(|rule| meets_success_rule(rule, succeeded, completions))?;
+    Some(format!("Matched rules at index {index}"))
 }
 
 /// Returns a message that describes the match if a pod failure policy rule matches a pod.
 fn match_rule(rule: &PodFailurePolicyRule, pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
-    let name = [&pod.metadata.namespace, &pod.metadata.name].map(|part| part.as_deref().unwrap_or_default());
-    let name = name.join("/");
-    if let Some(codes) = &rule.on_exit_codes {
-        let containers = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
-        let (container, code) =
-            containers.into_iter().find_map(|container| match_exit_code(codes, container))?;
-        return Some(format!("Container {container} for pod {name} failed with exit code {code}"));
-    }
-    let patterns = rule.on_pod_conditions.as_ref()?;
-    let is_match = |condition: &&PodCondition| {
-        patterns.iter().any(|pattern| {
-            let status = pattern.status.as_deref().filter(|status| !status.is_empty()).unwrap_or("True");
-            pattern.type_ == condition.type_ && status == condition.status
-        })
-    };
-    let condition = status.conditions.iter().flatten().find(is_match)?;
-    Some(format!("Pod {name} has condition {}", condition.type_))
-}
 
-fn match_exit_code<'a>(
-    codes: &PodFailurePolicyOnExitCodesRequirement,
-    container: &'a ContainerStatus,
-) -> Option<(&'a str, i32)> {
-    let code = container.state.as_ref()?.terminated.as_ref()?.exit_code;
-    let named = codes.container_name.as_ref().is_none_or(|name| *name == container.name);
-    let listed = match codes.operator.as_str() {
-        "In" => codes.values.contains(&code),
-        "NotIn" => !codes.values.contains(&code),
-        _ => false,
-    };
-    (named && code != 0 && listed).then_some((container.name.as_str(), code))
-}
-
-/// Returns a message naming the first success policy rule that the succeeded indexes satisfy.
-pub(super) fn match_success_policy(spec: &JobSpec, succeeded: &CompletionIndexes) -> Option<String> {
-    let completions = spec.completions.unwrap_or(0);
-    let is_met = |rule: &SuccessPolicyRule| match &rule.succeeded_indexes {
-        Some(required) => {
-            let required = CompletionIndexes::parse(required, completions);
-            let common = required.intersection_len(succeeded);
-            required.len() > 0
-                && (common == required.len() || rule.succeeded_count.is_some_and(|count| common >= count))
+    if let Some(requirement) = &rule.on_exit_codes {
+        let containers = status.container_statuses.as_deref().unwrap_or_default();
+        let init_containers = status.init_container_statuses.as_deref().unwrap_or_default();
+        for container in containers.iter().chain(init_containers) {
+            if let Some(code) = matching_exit_code(requirement, container) {
+                let name = &container.name;
+                return Some(format!(
+                    "Container {name} for pod {} failed with exit code {code}",
+                    Key::of(pod)
+                ));
+            }
         }
-        None => rule.succeeded_count.is_some_and(|count| succeeded.len() >= count),
+        return None;
+    }
+
+    let patterns = rule.on_pod_conditions.as_ref()?;
+    let conditions = status.conditions.as_ref()?;
+    let condition = conditions
+        .iter()
+        .find(|condition| patterns.iter().any(|pattern| matches_condition(pattern, condition)))?;
+    Some(format!("Pod {} has condition {}", Key::of(pod), condition.type_))
+}
+
+/// Returns a container's exit code if it meets the requirement.
+fn matching_exit_code(
+    requirement: &PodFailurePolicyOnExitCodesRequirement,
+    container: &ContainerStatus,
+) -> Option<i32> {
+    if requirement.container_name.as_ref().is_some_and(|name| *name != container.name) {
+        return None;
+    }
+
+    // A container that succeeded is not the cause of the failure, even under `NotIn`.
+    let code = container.state.as_ref()?.terminated.as_ref()?.exit_code;
+    if code == 0 {
+        return None;
+    }
+
+    match requirement.operator.as_str() {
+        "In" if requirement.values.contains(&code) => Some(code),
+        "NotIn" if !requirement.values.contains(&code) => Some(code),
+        _ => None,
+    }
+}
+
+fn matches_condition(pattern: &PodFailurePolicyOnPodConditionsPattern, condition: &PodCondition) -> bool {
+    let status = pattern.status.as_deref().filter(|status| !status.is_empty()).unwrap_or("True");
+    pattern.type_ == condition.type_ && status == condition.status
+}
+
+fn meets_success_rule(rule: &SuccessPolicyRule, succeeded: &CompletionIndexes, completions: i32) -> bool {
+    let Some(required) = &rule.succeeded_indexes else {
+        return rule.succeeded_count.is_some_and(|count| succeeded.len() >= count);
     };
-    let rules = &spec.success_policy.as_ref().filter(|_| succeeded.len() > 0)?.rules;
-    rules.iter().position(is_met).map(|at| format!("Matched rules at index {at}"))
+
+    let required = CompletionIndexes::parse(required, completions);
+    if required.is_empty() {
+        return false;
+    }
+
+    // If the rule has both fields, `succeededCount` counts only the listed indexes.
+    let matched = required.intersection_len(succeeded);
+    matched == required.len() || rule.succeeded_count.is_some_and(|count| matched >= count)
 }

@@ -72,7 +72,7 @@ fn pod_changes(actions: &[Action]) -> Vec<String> {
                     .metadata
                     .annotations
                     .as_ref()
-                    .and_then(|known| known.get(super::sync_context::COMPLETION_INDEX_KEY).cloned());
+                    .and_then(|known| known.get(super::pod_state::COMPLETION_INDEX_KEY).cloned());
                 vec![format!("+{}", index.unwrap_or_default())]
             }
             Action::Delete(delete) => vec![format!("-{}", delete.target.key.name)],

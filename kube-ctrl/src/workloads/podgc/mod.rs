@@ -1,4 +1,6 @@
-//! Garbage-collects pods: terminated pods above a threshold, and pods without a node.
+//! Garbage-collects pods: terminated pods above a threshold, and pods that no kubelet will clean up.
+//!
+//! The controller watches nothing. It has a single key, and looks at all pods every 20 seconds.
 
 mod plan;
 
@@ -29,6 +31,7 @@ pub(crate) struct PodGcController {
     nodes: Informer<Node>,
     clock: Clock,
     threshold: usize,
+    /// The time at which each node that has pods was first missing from the cache, by node name.
     missing_since: Mutex<HashMap<String, Timestamp>>,
 }
 
@@ -36,6 +39,7 @@ pub(crate) struct PodGcController {
 #[derive(Debug)]
 pub(crate) struct PodGcReconcileInput {
     pods: Vec<Arc<Pod>>,
+    /// The number of terminated pods to keep, or 0 to keep all.
     threshold: usize,
     /// The nodes that pods are bound to and that the API server confirms do not exist.
     deleted_nodes: BTreeSet<String>,
@@ -57,32 +61,43 @@ impl PodGcController {
         }
     }
 
-    /// Returns the nodes of bound pods that have been absent from the cache for the whole quarantine period.
-    fn nodes_past_quarantine(&self) -> Vec<String> {
-        let now = self.clock.steady();
-        let one_per_node = self.pods.first_per_index_key(BY_NODE, |_| true);
-        let undecodable: BTreeSet<Key> = self.nodes.unreadable().iter().map(|node| node.key()).collect();
-        let is_absent = |key: Key| self.nodes.get(&key).is_none() && !undecodable.contains(&key);
-        let absent =
-            one_per_node.iter().map(|pod| pods::node_name(pod)).filter(|node| is_absent(Key::cluster(*node)));
-        let mut missing = self.missing_since.lock();
-        let before = std::mem::take(&mut *missing);
-        for node in absent {
-            missing.insert(node.to_owned(), before.get(node).copied().unwrap_or(now));
-        }
-        let overdue = missing.iter().filter(|(_, since)| now.duration_since(**since) >= QUARANTINE);
-        overdue.map(|(node, _)| node.clone()).collect()
-    }
-
     async fn find_deleted_nodes(&self) -> Result<BTreeSet<String>> {
+        // A force deletion cannot be undone, so the API server has to confirm what the cache suggests.
         let nodes: Api<Node> = Api::all(self.informers.client());
         let mut deleted_nodes = BTreeSet::new();
         for name in self.nodes_past_quarantine() {
             if nodes.get_metadata_opt(&name).await?.is_none() {
+                tracing::debug!(node = name.as_str(), "node does not exist, deleting its pods");
                 deleted_nodes.insert(name);
             }
         }
         Ok(deleted_nodes)
+    }
+
+    /// Returns the nodes of bound pods that have been absent from the cache for the whole quarantine period.
+    fn nodes_past_quarantine(&self) -> Vec<String> {
+        // Steady time keeps a jump of the wall clock from cutting the quarantine short.
+        let now = self.clock.steady();
+        let one_pod_per_node = self.pods.first_per_index_key(BY_NODE, |_| true);
+        // A node that cannot be decoded is absent from the cache, although it exists.
+        let undecodable: BTreeSet<Key> = self.nodes.unreadable().iter().map(|node| node.key()).collect();
+
+        // The map is rebuilt, to forget the nodes that have come back or have no pods left.
+        let mut missing_since = self.missing_since.lock();
+        let previous = std::mem::take(&mut *missing_since);
+        for pod in &one_pod_per_node {
+            let key = Key::cluster(pods::node_name(pod));
+            if self.nodes.get(&key).is_none() && !undecodable.contains(&key) {
+                let since = previous.get(&key.name).copied().unwrap_or(now);
+                missing_since.insert(key.name, since);
+            }
+        }
+
+        missing_since
+            .iter()
+            .filter(|(_, since)| now.duration_since(**since) >= QUARANTINE)
+            .map(|(node, _)| node.clone())
+            .collect()
     }
 }
 
@@ -104,9 +119,14 @@ impl Reconcile for PodGcController {
     async fn observe(&self, _: &Key) -> Result<Option<PodGcReconcileInput>> {
         let pods = self.pods.list();
         let deleted_nodes = self.find_deleted_nodes().await?;
-        let out =
-            |node: &Arc<Node>| plan::is_out_of_service(node).then(|| node.metadata.name.clone()).flatten();
-        let out_of_service = self.nodes.list().iter().filter_map(out).collect();
+        let out_of_service = self
+            .nodes
+            .list()
+            .iter()
+            .filter(|node| plan::is_out_of_service(node))
+            .filter_map(|node| node.metadata.name.clone())
+            .collect();
+
         Ok(Some(PodGcReconcileInput { pods, threshold: self.threshold, deleted_nodes, out_of_service }))
     }
 
@@ -114,15 +134,18 @@ impl Reconcile for PodGcController {
         plan::plan(view, now).again_after(GC_PERIOD)
     }
 
-    fn count(&self, view: &PodGcReconcileInput, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
-        let deleted = if reconciliation.steps.deleted > 0 { plan::pods_to_delete(view) } else { Vec::new() };
-        let to_sample = |(pod, reason): &(Arc<Pod>, plan::PodGcReason)| {
+    fn count(&self, view: &PodGcReconcileInput, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        // Selecting the pods again takes a pass over all of them, which most runs can skip.
+        if summary.steps.deleted == 0 {
+            return Vec::new();
+        }
+
+        let mut samples = Vec::new();
+        for (pod, reason) in plan::pods_to_delete(view) {
             let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-            MetricSample::one(
-                "pod_gc_collector_force_delete_pods",
-                [("namespace", namespace), ("reason", reason.metric_label())],
-            )
-        };
-        deleted.iter().map(to_sample).collect()
+            let labels = [("namespace", namespace), ("reason", reason.metric_label())];
+            samples.push(MetricSample::one("pod_gc_collector_force_delete_pods", labels));
+        }
+        samples
     }
 }

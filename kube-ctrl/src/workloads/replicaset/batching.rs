@@ -7,6 +7,7 @@ use crate::objects::pods::{self, Pod};
 use crate::runner::{Change, Informer, TypedResource, controller_of};
 use std::time::Duration;
 
+/// The delay of a reconcile that can wait for further changes.
 const BATCH_PERIOD: Duration = Duration::from_millis(500);
 
 /// The name of the index of active pods that are not ready, by their controller's UID.
@@ -14,16 +15,17 @@ const STARTING: &str = "starting";
 /// The name of the index of terminating pods that still run, by their controller's UID.
 const STOPPING: &str = "stopping";
 
+/// Registers the indexes that [`delay_for_pod`] needs.
 pub(super) fn add_indexes(informer: &Informer<Pod>) {
-    informer.index(STARTING, |pod| index_keys(pod, |pod| pods::is_active(pod) && !pods::is_ready(pod)));
-    informer
-        .index(STOPPING, |pod| index_keys(pod, |pod| pods::is_terminating(pod) && !pods::is_terminal(pod)));
+    informer.index(STARTING, |pod| index_keys(pod, is_starting));
+    informer.index(STOPPING, |pod| index_keys(pod, pods::is_stopping));
 }
 
 /// Delays the reconcile after a status update, which would otherwise write the next status at once.
 pub(super) fn delay_for_set<S: TypedResource>(change: &Change<S>) -> Duration {
     let (Some(old), Some(new)) = (&change.old, &change.new) else { return Duration::ZERO };
-    let [old, new] = [old.meta(), new.meta()];
+    let old = old.meta();
+    let new = new.meta();
 
     let has_same_spec = old.uid == new.uid && old.generation.is_some() && old.generation == new.generation;
     if has_same_spec { BATCH_PERIOD } else { Duration::ZERO }
@@ -37,24 +39,41 @@ pub(super) fn delay_for_pod(informer: &Informer<Pod>, change: &Change<Pod>) -> D
 fn can_batch(informer: &Informer<Pod>, change: &Change<Pod>) -> bool {
     let Some(old) = change.old.as_deref() else { return false };
     let Some(owner) = controller_of(old) else { return false };
-    let has_any = |index| informer.count_by_index(index, &owner.uid) > 0;
+    let new = change.new.as_deref();
 
-    match change.new.as_deref() {
-        Some(new) if !has_same_membership(old, new) => false,
-        _ if !pods::is_active(old) => pods::is_terminal(old) || has_any(STOPPING),
-        Some(new) if pods::is_active(new) && pods::is_ready(old) => pods::is_ready(new),
-        Some(new) if pods::is_active(new) => has_any(STARTING),
-        _ => false,
+    // The pod may have to be adopted, released or replaced.
+    if new.is_some_and(|new| !has_same_membership(old, new)) {
+        return false;
     }
+
+    // The pod does not count as a replica any more. Only the last pod to stop is reported at once.
+    if !pods::is_active(old) {
+        return pods::is_terminal(old) || informer.count_by_index(STOPPING, &owner.uid) > 0;
+    }
+
+    // A replica that has failed or is being deleted needs a replacement.
+    let Some(new) = new.filter(|new| pods::is_active(new)) else { return false };
+
+    // A loss of readiness is reported at once, and so is the last pod to become ready.
+    if pods::is_ready(old) { pods::is_ready(new) } else { informer.count_by_index(STARTING, &owner.uid) > 0 }
 }
 
+/// Whether two versions of a pod agree in everything that decides which ReplicaSet it belongs to.
 fn has_same_membership(old: &Pod, new: &Pod) -> bool {
-    let [old, new] = [&old.metadata, &new.metadata];
-    old.uid == new.uid && old.labels == new.labels && old.owner_references == new.owner_references
+    old.metadata.uid == new.metadata.uid
+        && old.metadata.labels == new.metadata.labels
+        && old.metadata.owner_references == new.metadata.owner_references
+}
+
+fn is_starting(pod: &Pod) -> bool {
+    pods::is_active(pod) && !pods::is_ready(pod)
 }
 
 fn index_keys(pod: &Pod, is_indexed: fn(&Pod) -> bool) -> Vec<String> {
-    Vec::from_iter(controller_of(pod).filter(|_| is_indexed(pod)).map(|owner| owner.uid.clone()))
+    match controller_of(pod) {
+        Some(owner) if is_indexed(pod) => vec![owner.uid.clone()],
+        _ => Vec::new(),
+    }
 }
 
 #[cfg(test)]

@@ -22,12 +22,15 @@ impl<S: ReplicaSetLike> ReplicaSetInformers<S> {
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let sets: Informer<S> = informers.get();
         let pods: Informer<Pod> = informers.get();
+
         pods.index(BY_CONTROLLER, claim::controller_index_keys);
         batching::add_indexes(&pods);
         sets.index(BY_CONTROLLER, claim::controller_index_keys);
+
         Self { informers: informers.clone(), sets, pods }
     }
 
+    /// Watches the sets and their pods.
     pub(crate) fn wire(&self, wiring: &Wiring) {
         wiring.primary_with_delay::<S>(batching::delay_for_set);
 
@@ -35,47 +38,54 @@ impl<S: ReplicaSetLike> ReplicaSetInformers<S> {
         let pods = self.pods.clone();
         wiring.watch_with_delay::<Pod>(move |change| {
             let owners = claim::affected_owners(&sets, change);
-            let delay =
-                if owners.is_empty() { Duration::ZERO } else { batching::delay_for_pod(&pods, change) };
-            (delay, owners)
+            if owners.is_empty() {
+                return (Duration::ZERO, owners);
+            }
+            (batching::delay_for_pod(&pods, change), owners)
         });
     }
 
+    /// Reads a set and its pods. Returns `None` if the set does not exist.
     pub(crate) async fn observe(&self, key: &Key) -> Result<Option<ReplicaSetReconcileInput<S>>> {
-        let Some(set) = self.sets.get(key).filter(|set| set.replica_spec().is_some()) else {
-            return Ok(None);
-        };
+        let Some(set) = self.sets.get(key) else { return Ok(None) };
+        let Some(desired) = set.replica_spec().map(|spec| spec.replicas) else { return Ok(None) };
+
+        // Terminating pods are claimed only to be counted in `terminatingReplicas`, so they are not released.
         let mut claim =
             ClaimedObjects::new(&self.informers, set.as_ref(), &self.pods, |pod| !pods::is_terminal(pod))
                 .await?;
         claim.release.retain(|pod| pods::is_active(pod));
 
         // Pods per node are needed only to rank pods for a scale-down.
-        let has_too_many = set
-            .replica_spec()
-            .is_some_and(|desired| claim.owned.len() + claim.adopt.len() > desired.replicas);
+        let has_too_many = claim.owned.len() + claim.adopt.len() > desired;
         let pods_per_node = if has_too_many { self.related_pods_per_node(&set) } else { HashMap::new() };
+
         let unreadable = self.count_undecodable_pods(set.meta().uid.as_deref().unwrap_or_default());
         Ok(Some(ReplicaSetReconcileInput { set, claim, unreadable, pods_per_node }))
     }
 
-    fn count_undecodable_pods(&self, uid: &str) -> usize {
-        let all = self.pods.unreadable();
-        let unknown = all.iter().filter(|pod| self.pods.get(&pod.key()).is_none());
-        let owners = unknown.map(|pod| pod.metadata.owner_references.iter().flatten());
-        owners.filter_map(|mut owners| owners.find(|owner| owner.uid == uid)).count()
+    /// Counts an owner's pods that are missing from the cache because no version of them could be decoded.
+    fn count_undecodable_pods(&self, owner_uid: &str) -> usize {
+        self.pods
+            .unreadable()
+            .iter()
+            .filter(|pod| self.pods.get(&pod.key()).is_none())
+            .filter(|pod| pod.metadata.owner_references.iter().flatten().any(|owner| owner.uid == owner_uid))
+            .count()
     }
 
+    /// Counts the active pods on each node, over all sets that have the same controller as `set`.
     fn related_pods_per_node(&self, set: &S) -> HashMap<String, usize> {
         // As upstream, only a ReplicaSet with an owner prefers to delete pods that share a node.
         let Some(owner) = controller_of(set) else { return HashMap::new() };
-        let siblings = self.sets.by_index(BY_CONTROLLER, &owner.uid);
-        let related_uids = siblings.iter().filter_map(|sibling| sibling.meta().uid.as_deref());
 
         let mut pods_per_node = HashMap::new();
-        for pod in related_uids.flat_map(|uid| self.pods.by_index(BY_CONTROLLER, uid)) {
-            if pods::is_active(&pod) {
-                *pods_per_node.entry(pods::node_name(&pod).to_owned()).or_default() += 1;
+        for sibling in self.sets.by_index(BY_CONTROLLER, &owner.uid) {
+            let Some(uid) = &sibling.meta().uid else { continue };
+            for pod in self.pods.by_index(BY_CONTROLLER, uid) {
+                if pods::is_active(&pod) {
+                    *pods_per_node.entry(pods::node_name(&pod).to_owned()).or_default() += 1;
+                }
             }
         }
         pods_per_node

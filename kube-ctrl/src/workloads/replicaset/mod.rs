@@ -1,4 +1,8 @@
 //! Keeps the number of pods of each ReplicaSet at `spec.replicas`.
+//!
+//! A reconcile claims the pods that match the selector (`caches`), creates the missing ones or deletes the surplus
+//! (`plan`, `rank`), and then updates the status (`status`). The ReplicationController controller runs the same code
+//! through the trait in `replicating`.
 
 mod batching;
 mod caches;
@@ -10,7 +14,7 @@ mod status;
 mod tests;
 
 use crate::error::Result;
-use crate::objects::pods::Pod;
+use crate::objects::pods::{self, Pod};
 use crate::runner::{Informers, Key, Plan, Reconcile, Wiring};
 use crate::workloads::claim::ClaimedObjects;
 use jiff::Timestamp;
@@ -19,7 +23,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 pub(crate) use caches::ReplicaSetInformers;
-pub(crate) use plan::{delete_pod, plan, pod_create_events, pod_from_template};
+pub(crate) use plan::{create_pod, delete_pod, plan, pod_from_template};
 pub(crate) use rank::{sidecar_statuses, sort_by_work_done};
 pub(crate) use status::report;
 
@@ -40,18 +44,24 @@ pub(crate) struct ReplicaSetReconcileInput<S = ReplicaSet> {
     pods_per_node: HashMap<String, usize>,
 }
 
-/// Plans the creations of a set that has `active` pods, without informers. It has no names to delete a surplus by.
+impl<S> ReplicaSetReconcileInput<S> {
+    /// Returns the active pods, which count as replicas.
+    fn active_pods(&self) -> Vec<Arc<Pod>> {
+        let mut members = self.claim.members();
+        members.retain(|pod| pods::is_active(pod));
+        members
+    }
+}
+
+/// Plans a set that has `active` pods, without informers. The pods are placeholders, so deletions have no names.
 pub(crate) fn dry_run<S: replicating::ReplicaSetLike>(set: &Arc<S>, active: usize, now: Timestamp) -> Plan {
-    let claim = ClaimedObjects::all_owned(vec![Arc::default(); active]);
-    plan(
-        &ReplicaSetReconcileInput {
-            set: Arc::clone(set),
-            claim,
-            unreadable: 0,
-            pods_per_node: HashMap::new(),
-        },
-        now,
-    )
+    let view = ReplicaSetReconcileInput {
+        set: Arc::clone(set),
+        claim: ClaimedObjects::all_owned(vec![Arc::default(); active]),
+        unreadable: 0,
+        pods_per_node: HashMap::new(),
+    };
+    plan(&view, now)
 }
 
 impl ReplicaSetController {

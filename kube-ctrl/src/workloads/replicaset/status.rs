@@ -3,20 +3,18 @@
 use super::ReplicaSetReconcileInput;
 use super::replicating::{ReplicaSetLike, ReplicaSpec};
 use crate::error::{Error, Result};
+use crate::objects::label_index::Labels;
 use crate::objects::pods::{self, Pod};
 use crate::runner::{Action, Plan};
+use crate::workloads::fields::{omit_empty, omit_zero, saturating_i32};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ReplicaSetCondition, ReplicaSetStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube_ctrl_informer::Field;
 use std::sync::Arc;
 
-/// Returns the active pods, which count as replicas.
-pub(super) fn active_pods<S>(view: &ReplicaSetReconcileInput<S>) -> Vec<Arc<Pod>> {
-    let mut members = view.claim.members();
-    members.retain(|pod| pods::is_active(pod));
-    members
-}
+/// The condition that reports a failure to create or delete pods.
+const REPLICA_FAILURE: &str = "ReplicaFailure";
 
 /// Plans the status update, and a requeue for when the next pod passes `minReadySeconds`.
 pub(crate) fn report<S: ReplicaSetLike>(
@@ -26,16 +24,19 @@ pub(crate) fn report<S: ReplicaSetLike>(
 ) -> Plan {
     let set = view.set.as_ref();
     let Some(spec) = set.replica_spec() else { return Plan::nothing() };
-    let active = active_pods(view);
-    let updated = set.with_status(calculate_status(view, spec, &active, outcome, now));
+    let active = view.active_pods();
 
     let mut report = Plan::nothing();
+    let updated = set.with_status(calculate_status(view, spec, &active, outcome, now));
     if updated != *set {
         report.actions.push(Action::UpdateStatus(updated.into()));
     }
 
-    let waiting: &[_] = if spec.min_ready_seconds > 0 { &active } else { &[] };
-    report.again_at(pods::next_available(waiting, spec.min_ready_seconds, now), now)
+    // A pod becomes available without any change to it, so no watch event would trigger that reconcile.
+    if spec.min_ready_seconds > 0 {
+        report = report.again_at(pods::next_available(&active, spec.min_ready_seconds, now), now);
+    }
+    report
 }
 
 fn calculate_status<S: ReplicaSetLike>(
@@ -45,57 +46,68 @@ fn calculate_status<S: ReplicaSetLike>(
     outcome: &Result<()>,
     now: Timestamp,
 ) -> ReplicaSetStatus {
-    let template = spec.template.and_then(|template| template.metadata.as_ref()?.labels.clone());
-    let labelled = |pod: &Pod| {
-        let labels = pod.metadata.labels.as_ref();
-        template
-            .iter()
-            .flatten()
-            .all(|(name, value)| labels.and_then(|labels| labels.get(name)) == Some(value))
-    };
-    let min_ready = spec.min_ready_seconds;
-    let non_zero = |count: i32| Some(count).filter(|count| *count > 0);
+    let template_labels = spec.template.and_then(|template| template.metadata.as_ref()?.labels.as_ref());
 
-    // Count the total, fully labelled, ready and available pods in a single pass, because thousands of pods
-    // do not fit in the CPU cache.
-    let [replicas, labelled, ready, available] = active.iter().fold([0; 4], |counts, pod| {
-        let is = [true, labelled(pod), pods::is_ready(pod), pods::is_available(pod, min_ready, now)];
-        std::array::from_fn(|at| counts[at] + i32::from(is[at]))
-    });
+    // Count in a single pass, because thousands of pods do not fit in the CPU cache.
+    let mut fully_labeled = 0;
+    let mut ready = 0;
+    let mut available = 0;
+    for pod in active {
+        if template_labels.is_none_or(|labels| has_all_labels(pod, labels)) {
+            fully_labeled += 1;
+        }
+        if pods::is_ready(pod) {
+            ready += 1;
+        }
+        if pods::is_available(pod, spec.min_ready_seconds, now) {
+            available += 1;
+        }
+    }
     let terminating = view.claim.owned.iter().filter(|pod| pods::is_terminating(pod)).count();
 
+    let failure_reason = if active.len() < spec.replicas { "FailedCreate" } else { "FailedDelete" };
+    let mut conditions = view.set.conditions();
+    update_failure_condition(&mut conditions, outcome, failure_reason, now);
+
     ReplicaSetStatus {
-        replicas,
-        fully_labeled_replicas: non_zero(labelled),
-        ready_replicas: non_zero(ready),
-        available_replicas: non_zero(available),
+        replicas: saturating_i32(active.len()),
+        fully_labeled_replicas: omit_zero(fully_labeled),
+        ready_replicas: omit_zero(ready),
+        available_replicas: omit_zero(available),
         observed_generation: view.set.meta().generation,
-        terminating_replicas: Some(i32::try_from(terminating).unwrap_or(i32::MAX)),
-        conditions: conditions(view, spec, active.len(), outcome, now),
+        terminating_replicas: Some(saturating_i32(terminating)),
+        conditions: omit_empty(conditions),
     }
 }
 
-fn conditions<S: ReplicaSetLike>(
-    view: &ReplicaSetReconcileInput<S>,
-    spec: ReplicaSpec<'_>,
-    active: usize,
-    outcome: &Result<()>,
-    now: Timestamp,
-) -> Option<Vec<ReplicaSetCondition>> {
-    let existing = view.set.conditions();
-    let failing = existing.iter().find(|condition| condition.type_.is("ReplicaFailure")).cloned();
-    let mut conditions: Vec<_> =
-        existing.into_iter().filter(|condition| !condition.type_.is("ReplicaFailure")).collect();
+fn has_all_labels(pod: &Pod, required: &Labels) -> bool {
+    let labels = pod.metadata.labels.as_ref();
+    required.iter().all(|(name, value)| labels.and_then(|labels| labels.get(name)) == Some(value))
+}
 
-    match outcome {
-        Err(Error::Conflict(_) | Error::Terminating(_)) | Ok(()) => {}
-        Err(error) => conditions.push(failing.unwrap_or_else(|| ReplicaSetCondition {
-            type_: Field::of("ReplicaFailure".to_owned()),
-            status: Field::of("True".to_owned()),
-            reason: Some(if active < spec.replicas { "FailedCreate" } else { "FailedDelete" }.into()),
-            message: Some(error.to_string()),
-            last_transition_time: Some(Time(now)),
-        })),
-    }
-    Some(conditions).filter(|conditions| !conditions.is_empty())
+/// Sets the `ReplicaFailure` condition if the plan has failed, and removes it otherwise.
+fn update_failure_condition(
+    conditions: &mut Vec<ReplicaSetCondition>,
+    outcome: &Result<()>,
+    reason: &str,
+    now: Timestamp,
+) {
+    let existing = conditions.iter().find(|condition| condition.type_.is(REPLICA_FAILURE)).cloned();
+    conditions.retain(|condition| !condition.type_.is(REPLICA_FAILURE));
+
+    let error = match outcome {
+        // A conflict is resolved by the retry, and a terminating namespace is expected to refuse pods.
+        Ok(()) | Err(Error::Conflict(_) | Error::Terminating(_)) => return,
+        Err(error) => error,
+    };
+
+    // An existing condition stays as it is, so that a repeated failure causes no status update.
+    let failure = existing.unwrap_or_else(|| ReplicaSetCondition {
+        type_: Field::of(REPLICA_FAILURE.to_owned()),
+        status: Field::of("True".to_owned()),
+        reason: Some(reason.to_owned()),
+        message: Some(error.to_string()),
+        last_transition_time: Some(Time(now)),
+    });
+    conditions.push(failure);
 }

@@ -10,15 +10,10 @@ pub(super) fn lacks_only_defaults(stored: &PodTemplateSpec, current: &PodTemplat
     is_equivalent("", &json!(without_zeros(stored)), &json!(without_zeros(current)))
 }
 
+/// Compares the stored and the current value of a field. For a list item, `field` is the list's name.
 fn is_equivalent(field: &str, stored: &Value, current: &Value) -> bool {
     match (stored, current) {
-        (Value::Object(stored), Value::Object(current)) => {
-            stored.keys().all(|name| current.contains_key(name))
-                && current.iter().all(|(name, value)| match stored.get(name) {
-                    Some(stored) => is_equivalent(name, stored, value),
-                    None => default_value(field, name, stored).as_ref() == Some(value),
-                })
-        }
+        (Value::Object(stored), Value::Object(current)) => is_equivalent_object(field, stored, current),
         (Value::Array(stored), Value::Array(current)) => {
             stored.len() == current.len()
                 && stored.iter().zip(current).all(|(stored, current)| is_equivalent(field, stored, current))
@@ -27,7 +22,21 @@ fn is_equivalent(field: &str, stored: &Value, current: &Value) -> bool {
     }
 }
 
+fn is_equivalent_object(field: &str, stored: &Map<String, Value>, current: &Map<String, Value>) -> bool {
+    // Defaulting never removes a field.
+    if stored.keys().any(|name| !current.contains_key(name)) {
+        return false;
+    }
+
+    current.iter().all(|(name, value)| match stored.get(name) {
+        Some(stored_value) => is_equivalent(name, stored_value, value),
+        None => default_value(field, name, stored).as_ref() == Some(value),
+    })
+}
+
+/// Returns the API server's default for the field `name` within the field `parent`, which may depend on its siblings.
 fn default_value(parent: &str, name: &str, siblings: &Map<String, Value>) -> Option<Value> {
+    // Fields of the same type have the same defaults.
     let parent = match parent {
         "initContainers" => "containers",
         "livenessProbe" | "readinessProbe" | "startupProbe" => "probe",
@@ -62,7 +71,9 @@ fn default_value(parent: &str, name: &str, siblings: &Map<String, Value>) -> Opt
     })
 }
 
+/// Returns the default pull policy of an image, which is `Always` if its tag is `latest` or it has no tag or digest.
 fn pull_policy(image: &str) -> &'static str {
+    // A colon before the last slash belongs to the registry's port, not to a tag.
     let name = image.rsplit('/').next().unwrap_or_default();
     let is_latest = !name.contains(':') || name.ends_with(":latest") || name.contains(":latest@");
     if is_latest { "Always" } else { "IfNotPresent" }

@@ -23,15 +23,18 @@ use crate::metrics::MetricSample;
 use crate::objects::pods::Pod;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::workloads::claim::{self, BY_CONTROLLER, ClaimedObjects};
-use crate::workloads::revisions;
+use crate::workloads::revisions::{self, RevisionName};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet, StatefulSetSpec};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube_ctrl_informer::Field;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// The controller `statefulset-controller`.
+/// The first minor version of Kubernetes in which `maxUnavailable: 1` counts all pods of a `Parallel` set.
+const COUNTS_ALL_ORDINALS_SINCE: u32 = 37;
+
+/// The `statefulset-controller`, which runs one pod per ordinal of each StatefulSet.
 #[derive(Debug)]
 pub(crate) struct StatefulSetController {
     informers: Arc<Informers>,
@@ -62,8 +65,8 @@ impl StatefulSetController {
         let revisions: Informer<ControllerRevision> = informers.get();
         pods.index(BY_CONTROLLER, claim::controller_index_keys);
         revisions.index(BY_CONTROLLER, claim::controller_index_keys);
-        let informers = informers.clone();
-        Self { sets: informers.get(), claims: informers.get(), pods, revisions, informers }
+
+        Self { informers: informers.clone(), sets: informers.get(), claims: informers.get(), pods, revisions }
     }
 
     /// Returns the cached PVCs of every existing or desired pod.
@@ -75,18 +78,82 @@ impl StatefulSetController {
     ) -> HashMap<String, Arc<PersistentVolumeClaim>> {
         let members = pods.members();
         let existing = members.iter().filter_map(|pod| member::ordinal(set, pod));
-        let ordinals: std::collections::BTreeSet<i32> =
-            member::ordinals_to_sync(spec, members.len()).chain(existing).collect();
+        let ordinals: BTreeSet<i32> = member::ordinals_to_sync(spec, members.len()).chain(existing).collect();
         let namespace = set.metadata.namespace.as_deref().unwrap_or_default();
-        let templates = spec.volume_claim_templates.iter().flatten();
-        let names = templates
-            .flat_map(|template| ordinals.iter().map(move |ordinal| claims::name(set, template, *ordinal)));
-        names.filter_map(|name| Some((name.clone(), self.claims.get(&Key::new(namespace, name))?))).collect()
+
+        // A retained PVC has no ownerReference, so PVCs are found by name.
+        let mut found = HashMap::new();
+        for template in claims::templates(set) {
+            for &ordinal in &ordinals {
+                let key = Key::new(namespace, claims::name(set, template, ordinal));
+                if let Some(claim) = self.claims.get(&key) {
+                    found.insert(key.name, claim);
+                }
+            }
+        }
+        found
     }
 }
 
-fn is_parallel(spec: &StatefulSetSpec) -> bool {
-    spec.pod_management_policy.as_deref() == Some("Parallel")
+impl Reconcile for StatefulSetController {
+    type View = StatefulSetReconcileInput;
+
+    fn name(&self) -> &'static str {
+        "statefulset-controller"
+    }
+
+    fn requeues_after_failure(&self) -> bool {
+        true
+    }
+
+    fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<StatefulSet>();
+
+        let sets = self.sets.clone();
+        wiring.watch::<Pod>(move |change| claim::affected_owners(&sets, change));
+
+        let sets = self.sets.clone();
+        wiring.watch::<ControllerRevision>(move |change| revisions::owners_of_revision(&sets, change));
+    }
+
+    async fn observe(&self, key: &Key) -> Result<Option<StatefulSetReconcileInput>> {
+        let Some(set) = self.sets.get(key) else { return Ok(None) };
+        let Some(spec) = set.spec.given() else { return Ok(None) };
+        let ignores_lower_ordinals =
+            is_parallel(spec) && !self.informers.is_at_least(COUNTS_ALL_ORDINALS_SINCE).await?;
+
+        // A pod belongs to the set only if its name is the set's name with an ordinal, whatever its labels.
+        let pods = ClaimedObjects::new(&self.informers, set.as_ref(), &self.pods, |pod| {
+            member::ordinal(&set, pod).is_some()
+        })
+        .await?;
+        let revisions = ClaimedObjects::new(&self.informers, set.as_ref(), &self.revisions, |_| true).await?;
+
+        let next_revision = RevisionName::new(set.as_ref(), &spec.template, collision_count(&set));
+        let conflicting_revision = self.revisions.get(&Key::new(&key.namespace, next_revision.name));
+        let claims = self.claims(&set, spec, &pods);
+
+        Ok(Some(StatefulSetReconcileInput {
+            set: set.clone(),
+            pods,
+            revisions,
+            conflicting_revision,
+            claims,
+            ignores_lower_ordinals,
+        }))
+    }
+
+    fn plan(&self, view: &StatefulSetReconcileInput, now: Timestamp) -> Plan {
+        plan::plan(view, now)
+    }
+
+    fn report(&self, view: &StatefulSetReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
+        status::report(view, outcome, now)
+    }
+
+    fn measure(&self) -> Vec<MetricSample> {
+        self.sets.list().iter().flat_map(|set| gauges::availability_gauges(set)).collect()
+    }
 }
 
 /// Plans a StatefulSet of Kubernetes 1.`minor` without informers, as if it had no PVCs.
@@ -103,61 +170,16 @@ pub(crate) fn dry_run(
         revisions: ClaimedObjects::all_owned(revisions),
         conflicting_revision: None,
         claims: HashMap::new(),
-        ignores_lower_ordinals: set.spec.given().is_some_and(is_parallel) && minor < 37,
+        ignores_lower_ordinals: set.spec.given().is_some_and(is_parallel)
+            && minor < COUNTS_ALL_ORDINALS_SINCE,
     };
     plan::plan(&view, now)
 }
 
-impl Reconcile for StatefulSetController {
-    type View = StatefulSetReconcileInput;
+fn is_parallel(spec: &StatefulSetSpec) -> bool {
+    spec.pod_management_policy.as_deref() == Some("Parallel")
+}
 
-    fn name(&self) -> &'static str {
-        "statefulset-controller"
-    }
-
-    fn requeues_after_failure(&self) -> bool {
-        true
-    }
-
-    fn wire(&self, wiring: &Wiring) {
-        wiring.primary::<StatefulSet>();
-        let sets = self.sets.clone();
-        wiring.watch::<Pod>(move |change| claim::affected_owners(&sets, change));
-        let sets = self.sets.clone();
-        wiring.watch::<ControllerRevision>(move |change| revisions::owners_of_revision(&sets, change));
-    }
-
-    async fn observe(&self, key: &Key) -> Result<Option<StatefulSetReconcileInput>> {
-        let Some(set) = self.sets.get(key) else { return Ok(None) };
-        let Some(spec) = set.spec.given() else { return Ok(None) };
-        let ignores_lower_ordinals = is_parallel(spec) && !self.informers.is_at_least(37).await?;
-
-        let member = |pod: &Pod| member::ordinal(&set, pod).is_some();
-        let pods = ClaimedObjects::new(&self.informers, set.as_ref(), &self.pods, member).await?;
-        let revisions = ClaimedObjects::new(&self.informers, set.as_ref(), &self.revisions, |_| true).await?;
-        let collisions = set.status.as_ref().and_then(|status| status.collision_count);
-        let (name, _) = revisions::name(set.as_ref(), &spec.template, collisions);
-        let conflicting_revision = self.revisions.get(&Key::new(&key.namespace, name));
-        let claims = self.claims(&set, spec, &pods);
-        Ok(Some(StatefulSetReconcileInput {
-            claims,
-            pods,
-            revisions,
-            conflicting_revision,
-            ignores_lower_ordinals,
-            set: set.clone(),
-        }))
-    }
-
-    fn plan(&self, view: &StatefulSetReconcileInput, now: Timestamp) -> Plan {
-        plan::plan(view, now)
-    }
-
-    fn report(&self, view: &StatefulSetReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
-        status::report(view, outcome, now)
-    }
-
-    fn measure(&self) -> Vec<MetricSample> {
-        self.sets.list().iter().flat_map(|set| gauges::availability_gauges(set)).collect()
-    }
+fn collision_count(set: &StatefulSet) -> Option<i32> {
+    set.status.as_ref()?.collision_count
 }

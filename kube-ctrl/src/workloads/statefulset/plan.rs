@@ -1,10 +1,13 @@
 //! Plans the actions for one StatefulSet.
+//!
+//! A plan has three phases: it brings up the desired ordinals, deletes the pods outside their range, and replaces
+//! outdated pods. With `OrderedReady`, a phase starts only when the one before it has nothing to wait for.
 
 use super::events::{self, CREATE, DELETE, UPDATE};
 use super::rollout::RolloutState;
-use super::{StatefulSetReconcileInput, claims, member};
+use super::{StatefulSetReconcileInput, claims, is_parallel, member};
 use crate::objects::pods::{self, Pod};
-use crate::runner::{Action, Delete, Patch, Plan, Target};
+use crate::runner::{Action, Delete, Key, Patch, Plan, Target};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSetSpec;
 use kube_ctrl_informer::Field;
@@ -16,40 +19,78 @@ use std::time::Duration;
 /// The requeue delay while a pod waits for its old PVC to be deleted.
 const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// The working state while the actions for a StatefulSet are planned.
-#[derive(Debug)]
-pub(super) struct StatefulSetPlanner<'a> {
-    pub(super) view: &'a StatefulSetReconcileInput,
-    pub(super) rollout: RolloutState<'a>,
-    /// The desired ordinals, each with its pod if the pod exists.
-    pub(super) replicas: Vec<(i32, Option<Arc<Pod>>)>,
-    /// The pods outside the desired ordinal range, highest ordinal first.
-    condemned: Vec<(i32, Arc<Pod>)>,
-    spec: &'a StatefulSetSpec,
-    now: Timestamp,
-    ordered: bool,
-}
-
-/// The actions for one pod, and whether later pods must wait for it.
-struct OrdinalPodActions {
-    actions: Vec<Action>,
-    wait: bool,
-}
-
 /// Plans the next actions for a StatefulSet.
 pub(super) fn plan(view: &StatefulSetReconcileInput, now: Timestamp) -> Plan {
     let set = view.set.as_ref();
     let mut actions = view.pods.actions(set);
     actions.extend(view.revisions.actions(set));
-    let Some(spec) = set.spec.given().filter(|_| set.metadata.deletion_timestamp.is_none()) else {
+
+    // The pods of a deleted StatefulSet are left to the garbage collector.
+    if set.metadata.deletion_timestamp.is_some() {
         return Plan::of(actions);
-    };
+    }
+    let Some(spec) = set.spec.given() else { return Plan::of(actions) };
+
+    // The revision is written before any pod that refers to it.
     let planner = StatefulSetPlanner::new(view, spec, now);
-    actions.extend(planner.rollout.revisions.write.clone());
+    if let Some(write) = &planner.rollout.revisions.write {
+        actions.push(write.clone());
+    }
     actions.extend(planner.pod_actions());
     actions.extend(planner.rollout.truncate(view, spec));
-    let plan = Plan::of(actions);
-    if planner.waits_for_claims() { plan.again_after(CLAIM_RETRY_DELAY) } else { plan }
+
+    // Changes of PVCs enqueue nothing, so their deletion has to be polled for.
+    if planner.waits_for_claims() {
+        tracing::debug!(set = %Key::of(set), "a pod is waiting for its previous PVC to be deleted");
+        return Plan::of(actions).again_after(CLAIM_RETRY_DELAY);
+    }
+    Plan::of(actions)
+}
+
+/// The working state while the actions for a StatefulSet are planned.
+#[derive(Debug)]
+pub(super) struct StatefulSetPlanner<'a> {
+    pub(super) view: &'a StatefulSetReconcileInput,
+    pub(super) rollout: RolloutState<'a>,
+    /// The desired ordinals, lowest first.
+    pub(super) replicas: Vec<Replica>,
+    /// The pods outside the desired ordinal range, highest ordinal first.
+    condemned: Vec<CondemnedPod>,
+    spec: &'a StatefulSetSpec,
+    now: Timestamp,
+    /// Whether the pod management policy is `OrderedReady`.
+    is_ordered: bool,
+}
+
+/// A desired ordinal, with its pod if that exists.
+#[derive(Debug)]
+pub(super) struct Replica {
+    ordinal: i32,
+    pub(super) pod: Option<Arc<Pod>>,
+}
+
+/// A pod that a scale-down deletes.
+#[derive(Debug)]
+struct CondemnedPod {
+    ordinal: i32,
+    pod: Arc<Pod>,
+}
+
+/// The actions for one or more pods.
+struct Step {
+    actions: Vec<Action>,
+    /// Whether `OrderedReady` makes everything after this step wait for a later reconcile.
+    must_wait: bool,
+}
+
+impl Step {
+    fn proceed(actions: Vec<Action>) -> Self {
+        Self { actions, must_wait: false }
+    }
+
+    fn wait(actions: Vec<Action>) -> Self {
+        Self { actions, must_wait: true }
+    }
 }
 
 impl<'a> StatefulSetPlanner<'a> {
@@ -59,156 +100,199 @@ impl<'a> StatefulSetPlanner<'a> {
         now: Timestamp,
     ) -> Self {
         let members = view.pods.members().into_iter();
-        let mut pods: BTreeMap<i32, Arc<Pod>> =
+        let mut by_ordinal: BTreeMap<i32, Arc<Pod>> =
             members.filter_map(|pod| Some((member::ordinal(&view.set, &pod)?, pod))).collect();
-        let replicas = member::ordinals_to_sync(spec, pods.len())
-            .map(|ordinal| (ordinal, pods.remove(&ordinal)))
+
+        let replicas = member::ordinals_to_sync(spec, by_ordinal.len())
+            .map(|ordinal| Replica { ordinal, pod: by_ordinal.remove(&ordinal) })
             .collect();
+
+        // One reconcile may cover only a part of a large range, so a pod that is left over may still be desired.
         let desired = member::ordinal_range(spec);
-        let condemned = pods.into_iter().rev().filter(|(ordinal, _)| !desired.contains(ordinal)).collect();
-        let ordered = spec.pod_management_policy.as_deref() != Some("Parallel");
-        Self { view, rollout: RolloutState::new(view, spec), replicas, condemned, spec, now, ordered }
-    }
+        let condemned = by_ordinal
+            .into_iter()
+            .rev()
+            .filter(|(ordinal, _)| !desired.contains(ordinal))
+            .map(|(ordinal, pod)| CondemnedPod { ordinal, pod })
+            .collect();
 
-    fn pod_actions(&self) -> Vec<Action> {
-        let steps = self.replicas.iter().map(|(ordinal, pod)| self.process_replica(*ordinal, pod.as_deref()));
-        let (mut actions, waits) = self.combine(steps);
-        if waits {
-            return actions;
-        }
-        actions.extend(
-            self.condemned
-                .iter()
-                .flat_map(|(ordinal, pod)| claims::update_owner_refs(self.view, pod, *ordinal)),
-        );
-        // Among the pods to scale down that are unavailable, the one with the lowest ordinal may be deleted
-        // without waiting for it to become available.
-        let first = self.condemned.iter().rev().find(|(_, pod)| !self.is_available(pod)).map(|(at, _)| *at);
-        let steps =
-            self.condemned.iter().map(|(ordinal, pod)| self.process_condemned(pod, first == Some(*ordinal)));
-        actions.extend(self.combine(steps).0);
-
-        let outdated = self.pods_to_replace().into_iter().filter(|pod| !pods::is_terminal(pod));
-        actions.extend(outdated.flat_map(|pod| self.delete(pod)));
-        actions
+        let rollout = RolloutState::new(view, spec);
+        Self { view, rollout, replicas, condemned, spec, now, is_ordered: !is_parallel(spec) }
     }
 
     /// Whether the pod management policy lets a rolling update take its next step.
     pub(super) fn may_roll(&self) -> bool {
-        let mut pods = self.replicas.iter().map(|(_, pod)| pod.as_deref());
-        !self.ordered
-            || (self.condemned.is_empty() && pods.all(|pod| pod.is_some_and(|pod| self.is_available(pod))))
-    }
-
-    /// Combines the actions of all pods: in order up to the first pod that must be waited for with
-    /// `OrderedReady`, or all of them in slow-start batches with `Parallel`.
-    fn combine(&self, steps: impl Iterator<Item = OrdinalPodActions>) -> (Vec<Action>, bool) {
-        if !self.ordered {
-            let all = steps.map(|step| step.actions).filter(|actions| !actions.is_empty());
-            let all: Vec<Action> = all.map(Action::InOrder).collect();
-            return (if all.is_empty() { all } else { vec![Action::SlowStart(all)] }, false);
+        if !self.is_ordered {
+            return true;
         }
-        let mut actions = Vec::new();
-        for step in steps {
-            actions.extend(step.actions);
-            if step.wait {
-                return (actions, true);
-            }
-        }
-        (actions, false)
+        self.condemned.is_empty() && self.replicas.iter().all(|replica| self.has_available_pod(replica))
     }
 
     /// Whether a pod is running, available and not terminating.
     pub(super) fn is_available(&self, pod: &Pod) -> bool {
-        let ready = self.spec.min_ready_seconds.unwrap_or(0);
+        let min_ready_seconds = self.spec.min_ready_seconds.unwrap_or(0);
         pods::phase(pod) == "Running"
-            && pods::is_available(pod, ready, self.now)
+            && pods::is_available(pod, min_ready_seconds, self.now)
             && !pods::is_terminating(pod)
     }
 
-    fn process_replica(&self, ordinal: i32, pod: Option<&Pod>) -> OrdinalPodActions {
-        let Some(pod) = pod else { return OrdinalPodActions { actions: self.create(ordinal), wait: true } };
-        if pods::is_terminal(pod) {
-            let actions = if pods::is_terminating(pod) { Vec::new() } else { self.delete(pod) };
-            return OrdinalPodActions { actions, wait: true };
+    pub(super) fn has_available_pod(&self, replica: &Replica) -> bool {
+        replica.pod.as_ref().is_some_and(|pod| self.is_available(pod))
+    }
+
+    fn pod_actions(&self) -> Vec<Action> {
+        let Step { mut actions, must_wait } =
+            self.combine(self.replicas.iter().map(|replica| self.process_replica(replica)));
+        if must_wait {
+            return actions;
         }
 
+        // The PVCs get their new owner first, so that `whenScaled: Delete` collects them with the pod.
+        for CondemnedPod { ordinal, pod } in &self.condemned {
+            actions.extend(claims::update_owner_refs(self.view, pod, *ordinal));
+        }
+        actions.extend(self.scale_down());
+
+        // A terminal pod has been deleted above, as a replica to restart.
+        for pod in self.pods_to_replace() {
+            if !pods::is_terminal(pod) {
+                actions.extend(self.delete(pod));
+            }
+        }
+        actions
+    }
+
+    /// Combines the steps of several pods: with `OrderedReady` in order, up to the first pod that must be waited
+    /// for, and with `Parallel` all of them in slow-start batches.
+    fn combine(&self, steps: impl Iterator<Item = Step>) -> Step {
+        let mut actions = Vec::new();
+
+        if self.is_ordered {
+            for step in steps {
+                actions.extend(step.actions);
+                if step.must_wait {
+                    return Step::wait(actions);
+                }
+            }
+        } else {
+            let per_pod: Vec<Action> = steps
+                .filter(|step| !step.actions.is_empty())
+                .map(|step| Action::InOrder(step.actions))
+                .collect();
+            if !per_pod.is_empty() {
+                actions.push(Action::SlowStart(per_pod));
+            }
+        }
+        Step::proceed(actions)
+    }
+
+    /// Plans the creation, restart or update of a desired ordinal's pod.
+    fn process_replica(&self, replica: &Replica) -> Step {
+        let ordinal = replica.ordinal;
+        let Some(pod) = replica.pod.as_deref() else { return Step::wait(self.create(ordinal)) };
+
+        // The replacement has the same name, so it is created only once the terminal pod is gone.
+        if pods::is_terminal(pod) {
+            let actions = if pods::is_terminating(pod) { Vec::new() } else { self.delete(pod) };
+            return Step::wait(actions);
+        }
+
+        // A pod may be pending because a PVC is missing. If one is being deleted, `waits_for_claims` requeues the set.
         let is_pending = pods::phase(pod) == "Pending";
         let mut actions = Vec::new();
         if is_pending {
             actions.extend(claims::create_missing(self.view, ordinal).unwrap_or_default());
             actions.extend(claims::update_owner_refs(self.view, pod, ordinal));
         }
-        if self.ordered && !self.is_available(pod) {
-            return OrdinalPodActions { actions, wait: true };
+        if self.is_ordered && !self.is_available(pod) {
+            return Step::wait(actions);
         }
 
-        let mut updates = Vec::from_iter(self.update_identity(ordinal, pod));
+        let mut updates = Vec::new();
+        if !member::has_identity(pod) {
+            updates.push(self.add_identity_labels(pod, ordinal));
+        }
         if !is_pending {
             updates.extend(claims::update_owner_refs(self.view, pod, ordinal));
         }
+
+        // One Event reports all updates of a pod.
         if !updates.is_empty() {
             let name = member::name(&self.view.set, ordinal);
             let failure = Box::new(events::failure(&self.view.set, UPDATE, &name));
             actions.push(Action::Announced(Box::new(Action::InOrder(updates)), failure));
             actions.push(events::success(&self.view.set, UPDATE, &name));
         }
-        OrdinalPodActions { actions, wait: false }
+        Step::proceed(actions)
     }
 
-    fn waits_for_claims(&self) -> bool {
-        let unstarted = self
-            .replicas
+    /// Plans the deletion of the pods outside the desired range.
+    fn scale_down(&self) -> Vec<Action> {
+        // With `OrderedReady`, an unavailable pod is waited for, unless it is the one with the lowest ordinal.
+        let lowest_unavailable = self
+            .condemned
             .iter()
-            .filter(|(_, pod)| pod.as_ref().is_none_or(|pod| pods::phase(pod) == "Pending"));
-        unstarted.map(|(ordinal, _)| *ordinal).any(|ordinal| {
-            claims::is_stale(self.view, ordinal) || claims::create_missing(self.view, ordinal).is_err()
-        })
+            .rfind(|condemned| !self.is_available(&condemned.pod))
+            .map(|condemned| condemned.ordinal);
+
+        let steps = self.condemned.iter().map(|CondemnedPod { ordinal, pod }| {
+            let is_blocked =
+                self.is_ordered && !self.is_available(pod) && lowest_unavailable != Some(*ordinal);
+            if is_blocked || pods::is_terminating(pod) {
+                Step::wait(Vec::new())
+            } else {
+                Step::wait(self.delete(pod))
+            }
+        });
+        self.combine(steps).actions
     }
 
+    /// Whether a missing or pending pod cannot get its PVCs until their predecessors have been deleted.
+    fn waits_for_claims(&self) -> bool {
+        self.replicas
+            .iter()
+            .filter(|replica| replica.pod.as_ref().is_none_or(|pod| pods::phase(pod) == "Pending"))
+            .any(|replica| {
+                claims::is_stale(self.view, replica.ordinal)
+                    || claims::create_missing(self.view, replica.ordinal).is_err()
+            })
+    }
+
+    /// Returns the actions that create an ordinal's PVCs and then its pod, with their Events.
     fn create(&self, ordinal: i32) -> Vec<Action> {
-        let set = self.view.set.as_ref();
-        let name = member::name(&self.view.set, ordinal);
         if claims::is_stale(self.view, ordinal) {
             return Vec::new();
         }
+
+        let set = self.view.set.as_ref();
+        let name = member::name(set, ordinal);
         let mut actions = match claims::create_missing(self.view, ordinal) {
             Ok(actions) => actions,
-            Err(cause) => return vec![events::creation_blocked(set, &name, &cause)],
+            Err(error) => return vec![events::creation_blocked(set, &name, &error)],
         };
+
         let (revision, template) = self.rollout.revision_for_new_pod(self.view, self.spec, ordinal);
         let pod = member::new_pod(set, &template, &revision, ordinal);
-        let announce = Box::new(events::failure(set, CREATE, &name));
-        actions.extend([Action::Create(pod.into(), Some(announce)), events::success(set, CREATE, &name)]);
+        let failure = Box::new(events::failure(set, CREATE, &name));
+        actions.push(Action::Create(pod.into(), Some(failure)));
+        actions.push(events::success(set, CREATE, &name));
         actions
     }
 
-    /// Returns the actions that delete a pod and record the event.
+    /// Returns the actions that delete a pod and record the Event.
     fn delete(&self, pod: &Pod) -> Vec<Action> {
         let set = self.view.set.as_ref();
         let name = pod.metadata.name.as_deref().unwrap_or_default();
+
         let announce = Some(events::failure(set, DELETE, name));
         let delete = Delete { announce, ..Delete::of(Target::of(pod)) };
         vec![delete.into(), events::success(set, DELETE, name)]
     }
 
     /// Adds the identity labels to a pod that lacks them, such as an adopted pod.
-    fn update_identity(&self, ordinal: i32, pod: &Pod) -> Option<Action> {
-        if member::has_identity(pod) {
-            return None;
-        }
-        let labels: serde_json::Map<_, _> = member::identity_labels(&self.view.set, ordinal)
-            .map(|(label, value)| (label.to_owned(), value.into()))
-            .into_iter()
-            .collect();
+    fn add_identity_labels(&self, pod: &Pod, ordinal: i32) -> Action {
+        let labels = member::identity_labels(&self.view.set, ordinal);
         let body = json!({"metadata": {"labels": labels}});
-        Some(Patch { target: Target::of(pod), subresource: None, body }.into())
-    }
-
-    fn process_condemned(&self, pod: &Pod, first_unavailable: bool) -> OrdinalPodActions {
-        if pods::is_terminating(pod) || (self.ordered && !first_unavailable && !self.is_available(pod)) {
-            return OrdinalPodActions { actions: Vec::new(), wait: true };
-        }
-        OrdinalPodActions { actions: self.delete(pod), wait: true }
+        Patch { target: Target::of(pod), subresource: None, body }.into()
     }
 }

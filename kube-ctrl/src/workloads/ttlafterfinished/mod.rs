@@ -11,7 +11,10 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::api::PropagationPolicy;
 use std::sync::Arc;
 
-/// The controller `ttl-after-finished-controller`.
+/// The histogram of the time between the end of a Job's TTL and its deletion.
+const DELETION_DURATION: &str = "ttl_after_finished_controller_job_deletion_duration_seconds";
+
+/// The `ttl-after-finished-controller`, which deletes expired Jobs with their pods.
 #[derive(Debug)]
 pub(crate) struct TtlAfterFinishedController {
     jobs: Informer<Job>,
@@ -47,28 +50,26 @@ impl Reconcile for TtlAfterFinishedController {
     }
 
     fn plan(&self, job: &Arc<Job>, now: Timestamp) -> Plan {
-        match expiration_time(job) {
-            Some(at) if at <= now => {
-                // The resourceVersion precondition guards against a TTL that was extended after the Job was cached.
-                let resource_version = job.metadata.resource_version.clone();
-                let propagation = Some(PropagationPolicy::Foreground);
-                let target = Target::of(job.as_ref());
-                Plan::of(vec![Action::from(Delete { resource_version, propagation, ..Delete::of(target) })])
-            }
-            at => Plan::nothing().again_at(at, now),
+        let Some(expires_at) = expiration_time(job) else { return Plan::nothing() };
+        if expires_at > now {
+            return Plan::nothing().again_at(Some(expires_at), now);
         }
+
+        let delete = Delete {
+            // The precondition guards against a TTL that was extended after the Job was cached.
+            resource_version: job.metadata.resource_version.clone(),
+            propagation: Some(PropagationPolicy::Foreground),
+            ..Delete::of(Target::of(job.as_ref()))
+        };
+        Plan::of(vec![Action::from(delete)])
     }
 
     fn count(&self, job: &Arc<Job>, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
-        let due = expiration_time(job).filter(|_| summary.steps.deleted > 0 && summary.outcome.is_ok());
-        let latency = |at| {
-            MetricSample::of(
-                "ttl_after_finished_controller_job_deletion_duration_seconds",
-                [],
-                summary.seconds_since(at),
-            )
-        };
-        due.map(latency).into_iter().collect()
+        if summary.steps.deleted == 0 || summary.outcome.is_err() {
+            return Vec::new();
+        }
+        let Some(expired_at) = expiration_time(job) else { return Vec::new() };
+        vec![MetricSample::of(DELETION_DURATION, [], summary.seconds_since(expired_at))]
     }
 }
 
