@@ -54,7 +54,7 @@ fn starts_with_key(path: &str, key: &str) -> bool {
     path.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// Reads the next value. Returns `None` at the end of a collection or of the document, and below [`MAX_DEPTH`].
+/// Reads the next value. Returns `None` at the end of a collection or of the document, and beyond [`MAX_DEPTH`].
 fn read_value(events: Events<'_, '_>, depth: usize) -> Option<Outline> {
     let (event, line) = events.next()?;
     if depth > MAX_DEPTH {

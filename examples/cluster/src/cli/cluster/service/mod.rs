@@ -113,7 +113,7 @@ fn read_installed_unit() -> Result<Option<String>, Failure> {
     }
 }
 
-/// Returns the installed unit if it uses `data_dir`. A unit that is foreign or unreadable is not known to.
+/// Returns the installed unit if it uses `data_dir`. A unit that is foreign or unreadable counts as none.
 fn installed_unit_for(data_dir: &Path) -> Option<String> {
     match read_installed_unit() {
         Ok(Some(unit)) if unit::uses_data_dir(&unit, data_dir) => Some(unit),
