@@ -86,14 +86,17 @@ impl ComponentAssembler {
     /// Reconciles the RBAC roles for DNS, ingress, network policies and the volume provisioner, which
     /// upstream does not define.
     pub async fn grant_addon_roles(&self) {
-        let write = |admin: Client| async move {
-            let policies = rbac::grant_policies(&admin).await;
-            let dns = rbac::grant_dns(&admin).await;
-            let ingress = rbac::grant_ingress(&admin).await;
-            policies.and(dns).and(ingress).and(rbac::grant_provisioner(&admin).await)
-        };
-        self.reconcile("the roles of built-in components", write).await;
+        self.reconcile("the roles of built-in components", write_addon_roles).await;
     }
+}
+
+/// Writes every role, even after a failure, so that one rejected role does not hold back the other add-ons.
+async fn write_addon_roles(admin: Client) -> Result<(), Failure> {
+    let policies = rbac::grant_policies(&admin).await;
+    let dns = rbac::grant_dns(&admin).await;
+    let ingress = rbac::grant_ingress(&admin).await;
+    let provisioner = rbac::grant_provisioner(&admin).await;
+    policies.and(dns).and(ingress).and(provisioner)
 }
 
 impl fmt::Debug for ComponentAssembler {

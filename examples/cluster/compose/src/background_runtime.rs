@@ -49,6 +49,8 @@ impl BackgroundRuntime {
 impl Drop for BackgroundRuntime {
     /// Does not wait for the threads, which would panic in async code.
     fn drop(&mut self) {
-        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
     }
 }

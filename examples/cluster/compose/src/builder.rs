@@ -66,8 +66,10 @@ pub struct Builder {
     connector: Option<Arc<dyn NodeConnector>>,
     controllers: kube_ctrl::Config,
     manager: Vec<CustomizeFn<ControllerManager>>,
+    /// Whether the controller manager is disabled, or has been started.
     no_controllers: bool,
     scheduler: kube_sched::Config,
+    /// Whether the scheduler is disabled, or has been started.
     no_scheduler: bool,
     candidate: Option<election::Candidate>,
     nodes: Vec<Node>,
@@ -84,7 +86,6 @@ pub struct Builder {
     pub(crate) transport: Option<CustomizeFn<InProcessTransport>>,
 }
 
-/// API server options.
 impl Cluster {
     /// Returns a cluster builder with the default configuration.
     pub fn builder() -> Builder {
@@ -92,6 +93,7 @@ impl Cluster {
     }
 }
 
+/// API server options.
 impl Builder {
     /// Sets the storage backend, which the cluster [compacts](Self::compaction_interval). Default: in memory.
     /// Open an `EmbeddedStore` with `kube_cluster::store_config`, which reserves room for the control plane.

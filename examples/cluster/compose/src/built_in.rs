@@ -56,6 +56,8 @@ impl ComponentAssembler {
             description,
             reconcile(description, resync, move || write(admin.clone()), attempted),
         );
+
+        // The reconciler reports its own errors, and goes on after a timeout.
         let _ = timeout(FIRST_ATTEMPT_TIMEOUT, first_attempt).await;
     }
 }
@@ -71,15 +73,29 @@ async fn reconcile<F: Future<Output = Result<(), Failure>>>(
     let mut backoff = INITIAL_BACKOFF;
     let mut last_error = None;
     loop {
-        let failure = write().await.err().map(|error| (explained(&*error), is_unavailable(&*error)));
-        let (error, is_outage) = failure.unzip();
+        let outcome = write().await;
         drop(attempted.take());
-        if let Some(error) = error.as_ref().filter(|_| error != last_error && is_outage != Some(true)) {
-            tracing::warn!("failed to reconcile {description}, retrying: {error}");
-        }
-        let Some(delay) = (if error.is_some() { Some(backoff) } else { resync }) else { return };
-        backoff = if error.is_some() { MAX_BACKOFF.min(backoff * 2) } else { INITIAL_BACKOFF };
-        last_error = error;
+
+        let delay = match outcome {
+            Ok(()) => {
+                backoff = INITIAL_BACKOFF;
+                last_error = None;
+                let Some(period) = resync else { return };
+                period
+            }
+            Err(error) => {
+                // An outage of the API server is not this object's fault, and would be logged by every reconciler.
+                let message = explained(&*error);
+                if !is_unavailable(&*error) && last_error.as_ref() != Some(&message) {
+                    tracing::warn!("failed to reconcile {description}, retrying: {message}");
+                }
+                last_error = Some(message);
+
+                let delay = backoff;
+                backoff = MAX_BACKOFF.min(backoff * 2);
+                delay
+            }
+        };
         sleep(delay).await;
     }
 }

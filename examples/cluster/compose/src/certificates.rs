@@ -1,6 +1,7 @@
 //! Lists the certificates of a data directory and checks their expiry. [`kube_api::pki`] issues, renews and
 //! rotates them.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
@@ -27,21 +28,18 @@ pub struct CertificateFile {
 impl CertificateFile {
     /// Lists all certificate files of a data directory, sorted by path. Performs blocking I/O.
     pub fn all(data_dir: &Path) -> Vec<Self> {
-        let dirs = AUTHORITIES.iter().map(|dir| Path::new("pki").join(dir)).chain([KUBELET_PKI_DIR.into()]);
-        let files = dirs.flat_map(|dir| {
-            let entries = data_dir.join(&dir).read_dir().into_iter().flatten().flatten();
-            entries.map(move |entry| dir.join(entry.file_name()))
-        });
-        let is_certificate = |path: &PathBuf| {
-            path.extension().is_some_and(|extension| extension == "crt" || extension == "pem")
-        };
-        let mut paths: Vec<PathBuf> = files.filter(is_certificate).collect();
+        let mut paths = certificate_paths(data_dir, Path::new(KUBELET_PKI_DIR));
+        for authority in AUTHORITIES {
+            paths.extend(certificate_paths(data_dir, &Path::new("pki").join(authority)));
+        }
         paths.sort();
-        let read = |path: PathBuf| {
-            let text = kube_shared_base::text::read(data_dir.join(&path)).unwrap_or_default();
-            Self { certificate: Certificate::parse(&text), path }
-        };
-        paths.into_iter().map(read).collect()
+        paths.into_iter().map(|path| Self::read(data_dir, path)).collect()
+    }
+
+    fn read(data_dir: &Path, path: PathBuf) -> Self {
+        // An unreadable file is listed without a certificate, which causes a warning.
+        let text = kube_shared_base::text::read(data_dir.join(&path)).unwrap_or_default();
+        Self { certificate: Certificate::parse(&text), path }
     }
 
     /// Returns whether the cluster renews this certificate automatically. Otherwise the operator must replace it.
@@ -55,12 +53,16 @@ impl CertificateFile {
     pub fn warning(&self, now: Timestamp) -> Option<String> {
         let path = self.path.display();
         let Some(certificate) = &self.certificate else { return Some(format!("{path} is no certificate")) };
-        let (verb, day) = match certificate {
-            early if now < early.not_before => ("is not valid before", early.not_before),
-            expired if expired.expires_within(0, now) => ("expired on", expired.not_after),
-            soon if soon.expires_within(WARNING_DAYS, now) => ("expires on", soon.not_after),
-            _ => return None,
+        let (verb, day) = if now < certificate.not_before {
+            ("is not valid before", certificate.not_before)
+        } else if certificate.expires_within(0, now) {
+            ("expired on", certificate.not_after)
+        } else if certificate.expires_within(WARNING_DAYS, now) {
+            ("expires on", certificate.not_after)
+        } else {
+            return None;
         };
+
         let remedy =
             if self.is_renewed() { "" } else { "; it was not issued by the cluster, so replace it yourself" };
         Some(format!("{path} {verb} {}{remedy}", day.strftime("%F")))
@@ -72,8 +74,14 @@ impl CertificateFile {
 /// # Errors
 /// Returns the first [`PkiError`]. The remaining certificates are still renewed.
 pub fn renew(data_dir: &Path, now: Timestamp) -> Result<(), PkiError> {
-    let renewed = issued_certificates(data_dir).map(|(dir, name, _)| Pki::open(dir, now)?.renew(&name));
-    renewed.fold(Ok(()), Result::and)
+    let mut outcome = Ok(());
+    for issued in issued_certificates(data_dir) {
+        let renewed = Pki::open(issued.ca_dir, now).and_then(|pki| pki.renew(&issued.name));
+        if outcome.is_ok() {
+            outcome = renewed;
+        }
+    }
+    outcome
 }
 
 /// Reissues, with new keys, every certificate that the CAs of `data_dir` issued, and returns their paths.
@@ -83,19 +91,51 @@ pub fn renew(data_dir: &Path, now: Timestamp) -> Result<(), PkiError> {
 /// Returns a [`PkiError`] that names the affected file.
 pub fn reissue(data_dir: &Path, now: Timestamp) -> Result<Vec<PathBuf>, PkiError> {
     let mut reissued = Vec::new();
-    for (dir, name, path) in issued_certificates(data_dir) {
-        reissued.extend(Pki::open(dir, now)?.reissue(&name)?.then_some(path));
+    for issued in issued_certificates(data_dir) {
+        let is_reissued = Pki::open(issued.ca_dir, now)?.reissue(&issued.name)?;
+        if is_reissued {
+            reissued.push(issued.path);
+        }
     }
     Ok(reissued)
 }
 
-/// Returns the directory, name and relative path of each certificate in a directory that has a CA.
-fn issued_certificates(data_dir: &Path) -> impl Iterator<Item = (PathBuf, String, PathBuf)> {
-    CertificateFile::all(data_dir).into_iter().filter_map(|CertificateFile { path, .. }| {
-        let dir = data_dir.join(path.parent()?);
-        let name = path.file_stem()?.to_str()?.to_owned();
-        dir.join("ca.crt").exists().then_some((dir, name, path))
-    })
+/// A certificate in a directory that has a CA.
+struct IssuedCertificate {
+    ca_dir: PathBuf,
+    /// The file's name without its extension.
+    name: String,
+    /// The file's path relative to the data directory.
+    path: PathBuf,
+}
+
+fn issued_certificates(data_dir: &Path) -> Vec<IssuedCertificate> {
+    let mut issued = Vec::new();
+    for CertificateFile { path, .. } in CertificateFile::all(data_dir) {
+        let Some(parent) = path.parent() else { continue };
+        let Some(name) = path.file_stem().and_then(OsStr::to_str) else { continue };
+
+        let ca_dir = data_dir.join(parent);
+        if ca_dir.join("ca.crt").exists() {
+            issued.push(IssuedCertificate { ca_dir, name: name.to_owned(), path });
+        }
+    }
+    issued
+}
+
+/// Returns the `.crt` and `.pem` files in `dir`. All paths are relative to the data directory.
+fn certificate_paths(data_dir: &Path, dir: &Path) -> Vec<PathBuf> {
+    // Which directories exist depends on the machine's roles.
+    let Ok(entries) = data_dir.join(dir).read_dir() else { return Vec::new() };
+
+    let mut paths = Vec::new();
+    for entry in entries.flatten() {
+        let path = dir.join(entry.file_name());
+        if path.extension().is_some_and(|extension| extension == "crt" || extension == "pem") {
+            paths.push(path);
+        }
+    }
+    paths
 }
 
 #[cfg(test)]

@@ -23,11 +23,18 @@ pub(crate) const IN_MEMORY_PROVISIONER_ACCOUNT: &str = "cluster:in-memory-provis
 
 const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+const RETRIED_STATUSES: [StatusCode; 4] = [
+    StatusCode::TOO_MANY_REQUESTS,
+    StatusCode::INTERNAL_SERVER_ERROR,
+    StatusCode::SERVICE_UNAVAILABLE,
+    StatusCode::GATEWAY_TIMEOUT,
+];
 
 /// Sends a user's request to the in-process API server, either directly or through test middleware.
 pub(crate) type InProcessTransport =
     Arc<dyn Fn(User, Request<Body>) -> BoxFuture<'static, Response<kube_api::Body>> + Send + Sync>;
 
+/// The source of the components' clients, which depends on where the API server runs.
 #[derive(Clone)]
 pub(crate) enum ClientFactory {
     InProcess {
@@ -54,7 +61,10 @@ pub(crate) fn direct_transport(api: ApiServer) -> InProcessTransport {
         let is_limited = request.extensions().get::<Limited>().is_some();
         let service = if is_limited { api.as_user(user) } else { api.as_component(user) };
         let response = service.oneshot(request);
-        Box::pin(async move { response.await.unwrap_or_else(|never| match never {}) })
+        Box::pin(async move {
+            let Ok(response) = response.await;
+            response
+        })
     })
 }
 
@@ -105,8 +115,9 @@ impl ClientFactory {
     }
 
     pub(crate) fn component(&self, name: &str, mut user: User) -> Client {
-        let is_privileged = matches!(self, Self::InProcess { privileged: true, .. });
-        user.groups.extend(is_privileged.then(|| "system:masters".to_owned()));
+        if let Self::InProcess { privileged: true, .. } = self {
+            user.groups.push("system:masters".to_owned());
+        }
         self.client(user, name)
     }
 
@@ -156,7 +167,9 @@ pub(crate) fn with_extension(
 pub(crate) fn in_process(transport: InProcessTransport, user: User, manager: &str) -> Client {
     let user_agent = HeaderValue::from_str(&format!("{manager}/{}", env!("CARGO_PKG_VERSION"))).ok();
     let send = move |mut request: Request<Body>| {
-        request.headers_mut().extend(user_agent.clone().map(|user_agent| (USER_AGENT, user_agent)));
+        if let Some(user_agent) = &user_agent {
+            request.headers_mut().insert(USER_AGENT, user_agent.clone());
+        }
         let response = transport(user.clone(), request);
         async move { Ok::<_, std::convert::Infallible>(response.await) }
     };
@@ -168,8 +181,13 @@ pub(crate) fn in_process(transport: InProcessTransport, user: User, manager: &st
 fn impersonation_headers(user: &User) -> Option<HeaderMap> {
     const USER: HeaderName = HeaderName::from_static("impersonate-user");
     const GROUP: HeaderName = HeaderName::from_static("impersonate-group");
+
+    if user.name.is_empty() {
+        return None;
+    }
+
     let mut headers = HeaderMap::new();
-    headers.insert(USER, HeaderValue::from_str(&user.name).ok().filter(|value| !value.is_empty())?);
+    headers.insert(USER, HeaderValue::from_str(&user.name).ok()?);
     for group in &user.groups {
         headers.append(GROUP, HeaderValue::from_str(group).ok()?);
     }
@@ -197,12 +215,14 @@ pub(crate) fn with_retries(client: Client) -> Client {
         let (head, body) = request.into_parts();
         let deadline = Instant::now() + RETRY_TIMEOUT;
         async move {
+            // A streamed body could be sent only once.
             let body = body.collect_bytes().await?;
             loop {
                 let response = client.send(Request::from_parts(head.clone(), body.clone().into())).await;
-                let is_unavailable = response
-                    .as_ref()
-                    .map_or(true, |response| matches!(response.status().as_u16(), 429 | 500 | 503 | 504));
+                let is_unavailable = match &response {
+                    Ok(response) => RETRIED_STATUSES.contains(&response.status()),
+                    Err(_) => true,
+                };
                 if !is_unavailable || Instant::now() >= deadline {
                     return response;
                 }

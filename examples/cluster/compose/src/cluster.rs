@@ -113,6 +113,7 @@ impl Cluster {
             seed: self.seed.unwrap_or(config.seed),
             ..config
         };
+
         let manager = ControllerManager::new(self.assembly.clients.system(NAME), config);
         let clients = self.assembly.clients.clone();
         let manager = change(manager.acting_as(move |account| clients.controller(account)));
@@ -129,7 +130,8 @@ impl Cluster {
     /// Returns an error if the scheduler's configuration is invalid.
     pub async fn start_scheduler(&self, config: kube_sched::Config) -> Result<watch::Receiver<bool>> {
         let ready = self.spawn_scheduler(config)?;
-        self.wait_until_ready("kube-scheduler", ready.clone()).await.map(|()| ready)
+        self.wait_until_ready("kube-scheduler", ready.clone()).await?;
+        Ok(ready)
     }
 
     pub(crate) fn spawn_scheduler(&self, config: kube_sched::Config) -> Result<watch::Receiver<bool>> {
@@ -167,18 +169,24 @@ impl Cluster {
         if node.policies.needs_roles() || node.dns.is_some() {
             self.grant_addon_roles().await;
         }
+
+        // The kubelet would retry a rejected registration forever, so the caller gets the error here.
         let name = node.config.node_name.clone();
         registration::check(&self.assembly.clients.kubelet(&name), &node.config).await?;
         let node = self.start_unique_node(node)?;
         self.kubelets.add(&name, node.server).await;
-        for (component, ready) in node.network.into_iter().chain([("kubelet", node.ready)]) {
+
+        for (component, ready) in node.network {
             self.wait_until_ready(component, ready).await?;
         }
+        self.wait_until_ready("kubelet", node.ready).await?;
         Ok(node.stop)
     }
 
     fn start_unique_node(&self, node: Node) -> Result<RunningNode> {
         let name = node.config.node_name.clone();
+
+        // The lock is held until the node is recorded, so that two nodes of one name cannot both start.
         let mut running = self.running_nodes.lock();
         running.retain(|_, stop| !stop.is_cancelled());
         if running.contains_key(&name) {
@@ -216,10 +224,13 @@ impl Cluster {
         component: &'static str,
         mut ready: watch::Receiver<bool>,
     ) -> Result<()> {
-        let ready = async { ready.wait_for(|ready| *ready).await.is_ok() };
-        if self.assembly.supervisor.shutdown().run_until_cancelled(ready).await == Some(true) {
+        let shutdown = self.assembly.supervisor.shutdown();
+        let became_ready = async { ready.wait_for(|ready| *ready).await.is_ok() };
+        if shutdown.run_until_cancelled(became_ready).await == Some(true) {
             return Ok(());
         }
+
+        // If a component has failed, stopping returns its error, which says more than the one below.
         self.stop().await?;
         Err(Error::for_component(component)("stopped before it was ready"))
     }

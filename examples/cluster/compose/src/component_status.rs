@@ -34,7 +34,7 @@ impl ComponentHealth {
         let _ = self.0.set(ready);
     }
 
-    /// Returns an error with the reason if the component is not healthy.
+    /// Checks the component's health. The error is the message of its ComponentStatus.
     pub(crate) fn check(&self) -> Result<(), String> {
         match self.0.get() {
             None => Err("it has not started yet".to_owned()),

@@ -21,16 +21,18 @@ impl PerCoreRuntimes {
     pub fn start(name: &str) -> std::io::Result<Self> {
         let shutdown = CancellationToken::new();
         let count = available_parallelism()?.get();
-        let start = |n| {
+
+        let mut runtimes = Vec::with_capacity(count);
+        for index in 0..count {
             let runtime = Builder::new_current_thread().enable_all().build()?;
-            let handle = runtime.handle().clone();
+            runtimes.push(runtime.handle().clone());
+
+            // A current-thread runtime runs its tasks only while a thread blocks on it.
             let cancelled = shutdown.clone().cancelled_owned();
             std::thread::Builder::new()
-                .name(format!("{name}-{n}"))
+                .name(format!("{name}-{index}"))
                 .spawn(move || runtime.block_on(cancelled))?;
-            Ok(handle)
-        };
-        let runtimes = (0..count).map(start).collect::<std::io::Result<_>>()?;
+        }
         Ok(Self { runtimes, _shutdown: shutdown.drop_guard() })
     }
 

@@ -25,8 +25,10 @@ impl ClusterDefaults {
     pub(crate) fn configure_node(&self, node: &mut Node) {
         let unchanged = kube_node::Config::default();
         let config = &mut node.config;
-        if config.cluster_dns.is_empty() {
-            config.cluster_dns.extend(self.dns_ip);
+        if config.cluster_dns.is_empty()
+            && let Some(dns_ip) = self.dns_ip
+        {
+            config.cluster_dns.push(dns_ip);
         }
         self.set_domain(&mut config.cluster_domain, &unchanged.cluster_domain);
 
@@ -38,8 +40,8 @@ impl ClusterDefaults {
     /// Decides how a node treats NetworkPolicies, unless the caller has.
     pub(crate) async fn configure_policies(&self, node: &mut Node) {
         // A runtime that does not answer counts as real.
-        let is_simulated =
-            node.is_simulated || node.runtime.capabilities("").await.is_ok_and(|it| it.simulated);
+        let is_simulated = node.is_simulated
+            || node.runtime.capabilities("").await.is_ok_and(|capabilities| capabilities.simulated);
 
         if matches!(node.policies, PolicyEnforcement::Unset) {
             let dataplane = node.proxy.as_ref().map(|(dataplane, _)| dataplane);

@@ -129,6 +129,8 @@ impl<C: NodeConnector> NodeConnector for KubeletConnector<C> {
         let Some(server) = self.in_process.read().await.get(&node.name).cloned() else {
             return self.fallback.connect(target).await;
         };
+
+        // An HTTP connection over an in-memory pipe, since exec and port-forward need a protocol upgrade.
         let (client_io, server_io) = tokio::io::duplex(BUFFER_SIZE);
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(api_server_identity());

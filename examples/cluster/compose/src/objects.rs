@@ -24,8 +24,9 @@ pub fn all<K: Resource<DynamicType = ()>>(client: &Client) -> Api<DynamicObject>
 /// Creates an object. Returns `false` if it already exists.
 pub async fn create(api: &Api<DynamicObject>, object: Value) -> Result<bool, Failure> {
     match api.create(&PostParams::default(), &serde_json::from_value(object)?).await {
+        Ok(_) => Ok(true),
         Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(false),
-        created => Ok(created.map(|_| true)?),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -53,9 +54,13 @@ pub async fn put(api: &Api<DynamicObject>, object: Value) -> Result<(), Failure>
 /// newer release on another node may have added them.
 pub async fn apply(api: &Api<DynamicObject>, object: &Value) -> Result<(), Failure> {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    if !api.get_opt(name).await?.is_some_and(|stored| contains(&serde_json::json!(stored), object)) {
-        api.patch(name, &PatchParams::apply("cluster").force(), &Patch::Apply(object)).await?;
+    if let Some(stored) = api.get_opt(name).await?
+        && contains(&serde_json::json!(stored), object)
+    {
+        return Ok(());
     }
+
+    api.patch(name, &PatchParams::apply("cluster").force(), &Patch::Apply(object)).await?;
     Ok(())
 }
 
@@ -82,8 +87,10 @@ pub async fn delete_if(
     let Some(object) = api.get_opt(name).await?.filter(predicate) else { return Ok(()) };
     let same_uid = Preconditions { uid: object.metadata.uid, resource_version: None };
     match api.delete(name, &DeleteParams::default().preconditions(same_uid)).await {
+        Ok(_) => Ok(()),
+        // The object that satisfied the predicate is gone, or has been replaced.
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
-        deleted => Ok(deleted.map(drop)?),
+        Err(error) => Err(error.into()),
     }
 }
 

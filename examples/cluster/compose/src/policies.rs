@@ -130,7 +130,10 @@ impl NetworkPolicyEnforcer {
     ) -> NetworkComponent {
         let config = EnforcerConfig { node_name: node.into(), ..EnforcerConfig::default() };
         let mut enforcer = Enforcer::new(assembly.addon_client(rbac::POLICIES), self.dataplane, config);
-        if !assembly.policies.has_writer.swap(true, Ordering::Relaxed) {
+
+        // Every enforcer sees the same policies, so one is enough for the ingress controller.
+        let has_writer = assembly.policies.has_writer.swap(true, Ordering::Relaxed);
+        if !has_writer {
             enforcer = enforcer.with_shared_policies(assembly.policies.sender.clone());
         }
 

@@ -3,16 +3,18 @@
 use std::time::Duration;
 
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
-use kube::Client;
 use kube::api::{DeleteParams, DynamicObject};
+use kube::{Api, Client};
 use serde_json::{Value, json};
 
 use crate::Failure;
 use crate::objects::{all, apply};
 
 const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
+pub(crate) const RBAC_API_VERSION: &str = "rbac.authorization.k8s.io/v1";
 /// The maximum number of SubjectAccessReview polls while waiting for a new permission to take effect.
 const MAX_ACCESS_REVIEW_POLLS: usize = 2_000;
+const ACCESS_REVIEW_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The name of the ClusterRole with which earlier releases combined the permissions of all controllers.
 const ALL_CONTROLLERS_ROLE: &str = "controllers-of-one-process";
@@ -39,10 +41,7 @@ pub async fn revoke_controllers(admin: &Client) -> Result<(), Failure> {
         if api.get_metadata_opt(ALL_CONTROLLERS_ROLE).await?.is_none() {
             continue;
         }
-        match api.delete(ALL_CONTROLLERS_ROLE, &DeleteParams::default()).await {
-            Err(kube::Error::Api(status)) if status.code == 404 => {}
-            deleted => drop(deleted?),
-        }
+        delete_if_exists(&api, ALL_CONTROLLERS_ROLE).await?;
     }
     Ok(())
 }
@@ -56,20 +55,19 @@ pub const PROVISIONER: &str = "local-path-provisioner";
 /// # Errors
 /// Returns an error if an API request fails or the permissions do not take effect.
 pub(crate) async fn grant_provisioner(admin: &Client) -> Result<(), Failure> {
-    let write = ["create", "delete", "get", "list", "patch", "update", "watch"];
+    let update = ["get", "list", "patch", "update", "watch"];
+    let manage = ["create", "delete", "get", "list", "patch", "update", "watch"];
     let rules = [
-        rule(&write, "", &["persistentvolumes"]),
-        rule(&write[2..], "", &["persistentvolumeclaims", "persistentvolumeclaims/status"]),
+        rule(&manage, "", &["persistentvolumes"]),
+        rule(&update, "", &["persistentvolumeclaims", "persistentvolumeclaims/status"]),
         rule(&["get", "list", "watch"], "", &["nodes", "pods"]),
         // Without `get` and `create`, access to `nodes/proxy` does not allow exec.
         rule(&["update", "delete"], "", &["nodes/proxy"]),
         rule(&["get", "list", "watch"], "storage.k8s.io", &["storageclasses"]),
         rule(&["create", "patch", "update"], "", &["events"]),
     ];
-    let account = json!({"kind": "ServiceAccount", "name": PROVISIONER, "namespace": "kube-system"});
-    grant(admin, PROVISIONER, &rules, &account).await?;
-    let user = format!("system:serviceaccount:kube-system:{PROVISIONER}");
-    wait_until_allowed(admin, &user, "create", "persistentvolumes").await
+    grant(admin, PROVISIONER, &rules, &account_subject(PROVISIONER)).await?;
+    wait_until_allowed(admin, &account_user(PROVISIONER), "create", "persistentvolumes").await
 }
 
 /// The ServiceAccount in `kube-system` of the NetworkPolicy enforcer.
@@ -89,21 +87,20 @@ pub(crate) async fn grant_policies(admin: &Client) -> Result<(), Failure> {
         rule(&LIST_WATCH, "discovery.k8s.io", &["endpointslices"]),
         rule(&["create", "patch"], "", &["events"]),
     ];
-    let account = json!({"kind": "ServiceAccount", "name": POLICIES, "namespace": "kube-system"});
-    grant(admin, "system:network-policies", &rules, &account).await?;
-    let user = format!("system:serviceaccount:kube-system:{POLICIES}");
-    wait_until_allowed(admin, &user, "watch", "pods").await
+    grant(admin, "system:network-policies", &rules, &account_subject(POLICIES)).await?;
+    wait_until_allowed(admin, &account_user(POLICIES), "watch", "pods").await
 }
 
 /// The ServiceAccount in `kube-system` of the ingress controller, which serves Ingresses and Gateways.
 pub const INGRESS: &str = "ingress";
 
-/// The Gateway API resources that the ingress controller watches, for one rule each. The first list must stay as it
-/// is, since during an upgrade a machine of an earlier release resets a role that lacks that exact rule.
-pub(crate) const GATEWAY_RESOURCES: [[&str; 5]; 2] = [
-    ["gatewayclasses", "gateways", "httproutes", "grpcroutes", "referencegrants"],
-    ["listenersets", "tlsroutes", "tcproutes", "udproutes", "backendtlspolicies"],
-];
+/// Gateway API resources that the ingress controller watches. This list must stay as it is, since during an upgrade a
+/// machine of an earlier release resets a role that lacks that exact rule.
+pub(crate) const GATEWAY_RESOURCES: [&str; 5] =
+    ["gatewayclasses", "gateways", "httproutes", "grpcroutes", "referencegrants"];
+/// The other Gateway API resources that it watches, which get a rule of their own.
+pub(crate) const MORE_GATEWAY_RESOURCES: [&str; 5] =
+    ["listenersets", "tlsroutes", "tcproutes", "udproutes", "backendtlspolicies"];
 
 /// Allows the ingress controller to watch Ingresses, Gateways and the objects that they reference, including
 /// TLS Secrets, and to write statuses and Events.
@@ -114,7 +111,7 @@ pub async fn grant_ingress(admin: &Client) -> Result<(), Failure> {
     let ingresses = "networking.k8s.io";
     let gateways = "gateway.networking.k8s.io";
     let statuses = ["gatewayclasses/status", "gateways/status", "httproutes/status", "grpcroutes/status"];
-    let more_statuses = GATEWAY_RESOURCES[1].map(|resource| format!("{resource}/status"));
+    let more_statuses = MORE_GATEWAY_RESOURCES.map(|resource| format!("{resource}/status"));
     let rules = [
         rule(&LIST_WATCH, "", &["services", "secrets", "namespaces"]),
         rule(&LIST_WATCH, "", &["configmaps"]),
@@ -122,16 +119,14 @@ pub async fn grant_ingress(admin: &Client) -> Result<(), Failure> {
         rule(&LIST_WATCH, "discovery.k8s.io", &["endpointslices"]),
         rule(&LIST_WATCH, ingresses, &["ingresses", "ingressclasses", "networkpolicies"]),
         rule(&["patch"], ingresses, &["ingresses/status"]),
-        rule(&LIST_WATCH, gateways, &GATEWAY_RESOURCES[0]),
-        rule(&LIST_WATCH, gateways, &GATEWAY_RESOURCES[1]),
+        rule(&LIST_WATCH, gateways, &GATEWAY_RESOURCES),
+        rule(&LIST_WATCH, gateways, &MORE_GATEWAY_RESOURCES),
         rule(&["patch"], gateways, &statuses),
         rule(&["patch"], gateways, &more_statuses.each_ref().map(String::as_str)),
         rule(&["create", "patch"], "", &["events"]),
     ];
-    let account = json!({"kind": "ServiceAccount", "name": INGRESS, "namespace": "kube-system"});
-    grant(admin, "system:ingress", &rules, &account).await?;
-    let user = format!("system:serviceaccount:kube-system:{INGRESS}");
-    wait_until_allowed(admin, &user, "watch", "secrets").await
+    grant(admin, "system:ingress", &rules, &account_subject(INGRESS)).await?;
+    wait_until_allowed(admin, &account_user(INGRESS), "watch", "secrets").await
 }
 
 /// The user name of the ServiceAccount that cluster DNS runs as.
@@ -147,8 +142,7 @@ pub(crate) async fn grant_dns(admin: &Client) -> Result<(), Failure> {
         rule(&LIST_WATCH, "discovery.k8s.io", &["endpointslices"]),
         rule(&["create", "patch"], "", &["events"]),
     ];
-    let account = json!({"kind": "ServiceAccount", "name": "coredns", "namespace": "kube-system"});
-    grant(admin, "system:coredns", &rules, &account).await?;
+    grant(admin, "system:coredns", &rules, &account_subject("coredns")).await?;
     wait_until_allowed(admin, DNS_ACCOUNT, "watch", "services").await
 }
 
@@ -162,22 +156,23 @@ pub(crate) const METRICS_ACCOUNT: &str = "system:serviceaccount:kube-system:clus
 /// # Errors
 /// Returns an error if an API request fails or the permissions do not take effect.
 pub async fn grant_metrics(admin: &Client) -> Result<(), Failure> {
-    let name = "cluster:aggregated-metrics-reader";
-    let labels = ["admin", "edit", "view"]
-        .map(|role| (format!("{RBAC_GROUP}/aggregate-to-{role}"), Value::from("true")));
-    let labels: serde_json::Map<_, _> = labels.into_iter().collect();
-    let rules = [
-        json!({"verbs": ["get", "list", "watch"], "apiGroups": ["metrics.k8s.io"], "resources": ["pods", "nodes"]}),
-    ];
-    let role = json!({"apiVersion": format!("{RBAC_GROUP}/v1"), "kind": "ClusterRole",
-        "metadata": {"name": name, "labels": labels}, "rules": rules});
-    apply(&all::<ClusterRole>(admin), &role).await?;
-    let rules = [
-        json!({"verbs": ["get", "list"], "apiGroups": [""], "resources": ["nodes", "pods"]}),
-        json!({"verbs": ["get"], "apiGroups": [""], "resources": ["nodes/proxy"]}),
-    ];
-    let account = json!({"kind": "ServiceAccount", "name": "cluster-metrics", "namespace": "kube-system"});
-    grant(admin, "cluster:metrics", &rules, &account).await?;
+    let reader = json!({
+        "apiVersion": RBAC_API_VERSION,
+        "kind": "ClusterRole",
+        "metadata": {
+            "name": "cluster:aggregated-metrics-reader",
+            "labels": {
+                "rbac.authorization.k8s.io/aggregate-to-admin": "true",
+                "rbac.authorization.k8s.io/aggregate-to-edit": "true",
+                "rbac.authorization.k8s.io/aggregate-to-view": "true",
+            },
+        },
+        "rules": [rule(&["get", "list", "watch"], "metrics.k8s.io", &["pods", "nodes"])],
+    });
+    apply(&all::<ClusterRole>(admin), &reader).await?;
+
+    let rules = [rule(&["get", "list"], "", &["nodes", "pods"]), rule(&["get"], "", &["nodes/proxy"])];
+    grant(admin, "cluster:metrics", &rules, &account_subject("cluster-metrics")).await?;
     wait_until_allowed(admin, METRICS_ACCOUNT, "list", "nodes").await
 }
 
@@ -194,20 +189,35 @@ pub async fn revoke_old_metrics(admin: &Client) -> Result<(), Failure> {
         let Some(DynamicObject { metadata, .. }) = api.get_opt(name).await? else { continue };
         let is_labelled = metadata.labels.iter().flatten().any(|(key, _)| !key.starts_with(RBAC_GROUP));
         if !is_labelled && metadata.annotations.is_none() {
-            match api.delete(name, &DeleteParams::default()).await {
-                Err(kube::Error::Api(status)) if status.code == 404 => {}
-                deleted => drop(deleted?),
-            }
+            delete_if_exists(api, name).await?;
         }
     }
     Ok(())
 }
 
-/// The verbs that an informer needs.
-const LIST_WATCH: [&str; 2] = ["list", "watch"];
+async fn delete_if_exists(api: &Api<DynamicObject>, name: &str) -> Result<(), Failure> {
+    match api.delete(name, &DeleteParams::default()).await {
+        Ok(_) => Ok(()),
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
 
-fn rule(verbs: &[&str], group: &str, resources: &[&str]) -> Value {
+/// The verbs that an informer needs.
+pub(crate) const LIST_WATCH: [&str; 2] = ["list", "watch"];
+
+pub(crate) fn rule(verbs: &[&str], group: &str, resources: &[&str]) -> Value {
     json!({"verbs": verbs, "apiGroups": [group], "resources": resources})
+}
+
+/// Returns the subject of a binding for a ServiceAccount in `kube-system`.
+pub(crate) fn account_subject(account: &str) -> Value {
+    json!({"kind": "ServiceAccount", "name": account, "namespace": "kube-system"})
+}
+
+/// Returns the user name of a ServiceAccount in `kube-system`.
+pub(crate) fn account_user(account: &str) -> String {
+    format!("system:serviceaccount:kube-system:{account}")
 }
 
 /// Applies a ClusterRole with `rules`, and a ClusterRoleBinding that binds it to `subject`.
@@ -217,11 +227,21 @@ pub(crate) async fn grant(
     rules: &[Value],
     subject: &Value,
 ) -> Result<(), Failure> {
-    let role = json!({"apiVersion": format!("{RBAC_GROUP}/v1"), "kind": "ClusterRole", "metadata": {"name": name}, "rules": rules});
+    let role = json!({
+        "apiVersion": RBAC_API_VERSION,
+        "kind": "ClusterRole",
+        "metadata": {"name": name},
+        "rules": rules,
+    });
     apply(&all::<ClusterRole>(admin), &role).await?;
-    let role = json!({"apiGroup": RBAC_GROUP, "kind": "ClusterRole", "name": name});
-    let binding = json!({"apiVersion": format!("{RBAC_GROUP}/v1"), "kind": "ClusterRoleBinding",
-        "metadata": {"name": name}, "roleRef": role, "subjects": [subject]});
+
+    let binding = json!({
+        "apiVersion": RBAC_API_VERSION,
+        "kind": "ClusterRoleBinding",
+        "metadata": {"name": name},
+        "roleRef": {"apiGroup": RBAC_GROUP, "kind": "ClusterRole", "name": name},
+        "subjects": [subject],
+    });
     apply(&all::<ClusterRoleBinding>(admin), &binding).await
 }
 
@@ -242,7 +262,7 @@ pub(crate) async fn wait_until_allowed(
         if admin.request::<Value>(request).await?["status"]["allowed"] == true {
             return Ok(());
         }
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        tokio::time::sleep(ACCESS_REVIEW_INTERVAL).await;
     }
     Err(format!("{user} has no permission to {verb} {resource}").into())
 }

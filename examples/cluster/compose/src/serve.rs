@@ -30,11 +30,13 @@ impl Cluster {
         let server =
             pki.server("apiserver", "kube-apiserver", &["localhost"], &[Ipv4Addr::LOCALHOST.into()])?;
         let admin = pki.client("admin", &Subject::new("kubernetes-admin").organization("system:masters"))?;
+
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let url = format!("https://{}", listener.local_addr()?);
         // The kubeconfig contains the admin key, so it goes in the PKI directory, which only its owner can access.
         let path = pki.dir().join("admin.kubeconfig");
         std::fs::write(&path, kubeconfig(&url, pki.ca_pem(), &admin, "kubernetes-admin"))?;
+
         let supervisor = self.assembly.supervisor();
         let tls = tls_config(&server, pki.ca_pem())?;
         let is_paused = Clock::is_paused();
@@ -53,8 +55,9 @@ impl Cluster {
 /// Removes `Authorization`, and the WebSocket subprotocols if one of them is a token.
 fn remove_bearer_tokens(headers: &mut http::HeaderMap) {
     headers.remove(AUTHORIZATION);
-    let has_token = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).contains("bearer");
-    if headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().any(has_token) {
+
+    let mut protocols = headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter();
+    if protocols.any(|value| String::from_utf8_lossy(value.as_bytes()).contains("bearer")) {
         headers.remove(SEC_WEBSOCKET_PROTOCOL);
     }
 }

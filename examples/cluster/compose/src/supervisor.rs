@@ -114,12 +114,16 @@ impl TaskSupervisor {
                 Some(runtime) => runtime.handle().spawn(work),
                 None => tokio::spawn(work),
             };
-            let Some(result) = this.abort.run_until_cancelled(&mut task).await else {
-                tracing::warn!(component, "shutdown timed out, aborting");
+            let Some(joined) = this.abort.run_until_cancelled(&mut task).await else {
+                tracing::warn!(component, "a component did not stop in time, so it is aborted");
                 task.abort();
-                return drop(task.await);
+                // The wait ensures that the component has released what it holds. Its outcome is the cancellation.
+                let _ = task.await;
+                return;
             };
-            if let Err(source) = result.unwrap_or_else(|panic| Err(panic.into())) {
+
+            let result = joined.unwrap_or_else(|panic| Err(panic.into()));
+            if let Err(source) = result {
                 this.first_error.lock().get_or_insert(Error::Component { component, source });
                 this.shutdown.cancel();
             }
@@ -148,7 +152,11 @@ impl TaskSupervisor {
             self.abort.cancel();
             self.tasks.wait().await;
         }
-        self.first_error.lock().take().map_or(Ok(()), Err)
+
+        match self.first_error.lock().take() {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
     }
 
     /// Like [`stop`](Self::stop), without a grace period.

@@ -24,11 +24,9 @@ impl VolumeDirectories for LocalFolders {
     async fn provision(&self, request: &ProvisionRequest) -> Result<String, String> {
         let Some(bytes) = request.bytes else {
             let path = self.0.make(&request.volume).await.map_err(|error| error.to_string())?;
-            return path
-                .into_os_string()
-                .into_string()
-                .map_err(|path| format!("{} is no text", path.display()));
+            return path.into_string().map_err(|path| format!("{} is no text", path.display()));
         };
+
         let mut volume = NewVolume::new(&request.volume, bytes);
         volume.block = request.block;
         volume.fs_type = request.fs_type.clone();
@@ -55,21 +53,28 @@ pub const WORKER: &str = "cluster.local/volumes-by-kubelet";
 
 /// Returns the labels of a node whose kubelet provisions local volumes.
 pub fn worker_labels() -> [(String, String); 2] {
-    [FOLDERS, (WORKER, "true")].map(|(key, value)| (key.to_owned(), value.to_owned()))
+    let (key, value) = FOLDERS;
+    [(key.to_owned(), value.to_owned()), (WORKER.to_owned(), "true".to_owned())]
 }
 
 /// Returns the StorageClass `allowedTopologies` that restrict pods with PVCs to nodes with local volumes.
 pub fn topologies() -> Value {
-    json!([{"matchLabelExpressions": [{"key": FOLDERS.0, "values": [FOLDERS.1]}]}])
+    let (key, value) = FOLDERS;
+    json!([{"matchLabelExpressions": [{"key": key, "values": [value]}]}])
 }
 
 /// Returns the `local-path` StorageClass, marked as the default class if `is_default` is set.
 pub fn class(is_default: bool) -> Value {
-    let annotations = json!({DEFAULT: is_default.to_string()});
-    json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
-        "metadata": {"name": "local-path", "annotations": annotations}, "provisioner": PROVISIONER,
-        "reclaimPolicy": "Delete", "volumeBindingMode": "WaitForFirstConsumer", "allowVolumeExpansion": true,
-        "allowedTopologies": topologies()})
+    json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": "local-path", "annotations": {DEFAULT: is_default.to_string()}},
+        "provisioner": PROVISIONER,
+        "reclaimPolicy": "Delete",
+        "volumeBindingMode": "WaitForFirstConsumer",
+        "allowVolumeExpansion": true,
+        "allowedTopologies": topologies(),
+    })
 }
 
 /// Applies `local-path` as the default StorageClass.

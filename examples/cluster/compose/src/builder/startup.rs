@@ -1,6 +1,6 @@
 //! Starts a cluster's components one at a time.
 
-use std::mem::{replace, take};
+use std::mem::take;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
@@ -34,13 +34,7 @@ pub struct StartingCluster {
 
 impl StartingCluster {
     pub(super) async fn new(mut builder: Builder) -> Result<Self> {
-        if builder.api.service_account_key.is_none() && builder.nodes.iter().any(|node| !node.is_simulated) {
-            builder = with_default_key(builder, random_key);
-            // Only a fallback, since the program may write `kube-root-ca.crt` itself.
-            if builder.controllers.fallback_root_ca.is_empty() {
-                builder.controllers.fallback_root_ca = PLACEHOLDER_ROOT_CA.to_owned();
-            }
-        }
+        builder = with_default_credentials(builder);
 
         let store = match builder.store.clone() {
             Some(store) => store,
@@ -50,6 +44,7 @@ impl StartingCluster {
         let seed = builder.seed.or(builder.api.seed);
         builder.api.clock = clock;
         builder.api.seed = seed;
+
         let kubelets = Arc::new(KubeletConnector::new(RemoteKubeletConnector(builder.connector.take())));
         let roles = ComponentStatuses::default();
         let api = api_builder(&mut builder, store.clone()).await?.node_connector(kubelets.clone());
@@ -58,15 +53,18 @@ impl StartingCluster {
         let api = api.build().await.map_err(Error::for_component("kube-apiserver"))?;
 
         let supervisor = builder.supervisor.clone().unwrap_or_default();
-        let dropped = CancellationToken::new();
-        let tokens = builder.supervisor.is_none().then(|| [dropped.clone(), supervisor.shutdown()]);
-        let _stop = tokens.map(|tokens| Arc::new(tokens.map(CancellationToken::drop_guard)));
         let mut transport = clients::direct_transport(api.clone());
-        if _stop.is_some() {
-            transport = clients::until_dropped(transport, dropped);
+        // With the caller's supervisor, the cluster stops with that instead of on drop.
+        let mut stop_on_drop = None;
+        if builder.supervisor.is_none() {
+            let dropped = CancellationToken::new();
+            transport = clients::until_dropped(transport, dropped.clone());
+            stop_on_drop = Some(Arc::new([dropped.drop_guard(), supervisor.shutdown().drop_guard()]));
         }
-        let transport =
-            builder.transport.take().into_iter().fold(transport, |transport, wrap| wrap(transport));
+        if let Some(wrap) = builder.transport.take() {
+            transport = wrap(transport);
+        }
+
         // A server without the RBAC kinds would forbid every request, and no component would become ready.
         let has_roles = api.kinds().find_any_version("rbac.authorization.k8s.io", "clusterroles").is_some();
         let privileged = builder.privileged || !has_roles;
@@ -85,18 +83,10 @@ impl StartingCluster {
             addon_roles: Arc::default(),
             metrics_api: Arc::default(),
             running_nodes: Arc::default(),
-            _stop,
+            _stop: stop_on_drop,
         };
-        let supervisor = &cluster.assembly.supervisor;
-        let failure = supervisor.shutdown().run_until_cancelled_owned(cluster.api.failure());
-        supervisor.spawn("kube-apiserver", async { failure.await.map_or(Ok(()), Err) });
-        let shutdown = supervisor.shutdown();
-        let kubelets = cluster.kubelets.clone();
-        supervisor.spawn_infallible("kubelet connections", async move {
-            shutdown.cancelled().await;
-            kubelets.clear().await;
-        });
 
+        supervise_api_server(&cluster);
         if let Some(store) = builder.store.take() {
             crate::store::supervise(store, &cluster.assembly.supervisor);
         }
@@ -121,9 +111,11 @@ impl StartingCluster {
         change: impl FnOnce(ControllerManager) -> ControllerManager,
     ) -> Result<()> {
         let builder = &mut self.remaining;
-        if replace(&mut builder.no_controllers, true) {
+        if builder.no_controllers {
             return Ok(());
         }
+        builder.no_controllers = true;
+
         if !builder.provisioned_nodes.is_empty() && self.cluster.serves("storage.k8s.io", "storageclasses") {
             volumes::create_class(&self.cluster.admin()).await?;
             let nodes = take(&mut builder.provisioned_nodes);
@@ -133,9 +125,18 @@ impl StartingCluster {
                 })
             }));
         }
-        let changes = take(&mut builder.manager);
-        let change = |manager| changes.into_iter().fold(change(manager), |manager, change| change(manager));
-        self.cluster.start_controllers(take(&mut builder.controllers), change).await
+
+        let config = take(&mut builder.controllers);
+        let customizers = take(&mut builder.manager);
+        self.cluster
+            .start_controllers(config, |manager| {
+                let mut manager = change(manager);
+                for customize in customizers {
+                    manager = customize(manager);
+                }
+                manager
+            })
+            .await
     }
 
     /// Starts the scheduler and returns its readiness receiver, or `None` if the scheduler is disabled or
@@ -146,7 +147,8 @@ impl StartingCluster {
     pub async fn start_scheduler(&mut self) -> Result<Option<watch::Receiver<bool>>> {
         self.spawn_scheduler()?;
         let Some(ready) = self.spawned_scheduler.take() else { return Ok(None) };
-        self.cluster.wait_until_ready("kube-scheduler", ready.clone()).await.map(|()| Some(ready))
+        self.cluster.wait_until_ready("kube-scheduler", ready.clone()).await?;
+        Ok(Some(ready))
     }
 
     /// Starts the scheduler without waiting, so that it lists while other components start.
@@ -155,21 +157,28 @@ impl StartingCluster {
     /// # Errors
     /// Returns an error if the scheduler's configuration is invalid.
     pub fn spawn_scheduler(&mut self) -> Result<()> {
-        if !replace(&mut self.remaining.no_scheduler, true) {
-            self.spawned_scheduler = Some(self.cluster.spawn_scheduler(take(&mut self.remaining.scheduler))?);
+        if self.remaining.no_scheduler {
+            return Ok(());
         }
+        self.remaining.no_scheduler = true;
+
+        let config = take(&mut self.remaining.scheduler);
+        self.spawned_scheduler = Some(self.cluster.spawn_scheduler(config)?);
         Ok(())
     }
 
+    /// Hands the controller manager and the scheduler over to leader election, if the builder asks for it.
     fn start_elections(&mut self) {
         let Some(candidate) = self.remaining.candidate.take() else { return };
 
-        if !replace(&mut self.remaining.no_controllers, true) {
+        if !self.remaining.no_controllers {
             candidate.spawn(ElectedComponent::Controllers, &self.cluster);
         }
-        if !replace(&mut self.remaining.no_scheduler, true) {
+        if !self.remaining.no_scheduler {
             candidate.spawn(ElectedComponent::Scheduler, &self.cluster);
         }
+        self.remaining.no_controllers = true;
+        self.remaining.no_scheduler = true;
     }
 
     /// Starts all remaining components.
@@ -181,14 +190,18 @@ impl StartingCluster {
         self.start_controllers(|manager| manager).await?;
         self.start_scheduler().await?;
         let Self { cluster, remaining: mut builder, .. } = self;
-        let simulated = (1..=builder.simulated_node_count).map(|n| {
-            Node::numbered(n, node::numbered_name(n), Arc::new(node::fake_runtime(cluster.clock())))
-        });
-        let nodes = Vec::from_iter(take(&mut builder.nodes).into_iter().chain(simulated));
-        let first = nodes.first().map_or_else(
-            || kube_node::Config { node_name: "control-plane".into(), ..Default::default() },
-            |node| node.config.clone(),
-        );
+
+        let mut nodes = take(&mut builder.nodes);
+        for number in 1..=builder.simulated_node_count {
+            let runtime = Arc::new(node::fake_runtime(cluster.clock()));
+            nodes.push(Node::numbered(number, node::numbered_name(number), runtime));
+        }
+
+        // DNS and the ingress controller run as a part of the first node.
+        let first = match nodes.first() {
+            Some(node) => node.config.clone(),
+            None => kube_node::Config { node_name: "control-plane".into(), ..Default::default() },
+        };
         if let Some(dns) = builder.dns {
             start_dns(&cluster, dns, &first.node_name).await?;
         }
@@ -196,6 +209,7 @@ impl StartingCluster {
         if builder.metrics_api {
             cluster.start_metrics_api().await;
         }
+
         #[cfg(feature = "ingress")]
         if let Some(mut ingress) = builder.ingress {
             cluster.defaults.configure_ingress(&mut ingress.config);
@@ -210,10 +224,43 @@ impl StartingCluster {
     }
 }
 
+/// Adds a signing key and a root CA if the cluster has real containers, which cannot mount their token without them.
+fn with_default_credentials(mut builder: Builder) -> Builder {
+    let has_real_node = builder.nodes.iter().any(|node| !node.is_simulated);
+    if builder.api.service_account_key.is_some() || !has_real_node {
+        return builder;
+    }
+
+    // Only a fallback, since the program may write `kube-root-ca.crt` itself.
+    if builder.controllers.fallback_root_ca.is_empty() {
+        builder.controllers.fallback_root_ca = PLACEHOLDER_ROOT_CA.to_owned();
+    }
+    with_default_key(builder, random_key)
+}
+
+/// Stops the cluster if its API server fails, and closes the server's kubelet connections when the cluster stops.
+fn supervise_api_server(cluster: &Cluster) {
+    let supervisor = &cluster.assembly.supervisor;
+    let failure = supervisor.shutdown().run_until_cancelled_owned(cluster.api.failure());
+    supervisor.spawn("kube-apiserver", async {
+        match failure.await {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
+    });
+
+    let shutdown = supervisor.shutdown();
+    let kubelets = cluster.kubelets.clone();
+    supervisor.spawn_infallible("kubelet connections", async move {
+        shutdown.cancelled().await;
+        kubelets.clear().await;
+    });
+}
+
 async fn api_builder(builder: &mut Builder, store: Arc<dyn Store>) -> Result<kube_api::Builder> {
     let mut api = ApiServer::builder(store).config(builder.api.clone());
     if !builder.kinds.is_empty() {
-        let custom_kinds = Vec::from_iter(builder.kinds.drain(..).map(Arc::new));
+        let custom_kinds: Vec<_> = builder.kinds.drain(..).map(Arc::new).collect();
         api = api.kinds_at(move |level| {
             Ok(Arc::new(Kinds::new(Kinds::at(level).iter().chain(&custom_kinds).cloned())))
         });
@@ -222,6 +269,7 @@ async fn api_builder(builder: &mut Builder, store: Arc<dyn Store>) -> Result<kub
     for change in take(&mut builder.api_server) {
         api = change(api).await.map_err(Error::for_component("kube-apiserver"))?;
     }
+
     // A customizer may have replaced the whole configuration.
     let config = api.config_mut();
     config.clock = builder.clock.unwrap_or(config.clock);
@@ -235,18 +283,16 @@ async fn api_builder(builder: &mut Builder, store: Arc<dyn Store>) -> Result<kub
 }
 
 fn cluster_defaults(builder: &mut Builder) -> ClusterDefaults {
+    // The controller manager reports a CIDR that is invalid.
+    let pod_cidrs = builder.controllers.cluster_cidr.split(',').filter_map(|cidr| cidr.trim().parse().ok());
+    let mut service_cidrs = vec![builder.api.service_cidr];
+    if let Some(secondary) = builder.api.secondary_service_cidr {
+        service_cidrs.push(secondary);
+    }
+
     let mut defaults = ClusterDefaults {
-        // The controller manager reports a CIDR that is invalid.
-        pod_cidrs: builder
-            .controllers
-            .cluster_cidr
-            .split(',')
-            .filter_map(|cidr| cidr.trim().parse().ok())
-            .collect(),
-        service_cidrs: [builder.api.service_cidr]
-            .into_iter()
-            .chain(builder.api.secondary_service_cidr)
-            .collect(),
+        pod_cidrs: pod_cidrs.collect(),
+        service_cidrs,
         has_simulated_policies: builder.network_policies,
         ..ClusterDefaults::default()
     };

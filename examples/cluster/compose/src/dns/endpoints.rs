@@ -8,12 +8,12 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::Client;
-use kube::api::{DynamicObject, Patch, PatchParams};
+use kube::api::{Patch, PatchParams};
 use kube_ctrl_informer::outage::{self, Outage};
 use kube_ctrl_informer::{Source, WatchedMap, seed_for};
 use serde_json::{Value, json};
 
-use crate::endpoint_address::is_valid_endpoint_address;
+use crate::endpoint_address::{endpoint_addresses, is_node_ready};
 use crate::{Failure, objects};
 
 /// The label on nodes that serve cluster DNS. Its value is the server's port.
@@ -24,15 +24,25 @@ const MAX_ENDPOINTS: usize = 1000;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The resync period, after which a modified or deleted EndpointSlice is repaired.
 const RESYNC_PERIOD: Duration = Duration::from_secs(30);
+/// The port on which pods serve DNS.
+const POD_PORT: u16 = 53;
 
-/// The address and readiness of each cluster DNS server, by node name.
-type DnsServersByNode = BTreeMap<String, (SocketAddr, bool)>;
+/// A node's DNS server.
+#[derive(Clone, Debug, PartialEq)]
+struct NodeDnsServer {
+    address: SocketAddr,
+    /// Whether the node is Ready.
+    is_ready: bool,
+}
+
+type DnsServersByNode = BTreeMap<String, NodeDnsServer>;
 
 /// Writes the EndpointSlice of cluster DNS servers: the local server, which runs before its Node exists, and
 /// those of all other known nodes.
 #[derive(Clone, Debug)]
 pub(super) struct DnsEndpointsReconciler {
-    local_server: (String, IpAddr),
+    local_node: String,
+    local_ip: IpAddr,
     /// The DNS server port, which is the same on every node.
     port: u16,
     /// The label selector of the pods that take the servers' place.
@@ -54,10 +64,22 @@ struct Endpoint<'n> {
     is_ready: bool,
 }
 
+impl Endpoint<'_> {
+    fn to_json(&self) -> Value {
+        json!({
+            "addresses": [self.address],
+            "nodeName": self.node,
+            "conditions": {"ready": self.is_ready},
+            // The hint makes each node query its own server.
+            "hints": {"forNodes": [{"name": self.node}]},
+        })
+    }
+}
+
 impl DnsEndpointsReconciler {
     /// Creates a reconciler for the local DNS server at `address` on `node`.
     pub(super) fn new(node: String, address: SocketAddr) -> Self {
-        Self { local_server: (node, address.ip()), port: address.port(), pod_selector: None }
+        Self { local_node: node, local_ip: address.ip(), port: address.port(), pod_selector: None }
     }
 
     pub(super) fn prefer_pods(self, pod_selector: Option<String>) -> Self {
@@ -74,59 +96,83 @@ impl DnsEndpointsReconciler {
     /// Creates or updates the EndpointSlice, unless it already matches the known servers.
     async fn sync(&self, client: &Client, slice: Value) -> Result<(), Failure> {
         let slices = objects::namespaced::<EndpointSlice>(client, "kube-system");
-        let is_current = |stored: &DynamicObject| {
-            ["endpoints", "ports"].iter().all(|field| stored.data[field] == slice[field])
+        let Some(stored) = slices.get_opt(SLICE_NAME).await? else {
+            objects::create(&slices, slice).await?;
+            return Ok(());
         };
-        match slices.get_opt(SLICE_NAME).await? {
-            Some(stored) if is_current(&stored) => Ok(()),
-            Some(_) => {
-                Ok(slices.patch(SLICE_NAME, &PatchParams::default(), &Patch::Merge(slice)).await.map(drop)?)
-            }
-            None => objects::create(&slices, slice).await.map(drop),
+
+        if stored.data["endpoints"] != slice["endpoints"] || stored.data["ports"] != slice["ports"] {
+            slices.patch(SLICE_NAME, &PatchParams::default(), &Patch::Merge(slice)).await?;
         }
+        Ok(())
     }
 
     fn desired_slice(&self, servers: &DnsServersByNode, pods: &[DnsPod]) -> Value {
-        let is_ipv4 = self.local_server.1.is_ipv4();
-        let of_pods = pods.iter().filter_map(|pod| {
-            let address = *pod.addresses.iter().find(|address| address.is_ipv4() == is_ipv4)?;
-            Some(Endpoint { node: &pod.node, address, is_ready: true })
-        });
-
-        let of_pods = Vec::from_iter(of_pods.take(MAX_ENDPOINTS));
-        let (mut endpoints, port) =
-            if of_pods.is_empty() { (self.node_endpoints(servers), self.port) } else { (of_pods, 53) };
+        // A slice has one port for all endpoints, so it lists either pods or nodes.
+        let mut endpoints = self.pod_endpoints(pods);
+        let mut port = POD_PORT;
+        if endpoints.is_empty() {
+            endpoints = self.node_endpoints(servers);
+            port = self.port;
+        }
         endpoints.sort_unstable();
 
-        let endpoints = endpoints.into_iter().map(|Endpoint { node, address, is_ready }| {
-            json!({"addresses": [address], "nodeName": node, "conditions": {"ready": is_ready},
-                "hints": {"forNodes": [{"name": node}]}})
-        });
-        json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": if is_ipv4 { "IPv4" } else { "IPv6" },
-            "metadata": {"name": SLICE_NAME, "labels": {"kubernetes.io/service-name": "kube-dns",
-                "endpointslice.kubernetes.io/managed-by": "cluster"}},
-            "endpoints": Vec::from_iter(endpoints),
-            "ports": [{"name": "dns", "port": port, "protocol": "UDP"}, {"name": "dns-tcp", "port": port, "protocol": "TCP"}]})
+        let endpoints: Vec<Value> = endpoints.iter().map(Endpoint::to_json).collect();
+        let address_type = if self.local_ip.is_ipv4() { "IPv4" } else { "IPv6" };
+        json!({
+            "apiVersion": "discovery.k8s.io/v1",
+            "kind": "EndpointSlice",
+            "metadata": {
+                "name": SLICE_NAME,
+                "labels": {
+                    "kubernetes.io/service-name": "kube-dns",
+                    "endpointslice.kubernetes.io/managed-by": "cluster",
+                },
+            },
+            "addressType": address_type,
+            "endpoints": endpoints,
+            "ports": [
+                {"name": "dns", "port": port, "protocol": "UDP"},
+                {"name": "dns-tcp", "port": port, "protocol": "TCP"},
+            ],
+        })
+    }
+
+    fn has_local_family(&self, address: IpAddr) -> bool {
+        address.is_ipv4() == self.local_ip.is_ipv4()
+    }
+
+    fn pod_endpoints<'n>(&self, pods: &'n [DnsPod]) -> Vec<Endpoint<'n>> {
+        let mut endpoints = Vec::new();
+        for pod in pods {
+            if let Some(&address) = pod.addresses.iter().find(|address| self.has_local_family(**address)) {
+                endpoints.push(Endpoint { node: &pod.node, address, is_ready: true });
+            }
+        }
+        endpoints.truncate(MAX_ENDPOINTS);
+        endpoints
     }
 
     fn node_endpoints<'n>(&'n self, servers: &'n DnsServersByNode) -> Vec<Endpoint<'n>> {
-        let (local_node, address) = &self.local_server;
-        let local = Endpoint { node: local_node, address: *address, is_ready: true };
+        // The local server is running whatever its Node says, because its process writes the slice.
+        let mut endpoints = vec![Endpoint { node: &self.local_node, address: self.local_ip, is_ready: true }];
 
-        let others = servers.iter().filter(|(node, (other, _))| {
-            *node != local_node && other.is_ipv4() == address.is_ipv4() && other.port() == self.port
-        });
-        let others = others.map(|(node, (other, is_ready))| Endpoint {
-            node,
-            address: other.ip(),
-            is_ready: *is_ready,
-        });
-        [local].into_iter().chain(others).take(MAX_ENDPOINTS).collect()
+        for (node, server) in servers {
+            let address = server.address.ip();
+            if *node != self.local_node
+                && self.has_local_family(address)
+                && server.address.port() == self.port
+            {
+                endpoints.push(Endpoint { node, address, is_ready: server.is_ready });
+            }
+        }
+        endpoints.truncate(MAX_ENDPOINTS);
+        endpoints
     }
 
     /// Watches the nodes and pods that serve cluster DNS, and updates the EndpointSlice whenever they change.
     pub(super) async fn run(self, client: Client) {
-        let seed = seed_for(&self.local_server.0);
+        let seed = seed_for(&self.local_node);
         let mut node_watch = WatchedMap::of(
             Source::all::<Node>(client.clone(), seed).labels(DNS_PORT_LABEL),
             dns_server_of_node,
@@ -142,14 +188,19 @@ impl DnsEndpointsReconciler {
 
         loop {
             let written = self.sync(&client, self.desired_slice(&servers, &pods)).await;
-            let next_sync = Some(if written.is_err() { RETRY_INTERVAL } else { RESYNC_PERIOD });
-            match written {
-                Ok(_) => outage.recovered(),
-                Err(error) => outage::record_failure(&mut outage, "record the cluster DNS servers", &*error),
-            }
+            let next_sync = match written {
+                Ok(()) => {
+                    outage.recovered();
+                    RESYNC_PERIOD
+                }
+                Err(error) => {
+                    outage::record_failure(&mut outage, "record the cluster DNS servers", &*error);
+                    RETRY_INTERVAL
+                }
+            };
 
             tokio::select! {
-                changed = node_watch.changed(next_sync) => servers.clone_from(changed),
+                changed = node_watch.changed(Some(next_sync)) => servers.clone_from(changed),
                 Some(changed) = changed_pods(pod_watch.as_mut()) => pods = changed,
             }
         }
@@ -161,22 +212,27 @@ async fn changed_pods(watch: Option<&mut WatchedMap<Pod, DnsPod>>) -> Option<Vec
 }
 
 fn ready_pod(pod: &Pod) -> Option<DnsPod> {
-    let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
-    status.conditions.iter().flatten().find(|it| it.type_ == "Ready" && it.status == "True")?;
+    if pod.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
 
+    let status = pod.status.as_ref()?;
+    let mut conditions = status.conditions.iter().flatten();
+    if !conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True") {
+        return None;
+    }
+
+    let node = pod.spec.as_ref()?.node_name.clone()?;
     let addresses = status.pod_ips.iter().flatten().filter_map(|address| address.ip.parse().ok()).collect();
-    Some(DnsPod { node: pod.spec.as_ref()?.node_name.clone()?, addresses })
+    Some(DnsPod { node, addresses })
 }
 
-/// Returns the address of a node's DNS server, on the node's primary IP, and whether the node is Ready.
-fn dns_server_of_node(node: &Node) -> Option<(SocketAddr, bool)> {
+/// Returns a node's DNS server, which listens on the node's primary IP.
+fn dns_server_of_node(node: &Node) -> Option<NodeDnsServer> {
     let port = node.metadata.labels.as_ref()?.get(DNS_PORT_LABEL)?.parse().ok()?;
     let status = node.status.as_ref()?;
-    let internal = status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
-    let mut addresses = internal.filter_map(|address| address.address.parse::<IpAddr>().ok());
-    let address = SocketAddr::new(addresses.find(|address| is_valid_endpoint_address(*address))?, port);
-    let mut conditions = status.conditions.iter().flatten();
-    Some((address, conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")))
+    let primary_ip = endpoint_addresses(status).next()?;
+    Some(NodeDnsServer { address: SocketAddr::new(primary_ip, port), is_ready: is_node_ready(status) })
 }
 
 #[cfg(test)]
@@ -187,7 +243,7 @@ mod tests {
 
     fn server_entry(
         (name, port, address, ready): (&str, &str, &str, &str),
-    ) -> Option<(String, (SocketAddr, bool))> {
+    ) -> Option<(String, NodeDnsServer)> {
         let node = json!({"metadata": {"name": name, "labels": {DNS_PORT_LABEL: port}}, "status": {
             "addresses": [{"type": "Hostname", "address": name}, {"type": "InternalIP", "address": address}],
             "conditions": [{"type": "Ready", "status": ready}]}});

@@ -79,13 +79,11 @@ impl ClusterDnsServer {
     /// # Errors
     /// Returns an error if the UDP or TCP port is in use.
     pub async fn bind(address: SocketAddr, config: Config) -> Result<Self> {
-        let bind_error = |error: std::io::Error| {
-            let text = format!("port {} of {}: {error}", address.port(), address.ip());
-            Error::for_component("cluster DNS")(std::io::Error::new(error.kind(), text))
-        };
-        let tcp = TcpListener::bind(address).await.map_err(bind_error)?;
-        let address = tcp.local_addr().map_err(bind_error)?;
-        let udp = UdpSocket::bind(address).await.map_err(bind_error)?;
+        let tcp = TcpListener::bind(address).await.map_err(|error| bind_error(address, &error))?;
+
+        // With port 0, UDP takes the port that the kernel chose for TCP.
+        let bound = tcp.local_addr().map_err(|error| bind_error(address, &error))?;
+        let udp = UdpSocket::bind(bound).await.map_err(|error| bind_error(address, &error))?;
         Self::from_sockets(udp, tcp, config)
     }
 
@@ -143,21 +141,31 @@ impl ClusterDnsServer {
         stop: CancellationToken,
     ) -> Result<NetworkComponent> {
         let Self { udp, tcp, address, config, pod_cidrs, service_ip, pod_selector, customizers } = self;
-        let (assembly, client) = (assembly.clone(), assembly.addon_client("coredns"));
+        let assembly = assembly.clone();
+        let client = assembly.addon_client("coredns");
+
         let mut server = Server::new(client.clone(), config).map_err(Error::for_component("cluster DNS"))?;
         if let Some(pod_cidrs) = pod_cidrs {
             // The role of cluster DNS does not cover Nodes.
             server = with_cluster_clients(server, &pod_cidrs, assembly.admin());
         }
-        let server = customizers.into_inner().into_iter().fold(server, |server, change| change(server));
-        let server = configure_dns(server, node);
+        for customize in customizers.into_inner() {
+            server = customize(server);
+        }
+        server = configure_dns(server, node);
         // Every node finds the same problems in the ConfigMaps, so workers only log them.
-        let server = if assembly.is_control_plane() { server.with_events() } else { server };
+        if assembly.is_control_plane() {
+            server = server.with_events();
+        }
         let ready = server.ready();
+
+        // Pods cannot reach a server on loopback, so it gets no Service.
         let endpoints = DnsEndpointsReconciler::new(node.to_owned(), address).prefer_pods(pod_selector);
-        let service = service_ip
-            .filter(|_| is_valid_endpoint_address(address.ip()))
-            .map(|ip| dns_service(ip, address.port()));
+        let service = match service_ip {
+            Some(ip) if is_valid_endpoint_address(address.ip()) => Some(dns_service(ip, address.port())),
+            _ => None,
+        };
+
         let run = async move {
             if assembly.is_control_plane() {
                 let installed = async {
@@ -178,6 +186,12 @@ pub fn configure_dns(server: Server, node: &str) -> Server {
     server.with_custom_config_map("kube-system", rbac::CUSTOM_CONFIG_MAP)
 }
 
+fn bind_error(address: SocketAddr, error: &std::io::Error) -> Error {
+    let text = format!("port {} of {}: {error}", address.port(), address.ip());
+    Error::for_component("cluster DNS")(std::io::Error::new(error.kind(), text))
+}
+
+/// Reconciles the role, the Service and the EndpointSlice of cluster DNS.
 async fn install(
     assembly: &ComponentAssembler,
     service: Option<serde_json::Value>,
@@ -209,10 +223,18 @@ async fn create_dns_objects(
 }
 
 fn dns_service(ip: IpAddr, port: u16) -> serde_json::Value {
-    json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "kube-dns", "labels": {"k8s-app": "kube-dns"}},
-        "spec": {"clusterIP": ip, "ports": [
-            {"name": "dns", "port": 53, "protocol": "UDP", "targetPort": port},
-            {"name": "dns-tcp", "port": 53, "protocol": "TCP", "targetPort": port}]}})
+    json!({
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {"name": "kube-dns", "labels": {"k8s-app": "kube-dns"}},
+        "spec": {
+            "clusterIP": ip,
+            "ports": [
+                {"name": "dns", "port": 53, "protocol": "UDP", "targetPort": port},
+                {"name": "dns-tcp", "port": 53, "protocol": "TCP", "targetPort": port},
+            ],
+        },
+    })
 }
 
 impl fmt::Debug for ClusterDnsServer {

@@ -1,13 +1,12 @@
 //! Manages the IngressClasses of the built-in ingress controller.
 
-use crate::{Failure, objects};
 use k8s_openapi::api::networking::v1::IngressClass;
 use kube::api::{DynamicObject, ListParams};
 use kube::{Client, ResourceExt};
 use kube_netproxy_ingress::Config;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::ComponentAssembler;
+use crate::{ComponentAssembler, Failure, objects};
 
 pub(super) const CLASS_NAME: &str = "cluster";
 /// The annotation that marks the default IngressClass, for Ingresses that specify no class.
@@ -16,36 +15,54 @@ const DEFAULT_CLASS_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-cl
 const EXTRA_CLASS_ANNOTATION: &str = "cluster.local/ingress-class";
 
 pub(super) async fn reconcile(assembly: &ComponentAssembler, extra_classes: Vec<String>) {
-    let kept = [&[CLASS_NAME.to_owned()], &extra_classes[..]].concat();
+    let mut kept = extra_classes.clone();
+    kept.push(CLASS_NAME.to_owned());
+
     assembly.reconcile("the IngressClasses", move |admin| create_classes(admin, extra_classes.clone())).await;
     assembly.reconcile_once("former IngressClasses", move |admin| remove_classes(admin, kept.clone())).await;
 }
 
 async fn create_classes(admin: Client, extra_classes: Vec<String>) -> Result<(), Failure> {
     let classes = objects::all::<IngressClass>(&admin);
-    let controller = Config::default().controller;
     let existing = classes.list(&ListParams::default()).await?.items;
-    let class = |name: &str, annotations| {
-        json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "spec": {"controller": controller},
-            "metadata": {"name": name, "annotations": annotations}})
-    };
+
     // Admission assigns the default class to new Ingresses without a class. Existing Ingresses stay without one.
     let is_default = !objects::has_default(&existing, DEFAULT_CLASS_ANNOTATION);
-    objects::ensure(&classes, class(CLASS_NAME, json!({DEFAULT_CLASS_ANNOTATION: is_default.to_string()})))
-        .await?;
+    let built_in = ingress_class(CLASS_NAME, DEFAULT_CLASS_ANNOTATION, &is_default.to_string());
+    objects::ensure(&classes, built_in).await?;
     for name in &extra_classes {
-        objects::ensure(&classes, class(name, json!({EXTRA_CLASS_ANNOTATION: "true"}))).await?;
+        objects::ensure(&classes, ingress_class(name, EXTRA_CLASS_ANNOTATION, "true")).await?;
     }
-    let is_taken = |class: &&DynamicObject| {
-        extra_classes.contains(&class.name_any()) && class.data["spec"]["controller"] != controller
-    };
-    match existing.iter().find(is_taken).map(ResourceExt::name_any) {
-        Some(name) => Err(format!(
-            "--ingress-class {name} has no effect while another controller has that IngressClass"
-        )
-        .into()),
-        None => Ok(()),
+
+    for class in &existing {
+        let name = class.name_any();
+        if extra_classes.contains(&name) && !has_our_controller(class) {
+            let message = format!(
+                "--ingress-class {name} has no effect while another controller has that IngressClass"
+            );
+            return Err(message.into());
+        }
     }
+    Ok(())
+}
+
+fn ingress_class(name: &str, annotation: &str, value: &str) -> Value {
+    json!({
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "IngressClass",
+        "metadata": {"name": name, "annotations": {annotation: value}},
+        "spec": {"controller": Config::default().controller},
+    })
+}
+
+fn has_our_controller(class: &DynamicObject) -> bool {
+    class.data["spec"]["controller"] == Config::default().controller
+}
+
+/// Whether we created the class. A user may create another one for the same controller.
+fn is_ours(class: &DynamicObject) -> bool {
+    has_our_controller(class)
+        && (class.name_any() == CLASS_NAME || class.annotations().contains_key(EXTRA_CLASS_ANNOTATION))
 }
 
 /// Deletes the IngressClasses that the built-in ingress controller created, except those in `kept`.
@@ -54,17 +71,11 @@ async fn create_classes(admin: Client, extra_classes: Vec<String>) -> Result<(),
 /// Returns an error if an API request fails.
 pub async fn remove_classes(admin: Client, kept: Vec<String>) -> Result<(), Failure> {
     let classes = objects::all::<IngressClass>(&admin);
-    let is_ours = |class: &DynamicObject| {
-        class.data["spec"]["controller"] == Config::default().controller
-            && (class.name_any() == CLASS_NAME || class.annotations().contains_key(EXTRA_CLASS_ANNOTATION))
-    };
-    for class in classes
-        .list(&ListParams::default())
-        .await?
-        .iter()
-        .filter(|class| is_ours(class) && !kept.contains(&class.name_any()))
-    {
-        objects::delete_if(&classes, &class.name_any(), is_ours).await?;
+    for class in classes.list(&ListParams::default()).await? {
+        let name = class.name_any();
+        if is_ours(&class) && !kept.contains(&name) {
+            objects::delete_if(&classes, &name, is_ours).await?;
+        }
     }
     Ok(())
 }

@@ -32,14 +32,16 @@ pub(super) async fn reconcile(assembly: &ComponentAssembler, install: bool) {
     if install {
         assembly.reconcile("the Gateway API", install_gateway_api).await;
     } else {
-        assembly.reconcile_once("the Gateway API", |admin| async move { upgrade_crds(&admin).await.1 }).await;
+        assembly
+            .reconcile_once("the Gateway API", |admin| async move { upgrade_crds(&admin).await.result })
+            .await;
     }
 }
 
 /// Creates the missing CRDs and the GatewayClass. A rejected object does not block the others.
 async fn install_gateway_api(admin: Client) -> Result<(), Failure> {
     let crds = objects::all::<CustomResourceDefinition>(&admin);
-    let (missing, mut result) = upgrade_crds(&admin).await;
+    let CrdUpgrade { missing, mut result } = upgrade_crds(&admin).await;
     for definition in missing {
         result = result.and(create_crd(&crds, definition).await);
     }
@@ -56,12 +58,16 @@ async fn create_crd(crds: &Api<DynamicObject>, definition: Value) -> Result<(), 
     Ok(())
 }
 
-/// Upgrades the stored CRDs that an earlier release installed, and returns those to create, and the first
-/// failure. A refused upgrade does not block the others.
-///
-/// None are to be created beside a release of the Gateway API: they might store a version that its other
-/// channel lacks, which could then no longer be applied.
-async fn upgrade_crds(admin: &Client) -> (Vec<Value>, Result<(), Failure>) {
+/// The outcome of [`upgrade_crds`].
+struct CrdUpgrade {
+    /// The bundled CRDs to create.
+    missing: Vec<Value>,
+    /// The first failure.
+    result: Result<(), Failure>,
+}
+
+/// Upgrades the stored CRDs that an earlier release installed. A refused upgrade does not block the others.
+async fn upgrade_crds(admin: &Client) -> CrdUpgrade {
     let crds = objects::all::<CustomResourceDefinition>(admin);
     let mut missing = Vec::new();
     let mut has_upstream_gateways = false;
@@ -74,7 +80,7 @@ async fn upgrade_crds(admin: &Client) -> (Vec<Value>, Result<(), Failure>) {
                 missing.push(definition);
                 continue;
             }
-            Err(error) => return (Vec::new(), result.and(Err(error.into()))),
+            Err(error) => return CrdUpgrade { missing: Vec::new(), result: result.and(Err(error.into())) },
         };
         match origin(&stored, &definition) {
             Origin::Current => result = result.and(release_managed_fields(&crds, &stored).await),
@@ -83,7 +89,13 @@ async fn upgrade_crds(admin: &Client) -> (Vec<Value>, Result<(), Failure>) {
             Origin::Other => {}
         }
     }
-    (if has_upstream_gateways { Vec::new() } else { missing }, result)
+
+    // Beside a release of the Gateway API, our CRDs might store a version that its other channel lacks, which could
+    // then no longer be applied.
+    if has_upstream_gateways {
+        missing.clear();
+    }
+    CrdUpgrade { missing, result }
 }
 
 async fn upgrade_crd(
@@ -98,35 +110,48 @@ async fn upgrade_crd(
 }
 
 fn origin(stored: &DynamicObject, bundled: &Value) -> Origin {
-    let stored = |key: &str| stored.annotations().get(key).map(String::as_str);
-    let bundled = |key: &str| bundled["metadata"]["annotations"][key].as_str();
-    let revision = |text: Option<&str>| text.and_then(|text| text.parse::<u32>().ok());
-    let is_ours = stored(API_APPROVED_ANNOTATION) == bundled(API_APPROVED_ANNOTATION);
-    let is_older = revision(stored(GATEWAY_CRD_REVISION_ANNOTATION))
-        < revision(bundled(GATEWAY_CRD_REVISION_ANNOTATION));
-    match (is_ours, is_older) {
-        (true, true) => Origin::Outdated,
-        (true, false) => Origin::Current,
-        _ if stored(BUNDLE_VERSION_ANNOTATION).is_some() => Origin::Upstream,
-        _ => Origin::Other,
+    let annotations = stored.annotations();
+    let bundled = &bundled["metadata"]["annotations"];
+
+    // The bundled CRDs have an approval annotation of their own.
+    if annotations.get(API_APPROVED_ANNOTATION).map(String::as_str)
+        != bundled[API_APPROVED_ANNOTATION].as_str()
+    {
+        if annotations.contains_key(BUNDLE_VERSION_ANNOTATION) {
+            return Origin::Upstream;
+        }
+        return Origin::Other;
     }
+
+    // A CRD without a revision is older than any with one.
+    let stored_revision =
+        parse_revision(annotations.get(GATEWAY_CRD_REVISION_ANNOTATION).map(String::as_str));
+    let bundled_revision = parse_revision(bundled[GATEWAY_CRD_REVISION_ANNOTATION].as_str());
+    if stored_revision < bundled_revision { Origin::Outdated } else { Origin::Current }
+}
+
+fn parse_revision(annotation: Option<&str>) -> Option<u32> {
+    annotation?.parse().ok()
 }
 
 /// Releases ownership of a CRD's managedFields, so that server-side apply of the official CRD does not
 /// conflict.
 async fn release_managed_fields(crds: &Api<DynamicObject>, crd: &DynamicObject) -> Result<(), Failure> {
-    if crd
-        .managed_fields()
-        .iter()
-        .any(|entry| entry.subresource.is_none() && json!(entry.fields_v1) != kept_fields())
-    {
+    let mut entries = crd.managed_fields().iter().filter(|entry| entry.subresource.is_none());
+    if entries.any(|entry| json!(entry.fields_v1) != kept_fields()) {
         crds.patch(&crd.name_any(), &PatchParams::default(), &released_fields_patch()).await?;
     }
     Ok(())
 }
 
 fn released_fields_patch() -> Patch<Value> {
-    let entry = json!({"manager": "cluster", "operation": "Update", "apiVersion": "apiextensions.k8s.io/v1", "fieldsType": "FieldsV1", "fieldsV1": kept_fields()});
+    let entry = json!({
+        "manager": "cluster",
+        "operation": "Update",
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "fieldsType": "FieldsV1",
+        "fieldsV1": kept_fields(),
+    });
     Patch::Merge(json!({"metadata": {"managedFields": [entry]}}))
 }
 
@@ -151,7 +176,7 @@ mod tests {
             let response = http::Response::builder().status(if is_patch { 422 } else { 200 });
             std::future::ready(response.body(kube::client::Body::from(outdated.to_string().into_bytes())))
         });
-        assert!(upgrade_crds(&Client::new(refuse_patches, "default")).await.1.is_err());
+        assert!(upgrade_crds(&Client::new(refuse_patches, "default")).await.result.is_err());
         assert_eq!(received.try_iter().filter(|is_patch| *is_patch).count(), gateway_definitions().len());
     }
 

@@ -84,19 +84,17 @@ impl IngressController {
     /// Creates an ingress controller that serves on the given listeners.
     pub fn new(http: Option<TcpListener>, https: Option<TcpListener>) -> Self {
         let config = Config { classless: true, gateways: true, announce: true, ..Config::default() };
-        let classes = Vec::new();
-        let changes = Vec::new();
         Self {
             http,
             https,
             config,
-            classes,
+            classes: Vec::new(),
             gateway_api: false,
             share_secrets: false,
             leader_election: false,
             threads: None,
             build: None,
-            customizers: changes,
+            customizers: Vec::new(),
         }
     }
 
@@ -137,15 +135,20 @@ impl IngressController {
                 has_workers,
             };
             supervisor.spawn("ingress", tracker.run(assembly.admin(), supervisor.shutdown()));
-            for (resource, used) in
-                [(rbac::SECRETS, proxy.secrets()), (rbac::CONFIG_MAPS, proxy.config_maps())]
-            {
-                let shared = if self.share_secrets { used } else { watch::channel(Default::default()).1 };
-                supervisor.spawn_until_shutdown(
-                    "ingress",
-                    rbac::run_access_sync(assembly.admin(), resource, shared, workers.clone()),
-                );
+
+            let mut secrets = proxy.secrets();
+            let mut config_maps = proxy.config_maps();
+            if !self.share_secrets {
+                // The empty sets revoke what was shared before.
+                secrets = watch::channel(Default::default()).1;
+                config_maps = secrets.clone();
             }
+            let share_secrets =
+                rbac::run_access_sync(assembly.admin(), rbac::SECRETS, secrets, workers.clone());
+            supervisor.spawn_until_shutdown("ingress", share_secrets);
+            let share_config_maps =
+                rbac::run_access_sync(assembly.admin(), rbac::CONFIG_MAPS, config_maps, workers);
+            supervisor.spawn_until_shutdown("ingress", share_config_maps);
         }
         proxy.with_peers(peers_receiver)
     }
@@ -182,11 +185,16 @@ impl ComponentAssembler {
             Config { secrets_by_name: is_worker, node_name: node.to_owned(), ..ingress.config.clone() };
         let mut proxy = IngressProxy::new(self.addon_client(crate::rbac::INGRESS), config)
             .map_err(Error::for_component("ingress"))?;
-        let has_gateway_sockets = ingress.config.gateways && ingress.config.gateway_endpoint.is_some();
-        let confirmed = has_gateway_sockets
-            .then(|| Confirmations { listeners: proxy.confirmed_listeners(), build: ingress.build.take() });
+
+        // The leader learns from each Node whether it serves Ingresses, and which Gateway listeners it has bound.
+        let mut confirmed = None;
+        if ingress.config.gateways && ingress.config.gateway_endpoint.is_some() {
+            confirmed =
+                Some(Confirmations { listeners: proxy.confirmed_listeners(), build: ingress.build.take() });
+        }
         self.supervisor
             .spawn_until_shutdown("ingress", publish_node(self.admin(), node.to_owned(), true, confirmed));
+
         if !is_worker {
             ingress.install(self).await;
             proxy = kube_netproxy_ingress::internal::with_policy_check(
@@ -194,15 +202,20 @@ impl ComponentAssembler {
                 Arc::new(EnforcedPolicies(self.policies.sender.subscribe())),
             );
         }
-        let proxy = ingress.track_peers(self, proxy, node, addresses);
-        let IngressController { http, https, threads, customizers: changes, .. } = ingress;
-        let proxy = changes.into_iter().fold(proxy, |proxy, change| change(proxy));
-        let proxy = threads.iter().map(PerCoreRuntimes::runtimes).fold(proxy, IngressProxy::with_runtimes);
+        proxy = ingress.track_peers(self, proxy, node, addresses);
+
+        let IngressController { http, https, threads, customizers, .. } = ingress;
+        for customize in customizers {
+            proxy = customize(proxy);
+        }
+        if let Some(threads) = &threads {
+            proxy = proxy.with_runtimes(threads.runtimes());
+        }
+
+        // Dropping the threads cancels their connections, so they must outlive the proxy.
         let ready = proxy.ready();
-        self.supervisor.spawn_infallible(
-            "ingress",
-            proxy.run(http, https, self.supervisor.shutdown()).map(|()| drop(threads)),
-        );
+        let run = proxy.run(http, https, self.supervisor.shutdown());
+        self.supervisor.spawn_infallible("ingress", run.map(|()| drop(threads)));
         Ok(Some(ready))
     }
 }

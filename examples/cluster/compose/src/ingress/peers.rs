@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use crate::{Failure, objects};
 use futures::future::OptionFuture;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
@@ -16,8 +15,9 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::endpoint_address::is_valid_endpoint_address;
+use crate::endpoint_address::{endpoint_addresses, is_node_ready};
 use crate::node::CONTROL_PLANE_LABEL;
+use crate::{Failure, objects};
 
 /// The node label that is `true` on nodes that serve Ingresses, and `false` on the others.
 const INGRESS_LABEL: &str = "cluster.local/ingress";
@@ -51,21 +51,32 @@ pub(super) async fn publish_node(
     let nodes = objects::all::<Node>(&client);
     loop {
         let patch = Patch::Merge(node_patch(serves, confirmed.as_ref()));
-        let patched = nodes.patch(&node, &PatchParams::default(), &patch).await;
-        let failed = patched
-            .inspect_err(|error| tracing::debug!(%error, "failed to label the node, retrying"))
-            .is_err();
+        let delay = match nodes.patch(&node, &PatchParams::default(), &patch).await {
+            Ok(_) => RESYNC_PERIOD,
+            Err(error) => {
+                tracing::debug!(%error, "failed to label the node, retrying");
+                RETRY_INTERVAL
+            }
+        };
+
+        let listeners_changed = confirmed.as_mut().map(|confirmed| confirmed.listeners.changed());
         tokio::select! {
             biased;
-            Some(Ok(())) = OptionFuture::from(confirmed.as_mut().map(|it| it.listeners.changed())) => {}
-            () = tokio::time::sleep(if failed { RETRY_INTERVAL } else { RESYNC_PERIOD }) => {}
+            Some(Ok(())) = OptionFuture::from(listeners_changed) => {}
+            () = tokio::time::sleep(delay) => {}
         }
     }
 }
 
+/// Returns the merge patch for the Node. Without confirmations, it removes their annotations.
 fn node_patch(serves: bool, confirmed: Option<&Confirmations>) -> Value {
-    let ids = confirmed.map(|it| Vec::from_iter(it.listeners.borrow().clone()).join(","));
-    let build = confirmed.and_then(|it| it.build.as_ref());
+    let mut ids = None;
+    let mut build = None;
+    if let Some(confirmed) = confirmed {
+        let listeners: Vec<String> = confirmed.listeners.borrow().iter().cloned().collect();
+        ids = Some(listeners.join(","));
+        build = confirmed.build.as_ref();
+    }
 
     let annotations = json!({CONFIRMED_ANNOTATION: ids, CONFIRMED_BY_ANNOTATION: build});
     json!({"metadata": {"labels": {INGRESS_LABEL: serves.to_string()}, "annotations": annotations}})
@@ -86,16 +97,8 @@ struct IngressNode {
 fn ingress_node(node: &Node) -> Option<IngressNode> {
     let status = node.status.as_ref()?;
     let mut peer = Peer::default();
-    let internal = status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
-    peer.addresses = internal
-        .filter_map(|address| address.address.parse().ok())
-        .filter(|ip| is_valid_endpoint_address(*ip))
-        .collect();
-    peer.ready = status
-        .conditions
-        .iter()
-        .flatten()
-        .any(|condition| condition.type_ == "Ready" && condition.status == "True");
+    peer.addresses = endpoint_addresses(status).collect();
+    peer.ready = is_node_ready(status);
     peer.confirmed_listeners = confirmed_listeners(node);
     Some(IngressNode { is_control_plane: node.labels().contains_key(CONTROL_PLANE_LABEL), peer })
 }
@@ -114,62 +117,93 @@ pub(super) struct IngressNodeTracker {
 
 impl IngressNodeTracker {
     pub(super) async fn run(self, admin: Client, shutdown: CancellationToken) -> Result<(), Failure> {
-        let (elected, mut is_elected) = watch::channel(!self.is_ha);
-        let source = Source::all::<Node>(admin.clone(), seed_for(&self.node));
-        let mut node_cache = WatchedMap::of(source.labels(format!("{INGRESS_LABEL}=true")), ingress_node);
-        let mut members = None;
-        let watch_nodes = async {
-            loop {
-                tokio::select! {
-                    all = node_cache.changed(None) => members = Some(all.clone()),
-                    _ = is_elected.changed() => {}
-                }
-                members.iter().for_each(|members| self.publish(members, *is_elected.borrow()));
-            }
-        };
-        let elect = async {
-            while self.is_ha && !shutdown.is_cancelled() {
-                let elected = &elected;
-                let lead = move |leadership: CancellationToken| async move {
-                    elected.send_replace(true);
-                    leadership.cancelled().await;
-                };
-                leader::run(
-                    admin.clone(),
-                    ElectionConfig::new(LEASE_NAME, &self.node),
-                    shutdown.clone(),
-                    lead,
-                )
-                .await?;
-                elected.send_replace(false);
-            }
-            Ok(())
-        };
-        tokio::join!(shutdown.run_until_cancelled(watch_nodes), elect).1
+        // A single control plane node leads without an election.
+        let (elected, is_elected) = watch::channel(!self.is_ha);
+        let watch_nodes = shutdown.run_until_cancelled(self.watch_nodes(admin.clone(), is_elected));
+        let (_, outcome) = tokio::join!(watch_nodes, self.elect(&admin, &elected, &shutdown));
+        outcome
     }
 
-    /// A worker that may not read Secrets could never confirm an HTTPS listener, so Gateways do not wait for it.
+    /// Publishes the peers whenever a node or the leadership changes. Never returns.
+    async fn watch_nodes(&self, admin: Client, mut is_elected: watch::Receiver<bool>) {
+        let source = Source::all::<Node>(admin, seed_for(&self.node));
+        let mut node_cache = WatchedMap::of(source.labels(format!("{INGRESS_LABEL}=true")), ingress_node);
+
+        // Nothing is published before the nodes have been listed.
+        let mut members = None;
+        loop {
+            tokio::select! {
+                all = node_cache.changed(None) => members = Some(all.clone()),
+                _ = is_elected.changed() => {}
+            }
+            if let Some(members) = &members {
+                self.publish(members, *is_elected.borrow());
+            }
+        }
+    }
+
+    /// Stands for election until `shutdown`, again after each lost Lease.
+    async fn elect(
+        &self,
+        admin: &Client,
+        elected: &watch::Sender<bool>,
+        shutdown: &CancellationToken,
+    ) -> Result<(), Failure> {
+        while self.is_ha && !shutdown.is_cancelled() {
+            let config = ElectionConfig::new(LEASE_NAME, &self.node);
+            leader::run(
+                admin.clone(),
+                config,
+                shutdown.clone(),
+                move |leadership: CancellationToken| async move {
+                    elected.send_replace(true);
+                    leadership.cancelled().await;
+                },
+            )
+            .await?;
+            elected.send_replace(false);
+        }
+        Ok(())
+    }
+
     fn peer(&self, member: &IngressNode) -> Peer {
         let mut peer = member.peer.clone();
-        peer.confirmed_listeners.take_if(|_| !member.is_control_plane && !self.shares_secrets);
+        // A worker that may not read Secrets could never confirm an HTTPS listener, so Gateways do not wait for it.
+        if !member.is_control_plane && !self.shares_secrets {
+            peer.confirmed_listeners = None;
+        }
         peer
     }
 
     fn publish(&self, members: &BTreeMap<String, IngressNode>, is_elected: bool) {
-        let others = || members.iter().filter(|(node, _)| **node != self.node);
         let mut peers = Peers::default();
+        peers.leads = is_elected;
+
+        let mut has_workers = false;
+        for (node, member) in members {
+            if *node != self.node {
+                peers.nodes.insert(node.clone(), self.peer(member));
+                has_workers |= !member.is_control_plane;
+            }
+        }
+
+        // The local proxy is running, whatever its Node says.
         let mut local = Peer::default();
         local.addresses = self.addresses.clone();
         local.ready = true;
-        peers.leads = is_elected;
-        peers.nodes = others()
-            .map(|(node, member)| (node.clone(), self.peer(member)))
-            .chain([(self.node.clone(), local)])
-            .collect();
-        let has_workers = peers.leads.then(|| others().any(|(_, member)| !member.is_control_plane));
-        self.has_workers.send_if_modified(|current| std::mem::replace(current, has_workers) != has_workers);
-        self.peers.send_if_modified(|current| std::mem::replace(current, peers) != *current);
+        peers.nodes.insert(self.node.clone(), local);
+
+        send_if_changed(&self.has_workers, if is_elected { Some(has_workers) } else { None });
+        send_if_changed(&self.peers, peers);
     }
+}
+
+fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
+    sender.send_if_modified(|current| {
+        let has_changed = *current != value;
+        *current = value;
+        has_changed
+    });
 }
 
 #[cfg(test)]

@@ -149,7 +149,8 @@ impl Node {
     /// Creates the builder's `n`th simulated node, counting from 1. Its pods' PVCs are provisioned in memory.
     pub(crate) fn numbered(n: usize, name: String, runtime: Arc<dyn Runtime>) -> Self {
         Self::simulated(name, runtime).configure(|config| {
-            config.labels.insert(FOLDERS.0.to_owned(), FOLDERS.1.to_owned());
+            let (key, value) = FOLDERS;
+            config.labels.insert(key.to_owned(), value.to_owned());
             // The address is from 198.18.0.0/15, which is reserved for network benchmarks.
             config.node_ips = vec![IpAddr::from([198, 18, (n >> 8) as u8, n as u8])];
         })
@@ -170,8 +171,10 @@ impl Node {
     ) -> crate::Result<Self> {
         use kube_node::runtime::embedded::{EmbeddedConfig, EmbeddedRuntime};
         let dir = dir.into();
-        let runtime = EmbeddedRuntime::open(EmbeddedConfig::new(dir.join("runtime"), network)).await;
-        Ok(Self::new(name, dir, Arc::new(runtime.map_err(crate::Error::for_component("container runtime"))?)))
+        let runtime = EmbeddedRuntime::open(EmbeddedConfig::new(dir.join("runtime"), network))
+            .await
+            .map_err(crate::Error::for_component("container runtime"))?;
+        Ok(Self::new(name, dir, Arc::new(runtime)))
     }
 
     /// Modifies the kubelet's configuration, for example its labels, taints or capacity.

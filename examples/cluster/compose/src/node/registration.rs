@@ -27,12 +27,20 @@ async fn dry_run(client: &Client, config: &Config) -> kube::Result<()> {
     let name = &config.node_name;
     let mut labels = config.labels.clone();
     labels.entry("kubernetes.io/hostname".to_owned()).or_insert_with(|| name.clone());
+
     let Ok(Some(stored)) = nodes.get_opt(name).await else {
-        let node = json!({"apiVersion": "v1", "kind": "Node",
-            "metadata": {"name": name, "labels": labels}, "spec": {"taints": config.taints}});
+        let node = json!({
+            "apiVersion": "v1",
+            "kind": "Node",
+            "metadata": {"name": name, "labels": labels},
+            "spec": {"taints": config.taints},
+        });
         let node = serde_json::from_value(node).map_err(kube::Error::SerdeError)?;
-        return nodes.create(&PostParams { dry_run: true, ..PostParams::default() }, &node).await.map(drop);
+        nodes.create(&PostParams { dry_run: true, ..PostParams::default() }, &node).await?;
+        return Ok(());
     };
+
+    // The kubelet of a registered node only adds its labels.
     let stored = stored.metadata.labels.unwrap_or_default();
     if labels.iter().any(|(key, value)| stored.get(key) != Some(value)) {
         let patch = json!({"metadata": {"labels": labels}});
@@ -44,7 +52,8 @@ async fn dry_run(client: &Client, config: &Config) -> kube::Result<()> {
 /// A denial by a webhook or an admission policy is not permanent: startup must not depend on what a user has
 /// installed.
 fn is_permanent(status: &Status) -> bool {
+    // Kubernetes' Status has no field that says who denied a request, so only upstream's wording tells.
     let is_user_policy =
-        ["admission webhook", "AdmissionPolicy"].iter().any(|text| status.message.contains(text));
+        status.message.contains("admission webhook") || status.message.contains("AdmissionPolicy");
     matches!(status.code, 400 | 403 | 422) && !is_user_policy
 }

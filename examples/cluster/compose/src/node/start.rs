@@ -44,18 +44,19 @@ impl ComponentAssembler {
         let components = node.network_components(self, &stop)?;
         let Node { runtime, config, storage, listener, hooks, .. } = node;
         let hooks = hooks.into_inner();
-        let client = self.clients.kubelet(&config.node_name);
-        let client = hooks.kubelet_client.into_iter().fold(client, |client, wrap| wrap(client));
-        let kubelet = Kubelet::new(client, runtime, storage, self.clock, config)
+
+        let mut client = self.clients.kubelet(&config.node_name);
+        for wrap in hooks.kubelet_client {
+            client = wrap(client);
+        }
+        let mut kubelet = Kubelet::new(client, runtime, storage, self.clock, config)
             .map_err(Error::for_component("kubelet"))?
             .with_pods_api(kube_api_schema::protobuf::encode);
-        let kubelet = hooks
-            .kubelet
-            .into_iter()
-            .try_fold(kubelet, |kubelet, change| change(kubelet))
-            .map_err(Error::for_component("kubelet"))?;
-        let network =
-            Vec::from_iter(components.iter().map(|component| (component.name, component.ready.clone())));
+        for customize in hooks.kubelet {
+            kubelet = customize(kubelet).map_err(Error::for_component("kubelet"))?;
+        }
+
+        let network = components.iter().map(|component| (component.name, component.ready.clone())).collect();
         let running = RunningNode {
             network,
             ready: kubelet.ready(),
@@ -66,11 +67,14 @@ impl ComponentAssembler {
             ),
         };
 
+        // The network starts first, so that no pod connects to a Service before its rules exist. If the API server
+        // is one of the kubelet's static pods, the order has to be the reverse.
         let (before_network, before_kubelet) = match hooks.api_server_ready {
             Some(ready) => (ready, async {}.boxed()),
             None => (async {}.boxed(), network_ready(&running).boxed()),
         };
         let before_network = before_network.shared();
+
         for NetworkComponent { name, run, .. } in components {
             self.supervisor.spawn(name, run_after(before_network.clone(), run, stop.clone()));
         }
@@ -103,20 +107,32 @@ impl Node {
                 node_ips: self.config.node_ips.clone(),
                 ..config
             };
-            let proxy = Proxy::new(assembly.component("kube-proxy"), dataplane, config);
-            let proxy = self.hooks.get_mut().proxy.drain(..).fold(proxy, |proxy, change| change(proxy));
+            let mut proxy = Proxy::new(assembly.component("kube-proxy"), dataplane, config);
+            for customize in self.hooks.get_mut().proxy.drain(..) {
+                proxy = customize(proxy);
+            }
             components.push(proxy_component(proxy, stop.clone()));
         }
+
         let policies = std::mem::take(&mut self.policies);
-        components.extend(policies.install(&mut self.runtime, assembly, &name, stop.clone()));
+        if let Some(component) = policies.install(&mut self.runtime, assembly, &name, stop.clone()) {
+            components.push(component);
+        }
+
         #[cfg(feature = "embedded")]
-        components.extend(self.routes.take().map(|mesh| {
+        if let Some(mesh) = self.routes.take() {
             let ready = mesh.ready();
             let run = mesh.run(stop.clone());
-            NetworkComponent { name: "pod network", ready, run: async { Ok(run.await?) }.boxed() }
-        }));
+            components.push(NetworkComponent {
+                name: "pod network",
+                ready,
+                run: async { Ok(run.await?) }.boxed(),
+            });
+        }
+
         if let Some(dns) = self.dns.take() {
-            self.config.labels.extend([dns.node_label()]);
+            let (key, value) = dns.node_label();
+            self.config.labels.insert(key, value);
             components.push(dns.component(assembly, &name, stop.clone())?);
         }
         Ok(components)
@@ -138,10 +154,15 @@ fn proxy_component(proxy: Proxy, stop: CancellationToken) -> NetworkComponent {
     NetworkComponent { name: "kube-proxy", ready, run: run.boxed() }
 }
 
+/// Waits until the node's network components are ready, for at most [`READY_TIMEOUT`] from this call.
 fn network_ready(node: &RunningNode) -> impl Future<Output = ()> + use<> {
-    let ready = async |mut ready: watch::Receiver<bool>| drop(ready.wait_for(|ready| *ready).await);
-    let all = join_all(node.network.iter().map(|(_, receiver)| ready(receiver.clone())));
+    let all = join_all(node.network.iter().map(|(_, ready)| component_ready(ready.clone())));
     tokio::time::timeout(READY_TIMEOUT, all).map(drop)
+}
+
+async fn component_ready(mut ready: watch::Receiver<bool>) {
+    // A component that has exited is reported by the supervisor.
+    let _ = ready.wait_for(|ready| *ready).await;
 }
 
 /// Runs `work` once `condition` resolves, unless `stop` is cancelled first.
@@ -150,5 +171,8 @@ async fn run_after(
     work: impl Future<Output = Result<(), Failure>>,
     stop: CancellationToken,
 ) -> Result<(), Failure> {
-    if stop.run_until_cancelled(condition).await.is_some() { work.await } else { Ok(()) }
+    match stop.run_until_cancelled(condition).await {
+        Some(()) => work.await,
+        None => Ok(()),
+    }
 }
