@@ -27,21 +27,31 @@ impl ClusterRoleAggregationController {
     /// Creates the controller from shared informers.
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let roles: Informer<ClusterRole> = informers.get();
-        roles.index(AGGREGATED, |role| role.aggregation_rule.iter().map(|_| AGGREGATED.to_owned()).collect());
+        roles.index(AGGREGATED, |role| match role.aggregation_rule {
+            Some(_) => vec![AGGREGATED.to_owned()],
+            None => Vec::new(),
+        });
         Self { roles }
     }
 }
 
 /// Normalizes a rule by replacing empty lists with `None`, which means the same.
 fn normalize_rule(rule: &PolicyRule) -> PolicyRule {
-    let non_empty = |list: &Option<Vec<String>>| list.clone().filter(|list| !list.is_empty());
     PolicyRule {
-        api_groups: non_empty(&rule.api_groups),
-        non_resource_urls: non_empty(&rule.non_resource_urls),
-        resource_names: non_empty(&rule.resource_names),
-        resources: non_empty(&rule.resources),
+        api_groups: non_empty(rule.api_groups.as_deref()),
+        non_resource_urls: non_empty(rule.non_resource_urls.as_deref()),
+        resource_names: non_empty(rule.resource_names.as_deref()),
+        resources: non_empty(rule.resources.as_deref()),
         verbs: rule.verbs.clone(),
     }
+}
+
+fn non_empty(list: Option<&[String]>) -> Option<Vec<String>> {
+    list.filter(|list| !list.is_empty()).map(<[String]>::to_vec)
+}
+
+fn rule_keys(rules: &[PolicyRule]) -> HashSet<[Vec<String>; 5]> {
+    rules.iter().map(rule_key).collect()
 }
 
 /// Returns a rule's lists in a form that can be hashed.
@@ -63,18 +73,20 @@ fn aggregated_rules(role: &ClusterRole, all: &[Arc<ClusterRole>]) -> Option<Vec<
     let selectors = role.aggregation_rule.as_ref()?.cluster_role_selectors.as_deref().unwrap_or_default();
     let mut rules = Vec::new();
     let mut seen = HashSet::new();
-    let none = BTreeMap::new();
+    let no_labels = BTreeMap::new();
+
     // An empty selector matches every ClusterRole, and an invalid one matches none.
     for selector in selectors.iter().filter_map(|selector| Selector::try_from(selector.clone()).ok()) {
-        let selected = |other: &&Arc<ClusterRole>| {
-            other.metadata.name != role.metadata.name
-                && selector.matches(other.metadata.labels.as_ref().unwrap_or(&none))
-        };
-        for rule in
-            all.iter().filter(selected).flat_map(|other| other.rules.iter().flatten()).map(normalize_rule)
-        {
-            if seen.insert(rule_key(&rule)) {
-                rules.push(rule);
+        for other in all {
+            let labels = other.metadata.labels.as_ref().unwrap_or(&no_labels);
+            if other.metadata.name == role.metadata.name || !selector.matches(labels) {
+                continue;
+            }
+
+            for rule in other.rules.iter().flatten().map(normalize_rule) {
+                if seen.insert(rule_key(&rule)) {
+                    rules.push(rule);
+                }
             }
         }
     }
@@ -109,13 +121,12 @@ impl Reconcile for ClusterRoleAggregationController {
         // Compare normalized rules in any order: the API server may also aggregate roles, and the two writers
         // must not overwrite each other in a loop.
         let current = role.rules.as_deref().unwrap_or_default();
-        let keys = |rules: &[PolicyRule]| rules.iter().map(rule_key).collect::<HashSet<_>>();
-        if current.len() == rules.len() && keys(current) == keys(rules) {
+        if current.len() == rules.len() && rule_keys(current) == rule_keys(rules) {
             return Plan::nothing();
         }
-        Plan::of(vec![Action::Update(
-            ClusterRole { rules: Some(rules.clone()), ..role.as_ref().clone() }.into(),
-        )])
+
+        let updated = ClusterRole { rules: Some(rules.clone()), ..role.as_ref().clone() };
+        Plan::of(vec![Action::Update(updated.into())])
     }
 }
 

@@ -10,6 +10,7 @@ use crate::runner::{
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Taint};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,13 +61,14 @@ impl Reconcile for CloudNodeLifecycleController {
 
     async fn observe(&self, key: &Key) -> Result<Option<CloudNodeLifecycleReconcileInput>> {
         let Some(node) = self.nodes.get(key) else { return Ok(None) };
-        let instance_state = match is_ready(&node) {
-            true => CloudInstanceState::Running,
-            false => match find_instance(self.cloud.as_ref(), &node).await? {
+        let instance_state = if is_ready(&node) {
+            CloudInstanceState::Running
+        } else {
+            match find_instance(self.cloud.as_ref(), &node).await? {
                 None => CloudInstanceState::NotFound,
                 Some(Instance { is_shut_down: true, .. }) => CloudInstanceState::ShutDown,
                 Some(_) => CloudInstanceState::Running,
-            },
+            }
         };
         Ok(Some(CloudNodeLifecycleReconcileInput { node, instance_state }))
     }
@@ -80,35 +82,44 @@ impl Reconcile for CloudNodeLifecycleController {
 pub(super) fn plan_actions(view: &CloudNodeLifecycleReconcileInput, now: Timestamp) -> Vec<Action> {
     let node = view.node.as_ref();
     let is_tainted = taints(node).iter().any(|taint| taint.key == SHUTDOWN_TAINT);
-    let mut taints: Vec<Taint> =
-        taints(node).iter().filter(|taint| taint.key != SHUTDOWN_TAINT).cloned().collect();
     match view.instance_state {
-        CloudInstanceState::NotFound => {
-            let name = node.metadata.name.as_deref().unwrap_or_default();
-            let message = format!("Deleting node {name} because it does not exist in the cloud provider");
-            let event = EventToRecord {
-                about: reference(node),
-                severity: Severity::Normal,
-                reason: "DeletingNode",
-                message,
-            };
-            let failed = ("DeletingNodeFailed", format!("Failed deleting node {name}: ").into());
-            let announce = Some(SuccessFailureEvents { about: reference(node), done: None, failed });
-            return vec![event.into(), Delete { announce, ..Delete::of(Target::of(node)) }.into()];
-        }
+        CloudInstanceState::NotFound => delete_node(node),
         CloudInstanceState::ShutDown if !is_tainted => {
-            let since = Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(now));
+            let mut taints = taints(node).to_vec();
             taints.push(Taint {
                 key: SHUTDOWN_TAINT.to_owned(),
                 effect: "NoSchedule".to_owned(),
-                time_added: since,
+                time_added: Some(Time(now)),
                 ..Taint::default()
             });
+            vec![set_taints(node, &taints)]
         }
-        CloudInstanceState::Running if is_tainted => {}
-        _ => return Vec::new(),
+        CloudInstanceState::Running if is_tainted => {
+            let mut taints = taints(node).to_vec();
+            taints.retain(|taint| taint.key != SHUTDOWN_TAINT);
+            vec![set_taints(node, &taints)]
+        }
+        CloudInstanceState::ShutDown | CloudInstanceState::Running => Vec::new(),
     }
+}
+
+fn delete_node(node: &Node) -> Vec<Action> {
+    let name = node.metadata.name.as_deref().unwrap_or_default();
+    let event = EventToRecord {
+        about: reference(node),
+        severity: Severity::Normal,
+        reason: "DeletingNode",
+        message: format!("Deleting node {name} because it does not exist in the cloud provider"),
+    };
+
+    let failed = ("DeletingNodeFailed", format!("Failed deleting node {name}: ").into());
+    let announce = Some(SuccessFailureEvents { about: reference(node), done: None, failed });
+    vec![event.into(), Delete { announce, ..Delete::of(Target::of(node)) }.into()]
+}
+
+fn set_taints(node: &Node, taints: &[Taint]) -> Action {
+    // A merge patch replaces the whole list, so the resource version protects the taints that others add.
     let body =
         json!({"metadata": {"resourceVersion": node.metadata.resource_version}, "spec": {"taints": taints}});
-    vec![Patch { target: Target::of(node), subresource: None, body }.into()]
+    Patch { target: Target::of(node), subresource: None, body }.into()
 }

@@ -68,7 +68,7 @@ proptest! {
             for target in ["", "status", "ephemeralcontainers", "resize", "finalize", "approval"].into_iter().filter_map(ResourceOrSubresource::from_subresource) {
                 let mut new = new.clone();
                 target.prepare(kind, &mut new, &other);
-                let _ = target.validate(kind, &new, &other);
+                let _ = target.validate(kind, &new, &other, &drop);
             }
             kind.to_storage(&mut new.clone());
             kind.from_storage(&mut new.clone());

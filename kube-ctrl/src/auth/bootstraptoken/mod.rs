@@ -20,7 +20,7 @@ const TOKEN_SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
 /// The namespace of bootstrap token Secrets, which are named after their token IDs.
 const TOKEN_NAMESPACE: &str = "kube-system";
 const TOKEN_SECRET_PREFIX: &str = "bootstrap-token-";
-const CLUSTER_INFO: (&str, &str) = ("kube-public", "cluster-info");
+const TOKEN_ID_LEN: usize = 6;
 /// The key of the signed kubeconfig in the `cluster-info` ConfigMap.
 const KUBECONFIG_KEY: &str = "kubeconfig";
 /// The prefix of a signature's key in the `cluster-info` ConfigMap, followed by the token ID.
@@ -53,7 +53,10 @@ fn secret_field<'a>(secret: &'a Secret, key: &str) -> &'a str {
 /// Returns when a token expires, or `None` if it never does. An unparsable expiration counts as expired.
 fn expiration(secret: &Secret) -> Option<Timestamp> {
     let expiration = secret_field(secret, "expiration");
-    (!expiration.is_empty()).then(|| expiration.parse().unwrap_or(Timestamp::MIN))
+    if expiration.is_empty() {
+        return None;
+    }
+    Some(expiration.parse().unwrap_or(Timestamp::MIN))
 }
 
 /// Returns the ID and secret of a token that is valid, unexpired and allowed to sign.
@@ -61,11 +64,15 @@ fn signing_credentials(secret: &Secret, now: Timestamp) -> Option<(&str, &str)> 
     let id = secret.metadata.name.as_deref()?.strip_prefix(TOKEN_SECRET_PREFIX)?;
     let key = secret_field(secret, "token-secret");
     let is_valid = secret_field(secret, "token-id") == id
-        && id.len() == 6
+        && id.len() == TOKEN_ID_LEN
         && !key.is_empty()
         && secret_field(secret, "usage-bootstrap-signing") == "true"
         && expiration(secret).is_none_or(|expiration| now < expiration);
-    is_valid.then_some((id, key))
+    if is_valid { Some((id, key)) } else { None }
+}
+
+fn cluster_info_key() -> Key {
+    Key::new("kube-public", "cluster-info")
 }
 
 /// Computes a detached JSON Web Signature (RFC 7515, appendix F), which omits the payload.
@@ -88,11 +95,14 @@ fn with_signatures(map: &ConfigMap, tokens: &BTreeMap<String, String>) -> Option
     let content = map.data.as_ref()?.get(KUBECONFIG_KEY)?;
     let mut new = map.clone();
     let data = new.data.get_or_insert_default();
+
+    // The signatures of deleted and expired tokens must go too.
     data.retain(|name, _| !name.starts_with(SIGNATURE_KEY_PREFIX));
-    data.extend(
-        tokens.iter().map(|(id, key)| (format!("{SIGNATURE_KEY_PREFIX}{id}"), sign(content, id, key))),
-    );
-    (new != *map).then_some(new)
+    for (id, key) in tokens {
+        data.insert(format!("{SIGNATURE_KEY_PREFIX}{id}"), sign(content, id, key));
+    }
+
+    if new == *map { None } else { Some(new) }
 }
 
 impl Reconcile for BootstrapSigner {
@@ -108,13 +118,16 @@ impl Reconcile for BootstrapSigner {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        let info = || Key::new(CLUSTER_INFO.0, CLUSTER_INFO.1);
-        wiring.watch::<ConfigMap>(move |change| {
-            let map = change.new.as_ref().map(|map| Key::of(map.as_ref()));
-            map.filter(|key| *key == info()).into_iter().collect()
+        wiring.watch::<ConfigMap>(|change| match &change.new {
+            Some(map) if Key::of(map.as_ref()) == cluster_info_key() => vec![cluster_info_key()],
+            _ => Vec::new(),
         });
-        wiring.watch::<Secret>(move |change| {
-            if change.versions().any(|secret| is_token(secret)) { vec![info()] } else { Vec::new() }
+        wiring.watch::<Secret>(|change| {
+            if change.versions().any(|secret| is_token(secret)) {
+                vec![cluster_info_key()]
+            } else {
+                Vec::new()
+            }
         });
     }
 
@@ -122,16 +135,23 @@ impl Reconcile for BootstrapSigner {
         let Some(map) = self.config_maps.get(key) else { return Ok(None) };
         let secrets = self.secrets.in_namespace(TOKEN_NAMESPACE);
         let now = self.clock.now();
-        let tokens = secrets
-            .iter()
-            .filter(|secret| is_token(secret))
-            .filter_map(|secret| signing_credentials(secret, now));
-        let tokens = tokens.map(|(id, key)| (id.to_owned(), key.to_owned())).collect();
+
+        let mut tokens = BTreeMap::new();
+        for secret in &secrets {
+            if is_token(secret)
+                && let Some((id, key)) = signing_credentials(secret, now)
+            {
+                tokens.insert(id.to_owned(), key.to_owned());
+            }
+        }
         Ok(Some((map, tokens)))
     }
 
     fn plan(&self, (map, tokens): &Self::View, _: Timestamp) -> Plan {
-        Plan::of(with_signatures(map, tokens).map(|map| Action::Update(map.into())).into_iter().collect())
+        match with_signatures(map, tokens) {
+            Some(signed) => Plan::of(vec![Action::Update(signed.into())]),
+            None => Plan::nothing(),
+        }
     }
 }
 
@@ -154,24 +174,23 @@ impl Reconcile for TokenCleaner {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        wiring.watch::<Secret>(|change| {
-            let token = change.new.as_ref().filter(|secret| is_token(secret));
-            token.map(|secret| Key::of(secret.as_ref())).into_iter().collect()
+        wiring.watch::<Secret>(|change| match &change.new {
+            Some(secret) if is_token(secret) => vec![Key::of(secret.as_ref())],
+            _ => Vec::new(),
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<Arc<Secret>>> {
         // The Secret of an expiring token may have been replaced by a Secret of another type with the same name.
-        let is_live_token =
-            |secret: &Arc<Secret>| is_token(secret) && secret.metadata.deletion_timestamp.is_none();
-        Ok(self.secrets.get(key).filter(is_live_token))
+        let secret = self.secrets.get(key);
+        Ok(secret.filter(|secret| is_token(secret) && secret.metadata.deletion_timestamp.is_none()))
     }
 
     fn plan(&self, secret: &Arc<Secret>, now: Timestamp) -> Plan {
-        match expiration(secret).map(|expiration| Duration::try_from(expiration.duration_since(now))) {
-            None => Plan::nothing(),
-            Some(Ok(remaining)) if !remaining.is_zero() => Plan::nothing().again_after(remaining),
-            Some(_) => Plan::of(vec![Action::from(Delete::of(Target::of(secret.as_ref())))]),
+        let Some(expiration) = expiration(secret) else { return Plan::nothing() };
+        match Duration::try_from(expiration.duration_since(now)) {
+            Ok(remaining) if !remaining.is_zero() => Plan::nothing().again_after(remaining),
+            _ => Plan::of(vec![Action::from(Delete::of(Target::of(secret.as_ref())))]),
         }
     }
 }

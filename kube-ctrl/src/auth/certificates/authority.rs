@@ -24,6 +24,9 @@ const MIN_LIFETIME: SignedDuration = SignedDuration::from_mins(10);
 const YEAR: SignedDuration = SignedDuration::from_hours(365 * 24);
 /// The OID of the subject alternative name extension, `id-ce-subjectAltName`.
 const SUBJECT_ALT_NAME_OID: [u64; 4] = [2, 5, 29, 17];
+/// The positions of two fields in a `TBSCertificate` (RFC 5280, section 4.1).
+const ISSUER_FIELD: usize = 3;
+const SUBJECT_FIELD: usize = 5;
 
 /// A certificate authority (CA) with its private key. Cheap to clone; the key is never logged.
 ///
@@ -75,6 +78,7 @@ impl Authority {
         let invalid = || Error::Config("invalid signing CA certificate or private key");
         let (_, pem) = x509_parser::pem::parse_x509_pem(cert_pem.as_bytes()).map_err(|_| invalid())?;
         let (_, cert) = X509Certificate::from_der(&pem.contents).map_err(|_| invalid())?;
+
         let key = match x509_parser::pem::parse_x509_pem(key_pem.as_bytes()) {
             // The CA key is in PKCS#1 format, as written by kubeadm and openssl.
             Ok((_, pem)) if pem.label == "RSA PRIVATE KEY" => {
@@ -83,6 +87,7 @@ impl Authority {
             _ => KeyPair::from_pem(key_pem),
         };
         let key = key.map_err(|_| invalid())?;
+
         let not_after =
             Timestamp::from_second(cert.validity().not_after.timestamp()).unwrap_or(Timestamp::MAX);
         let subject = cert.subject().as_raw().to_vec();
@@ -97,7 +102,7 @@ impl Authority {
         Self { max_lifetime: SignedDuration::try_from(max_lifetime).unwrap_or(SignedDuration::MAX), ..self }
     }
 
-    /// Validates and signs a CSR. Returns the PEM certificate, or the reason for rejecting the CSR.
+    /// Validates and signs a CSR. Returns the PEM certificate, or the message of the CSR's `Failed` condition.
     pub(super) fn sign_csr(&self, csr: &Csr, now: Timestamp) -> Result<String, String> {
         let request = ParsedCsr::parse(&csr.spec.request.0).ok_or("unable to parse the CSR")?;
         let usages = csr.spec.usages.as_deref().unwrap_or_default();
@@ -108,15 +113,26 @@ impl Authority {
                 self.inner.not_after
             ));
         }
-        let requested = csr.spec.expiration_seconds.map(|seconds| SignedDuration::from_secs(seconds.into()));
-        let lifetime = requested
-            .map_or(self.max_lifetime, |requested| requested.max(MIN_LIFETIME).min(self.max_lifetime));
-        let lifetime = if lifetime < SHORT_LIFETIME { lifetime } else { lifetime - BACKDATE };
-        let not_after = now.checked_add(lifetime).unwrap_or(Timestamp::MAX).min(self.inner.not_after);
-        let mut params =
-            certificate_params(&request, usages, now.checked_sub(BACKDATE).unwrap_or(now), not_after);
+
+        let not_before = now.checked_sub(BACKDATE).unwrap_or(now);
+        let not_after = now.checked_add(self.lifetime(csr)).unwrap_or(Timestamp::MAX);
+        // A certificate must not outlive its CA.
+        let not_after = not_after.min(self.inner.not_after);
+
+        let mut params = certificate_params(&request, usages, not_before, not_after);
         params.serial_number = Some(serial_number(csr));
         self.sign(&request, &params).ok_or_else(|| "unable to sign a certificate for this key".to_owned())
+    }
+
+    /// Returns how long from now the certificate for a CSR is valid.
+    fn lifetime(&self, csr: &Csr) -> SignedDuration {
+        let mut lifetime = self.max_lifetime;
+        if let Some(seconds) = csr.spec.expiration_seconds {
+            let requested = SignedDuration::from_secs(seconds.into());
+            lifetime = requested.max(MIN_LIFETIME).min(self.max_lifetime);
+        }
+
+        if lifetime < SHORT_LIFETIME { lifetime } else { lifetime - BACKDATE }
     }
 
     /// Signs a certificate with the CSR's raw subject spliced in, because `rcgen` would keep only one of
@@ -126,10 +142,12 @@ impl Authority {
         let certificate = params.signed_by(&key, &self.inner.issuer).ok()?;
         let outer = elements(certificate.der())?;
         let [body, algorithm, _] = outer[..] else { return None };
+
         let mut fields = elements(body)?;
-        // The `TBSCertificate` fields are version, serial number, algorithm, issuer, validity, subject and so on.
-        *fields.get_mut(3)? = &self.inner.subject;
-        *fields.get_mut(5)? = &request.subject;
+        *fields.get_mut(ISSUER_FIELD)? = &self.inner.subject;
+        *fields.get_mut(SUBJECT_FIELD)? = &request.subject;
+
+        // The body has changed, so the signature from `rcgen` is replaced.
         let body = sequence(&fields);
         let signature = self.inner.issuer.key().sign(&body).ok()?;
         Some(certificate_pem(&body, algorithm, &signature))
@@ -138,8 +156,12 @@ impl Authority {
 
 /// Derives the serial number from the CSR's UID, which is unique because each CSR is signed only once.
 fn serial_number(csr: &Csr) -> SerialNumber {
-    let digits = csr.metadata.uid.iter().flat_map(|uid| uid.chars()).filter_map(|c| c.to_digit(16));
-    let number = digits.fold(0u128, |number, digit| number << 4 | u128::from(digit));
+    let uid = csr.metadata.uid.as_deref().unwrap_or_default();
+    let mut number = 0u128;
+    for digit in uid.chars().filter_map(|character| character.to_digit(16)) {
+        number = number << 4 | u128::from(digit);
+    }
+
     // Make the serial number positive and of fixed length.
     SerialNumber::from_slice(&(number >> 2 | 1 << 126).to_be_bytes())
 }
@@ -151,11 +173,15 @@ fn certificate_params(
     not_after: Timestamp,
 ) -> CertificateParams {
     let mut params = CertificateParams::default();
-    let date = |time: Timestamp| time::OffsetDateTime::from_unix_timestamp(time.as_second());
-    params.not_before = date(not_before).unwrap_or(params.not_before);
-    params.not_after = date(not_after).unwrap_or(params.not_after);
+    if let Ok(time) = time::OffsetDateTime::from_unix_timestamp(not_before.as_second()) {
+        params.not_before = time;
+    }
+    if let Ok(time) = time::OffsetDateTime::from_unix_timestamp(not_after.as_second()) {
+        params.not_after = time;
+    }
     params.is_ca = IsCa::ExplicitNoCa;
     params.use_authority_key_identifier_extension = true;
+
     for usage in usages {
         match usage.as_str() {
             "signing" | "digital signature" => params.key_usages.push(KeyUsagePurpose::DigitalSignature),
@@ -174,10 +200,11 @@ fn certificate_params(
         }
     }
     params.key_usages.dedup();
-    let names = request
-        .san_extension
-        .iter()
-        .map(|names| CustomExtension::from_oid_content(&SUBJECT_ALT_NAME_OID, names.clone()));
-    params.custom_extensions.extend(names);
+
+    if let Some(names) = &request.san_extension {
+        params
+            .custom_extensions
+            .push(CustomExtension::from_oid_content(&SUBJECT_ALT_NAME_OID, names.clone()));
+    }
     params
 }

@@ -1,6 +1,6 @@
 //! Deletes old CertificateSigningRequests.
 
-use super::{has_certificate, has_condition};
+use super::{conditions, has_certificate, is_decided};
 use crate::error::Result;
 use crate::runner::{Action, Delete, Informer, Informers, Key, Plan, Reconcile, Target, Wiring};
 use jiff::{SignedDuration, Timestamp};
@@ -55,16 +55,25 @@ impl Reconcile for CsrCleaner {
 
 /// Returns when a CSR is due for deletion.
 pub(super) fn deletion_time(request: &Csr) -> Option<Timestamp> {
-    let conditions = request.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    let deadlines = conditions.filter_map(|condition| {
+    let mut deadlines = Vec::new();
+    for condition in conditions(request) {
         let retention = match condition.type_.as_str() {
             "Approved" if !has_certificate(request) => DAY,
             "Approved" | "Denied" | "Failed" => HOUR,
-            _ => return None,
+            _ => continue,
         };
-        condition.last_update_time.as_ref()?.0.checked_add(retention).ok()
-    });
-    let decided = ["Approved", "Denied", "Failed"].iter().any(|type_| has_condition(request, type_));
-    let created = request.metadata.creation_timestamp.as_ref().filter(|_| !decided);
-    deadlines.chain(created.and_then(|created| created.0.checked_add(DAY).ok())).min()
+        if let Some(updated) = &condition.last_update_time
+            && let Ok(deadline) = updated.0.checked_add(retention)
+        {
+            deadlines.push(deadline);
+        }
+    }
+
+    if !is_decided(request)
+        && let Some(created) = &request.metadata.creation_timestamp
+        && let Ok(deadline) = created.0.checked_add(DAY)
+    {
+        deadlines.push(deadline);
+    }
+    deadlines.into_iter().min()
 }

@@ -25,14 +25,16 @@ use crate::error::{Error, Result};
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
-use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Csr;
+use k8s_openapi::api::certificates::v1::{
+    CertificateSigningRequest as Csr, CertificateSigningRequestCondition,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::{Api, ApiResource, DynamicObject, PostParams};
 use request::{API_SERVER_CLIENT, KUBELET_CLIENT, KUBELET_SERVING, LEGACY_UNKNOWN, ParsedCsr};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use update::{CsrUpdate, patch_csr};
+use update::{CsrApproval, CsrStatusUpdate, patch_csr};
 
 /// The names of the built-in Kubernetes signers.
 pub(crate) const BUILTIN_SIGNERS: [&str; 4] =
@@ -54,10 +56,18 @@ pub(crate) struct CsrSigner {
     clock: Clock,
 }
 
+fn conditions(request: &Csr) -> &[CertificateSigningRequestCondition] {
+    request.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default()
+}
+
 /// Whether a CSR has a condition of this type with status `True`.
 fn has_condition(request: &Csr, type_: &str) -> bool {
-    let conditions = request.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    conditions.into_iter().any(|condition| condition.type_ == type_ && condition.status == "True")
+    conditions(request).iter().any(|condition| condition.type_ == type_ && condition.status == "True")
+}
+
+/// Whether a CSR has been approved, has been denied, or has failed.
+fn is_decided(request: &Csr) -> bool {
+    has_condition(request, "Approved") || has_condition(request, "Denied") || has_condition(request, "Failed")
 }
 
 fn has_certificate(request: &Csr) -> bool {
@@ -67,9 +77,20 @@ fn has_certificate(request: &Csr) -> bool {
 
 /// Returns a CSR status with the existing conditions and one new condition appended.
 fn status_with_condition(request: &Csr, type_: &str, reason: &str, message: &str, now: Timestamp) -> Value {
-    let existing = request.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
-    let new = json!({"type": type_, "status": "True", "reason": reason, "message": message, "lastUpdateTime": Time(now)});
-    json!({"conditions": existing.iter().map(|existing| json!(existing)).chain([new]).collect::<Vec<_>>()})
+    let mut conditions: Vec<Value> = conditions(request).iter().map(|existing| json!(existing)).collect();
+    conditions.push(json!({
+        "type": type_,
+        "status": "True",
+        "reason": reason,
+        "message": message,
+        "lastUpdateTime": Time(now),
+    }));
+    json!({"conditions": conditions})
+}
+
+fn plan_approval(approval: &CsrApproval, now: Timestamp) -> Plan {
+    let status = status_with_condition(&approval.request, "Approved", "AutoApproved", approval.message, now);
+    patch_csr(&approval.request, "approval", &status)
 }
 
 impl CsrApprover {
@@ -82,11 +103,25 @@ impl CsrApprover {
     /// `certificatesigningrequests`.
     async fn is_allowed(&self, request: &Csr, subresource: &str) -> Result<bool> {
         let spec = &request.spec;
-        let attributes = json!({"group": "certificates.k8s.io", "version": "*", "resource": "certificatesigningrequests",
-            "verb": "create", "subresource": subresource});
-        let review = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "metadata": {}, "spec": {
-            "user": spec.username, "uid": spec.uid, "groups": spec.groups, "extra": spec.extra,
-            "resourceAttributes": attributes}});
+        let review = json!({
+            "apiVersion": "authorization.k8s.io/v1",
+            "kind": "SubjectAccessReview",
+            "metadata": {},
+            "spec": {
+                "user": spec.username,
+                "uid": spec.uid,
+                "groups": spec.groups,
+                "extra": spec.extra,
+                "resourceAttributes": {
+                    "group": "certificates.k8s.io",
+                    "version": "*",
+                    "resource": "certificatesigningrequests",
+                    "subresource": subresource,
+                    "verb": "create",
+                },
+            },
+        });
+
         let resource = ApiResource {
             group: "authorization.k8s.io".into(),
             version: "v1".into(),
@@ -101,7 +136,7 @@ impl CsrApprover {
 }
 
 impl Reconcile for CsrApprover {
-    type View = CsrUpdate;
+    type View = CsrApproval;
 
     fn name(&self) -> &'static str {
         "csrapproving"
@@ -111,37 +146,39 @@ impl Reconcile for CsrApprover {
         wiring.primary::<Csr>();
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<CsrUpdate>> {
-        let undecided = |request: &Arc<Csr>| {
-            !has_certificate(request)
-                && !has_condition(request, "Approved")
-                && !has_condition(request, "Denied")
-        };
-        let Some(request) = self.requests.get(key).filter(undecided) else { return Ok(None) };
+    async fn observe(&self, key: &Key) -> Result<Option<CsrApproval>> {
+        let Some(request) = self.requests.get(key) else { return Ok(None) };
+        if has_certificate(&request)
+            || has_condition(&request, "Approved")
+            || has_condition(&request, "Denied")
+        {
+            return Ok(None);
+        }
+
+        // Anything but a valid request for a kubelet's client certificate is left to other approvers.
         let Some(parsed) = ParsedCsr::parse(&request.spec.request.0) else { return Ok(None) };
         let usages = request.spec.usages.as_deref().unwrap_or_default();
         if request.spec.signer_name != KUBELET_CLIENT || parsed.validate(KUBELET_CLIENT, usages).is_err() {
             return Ok(None);
         }
+
+        // Renewing one's own certificate needs a smaller permission than requesting any node's.
         let is_renewal = request.spec.username.as_deref() == Some(&parsed.common_name);
-        let subresources = [
-            ("selfnodeclient", "Auto approving self kubelet client certificate after SubjectAccessReview."),
-            ("nodeclient", "Auto approving kubelet client certificate after SubjectAccessReview."),
-        ];
-        for (subresource, message) in subresources.into_iter().skip(usize::from(!is_renewal)) {
-            if self.is_allowed(&request, subresource).await? {
-                let status = json!({"approved": message});
-                return Ok(Some(CsrUpdate { request, subresource: "approval", status }));
-            }
+        if is_renewal && self.is_allowed(&request, "selfnodeclient").await? {
+            let message = "Auto approving self kubelet client certificate after SubjectAccessReview.";
+            return Ok(Some(CsrApproval { request, message }));
         }
+        if self.is_allowed(&request, "nodeclient").await? {
+            let message = "Auto approving kubelet client certificate after SubjectAccessReview.";
+            return Ok(Some(CsrApproval { request, message }));
+        }
+
         // Retry the CSR, because its requester may be granted the permission later.
         Err(Error::Pending(format!("the requester of CSR {key} is not authorized for auto-approval")))
     }
 
-    fn plan(&self, view: &CsrUpdate, now: Timestamp) -> Plan {
-        let message = view.status["approved"].as_str().unwrap_or_default();
-        let status = status_with_condition(&view.request, "Approved", "AutoApproved", message, now);
-        patch_csr(&CsrUpdate { request: view.request.clone(), subresource: view.subresource, status })
+    fn plan(&self, approval: &CsrApproval, now: Timestamp) -> Plan {
+        plan_approval(approval, now)
     }
 }
 
@@ -157,7 +194,7 @@ impl CsrSigner {
 }
 
 impl Reconcile for CsrSigner {
-    type View = CsrUpdate;
+    type View = CsrStatusUpdate;
 
     fn name(&self) -> &'static str {
         "csrsigning"
@@ -169,24 +206,25 @@ impl Reconcile for CsrSigner {
 
     /// Reads a CSR and signs it. Signing cannot be done in the pure `plan` method, because signatures are not
     /// deterministic.
-    async fn observe(&self, key: &Key) -> Result<Option<CsrUpdate>> {
-        let approved = |request: &Arc<Csr>| {
-            let open = !has_certificate(request)
-                && !has_condition(request, "Denied")
-                && !has_condition(request, "Failed");
-            open && has_condition(request, "Approved")
-        };
-        let Some(request) = self.requests.get(key).filter(approved) else { return Ok(None) };
+    async fn observe(&self, key: &Key) -> Result<Option<CsrStatusUpdate>> {
+        let Some(request) = self.requests.get(key) else { return Ok(None) };
+        let is_finished = has_certificate(&request)
+            || has_condition(&request, "Denied")
+            || has_condition(&request, "Failed");
+        if is_finished || !has_condition(&request, "Approved") {
+            return Ok(None);
+        }
         let Some(authority) = self.authorities.get(&request.spec.signer_name) else { return Ok(None) };
+
         let now = self.clock.now();
         let status = match authority.sign_csr(&request, now) {
             Ok(pem) => json!({"certificate": ByteString(pem.into_bytes())}),
             Err(reason) => status_with_condition(&request, "Failed", "SignerValidationFailure", &reason, now),
         };
-        Ok(Some(CsrUpdate { request, subresource: "status", status }))
+        Ok(Some(CsrStatusUpdate { request, status }))
     }
 
-    fn plan(&self, view: &CsrUpdate, _: Timestamp) -> Plan {
-        patch_csr(view)
+    fn plan(&self, update: &CsrStatusUpdate, _: Timestamp) -> Plan {
+        patch_csr(&update.request, "status", &update.status)
     }
 }

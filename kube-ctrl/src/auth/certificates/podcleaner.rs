@@ -42,12 +42,8 @@ impl Reconcile for PodCertificateRequestCleaner {
     }
 
     fn plan(&self, request: &Self::View, now: Timestamp) -> Plan {
-        match request
-            .metadata
-            .creation_timestamp
-            .as_ref()
-            .and_then(|created| created.0.checked_add(RETENTION).ok())
-        {
+        let created = request.metadata.creation_timestamp.as_ref();
+        match created.and_then(|created| created.0.checked_add(RETENTION).ok()) {
             Some(deadline) if deadline <= now => {
                 Plan::of(vec![Delete::of(Target::of(request.as_ref())).into()])
             }

@@ -22,8 +22,9 @@ pub(crate) struct TrustBundlePublisher {
 
 impl TrustBundlePublisher {
     pub(crate) fn new(informers: &Arc<Informers>, config: &Config) -> Self {
-        let pem = Some(&config.root_ca).filter(|pem| pem.contains("-----BEGIN CERTIFICATE-----"));
-        Self { bundles: informers.get(), desired: pem.map(|pem| build_bundle(pem)) }
+        let has_certificate = config.root_ca.contains("-----BEGIN CERTIFICATE-----");
+        let desired = if has_certificate { Some(build_bundle(&config.root_ca)) } else { None };
+        Self { bundles: informers.get(), desired }
     }
 }
 
@@ -66,17 +67,23 @@ impl Reconcile for TrustBundlePublisher {
         let Some(desired) = &self.desired else { return Plan::nothing() };
         let (current, others): (Vec<_>, Vec<_>) =
             bundles.iter().partition(|bundle| bundle.metadata.name == desired.metadata.name);
-        let write = match current.first() {
-            None => Some(Action::Create(desired.clone().into(), None)),
-            Some(current) if current.spec == desired.spec => None,
-            Some(current) => Some(Action::Update(
-                ClusterTrustBundle { metadata: current.metadata.clone(), ..desired.clone() }.into(),
-            )),
-        };
+
+        let mut actions = Vec::new();
+        match current.first() {
+            None => actions.push(Action::Create(desired.clone().into(), None)),
+            Some(current) if current.spec == desired.spec => {}
+            Some(current) => {
+                let updated = ClusterTrustBundle { metadata: current.metadata.clone(), ..desired.clone() };
+                actions.push(Action::Update(updated.into()));
+            }
+        }
+
         // Delete stale bundles last, so that the signer always has a bundle.
-        let old = others.into_iter().filter(|old| old.metadata.deletion_timestamp.is_none());
-        Plan::of(
-            write.into_iter().chain(old.map(|old| Delete::of(Target::of(old.as_ref())).into())).collect(),
-        )
+        for stale in others {
+            if stale.metadata.deletion_timestamp.is_none() {
+                actions.push(Delete::of(Target::of(stale.as_ref())).into());
+            }
+        }
+        Plan::of(actions)
     }
 }

@@ -6,6 +6,7 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::cri_attributes::ParsedCriAttribute;
 use x509_parser::extensions::{GeneralName, ParsedExtension, X509Extension};
 use x509_parser::prelude::FromDer;
+use x509_parser::x509::AttributeTypeAndValue;
 
 pub(super) const KUBELET_CLIENT: &str = "kubernetes.io/kube-apiserver-client-kubelet";
 pub(super) const KUBELET_SERVING: &str = "kubernetes.io/kubelet-serving";
@@ -45,20 +46,20 @@ impl ParsedCsr {
         let (_, request) = X509CertificationRequest::from_der(&pem.contents).ok()?;
         request.verify_signature().ok()?;
         let info = &request.certification_request_info;
-        let text =
-            |name: &x509_parser::x509::AttributeTypeAndValue<'_>| name.as_str().ok().map(str::to_owned);
+
         let extensions = info.iter_attributes().filter_map(|attribute| match attribute.parsed_attribute() {
             ParsedCriAttribute::ExtensionRequest(requested) => Some(&requested.extensions),
             _ => None,
         });
         let san_extension = extensions.flatten().find(|extension| san_types(extension).is_some());
-        let common_names = info.subject.iter_common_name().map(text).collect::<Option<Vec<String>>>()?;
+        let common_names = decode_names(info.subject.iter_common_name())?;
         if common_names.len() > 1 {
             return None;
         }
+
         Some(Self {
             common_name: common_names.into_iter().next().unwrap_or_default(),
-            organizations: info.subject.iter_organization().map(text).collect::<Option<Vec<String>>>()?,
+            organizations: decode_names(info.subject.iter_organization())?,
             san_types: san_extension.and_then(san_types).unwrap_or_default(),
             subject: info.subject.as_raw().to_vec(),
             public_key: info.subject_pki.raw.to_vec(),
@@ -66,7 +67,7 @@ impl ParsedCsr {
         })
     }
 
-    /// Validates the request and its usages against a signer's rules. The errors match upstream's messages.
+    /// Validates the request and its usages against a signer's rules. The error is upstream's validation message.
     pub(super) fn validate(&self, signer: &str, usages: &[String]) -> Result<(), String> {
         match signer {
             KUBELET_CLIENT => self.validate_kubelet(usages, "client auth"),
@@ -77,54 +78,82 @@ impl ParsedCsr {
     }
 
     fn validate_kubelet(&self, usages: &[String], purpose: &'static str) -> Result<(), String> {
+        if self.organizations != ["system:nodes"] {
+            return Err("subject organization is not system:nodes".to_owned());
+        }
+
+        // Only a serving certificate names hosts.
         let is_serving = purpose == "server auth";
-        let has = |name| self.san_types.contains(&name);
-        let error = match () {
-            () if self.organizations != ["system:nodes"] => "subject organization is not system:nodes",
-            () if is_serving && !has(SanType::Dns) && !has(SanType::Ip) => {
-                "DNS or IP subjectAltName is required"
-            }
-            () if !is_serving && has(SanType::Dns) => "DNS subjectAltNames are not allowed",
-            () if has(SanType::Email) => "Email subjectAltNames are not allowed",
-            () if !is_serving && has(SanType::Ip) => "IP subjectAltNames are not allowed",
-            () if has(SanType::Uri) => "URI subjectAltNames are not allowed",
-            () if !self.common_name.starts_with("system:node:") => {
-                "subject common name does not begin with system:node:"
-            }
-            () => {
-                let mut expected = BTreeSet::from(["digital signature", "key encipherment", purpose]);
-                let requested: BTreeSet<&str> = usages.iter().map(String::as_str).collect();
-                let all = expected.iter().copied().collect::<Vec<_>>().join(" ");
-                // The `key encipherment` usage is optional, since only RSA keys support it.
-                let mut is_match = requested == expected;
-                expected.remove("key encipherment");
-                is_match |= requested == expected;
-                return if is_match { Ok(()) } else { Err(format!("usages did not match [{all}]")) };
-            }
-        };
-        Err(error.to_owned())
+        let has_dns = self.san_types.contains(&SanType::Dns);
+        let has_ip = self.san_types.contains(&SanType::Ip);
+        if is_serving && !has_dns && !has_ip {
+            return Err("DNS or IP subjectAltName is required".to_owned());
+        }
+        if !is_serving && has_dns {
+            return Err("DNS subjectAltNames are not allowed".to_owned());
+        }
+        if self.san_types.contains(&SanType::Email) {
+            return Err("Email subjectAltNames are not allowed".to_owned());
+        }
+        if !is_serving && has_ip {
+            return Err("IP subjectAltNames are not allowed".to_owned());
+        }
+        if self.san_types.contains(&SanType::Uri) {
+            return Err("URI subjectAltNames are not allowed".to_owned());
+        }
+
+        if !self.common_name.starts_with("system:node:") {
+            return Err("subject common name does not begin with system:node:".to_owned());
+        }
+        validate_kubelet_usages(usages, purpose)
     }
 }
 
-fn validate_client_usages(usages: &[String]) -> Result<(), String> {
-    let other =
-        |usage: &&String| !matches!(usage.as_str(), "digital signature" | "key encipherment" | "client auth");
-    match usages.iter().find(other) {
-        Some(other) => Err(format!("invalid usage for client certificate: {other}")),
-        None if usages.iter().any(|usage| usage == "client auth") => Ok(()),
-        None => Err("missing required usage for client certificate: client auth".to_owned()),
+/// Returns the values of a subject's attributes, or `None` if one has an unsupported string encoding.
+fn decode_names<'a, 'der: 'a>(
+    names: impl Iterator<Item = &'a AttributeTypeAndValue<'der>>,
+) -> Option<Vec<String>> {
+    names.map(|name| name.as_str().ok().map(str::to_owned)).collect()
+}
+
+fn validate_kubelet_usages(usages: &[String], purpose: &str) -> Result<(), String> {
+    let expected = BTreeSet::from(["digital signature", "key encipherment", purpose]);
+
+    // The `key encipherment` usage is optional, since only RSA keys support it.
+    let mut requested: BTreeSet<&str> = usages.iter().map(String::as_str).collect();
+    requested.insert("key encipherment");
+
+    if requested != expected {
+        let expected: Vec<&str> = expected.into_iter().collect();
+        return Err(format!("usages did not match [{}]", expected.join(" ")));
     }
+    Ok(())
+}
+
+fn validate_client_usages(usages: &[String]) -> Result<(), String> {
+    for usage in usages {
+        if !matches!(usage.as_str(), "digital signature" | "key encipherment" | "client auth") {
+            return Err(format!("invalid usage for client certificate: {usage}"));
+        }
+    }
+    if !usages.iter().any(|usage| usage == "client auth") {
+        return Err("missing required usage for client certificate: client auth".to_owned());
+    }
+    Ok(())
 }
 
 /// Returns the SAN types in an extension, or `None` if it is not a SAN extension.
 fn san_types(extension: &X509Extension<'_>) -> Option<BTreeSet<SanType>> {
     let ParsedExtension::SubjectAlternativeName(names) = extension.parsed_extension() else { return None };
-    let kind = |name: &GeneralName<'_>| match name {
+    Some(names.general_names.iter().filter_map(san_type).collect())
+}
+
+fn san_type(name: &GeneralName<'_>) -> Option<SanType> {
+    match name {
         GeneralName::DNSName(_) => Some(SanType::Dns),
         GeneralName::RFC822Name(_) => Some(SanType::Email),
         GeneralName::IPAddress(_) => Some(SanType::Ip),
         GeneralName::URI(_) => Some(SanType::Uri),
         _ => None,
-    };
-    Some(names.general_names.iter().filter_map(kind).collect())
+    }
 }

@@ -6,7 +6,7 @@ mod reserved;
 mod tests;
 
 use super::request::{KUBELET_SERVING, ParsedCsr};
-use super::{CsrUpdate, has_certificate, has_condition, patch_csr, status_with_condition};
+use super::{CsrApproval, has_certificate, is_decided, plan_approval};
 use crate::error::{Error, Result};
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use address_owners::{AddressOwners, node_ips, parse_ip, sharing_an_address};
@@ -15,7 +15,6 @@ use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Csr;
 use k8s_openapi::api::core::v1::{ConfigMap, Endpoints, Node, Service};
 use kube::api::Api;
 use reserved::ManualApprovalSans;
-use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -29,8 +28,8 @@ use x509_parser::prelude::FromDer;
 /// Node object that no older Node has. Names of type `Hostname`, `InternalDNS` and `ExternalDNS` count only if they
 /// extend the node's name (`n1.example.internal` for `n1`), because a kubelet reports its own addresses. The
 /// certificate is signed by the cluster CA, so it must not allow impersonation: a CSR that names the API server, a
-/// Service, its load balancer or a [reserved](Self::reserving) name, or that comes from the API server's machine, needs manual approval, as does any other
-/// that does not match.
+/// Service, its load balancer or a [reserved](Self::reserving) name, or that comes from the API server's machine, needs
+/// manual approval, as does any other that does not match.
 ///
 /// # Example
 /// ```
@@ -112,19 +111,19 @@ impl ServingApprover {
         let client = self.informers.client();
         let service = Api::<Service>::namespaced(client.clone(), "default").get_opt("kubernetes").await?;
         let endpoints = Api::<Endpoints>::namespaced(client, "default").get_opt("kubernetes").await?;
-        let of_service = service.and_then(|service| service.spec?.cluster_ips).unwrap_or_default();
-        let subsets = endpoints.and_then(|endpoints| endpoints.subsets).unwrap_or_default();
-        let addresses = subsets.into_iter().flat_map(|subset| subset.addresses.unwrap_or_default());
-        Ok(of_service
-            .into_iter()
-            .chain(addresses.map(|address| address.ip))
-            .filter_map(|ip| parse_ip(&ip))
-            .collect())
+
+        let mut ips = service.and_then(|service| service.spec?.cluster_ips).unwrap_or_default();
+        for subset in endpoints.and_then(|endpoints| endpoints.subsets).unwrap_or_default() {
+            for address in subset.addresses.unwrap_or_default() {
+                ips.push(address.ip);
+            }
+        }
+        Ok(ips.iter().filter_map(|ip| parse_ip(ip)).collect())
     }
 }
 
 impl Reconcile for ServingApprover {
-    type View = CsrUpdate;
+    type View = CsrApproval;
 
     fn name(&self) -> &'static str {
         "kubelet-serving-approver"
@@ -138,44 +137,41 @@ impl Reconcile for ServingApprover {
         wiring.primary::<Csr>();
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<CsrUpdate>> {
-        let undecided = |request: &Arc<Csr>| {
-            let is_decided =
-                ["Approved", "Denied", "Failed"].iter().any(|type_| has_condition(request, type_));
-            request.spec.signer_name == KUBELET_SERVING && !has_certificate(request) && !is_decided
-        };
-        let Some(request) = self.requests.get(key).filter(undecided) else { return Ok(None) };
+    async fn observe(&self, key: &Key) -> Result<Option<CsrApproval>> {
+        let Some(request) = self.requests.get(key) else { return Ok(None) };
+        if request.spec.signer_name != KUBELET_SERVING || has_certificate(&request) || is_decided(&request) {
+            return Ok(None);
+        }
         let Some(name) = requesting_node(&request) else { return Ok(None) };
-        let node = self.nodes.get(&Key::cluster(name));
-        let node =
-            node.ok_or_else(|| Error::Pending(format!("node {name} is not in the informer cache yet")))?;
+        let Some(node) = self.nodes.get(&Key::cluster(name)) else {
+            return Err(Error::Pending(format!("node {name} is not in the informer cache yet")));
+        };
+
         let api_server_ips = self.api_server_ips().await?;
         let reserved = self.load_reserved_names().await?;
         let nodes = sharing_an_address(&self.nodes, &node);
         let services = sharing_an_address(&self.services, &node);
-        // Retry the CSR, because the node may report its addresses later.
-        manual_approval_reason(
-            &request,
-            &node,
-            AddressOwners { nodes: &nodes, services: &services },
-            &api_server_ips,
-            &reserved,
-        )
-        .map_or(Ok(()), |reason| Err(Error::Pending(format!("CSR {key} needs manual approval: {reason}"))))?;
-        Ok(Some(CsrUpdate { request, subresource: "approval", status: json!(null) }))
+        let owners = AddressOwners { nodes: &nodes, services: &services };
+        if let Some(reason) = manual_approval_reason(&request, &node, owners, &api_server_ips, &reserved) {
+            // Retry the CSR, because the node may report its addresses later.
+            return Err(Error::Pending(format!("CSR {key} needs manual approval: {reason}")));
+        }
+
+        let message = "Auto approving kubelet serving certificate for the node's own name and addresses.";
+        Ok(Some(CsrApproval { request, message }))
     }
 
-    fn plan(&self, view: &CsrUpdate, now: Timestamp) -> Plan {
-        let message = "Auto approving kubelet serving certificate for the node's own name and addresses.";
-        let status = status_with_condition(&view.request, "Approved", "AutoApproved", message, now);
-        patch_csr(&CsrUpdate { request: view.request.clone(), subresource: view.subresource, status })
+    fn plan(&self, approval: &CsrApproval, now: Timestamp) -> Plan {
+        plan_approval(approval, now)
     }
 }
 
 /// Returns the name of the node that created a CSR, or `None` if the requester is not a node.
 fn requesting_node(request: &Csr) -> Option<&str> {
-    let is_node = request.spec.groups.iter().flatten().any(|group| group == "system:nodes");
-    request.spec.username.as_deref()?.strip_prefix("system:node:").filter(|name| is_node && !name.is_empty())
+    if !request.spec.groups.iter().flatten().any(|group| group == "system:nodes") {
+        return None;
+    }
+    request.spec.username.as_deref()?.strip_prefix("system:node:").filter(|name| !name.is_empty())
 }
 
 /// Returns why a CSR needs manual approval, or `None` if it requests only names and addresses that belong
@@ -200,26 +196,37 @@ fn manual_approval_reason(
     if let Some(server) = node_ips(node).find(|ip| api_server_ips.contains(ip)) {
         return Some(format!("the API server is at {server}"));
     }
+
     let san_extension = requested.san_extension.as_deref().unwrap_or_default();
     let Ok((_, names)) = SubjectAlternativeName::from_der(san_extension) else {
         return Some("the subject alternative names cannot be parsed".into());
     };
-    names.general_names.iter().find_map(|requested| match requested {
+    names.general_names.iter().find_map(|name| name_error(name, node, owners, reserved))
+}
+
+/// Returns why the node may not have a subject alternative name, if it may not.
+fn name_error(
+    name: &GeneralName<'_>,
+    node: &Node,
+    owners: AddressOwners<'_>,
+    reserved: &ManualApprovalSans,
+) -> Option<String> {
+    match name {
         GeneralName::DNSName(name) if reserved.has_name(name) => Some(format!("{name} is reserved")),
-        GeneralName::IPAddress(bytes)
-            if let Some(ip) = ip_from_bytes(bytes).filter(|ip| reserved.has_ip(*ip)) =>
-        {
-            Some(format!("{ip} is reserved"))
-        }
-        GeneralName::DNSName(requested) => owners.dns_name_error(requested, node),
-        GeneralName::IPAddress(bytes) => ip_from_bytes(bytes)
-            .map_or(Some("an IP address SAN cannot be parsed".into()), |ip| owners.ip_error(ip, node)),
+        GeneralName::DNSName(name) => owners.dns_name_error(name, node),
+        GeneralName::IPAddress(bytes) => match ip_from_bytes(bytes) {
+            None => Some("an IP address SAN cannot be parsed".into()),
+            Some(ip) if reserved.has_ip(ip) => Some(format!("{ip} is reserved")),
+            Some(ip) => owners.ip_error(ip, node),
+        },
         other => Some(format!("{other} is not the node's own name")),
-    })
+    }
 }
 
 fn ip_from_bytes(bytes: &[u8]) -> Option<IpAddr> {
-    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-    let ip = v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
-    ip.map(|ip| ip.to_canonical()).ok()
+    if let Ok(v4) = <[u8; 4]>::try_from(bytes) {
+        return Some(IpAddr::from(v4));
+    }
+    let v6 = <[u8; 16]>::try_from(bytes).ok()?;
+    Some(IpAddr::from(v6).to_canonical())
 }

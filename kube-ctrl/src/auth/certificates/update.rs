@@ -5,17 +5,26 @@ use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Csr;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// A CSR and the update to write to it.
+/// A CSR that may be approved.
 #[derive(Debug)]
-pub struct CsrUpdate {
+pub struct CsrApproval {
     pub(super) request: Arc<Csr>,
-    pub(super) subresource: &'static str,
+    /// The message of the `Approved` condition.
+    pub(super) message: &'static str,
+}
+
+/// A CSR, and the status with its certificate or its `Failed` condition.
+#[derive(Debug)]
+pub(crate) struct CsrStatusUpdate {
+    pub(super) request: Arc<Csr>,
     pub(super) status: Value,
 }
 
-pub(super) fn patch_csr(view: &CsrUpdate) -> Plan {
-    let meta = &view.request.metadata;
-    let target = Target::of(view.request.as_ref());
-    let body = json!({"metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version}, "status": view.status});
-    Plan::of(vec![Patch { target, subresource: Some(view.subresource), body }.amend()])
+/// Plans to write `status` through a subresource of the CSR.
+pub(super) fn patch_csr(request: &Csr, subresource: &'static str, status: &Value) -> Plan {
+    // The preconditions keep a decision from reaching another CSR of the same name.
+    let meta = &request.metadata;
+    let body =
+        json!({"metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version}, "status": status});
+    Plan::of(vec![Patch { target: Target::of(request), subresource: Some(subresource), body }.amend()])
 }

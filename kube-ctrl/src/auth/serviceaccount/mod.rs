@@ -67,8 +67,13 @@ fn metadata(namespace: &str, name: &str) -> ObjectMeta {
 /// Maps a changed object to its namespace's key if the object is called `name`. These controllers are keyed
 /// by namespace.
 fn namespace_key_if_named(changed: Option<&ObjectMeta>, name: &str) -> Vec<Key> {
-    let meta = changed.filter(|meta| meta.name.as_deref() == Some(name));
-    meta.and_then(|meta| meta.namespace.clone()).map(Key::cluster).into_iter().collect()
+    if let Some(meta) = changed
+        && meta.name.as_deref() == Some(name)
+        && let Some(namespace) = &meta.namespace
+    {
+        return vec![Key::cluster(namespace.clone())];
+    }
+    Vec::new()
 }
 
 impl Reconcile for ServiceAccountController {
@@ -85,6 +90,7 @@ impl Reconcile for ServiceAccountController {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<Namespace>();
+        // Of a ServiceAccount's changes, only its deletion needs an answer.
         wiring.watch::<ServiceAccount>(|change| match &change.new {
             None => namespace_key_if_named(
                 change.old.as_ref().map(|account| &account.metadata),
@@ -95,8 +101,11 @@ impl Reconcile for ServiceAccountController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<String>> {
-        let missing = self.accounts.get(&Key::new(&key.name, DEFAULT_SERVICE_ACCOUNT)).is_none();
-        Ok((missing && is_active(&self.namespaces, &key.name)).then(|| key.name.clone()))
+        let exists = self.accounts.get(&Key::new(&key.name, DEFAULT_SERVICE_ACCOUNT)).is_some();
+        if exists || !is_active(&self.namespaces, &key.name) {
+            return Ok(None);
+        }
+        Ok(Some(key.name.clone()))
     }
 
     fn plan(&self, namespace: &String, _: Timestamp) -> Plan {
@@ -128,9 +137,12 @@ impl Reconcile for RootCaPublisher {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
-        let should_publish = !self.root_ca.is_empty() && is_active(&self.namespaces, &key.name);
-        Ok(should_publish
-            .then(|| (key.name.clone(), self.config_maps.get(&Key::new(&key.name, ROOT_CA_CONFIG_MAP)))))
+        if self.root_ca.is_empty() || !is_active(&self.namespaces, &key.name) {
+            return Ok(None);
+        }
+
+        let map = self.config_maps.get(&Key::new(&key.name, ROOT_CA_CONFIG_MAP));
+        Ok(Some((key.name.clone(), map)))
     }
 
     fn plan(&self, (namespace, map): &Self::View, _: Timestamp) -> Plan {
@@ -159,11 +171,13 @@ fn publish(namespace: &str, map: Option<&ConfigMap>, root_ca: &str) -> Plan {
         let map = ConfigMap { metadata, data: Some(data), ..ConfigMap::default() };
         return Plan::of(vec![Action::Ensure(map.into())]);
     };
+
     let described =
         map.metadata.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(DESCRIPTION));
     if described && map.data.as_ref() == Some(&data) {
         return Plan::nothing();
     }
+
     let mut map = map.clone();
     map.metadata.annotations.get_or_insert_default().insert(DESCRIPTION.into(), DESCRIPTION_TEXT.into());
     map.data = Some(data);

@@ -1,8 +1,9 @@
 //! Invalidates and deletes legacy service account tokens that have been unused for a year.
 
-use super::{ACCOUNT_NAME_ANNOTATION, TOKEN_INDEX, TOKEN_SECRET_TYPE, account_of, secrets_of};
+use super::{ACCOUNT_NAME_ANNOTATION, TOKEN_INDEX, account_of, is_token, secrets_of};
 use crate::config::Config;
 use crate::error::Result;
+use crate::objects::metadata::annotation;
 use crate::objects::pods::Pod;
 use crate::runner::{Action, Delete, Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring};
 use jiff::Timestamp;
@@ -14,9 +15,8 @@ use std::time::Duration;
 
 const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
 const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
-/// The namespace and name of the ConfigMap in which API servers record when they started tracking legacy token use.
-const TRACKING_CONFIG_MAP: (&str, &str) =
-    ("kube-system", "kube-apiserver-legacy-service-account-token-tracking");
+/// The ConfigMap in `kube-system` in which API servers record when they started tracking legacy token use.
+const TRACKING_CONFIG_MAP: &str = "kube-apiserver-legacy-service-account-token-tracking";
 const DAY: Duration = Duration::from_hours(24);
 
 /// The controller `legacy-serviceaccount-token-cleaner-controller`.
@@ -55,15 +55,23 @@ impl LegacyTokenCleaner {
     }
 
     fn tracked_since(&self) -> Option<Date> {
-        let map = self.config_maps.get(&Key::new(TRACKING_CONFIG_MAP.0, TRACKING_CONFIG_MAP.1))?;
+        let map = self.config_maps.get(&Key::new("kube-system", TRACKING_CONFIG_MAP))?;
         map.data.as_ref()?.get("since")?.parse().ok()
     }
 
     /// Whether any pod in the Secret's namespace mentions its name anywhere in the pod spec.
     fn is_referenced_by_pod(&self, key: &Key) -> bool {
-        let name = format!("{:?}", key.name);
-        let names = |pod: &Arc<Pod>| serde_json::to_string(&pod.spec).is_ok_and(|spec| spec.contains(&name));
-        self.pods.in_namespace(&key.namespace).iter().any(names)
+        // Many fields can name a Secret. Searching all of them errs on the side of keeping the token.
+        let quoted_name = format!("{:?}", key.name);
+        let pods = self.pods.in_namespace(&key.namespace);
+        pods.iter().any(|pod| serde_json::to_string(&pod.spec).is_ok_and(|spec| spec.contains(&quoted_name)))
+    }
+
+    /// Whether the Secret's own ServiceAccount references it, which it does not for a token that a user created.
+    fn is_auto_generated(&self, key: &Key, secret: &Secret) -> bool {
+        let Some(own_account) = account_of(secret) else { return false };
+        let referencing = self.accounts.by_index(TOKEN_INDEX, &key.to_string());
+        referencing.iter().any(|account| Key::of(account.as_ref()) == own_account)
     }
 }
 
@@ -79,26 +87,24 @@ impl Reconcile for LegacyTokenCleaner {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        wiring.watch::<Secret>(|change| {
-            let token =
-                change.new.as_ref().filter(|secret| secret.type_.as_deref() == Some(TOKEN_SECRET_TYPE));
-            token.map(|secret| Key::of(secret.as_ref())).into_iter().collect()
+        wiring.watch::<Secret>(|change| match &change.new {
+            Some(secret) if is_token(secret) => vec![Key::of(secret.as_ref())],
+            _ => Vec::new(),
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<UnreferencedToken>> {
-        let named = self.accounts.by_index(TOKEN_INDEX, &key.to_string());
-        let is_auto_generated = |secret: &Arc<Secret>| {
-            let account = account_of(secret);
-            secret.metadata.deletion_timestamp.is_none()
-                && named.iter().any(|named| Some(Key::of(named.as_ref())) == account)
-        };
-        let (Some(secret), Some(tracked)) =
-            (self.secrets.get(key).filter(is_auto_generated), self.tracked_since())
-        else {
+        let Some(secret) = self.secrets.get(key) else { return Ok(None) };
+        if secret.metadata.deletion_timestamp.is_some() || !self.is_auto_generated(key, &secret) {
             return Ok(None);
-        };
-        Ok((!self.is_referenced_by_pod(key)).then_some(UnreferencedToken { secret, tracked_since: tracked }))
+        }
+
+        // Without tracking, nothing shows that a token is unused.
+        let Some(tracked_since) = self.tracked_since() else { return Ok(None) };
+        if self.is_referenced_by_pod(key) {
+            return Ok(None);
+        }
+        Ok(Some(UnreferencedToken { secret, tracked_since }))
     }
 
     fn plan(&self, view: &UnreferencedToken, now: Timestamp) -> Plan {
@@ -107,35 +113,47 @@ impl Reconcile for LegacyTokenCleaner {
     }
 }
 
+/// Marks a token that has been unused for `period` as invalid, and deletes one that has been invalid for as long.
 pub(super) fn next_action(view: &UnreferencedToken, period: Duration, now: Timestamp) -> Option<Action> {
     let secret = view.secret.as_ref();
-    let before = |ago: Duration| now.checked_sub(ago).unwrap_or(Timestamp::MIN);
-    let date = |time: Timestamp| time.strftime("%Y-%m-%d").to_string();
-    let label = |name: &str| secret.metadata.labels.as_ref()?.get(name)?.parse::<Date>().ok();
-    let cutoff = date(before(period));
-    let is_labelled =
-        |name: &str| secret.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(name));
-    let created = secret.metadata.creation_timestamp.as_ref().map_or(now, |time| time.0);
+    let cutoff = now.checked_sub(period).unwrap_or(Timestamp::MIN);
+    let cutoff_date = utc_date(cutoff);
+
     // The API servers may have missed uses of the token on the first day of usage tracking.
-    let too_early = view.tracked_since.to_string() > date(before(period.saturating_add(DAY)))
-        || created >= before(period);
-    let used = match label(LAST_USED) {
-        Some(date) => date.to_string() >= cutoff,
-        // If the date cannot be parsed, assume that the token is in use.
-        None => is_labelled(LAST_USED),
-    };
-    if too_early
-        || used
-        || secret.metadata.annotations.as_ref().is_none_or(|all| !all.contains_key(ACCOUNT_NAME_ANNOTATION))
-    {
+    let latest_tracking_start = now.checked_sub(period.saturating_add(DAY)).unwrap_or(Timestamp::MIN);
+    let created = secret.metadata.creation_timestamp.as_ref().map_or(now, |time| time.0);
+    if view.tracked_since > utc_date(latest_tracking_start) || created >= cutoff {
         return None;
     }
-    let Some(invalid) = label(INVALID_SINCE) else {
-        let labels = json!({INVALID_SINCE: date(now)});
+
+    let is_in_use = match label(secret, LAST_USED).map(str::parse::<Date>) {
+        None => false,
+        Some(Ok(last_used)) => last_used >= cutoff_date,
+        // If the date cannot be parsed, assume that the token is in use.
+        Some(Err(_)) => true,
+    };
+    if is_in_use || annotation(&secret.metadata, ACCOUNT_NAME_ANNOTATION).is_none() {
+        return None;
+    }
+
+    let Some(Ok(invalid_since)) = label(secret, INVALID_SINCE).map(str::parse::<Date>) else {
+        let labels = json!({INVALID_SINCE: utc_date(now).to_string()});
         let body = json!({"metadata": {"uid": secret.metadata.uid, "labels": labels}});
         return Some(Patch { target: Target::of(secret), subresource: None, body }.into());
     };
+    if invalid_since >= cutoff_date {
+        return None;
+    }
+
+    // The precondition saves a token whose labels have just changed.
     let resource_version = secret.metadata.resource_version.clone();
-    let delete = Delete { resource_version, ..Delete::of(Target::of(secret)) };
-    (invalid.to_string() < cutoff).then(|| delete.into())
+    Some(Delete { resource_version, ..Delete::of(Target::of(secret)) }.into())
+}
+
+fn utc_date(time: Timestamp) -> Date {
+    jiff::tz::Offset::UTC.to_datetime(time).date()
+}
+
+fn label<'a>(secret: &'a Secret, name: &str) -> Option<&'a str> {
+    secret.metadata.labels.as_ref()?.get(name).map(String::as_str)
 }

@@ -60,8 +60,10 @@ fn is_token(secret: &Secret) -> bool {
 
 /// Returns the key of the ServiceAccount that a token Secret belongs to.
 fn account_of(secret: &Secret) -> Option<Key> {
-    let name = annotation(&secret.metadata, ACCOUNT_NAME_ANNOTATION)
-        .filter(|name| is_token(secret) && !name.is_empty())?;
+    if !is_token(secret) {
+        return None;
+    }
+    let name = annotation(&secret.metadata, ACCOUNT_NAME_ANNOTATION).filter(|name| !name.is_empty())?;
     Some(Key::new(secret.metadata.namespace.as_deref().unwrap_or_default(), name))
 }
 
@@ -98,20 +100,27 @@ impl TokenController {
             return Ok(Some(account));
         }
         let accounts: Api<ServiceAccount> = Api::namespaced(self.informers.client(), &key.namespace);
-        Ok(accounts
-            .get_opt(&key.name)
-            .await?
-            .filter(|account| matches_account_uid(account, secret))
-            .map(Arc::new))
+        let live = accounts.get_opt(&key.name).await?;
+        Ok(live.filter(|account| matches_account_uid(account, secret)).map(Arc::new))
     }
 
     async fn request_token(&self, account: &Key, secret: &Secret) -> Result<String> {
         let accounts: Api<ServiceAccount> = Api::namespaced(self.informers.client(), &account.namespace);
-        let name = &secret.metadata.name;
-        let uid = &secret.metadata.uid;
-        let bound = json!({"apiVersion": "v1", "kind": "Secret", "name": name, "uid": uid});
-        let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest",
-            "spec": {"audiences": [], "expirationSeconds": MAX_EXPIRATION_SECONDS, "boundObjectRef": bound}});
+        let request = json!({
+            "apiVersion": "authentication.k8s.io/v1",
+            "kind": "TokenRequest",
+            "spec": {
+                "audiences": [],
+                "expirationSeconds": MAX_EXPIRATION_SECONDS,
+                "boundObjectRef": {
+                    "apiVersion": "v1",
+                    "kind": "Secret",
+                    "name": secret.metadata.name,
+                    "uid": secret.metadata.uid,
+                },
+            },
+        });
+
         let response: Value =
             accounts.create_subresource("token", &account.name, &PostParams::default(), &request).await?;
         let token = response["status"]["token"].as_str().map(str::to_owned);
@@ -135,24 +144,32 @@ impl Reconcile for TokenController {
         wiring.watch::<ServiceAccount>(move |change| {
             // Existing Secrets may be waiting for a new ServiceAccount, and a deleted ServiceAccount leaves
             // its Secrets orphaned.
-            let account = change.latest().filter(|_| change.old.is_none() || change.new.is_none());
-            let account = account.map(|account| Key::of(account.as_ref()).to_string());
-            let tokens = account.iter().flat_map(|account| secrets.by_index(TOKEN_INDEX, account));
-            tokens.map(|secret| Key::of(secret.as_ref())).collect()
+            let account = match (&change.old, &change.new) {
+                (None, Some(account)) | (Some(account), None) => account,
+                _ => return Vec::new(),
+            };
+            let tokens = secrets.by_index(TOKEN_INDEX, &Key::of(account.as_ref()).to_string());
+            tokens.iter().map(|secret| Key::of(secret.as_ref())).collect()
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<TokenSecretReconcileInput>> {
         let Some(secret) = self.secrets.get(key) else {
             let referencing = self.accounts.by_index(TOKEN_INDEX, &key.to_string());
-            return Ok((!referencing.is_empty())
-                .then(|| TokenSecretReconcileInput::Gone(key.name.clone(), referencing)));
+            if referencing.is_empty() {
+                return Ok(None);
+            }
+            return Ok(Some(TokenSecretReconcileInput::Gone(key.name.clone(), referencing)));
         };
-        let terminating = secret.metadata.deletion_timestamp.is_some();
-        let Some(account_key) = account_of(&secret).filter(|_| !terminating) else { return Ok(None) };
+        if secret.metadata.deletion_timestamp.is_some() {
+            return Ok(None);
+        }
+
+        let Some(account_key) = account_of(&secret) else { return Ok(None) };
         let Some(account) = self.account(&account_key, &secret).await? else {
             return Ok(Some(TokenSecretReconcileInput::Orphan(secret)));
         };
+
         let token = if has_data(&secret, "token") {
             None
         } else {
@@ -181,7 +198,9 @@ fn plan(view: &TokenSecretReconcileInput, root_ca: &str) -> Plan {
 
 fn remove_secret_reference(account: &ServiceAccount, name: &str) -> Action {
     let mut account = account.clone();
-    account.secrets.iter_mut().for_each(|all| all.retain(|secret| secret.name.as_deref() != Some(name)));
+    if let Some(secrets) = &mut account.secrets {
+        secrets.retain(|secret| secret.name.as_deref() != Some(name));
+    }
     Action::Update(account.into())
 }
 
@@ -189,18 +208,21 @@ fn remove_secret_reference(account: &ServiceAccount, name: &str) -> Action {
 fn populate(secret: &Secret, account: &ServiceAccount, token: Option<&str>, root_ca: &str) -> Option<Secret> {
     let mut filled = secret.clone();
     let data = filled.data.get_or_insert_default();
-    let mut put =
-        |key: &str, value: &str| _ = data.insert(key.to_owned(), ByteString(value.as_bytes().to_vec()));
     if !root_ca.is_empty() {
-        put("ca.crt", root_ca);
+        data.insert("ca.crt".to_owned(), ByteString(root_ca.into()));
     }
     if !has_data(secret, "namespace") {
-        put("namespace", secret.metadata.namespace.as_deref().unwrap_or_default());
+        let namespace = secret.metadata.namespace.as_deref().unwrap_or_default();
+        data.insert("namespace".to_owned(), ByteString(namespace.into()));
     }
-    token.into_iter().for_each(|token| put("token", token));
+    if let Some(token) = token {
+        data.insert("token".to_owned(), ByteString(token.into()));
+    }
     if filled == *secret {
         return None;
     }
+
+    // The UID keeps the Secret from passing to a later ServiceAccount of the same name.
     let uid = account.metadata.uid.clone().unwrap_or_default();
     filled.metadata.annotations.get_or_insert_default().insert(ACCOUNT_UID_ANNOTATION.to_owned(), uid);
     Some(filled)

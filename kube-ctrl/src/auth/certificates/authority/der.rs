@@ -1,11 +1,24 @@
 //! Minimal DER (X.690) parsing and encoding, enough to replace fields of a certificate.
 
-use std::fmt::Write;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+const BIT_STRING: u8 = 0x03;
+const OCTET_STRING: u8 = 0x04;
+const SEQUENCE: u8 = 0x30;
+/// The bit of a header's second byte that says that the byte counts the length's bytes, instead of being the length.
+const LONG_FORM: u8 = 0x80;
+const MAX_LENGTH_BYTES: usize = 4;
+const PEM_LINE_LEN: usize = 64;
 
 /// Splits a DER `SEQUENCE` into its elements, each including its header. Returns `None` if the input is
 /// not a sequence.
 pub(super) fn elements(der: &[u8]) -> Option<Vec<&[u8]>> {
-    let (0x30, mut rest) = (*der.first()?, content(der)?) else { return None };
+    if der.first() != Some(&SEQUENCE) {
+        return None;
+    }
+
+    let mut rest = content(der)?;
     let mut found = Vec::new();
     while !rest.is_empty() {
         let size = rest.len() - skip_element(rest)?.len();
@@ -17,13 +30,21 @@ pub(super) fn elements(der: &[u8]) -> Option<Vec<&[u8]>> {
 
 /// Parses a DER header into the offset and length of the content.
 fn parse_header(der: &[u8]) -> Option<(usize, usize)> {
-    match usize::from(*der.get(1)?) {
-        short @ ..0x80 => Some((2, short)),
-        long => {
-            let bytes = der.get(2..2 + (long & 0x7f)).filter(|bytes| (1..=4).contains(&bytes.len()))?;
-            Some((2 + bytes.len(), bytes.iter().fold(0, |size, byte| size << 8 | usize::from(*byte))))
-        }
+    let first = *der.get(1)?;
+    if first < LONG_FORM {
+        return Some((2, usize::from(first)));
     }
+
+    let count = usize::from(first - LONG_FORM);
+    if !(1..=MAX_LENGTH_BYTES).contains(&count) {
+        return None;
+    }
+
+    let mut length = 0;
+    for byte in der.get(2..2 + count)? {
+        length = length << 8 | usize::from(*byte);
+    }
+    Some((2 + count, length))
 }
 
 fn content(der: &[u8]) -> Option<&[u8]> {
@@ -37,14 +58,15 @@ fn skip_element(der: &[u8]) -> Option<&[u8]> {
 }
 
 fn encode_element(tag: u8, content: &[u8]) -> Vec<u8> {
-    let size = content.len().to_be_bytes();
-    let bytes = size.iter().position(|byte| *byte != 0).and_then(|at| size.get(at..)).unwrap_or_default();
     let mut out = vec![tag];
-    match content.len() {
-        0..0x80 => out.extend(u8::try_from(content.len())),
+    match u8::try_from(content.len()) {
+        Ok(length) if length < LONG_FORM => out.push(length),
         _ => {
-            out.extend(u8::try_from(bytes.len()).map(|count| count | 0x80));
-            out.extend(bytes);
+            // DER requires the shortest encoding of a length.
+            let length: Vec<u8> =
+                content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
+            out.push(LONG_FORM | length.len() as u8);
+            out.extend(length);
         }
     }
     out.extend(content);
@@ -52,25 +74,30 @@ fn encode_element(tag: u8, content: &[u8]) -> Vec<u8> {
 }
 
 pub(super) fn sequence(elements: &[&[u8]]) -> Vec<u8> {
-    encode_element(0x30, &elements.concat())
+    encode_element(SEQUENCE, &elements.concat())
 }
 
 /// Converts a PKCS#1 RSA private key to PKCS#8.
 pub(super) fn pkcs1_to_pkcs8(key: &[u8]) -> Vec<u8> {
     /// The `AlgorithmIdentifier` of `rsaEncryption`, with null parameters.
     const RSA: &[u8] = b"\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
-    sequence(&[&[2, 1, 0], RSA, &encode_element(0x04, key)])
+    /// The `INTEGER` 0.
+    const VERSION: &[u8] = &[2, 1, 0];
+
+    sequence(&[VERSION, RSA, &encode_element(OCTET_STRING, key)])
 }
 
 /// Encodes a PEM certificate from its `TBSCertificate`, signature algorithm and signature.
 pub(super) fn certificate_pem(body: &[u8], algorithm: &[u8], signature: &[u8]) -> String {
-    let bits = encode_element(0x03, &[&[0], signature].concat());
-    let text = serde_json::json!(k8s_openapi::ByteString(sequence(&[body, algorithm, &bits])));
-    let text = text.as_str().unwrap_or_default();
+    // A bit string starts with the number of unused bits in its last byte.
+    let bits = encode_element(BIT_STRING, &[&[0], signature].concat());
+    let text = STANDARD.encode(sequence(&[body, algorithm, &bits]));
+
     let mut pem = String::from("-----BEGIN CERTIFICATE-----\n");
     // Base64 is ASCII, so splitting at any byte is safe.
-    for line in text.as_bytes().chunks(64) {
-        let _ = writeln!(pem, "{}", String::from_utf8_lossy(line));
+    for line in text.as_bytes().chunks(PEM_LINE_LEN) {
+        pem.push_str(&String::from_utf8_lossy(line));
+        pem.push('\n');
     }
     pem + "-----END CERTIFICATE-----\n"
 }

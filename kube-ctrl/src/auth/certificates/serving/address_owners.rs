@@ -31,6 +31,20 @@ pub(super) fn node_ips(node: &Node) -> impl Iterator<Item = IpAddr> {
     reported_addresses(node, &["InternalIP", "ExternalIP", "Hostname"]).filter_map(parse_ip)
 }
 
+fn reports_ip(node: &Node, ip: IpAddr) -> bool {
+    node_ips(node).any(|reported| reported == ip)
+}
+
+fn reports_name(node: &Node, name: &str) -> bool {
+    reported_addresses(node, &["Hostname", "InternalDNS", "ExternalDNS"]).any(|reported| reported == name)
+}
+
+/// Whether `node` was created before `other`. Names break a tie, since timestamps have whole seconds.
+fn is_older(node: &Node, other: &Node) -> bool {
+    (&node.metadata.creation_timestamp, &node.metadata.name)
+        < (&other.metadata.creation_timestamp, &other.metadata.name)
+}
+
 /// Parses an IP into canonical form, because clients treat `::ffff:192.0.2.1` in a certificate as `192.0.2.1`.
 pub(super) fn parse_ip(ip: &str) -> Option<IpAddr> {
     ip.parse().ok().map(|ip: IpAddr| ip.to_canonical())
@@ -45,9 +59,8 @@ fn is_service_name(name: &str) -> bool {
 /// Returns the load balancer ingress points in a Service's status, except those that are the nodes' own addresses.
 fn load_balancer_ingress(service: &Service) -> impl Iterator<Item = &LoadBalancerIngress> {
     let balancers = service.status.iter().filter_map(|status| status.load_balancer.as_ref());
-    let is_node =
-        |entry: &LoadBalancerIngress| entry.ip_mode.as_deref() == Some("Proxy") && is_on_nodes(service);
-    balancers.flat_map(|balancer| balancer.ingress.iter().flatten()).filter(move |entry| !is_node(entry))
+    let entries = balancers.flat_map(|balancer| balancer.ingress.iter().flatten());
+    entries.filter(move |entry| entry.ip_mode.as_deref() != Some("Proxy") || !is_on_nodes(service))
 }
 
 /// Returns the index key of a DNS name or IP address.
@@ -81,49 +94,45 @@ impl AddressOwners<'_> {
     /// nor an extension of that name listed in the node's addresses, or it belongs to another Node or a
     /// Service.
     pub(super) fn dns_name_error(&self, requested: &str, node: &Node) -> Option<String> {
-        let extends = |own: &str| requested.strip_prefix(own).is_some_and(|rest| rest.starts_with('.'));
-        let reports_name = |node: &Node| {
-            reported_addresses(node, &["Hostname", "InternalDNS", "ExternalDNS"])
-                .any(|name| name == requested)
-        };
         let is_own = requested == node_name(node);
-        if is_service_name(requested) || !(is_own || (extends(node_name(node)) && reports_name(node))) {
+        let extends_own = requested.strip_prefix(node_name(node)).is_some_and(|rest| rest.starts_with('.'));
+        if is_service_name(requested) || !(is_own || (extends_own && reports_name(node, requested))) {
             return Some(format!("{requested} is not the node's own name"));
         }
-        let named = self.nodes.iter().find(|other| !is_own && node_name(other) == requested);
-        let other = named.or_else(|| self.find_older_node(node, reports_name).filter(|_| !is_own));
-        let other = other.map(|other| format!("{requested} is the name of {}", node_name(other)));
-        other.or_else(|| {
-            self.load_balancer_conflict(requested, |ingress| ingress.hostname.as_deref() == Some(requested))
-        })
+
+        // A node's own name is unique, but an extension of it may be another node's name or address.
+        if !is_own {
+            let named = self.nodes.iter().find(|other| node_name(other) == requested);
+            let owner = named.or_else(|| self.find_older_node(node, |other| reports_name(other, requested)));
+            if let Some(owner) = owner {
+                return Some(format!("{requested} is the name of {}", node_name(owner)));
+            }
+        }
+
+        self.load_balancer_conflict(requested, |ingress| ingress.hostname.as_deref() == Some(requested))
     }
 
     /// Returns why an IP is not allowed in a node's serving certificate: it is loopback, unspecified or
     /// multicast, is not among the node's addresses, or belongs to another Node or a Service.
     pub(super) fn ip_error(&self, requested: IpAddr, node: &Node) -> Option<String> {
-        let reports_ip = |node: &Node| node_ips(node).any(|ip| ip == requested);
-        if requested.is_loopback()
-            || requested.is_unspecified()
-            || requested.is_multicast()
-            || !reports_ip(node)
-        {
+        let is_special = requested.is_loopback() || requested.is_unspecified() || requested.is_multicast();
+        if is_special || !reports_ip(node, requested) {
             return Some(format!("{requested} is not the node's address"));
         }
-        let other = self
-            .find_older_node(node, reports_ip)
-            .map(|other| format!("{requested} is the address of {}", node_name(other)));
-        other.or_else(|| {
-            self.load_balancer_conflict(&requested.to_string(), |ingress| {
-                ingress.ip.as_deref().and_then(parse_ip) == Some(requested)
-            })
+
+        if let Some(owner) = self.find_older_node(node, |other| reports_ip(other, requested)) {
+            return Some(format!("{requested} is the address of {}", node_name(owner)));
+        }
+
+        self.load_balancer_conflict(&requested.to_string(), |ingress| {
+            ingress.ip.as_deref().and_then(parse_ip) == Some(requested)
         })
     }
 
     /// Finds an older node that also matches the predicate. Of several nodes that report an address, the
     /// oldest owns it.
     fn find_older_node(&self, node: &Node, predicate: impl Fn(&Node) -> bool) -> Option<&Arc<Node>> {
-        let age = |node: &Node| (node.metadata.creation_timestamp.clone(), node.metadata.name.clone());
-        self.nodes.iter().find(|other| predicate(other) && age(other) < age(node))
+        self.nodes.iter().find(|other| predicate(other) && is_older(other, node))
     }
 
     /// Returns a conflict message if the address is that of a Service's load balancer, which no node may
@@ -133,10 +142,9 @@ impl AddressOwners<'_> {
         requested: &str,
         is_match: impl Fn(&LoadBalancerIngress) -> bool,
     ) -> Option<String> {
-        let metadata =
-            &self.services.iter().find(|service| load_balancer_ingress(service).any(&is_match))?.metadata;
-        let [namespace, name] =
-            [&metadata.namespace, &metadata.name].map(|part| part.as_deref().unwrap_or_default());
+        let service = self.services.iter().find(|service| load_balancer_ingress(service).any(&is_match))?;
+        let namespace = service.metadata.namespace.as_deref().unwrap_or_default();
+        let name = service.metadata.name.as_deref().unwrap_or_default();
         Some(format!("{requested} is the load balancer address of Service {namespace}/{name}"))
     }
 }

@@ -19,7 +19,11 @@ impl ManualApprovalSans {
     }
 
     pub(super) fn has_ip(&self, ip: IpAddr) -> bool {
-        let range = |entry: &String| entry.parse().ok().or_else(|| super::parse_ip(entry).map(IpNet::from));
-        self.0.iter().filter_map(range).any(|range| range.contains(&ip))
+        self.0.iter().filter_map(|entry| parse_range(entry)).any(|range| range.contains(&ip))
     }
+}
+
+/// Parses a CIDR or a single address. Returns `None` for a DNS name.
+fn parse_range(entry: &str) -> Option<IpNet> {
+    entry.parse().ok().or_else(|| super::parse_ip(entry).map(IpNet::from))
 }
