@@ -1,7 +1,7 @@
 //! Tracks the resources allocated to pods. A pod keeps the resources it was admitted with until an in-place
 //! resize fits on the node.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
@@ -12,28 +12,44 @@ use crate::pod::{
         PendingResize, PodResourceAllocation, differs_from_allocation, initial_allocation, with_allocation,
     },
     resources::{QosClass, pod_request, qos_class},
+    uid::{PodUid, uid_of},
 };
 
+/// The allocated resources of each pod.
 #[derive(Debug, Default)]
+pub(super) struct PodResourceAllocations(BTreeMap<PodUid, PodAllocation>);
+
+#[derive(Debug)]
 struct PodAllocation {
     resources: PodResourceAllocation,
-    /// Why the pod's resize is pending, and since when.
-    refusal: Option<(PendingResize, Timestamp)>,
+    pending: Option<RefusedResize>,
 }
 
-/// The allocated resources of each pod, by UID.
-#[derive(Debug, Default)]
-pub(super) struct PodResourceAllocations(BTreeMap<String, PodAllocation>);
+/// A resize that admission has not accepted yet.
+#[derive(Debug)]
+struct RefusedResize {
+    refusal: PendingResize,
+    /// When the resize was first refused.
+    since: Timestamp,
+}
 
-fn uid(pod: &Pod) -> &str {
-    pod.metadata.uid.as_deref().unwrap_or_default()
+/// Upstream's order for retrying pending resizes: the least rank goes first. Fields are compared from top to
+/// bottom.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RetryRank {
+    increases_requests: bool,
+    priority: Reverse<i32>,
+    is_below_guaranteed: bool,
+    is_new: bool,
+    pending_since: Option<Timestamp>,
 }
 
 impl PodResourceAllocations {
     /// Records a pod's allocation unless the pod is already tracked.
     pub(super) fn track(&mut self, pod: &Pod) {
-        let initial = || PodAllocation { resources: initial_allocation(pod), refusal: None };
-        self.0.entry(uid(pod).to_owned()).or_insert_with(initial);
+        self.0
+            .entry(PodUid::of(pod))
+            .or_insert_with(|| PodAllocation { resources: initial_allocation(pod), pending: None });
     }
 
     pub(super) fn remove(&mut self, uid: &str) {
@@ -42,30 +58,33 @@ impl PodResourceAllocations {
 
     /// Returns whether any pod has a pending resize.
     pub(super) fn has_pending_resizes(&self) -> bool {
-        self.0.values().any(|allocated| allocated.refusal.is_some())
+        self.0.values().any(|allocation| allocation.pending.is_some())
     }
 
     /// Returns whether this pod has a pending resize. A pod without one has exactly the resources in its spec
     /// allocated.
     pub(super) fn is_resize_pending(&self, uid: &str) -> bool {
-        self.0.get(uid).is_some_and(|allocated| allocated.refusal.is_some())
+        self.pending(uid).is_some()
     }
 
     /// Returns whether the pod's desired resources differ from its allocated resources.
     pub(super) fn needs_resize(&self, pod: &Pod) -> bool {
-        self.0.get(uid(pod)).is_some_and(|allocated| differs_from_allocation(pod, &allocated.resources))
+        self.0.get(uid_of(pod)).is_some_and(|allocation| differs_from_allocation(pod, &allocation.resources))
     }
 
     /// Returns the pod with its desired resources replaced by its allocated resources.
     pub(super) fn with_allocated_resources(&self, pod: &Arc<Pod>) -> Arc<Pod> {
-        match self.0.get(uid(pod)).filter(|allocated| differs_from_allocation(pod, &allocated.resources)) {
-            Some(allocated) => Arc::new(with_allocation(pod, &allocated.resources)),
-            None => Arc::clone(pod),
+        match self.0.get(uid_of(pod)) {
+            Some(allocation) if differs_from_allocation(pod, &allocation.resources) => {
+                Arc::new(with_allocation(pod, &allocation.resources))
+            }
+            _ => Arc::clone(pod),
         }
     }
 
+    /// Returns why the pod's resize is pending, if it is.
     pub(super) fn refusal(&self, pod: &Pod) -> Option<PendingResize> {
-        self.0.get(uid(pod))?.refusal.as_ref().map(|(refusal, _)| refusal.clone())
+        self.pending(uid_of(pod)).map(|pending| pending.refusal.clone())
     }
 
     /// Records the admission decision for a resize, and returns whether the decision changed.
@@ -75,32 +94,45 @@ impl PodResourceAllocations {
         refusal: Option<PendingResize>,
         now: Timestamp,
     ) -> bool {
-        let Some(entry) = self.0.get_mut(uid(pod)) else { return false };
+        let Some(allocation) = self.0.get_mut(uid_of(pod)) else { return false };
         let Some(refusal) = refusal else {
             // The resize is accepted, so the desired resources become the allocated resources.
-            let fresh = Pod { status: None, ..pod.clone() };
-            *entry = PodAllocation { resources: initial_allocation(&fresh), refusal: None };
+            let desired = Pod { status: None, ..pod.clone() };
+            *allocation = PodAllocation { resources: initial_allocation(&desired), pending: None };
             return true;
         };
-        let since = entry.refusal.as_ref().map_or(now, |(_, since)| *since);
-        let is_new = entry.refusal.as_ref().is_none_or(|(before, _)| *before != refusal);
-        entry.refusal = Some((refusal, since));
-        is_new
+
+        // A resize that is refused again keeps its place in the retry order.
+        let previous = allocation.pending.as_ref();
+        let since = previous.map_or(now, |previous| previous.since);
+        let has_changed = previous.is_none_or(|previous| previous.refusal != refusal);
+        allocation.pending = Some(RefusedResize { refusal, since });
+        has_changed
     }
 
-    /// Sorts pending resizes in upstream's retry order: those that do not increase requests first, then by
-    /// priority, QoS class and time waited.
-    pub(super) fn sort_pending(&self, waiting: &mut [Arc<Pod>]) {
-        waiting.sort_by_cached_key(|pod| {
-            let allocated_pod = self.with_allocated_resources(pod);
-            let increases =
-                |name, read| pod_request(pod, name, read) > pod_request(&allocated_pod, name, read);
-            let grows = increases("cpu", quantity::millis) || increases("memory", quantity::value);
-            let priority = pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0);
-            let since =
-                self.0.get(uid(pod)).and_then(|entry| entry.refusal.as_ref()).map(|(_, since)| *since);
-            let is_new = since.is_none();
-            (grows, std::cmp::Reverse(priority), qos_class(pod) != QosClass::Guaranteed, is_new, since)
-        });
+    /// Sorts pods in the order in which their pending resizes are retried.
+    pub(super) fn sort_pending(&self, pods: &mut [Arc<Pod>]) {
+        pods.sort_by_cached_key(|pod| self.retry_rank(pod));
     }
+
+    fn pending(&self, uid: &str) -> Option<&RefusedResize> {
+        self.0.get(uid)?.pending.as_ref()
+    }
+
+    fn retry_rank(&self, pod: &Arc<Pod>) -> RetryRank {
+        let allocated = self.with_allocated_resources(pod);
+        let pending_since = self.pending(uid_of(pod)).map(|pending| pending.since);
+        RetryRank {
+            increases_requests: increases_requests(pod, &allocated),
+            priority: Reverse(pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0)),
+            is_below_guaranteed: qos_class(pod) != QosClass::Guaranteed,
+            is_new: pending_since.is_none(),
+            pending_since,
+        }
+    }
+}
+
+fn increases_requests(desired: &Pod, allocated: &Pod) -> bool {
+    pod_request(desired, "cpu", quantity::millis) > pod_request(allocated, "cpu", quantity::millis)
+        || pod_request(desired, "memory", quantity::value) > pod_request(allocated, "memory", quantity::value)
 }

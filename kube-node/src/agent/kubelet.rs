@@ -1,5 +1,6 @@
 //! The kubelet's public type.
 
+mod components;
 mod run;
 
 use std::sync::Arc;
@@ -104,7 +105,9 @@ pub struct Kubelet {
     config: Arc<Config>,
     clock: Clock,
     pub(super) table: PodTable,
+    /// Whether the node is registered and Ready.
     ready: watch::Sender<bool>,
+    /// Signals that the API server can be reached again after an outage.
     reconnected: watch::Sender<()>,
     attached: AttachedVolumes,
     /// The static pods supplied by the embedding application.
@@ -113,6 +116,7 @@ pub struct Kubelet {
     shutdown_source: Option<Arc<dyn ShutdownSource>>,
     /// The pods for the Pods API, if it is served.
     pod_registry: Option<Arc<PodRegistry>>,
+    /// The API server's minor version, if the kubelet follows it.
     emulated_minor: watch::Sender<Option<u32>>,
     claims: Arc<DraManager>,
     resource_manager: Arc<ResourceManager>,
@@ -145,10 +149,15 @@ impl Kubelet {
     ) -> Result<Self> {
         config.validate()?;
         cgroups::check_host(&config)?;
+
+        // The checkpoints are read here and not in `run`, which has no way to report an error.
         let resource_manager = Arc::new(ResourceManager::open(&config)?);
-        let root = (config.files == PodFilesMode::Write).then_some(config.root_dir.as_path());
-        let claims = Arc::new(DraManager::open(client.clone(), root)?);
-        let (ready, _) = watch::channel(false);
+        let checkpoint_dir = match config.files {
+            PodFilesMode::Write => Some(config.root_dir.as_path()),
+            PodFilesMode::Skip => None,
+        };
+        let claims = Arc::new(DraManager::open(client.clone(), checkpoint_dir)?);
+
         Ok(Self {
             tracer: new_tracer(&config, clock)?,
             client,
@@ -158,7 +167,7 @@ impl Kubelet {
             config: Arc::new(config),
             clock,
             table: PodTable::default(),
-            ready,
+            ready: watch::Sender::new(false),
             reconnected: watch::Sender::default(),
             attached: AttachedVolumes::default(),
             static_pods: Vec::new(),
@@ -203,8 +212,10 @@ impl Kubelet {
     /// `application/vnd.kubernetes.protobuf`, whose schemas belong to the API server, or returns `None` if it cannot.
     #[must_use]
     pub fn with_pods_api(self, encoder: ProtobufEncoder) -> Self {
-        let is_real = self.config.files == PodFilesMode::Write;
-        Self { pod_registry: is_real.then(|| Arc::new(PodRegistry::new(encoder))), ..self }
+        if self.config.files == PodFilesMode::Skip {
+            return self;
+        }
+        Self { pod_registry: Some(Arc::new(PodRegistry::new(encoder))), ..self }
     }
 
     /// Returns a watch channel that reports whether the node is registered and Ready.

@@ -9,6 +9,7 @@ mod kubelet;
 mod logs;
 mod manifest;
 mod mirrors;
+mod namespaced_name;
 mod offline_stop;
 mod sockets;
 #[cfg(test)]

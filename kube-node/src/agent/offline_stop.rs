@@ -43,20 +43,25 @@ pub async fn stop_pods(
     }
 
     let (critical, ordinary): (Vec<_>, Vec<_>) = pods.iter().partition(|pod| pod.is_critical());
-    let mut outcome = Ok(());
-    for group in [ordinary, critical] {
-        for stopped in join_all(Vec::from_iter(group.iter().map(|pod| pod.stop(max_grace_period)))).await {
-            outcome = outcome.and(stopped);
-        }
-    }
-    outcome
+    let ordinary_result = stop_together(&ordinary, max_grace_period).await;
+    let critical_result = stop_together(&critical, max_grace_period).await;
+    ordinary_result.and(critical_result)
 }
 
-/// A pod as its running containers describe it.
+/// Stops pods concurrently. Returns the first error once all of them are done.
+async fn stop_together(pods: &[&RecordedPod<'_>], max_grace_period: Duration) -> Result<()> {
+    let mut stops = Vec::new();
+    for pod in pods {
+        stops.push(pod.stop(max_grace_period));
+    }
+    join_all(stops).await.into_iter().collect()
+}
+
+/// A pod as the annotations of its running containers describe it, since its spec is not available.
 struct RecordedPod<'a> {
     runtime: &'a Arc<dyn Runtime>,
     sandbox: &'a SandboxStatus,
-    /// In the order of the pod's spec, as far as it matters: sidecars come first.
+    /// The running containers, in the order of the pod's spec as far as it matters: sidecars come first.
     running: Vec<ContainerStatus>,
 }
 
@@ -85,8 +90,9 @@ impl<'a> RecordedPod<'a> {
         let limit = SignedDuration::try_from(max_grace_period).unwrap_or(SignedDuration::MAX);
         let deadline = clock.now() + self.grace_period().min(limit);
 
+        // The order of stopping depends only on the containers, so an empty pod stands in for the real one.
         let pod = Pod::default();
-        let containers = Vec::from_iter(self.running.iter().map(recorded_container));
+        let containers: Vec<PodContainer> = self.running.iter().map(recorded_container).collect();
         let mut state = PodWorkerState::default();
         let mut operations = FuturesUnordered::new();
         let mut running = self.running.clone();
@@ -104,6 +110,7 @@ impl<'a> RecordedPod<'a> {
                 operations.push(self.perform(action));
             }
 
+            // Each finished operation may let the plan stop the next container, such as a sidecar.
             let Some(finished) = operations.next().await else { break };
             let Some(key) = finished? else { continue };
             if let PodOperationKey::Stop(id) = &key {
@@ -114,7 +121,7 @@ impl<'a> RecordedPod<'a> {
         Ok(())
     }
 
-    /// Returns the key of the finished operation.
+    /// Runs a preStop hook or stops a container, and returns the operation's key. Any other action is ignored.
     async fn perform(&self, action: PodAction) -> Result<Option<PodOperationKey>> {
         match action {
             PodAction::PreStop { id, grace, .. } => {
@@ -160,6 +167,7 @@ fn recorded_container(container: &ContainerStatus) -> PodContainer {
     StopRecord::read(container).into_container(container.name.clone())
 }
 
+/// Records that an action has begun, so that the next plan does not repeat it.
 fn record_begin(state: &mut PodWorkerState, action: &PodAction, deadline: Timestamp) {
     match action {
         PodAction::PreStop { id, .. } => {

@@ -10,7 +10,6 @@
 //! version ran here, and all unrecorded pods are adopted. Only directories with a kubelet's layout count as pods.
 
 use std::{
-    collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -23,9 +22,8 @@ use crate::{
     config::{Config, PodFilesMode},
     container::instance_files::holds_only_instance_files,
     host::{blocking::blocking, files::make_private},
+    pod::uid::{PodUid, PodUidSet},
 };
-
-pub(crate) type PodUidSet = BTreeSet<String>;
 
 /// The pod ownership records of one kubelet. Clones share the same records.
 #[derive(Debug, Clone, Default)]
@@ -48,7 +46,7 @@ pub(crate) struct PodDirInventory {
     /// The pods that have a directory under `<root>/pods`.
     pub(crate) pods: PodUidSet,
     /// The pod log directories, each with its pod's UID.
-    pub(crate) logs: Vec<(String, PathBuf)>,
+    pub(crate) logs: Vec<(PodUid, PathBuf)>,
     /// Pods that had a directory or logs before this kubelet first ran here, and for which no kubelet has an
     /// ownership record. Empty after the first cleanup of orphaned pods.
     pub(crate) unclaimed: PodUidSet,
@@ -57,8 +55,8 @@ pub(crate) struct PodDirInventory {
 impl PodDirInventory {
     /// Returns whether only the record and the logs of one of this kubelet's pods are left. `is_known` tells whether
     /// the caller still tracks a pod.
-    pub(crate) fn is_gone(&self, uid: &str, is_known: impl Fn(&str) -> bool) -> bool {
-        self.owned.contains(uid) && !self.pods.contains(uid) && !is_known(uid)
+    pub(crate) fn is_gone(&self, uid: &PodUid, is_known: impl Fn(&str) -> bool) -> bool {
+        self.owned.contains(uid) && !self.pods.contains(uid) && !is_known(uid.as_str())
     }
 
     /// Returns the log directories of the pods that [are gone](Self::is_gone).
@@ -108,17 +106,17 @@ impl PodOwnershipRecords {
 
     /// Records that the first orphan cleanup has decided which preexisting pods to adopt.
     pub(crate) async fn mark_adoption_done(&self) -> Result<()> {
-        self.claim(PodUidSet::from([ADOPTION_DONE_MARKER.to_owned()])).await
+        self.claim(PodUidSet::from([PodUid::from(ADOPTION_DONE_MARKER)])).await
     }
 
     /// Lists the ownership records, pod directories and log directories.
     pub(crate) async fn inventory(&self) -> Result<PodDirInventory> {
         self.with_dirs("list the node's pods", |dirs| {
-            let mut owned = file_names(&dirs.own);
+            let mut owned = uids_in(&dirs.own);
             owned.remove(ADOPTION_DONE_MARKER);
             Ok(PodDirInventory {
                 owned,
-                pods: file_names(&dirs.pods),
+                pods: uids_in(&dirs.pods),
                 logs: dirs.logs(),
                 unclaimed: PodUidSet::new(),
             })
@@ -143,8 +141,10 @@ impl PodOwnershipDirs {
     /// Returns the record paths for these UIDs. A sandbox's creator chooses its UID, so a UID that is not a
     /// single path component is skipped.
     fn record_paths<'a>(&'a self, uids: &'a PodUidSet) -> impl Iterator<Item = PathBuf> + 'a {
-        let is_name = |uid: &&String| Path::new(uid).file_name().is_some_and(|name| name == uid.as_str());
-        uids.iter().filter(is_name).map(|uid| self.own.join(uid))
+        uids.iter()
+            .map(PodUid::as_str)
+            .filter(|uid| Path::new(uid).file_name().is_some_and(|name| name == *uid))
+            .map(|uid| self.own.join(uid))
     }
 
     fn unclaimed(&self) -> PodUidSet {
@@ -152,26 +152,28 @@ impl PodOwnershipDirs {
             return PodUidSet::new();
         }
         let kubelets = subdirs(&self.owners).flat_map(|runtime| subdirs(&runtime));
-        let mut excluded: PodUidSet = kubelets.flat_map(|kubelet| file_names(&kubelet)).collect();
+        let mut excluded: PodUidSet = kubelets.flat_map(|kubelet| uids_in(&kubelet)).collect();
 
-        let pods = file_names(&self.pods).into_iter().map(|uid| (is_pod_dir(&self.pods.join(&uid)), uid));
+        let pods =
+            uids_in(&self.pods).into_iter().map(|uid| (is_pod_dir(&self.pods.join(uid.as_str())), uid));
         let logs = self.logs().into_iter().map(|(uid, dir)| (holds_only_instance_files(&dir), uid));
         let mut unclaimed = PodUidSet::new();
         for (has_kubelet_layout, uid) in pods.chain(logs) {
-            match has_kubelet_layout {
-                true => unclaimed.insert(uid),
-                false => excluded.insert(uid),
-            };
+            if has_kubelet_layout {
+                unclaimed.insert(uid);
+            } else {
+                excluded.insert(uid);
+            }
         }
         &unclaimed - &excluded
     }
 
     /// Lists the pod log directories. Names not of the form `<namespace>_<name>_<uid>` are skipped.
-    fn logs(&self) -> Vec<(String, PathBuf)> {
+    fn logs(&self) -> Vec<(PodUid, PathBuf)> {
         let of_pod = |path: PathBuf| {
             let parts: Vec<&str> = path.file_name()?.to_str()?.split('_').collect();
             let [_namespace, _name, uid] = parts[..] else { return None };
-            Some((uid.to_owned(), path.clone()))
+            Some((PodUid::from(uid), path.clone()))
         };
         subdirs(&self.logs).filter_map(of_pod).collect()
     }
@@ -179,7 +181,7 @@ impl PodOwnershipDirs {
 
 /// Returns whether a directory has the content that a kubelet gives a pod's.
 fn is_pod_dir(dir: &Path) -> bool {
-    let has_volume = file_names(&dir.join("volumes")).iter().any(|name| name.starts_with("kubernetes.io~"));
+    let has_volume = file_names(&dir.join("volumes")).any(|name| name.starts_with("kubernetes.io~"));
     let is_bare = || {
         holds_only(dir, |name| {
             matches!(name, "containers" | "volumes" | "plugins") && holds_only_instance_files(&dir.join(name))
@@ -196,6 +198,11 @@ fn subdirs(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     entries(dir).filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path())
 }
 
-fn file_names(dir: &Path) -> PodUidSet {
-    entries(dir).filter_map(|entry| entry.file_name().into_string().ok()).collect()
+fn file_names(dir: &Path) -> impl Iterator<Item = String> + use<> {
+    entries(dir).filter_map(|entry| entry.file_name().into_string().ok())
+}
+
+/// Lists a directory whose entries are named after pod UIDs.
+fn uids_in(dir: &Path) -> PodUidSet {
+    file_names(dir).map(PodUid::from).collect()
 }

@@ -30,6 +30,7 @@ use crate::{
     Clock, Result,
     config::{Config, PodFilesMode},
     host::blocking::blocking,
+    pod::pressure::NodePressure,
     resources::{
         devices::DeviceManager,
         host_memory::{HostMemory, extend_status_patch},
@@ -52,7 +53,7 @@ pub(crate) struct NodeStatusUpdater {
     pub(crate) clock: Clock,
     pub(crate) events: KubeletEventRecorder,
     /// The current memory, disk and PID pressure conditions.
-    pub(crate) pressures: watch::Receiver<[bool; 3]>,
+    pub(crate) pressures: watch::Receiver<NodePressure>,
     pub(crate) local_volumes: crate::storage::volumes::LocalVolumeTracker,
     pub(crate) devices: Arc<DeviceManager>,
     /// Whether the node is shutting down.
@@ -303,14 +304,14 @@ impl NodeStatusUpdater {
             ..RuntimeInfo::default()
         });
         let images = self.runtime.images().list().await.unwrap_or_default();
-        let [memory_pressure, disk_pressure, pid_pressure] = *self.pressures.borrow();
+        let pressure = *self.pressures.borrow();
         let volumes_in_use = self.volumes_in_use().await;
         NodeStatusInputs {
             runtime,
             images,
-            memory_pressure,
-            disk_pressure,
-            pid_pressure,
+            memory_pressure: pressure.memory,
+            disk_pressure: pressure.disk,
+            pid_pressure: pressure.pids,
             volume_shortage: self.local_volumes.shortage().map(|shortage| shortage.message.clone()),
             volumes_in_use,
             devices: self.devices.device_counts(),

@@ -37,4 +37,5 @@ pub(crate) mod sysctl;
 pub(crate) mod termination;
 #[cfg(test)]
 mod tests;
+pub(crate) mod uid;
 pub(crate) mod worker_state;

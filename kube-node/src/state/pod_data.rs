@@ -14,7 +14,10 @@ use crate::{
     Error, Result,
     config::Config,
     host::locks::KeyedSemaphores,
-    pod::byte_budget::{ByteBudget, format_size},
+    pod::{
+        byte_budget::{ByteBudget, format_size},
+        uid::{PodUid, uid_of},
+    },
 };
 
 const MIB: usize = 1 << 20;
@@ -43,7 +46,7 @@ pub(crate) struct PodDataLimiter {
     limit: usize,
     /// The bytes that each pod gets, whatever the others take.
     allowance: usize,
-    by_uid: Arc<Mutex<HashMap<String, PodCharges>>>,
+    by_uid: Arc<Mutex<HashMap<PodUid, PodCharges>>>,
     fetches: Arc<KeyedSemaphores>,
 }
 
@@ -72,7 +75,7 @@ impl PodDataLimiter {
 
     /// Sets the bytes that `data` takes. If there is no room, this fails and the previous charge stays.
     pub(crate) fn charge(&self, pod: &Pod, data: PodData, bytes: usize) -> Result<()> {
-        let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+        let uid = uid_of(pod);
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let mut pods = self.by_uid.lock();
 
@@ -80,12 +83,12 @@ impl PodDataLimiter {
         let previous = current.and_then(|own| own.charges.get(&data)).copied().unwrap_or(0);
         let total = (current.map_or(0, |own| own.total) - previous).saturating_add(bytes);
         if bytes > previous && total > self.allowance {
-            let others = pods.iter().filter(|(other, _)| *other != uid).map(|(_, charges)| charges);
+            let others = pods.iter().filter(|(other, _)| other.as_str() != uid).map(|(_, charges)| charges);
             self.check_room(namespace, total, others)?;
         }
 
         let new = || PodCharges { namespace: namespace.to_owned(), ..PodCharges::default() };
-        let own = pods.entry(uid.to_owned()).or_insert_with(new);
+        let own = pods.entry(PodUid::from(uid)).or_insert_with(new);
         own.charges.insert(data, bytes);
         own.total = total;
         Ok(())

@@ -6,18 +6,21 @@ use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 
-use crate::pod::stored::{CachedPodFields, CompressiblePod};
+use crate::pod::{
+    stored::{CachedPodFields, CompressiblePod},
+    uid::PodUid,
+};
 
 /// The node's pods by UID.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PodTable {
-    pods: Arc<RwLock<BTreeMap<String, CompressiblePod>>>,
+    pods: Arc<RwLock<BTreeMap<PodUid, CompressiblePod>>>,
     changed: Arc<Notify>,
 }
 
 impl PodTable {
-    pub(crate) fn insert(&self, uid: &str, pod: Arc<Pod>) {
-        self.pods.write().insert(uid.to_owned(), CompressiblePod::new(pod));
+    pub(crate) fn insert(&self, uid: PodUid, pod: Arc<Pod>) {
+        self.pods.write().insert(uid, CompressiblePod::new(pod));
         self.changed.notify_one();
     }
 

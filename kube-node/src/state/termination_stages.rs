@@ -4,6 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use tokio::sync::watch;
 
+use crate::pod::uid::PodUid;
+
 /// How far a pod's termination has progressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PodTerminationStage {
@@ -29,7 +31,7 @@ impl PodTerminationStage {
 
 /// The termination stages of all pods that have a worker, by UID. Clones share their state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PodTerminationTracker(Arc<watch::Sender<BTreeMap<String, PodTerminationStage>>>);
+pub(crate) struct PodTerminationTracker(Arc<watch::Sender<BTreeMap<PodUid, PodTerminationStage>>>);
 
 impl PodTerminationTracker {
     /// Returns whether any part of the pod is running or may still start.
@@ -41,19 +43,16 @@ impl PodTerminationTracker {
         self.0.borrow().get(uid) == Some(&PodTerminationStage::Settled)
     }
 
-    pub(crate) fn subscribe(&self) -> watch::Receiver<BTreeMap<String, PodTerminationStage>> {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<BTreeMap<PodUid, PodTerminationStage>> {
         self.0.subscribe()
     }
 
-    pub(crate) fn set(&self, uid: &str, stage: PodTerminationStage) {
-        self.0.send_if_modified(|stages| match stages.get_mut(uid) {
-            Some(current) => std::mem::replace(current, stage) != stage,
-            None => stages.insert(uid.to_owned(), stage).is_none(),
-        });
+    pub(crate) fn set(&self, uid: PodUid, stage: PodTerminationStage) {
+        self.0.send_if_modified(|stages| stages.insert(uid, stage) != Some(stage));
     }
 
     /// Removes a pod whose worker has exited.
-    pub(crate) fn remove(&self, uid: &str) {
+    pub(crate) fn remove(&self, uid: &PodUid) {
         self.0.send_if_modified(|stages| stages.remove(uid).is_some());
     }
 }

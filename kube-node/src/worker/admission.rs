@@ -30,9 +30,9 @@ use crate::{
 /// The admission state of a pod when its worker starts.
 #[derive(Debug, Clone)]
 pub(crate) enum PodAdmissionState {
-    /// The pod was admitted earlier.
+    /// The pod was admitted earlier, or needs no further checks.
     Admitted,
-    /// The pod is new and fits on the node.
+    /// The pod is new and fits on the node. Its worker has to finish the admission.
     Fits,
     Rejected(PodRejection),
 }
@@ -44,32 +44,43 @@ pub(crate) fn admit(
     pod: &Pod,
     others: impl FnOnce() -> Vec<CompressiblePod>,
 ) -> PodAdmissionState {
+    // The worker of such a pod only cleans up.
     if pod.spec.is_none() || pod.metadata.deletion_timestamp.is_some() || is_pod_terminal(pod) {
         return PodAdmissionState::Admitted;
     }
     if let Some(rejection) = check_node_features(context, pod) {
         return PodAdmissionState::Rejected(rejection);
     }
-
-    let has_started = pod.status.as_ref().is_some_and(|s| s.start_time.is_some());
-    let fails_pods = context.config.shutdown_policy == ShutdownPolicy::Fail;
-    if *context.shutting_down.borrow() && fails_pods && !has_started {
-        let message = "Pod was rejected as the node is shutting down.";
-        return PodAdmissionState::Rejected(PodRejection::new("NodeShutdown", message));
-    }
-    if is_static(pod) || has_started {
+    if has_started(pod) {
         return PodAdmissionState::Admitted;
     }
 
-    check_fit(context, pod, &others()).map_or(PodAdmissionState::Fits, PodAdmissionState::Rejected)
+    // With the policy `Suspend`, the pod is admitted and stays suspended instead.
+    if *context.shutting_down.borrow() && context.config.shutdown_policy == ShutdownPolicy::Fail {
+        let message = "Pod was rejected as the node is shutting down.";
+        return PodAdmissionState::Rejected(PodRejection::new("NodeShutdown", message));
+    }
+    if is_static(pod) {
+        return PodAdmissionState::Admitted;
+    }
+
+    match check_fit(context, pod, &others()) {
+        Some(rejection) => PodAdmissionState::Rejected(rejection),
+        None => PodAdmissionState::Fits,
+    }
+}
+
+/// Returns whether a pod has a `startTime`, which shows that a kubelet has already admitted it.
+pub(crate) fn has_started(pod: &Pod) -> bool {
+    pod.status.as_ref().is_some_and(|status| status.start_time.is_some())
 }
 
 /// Rejects a new pod that does not match this node, or whose CPUs, memory or devices cannot be allocated.
 pub(super) async fn finish_admission(context: &PodWorkerContext, pod: &Pod) -> Option<PodRejection> {
-    match check_node_match(context, pod).await {
-        Some(rejection) => Some(rejection),
-        None => Box::pin(context.container_manager.admit(pod)).await,
+    if let Some(rejection) = check_node_match(context, pod).await {
+        return Some(rejection);
     }
+    Box::pin(context.container_manager.admit(pod)).await
 }
 
 /// Rejects a pod that does not fit alongside the node's other pods.
@@ -79,9 +90,11 @@ pub(crate) fn check_fit(
     others: &[CompressiblePod],
 ) -> Option<PodRejection> {
     // Pressure from volumes lasts, so a controller whose pods tolerate the taint would replace rejected ones forever.
-    let [memory, disk, pids] = *context.pressures.borrow();
-    let disk = disk && !context.local_volumes.may_cause_pressure();
-    if let Some(message) = pressure::rejection_message(pod, [memory, disk, pids]) {
+    let mut node_pressure = *context.pressures.borrow();
+    if node_pressure.disk && context.local_volumes.may_cause_pressure() {
+        node_pressure.disk = false;
+    }
+    if let Some(message) = pressure::rejection_message(pod, node_pressure) {
         return Some(PodRejection { reason: TerminationReason::Evicted, message });
     }
     if let Some(rejection) = context.container_manager.check_huge_pages(pod, others) {
@@ -94,18 +107,7 @@ pub(crate) fn check_fit(
             "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports";
         return Some(PodRejection::new("NodePorts", message));
     }
-
-    let usage = |name, request_of: fn(&CachedPodFields) -> i64, capacity| {
-        let used = others.iter().map(|other| request_of(other.summary())).fold(0, i64::saturating_add);
-        ResourceUsage { name, requested: request_of(&pod), used, capacity }
-    };
-    let allocatable = context.container_manager.allocatable();
-    let checks = [
-        ("OutOfcpu", usage("cpu", |pod| pod.cpu_millis, allocatable.cpu_millis)),
-        ("OutOfmemory", usage("memory", |pod| pod.memory_bytes, allocatable.memory_bytes)),
-        ("OutOfpods", usage("pods", |_| 1, context.config.max_pods.into())),
-    ];
-    checks.iter().find(|(_, usage)| usage.is_exceeded()).map(|(reason, usage)| usage.rejection(reason))
+    check_requests(context, &pod, others)
 }
 
 /// Returns why a running pod's resize does not fit alongside the other pods, now or ever.
@@ -114,18 +116,68 @@ pub(crate) fn check_resize(
     pod: &Pod,
     others: &[CompressiblePod],
 ) -> Option<PendingResize> {
+    // A resize that would not fit on an empty node is infeasible. Any other may fit later.
     let allocatable = context.container_manager.allocatable();
     let CachedPodFields { memory_bytes, cpu_millis, .. } = CachedPodFields::new(pod);
-    let checks =
-        [("memory", memory_bytes, allocatable.memory_bytes), ("cpu", cpu_millis, allocatable.cpu_millis)];
-    if let Some((name, requested, all)) = checks.into_iter().find(|(_, requested, all)| requested > all) {
-        let message =
-            format!("Node didn't have enough capacity: {name}, requested: {requested}, capacity: {all}");
-        return Some(PendingResize { reason: PendingResizeReason::Infeasible, message });
+    if memory_bytes > allocatable.memory_bytes {
+        return Some(exceeds_capacity("memory", memory_bytes, allocatable.memory_bytes));
+    }
+    if cpu_millis > allocatable.cpu_millis {
+        return Some(exceeds_capacity("cpu", cpu_millis, allocatable.cpu_millis));
     }
 
-    let PodRejection { message, .. } = check_fit(context, pod, others)?;
-    Some(PendingResize { reason: PendingResizeReason::Deferred, message })
+    let rejection = check_fit(context, pod, others)?;
+    Some(PendingResize { reason: PendingResizeReason::Deferred, message: rejection.message })
+}
+
+fn exceeds_capacity(resource: &str, requested: i64, capacity: i64) -> PendingResize {
+    let message =
+        format!("Node didn't have enough capacity: {resource}, requested: {requested}, capacity: {capacity}");
+    PendingResize { reason: PendingResizeReason::Infeasible, message }
+}
+
+/// Rejects a pod for which the other pods leave too little CPU or memory, or no place within `maxPods`.
+fn check_requests(
+    context: &PodWorkerContext,
+    pod: &CachedPodFields,
+    others: &[CompressiblePod],
+) -> Option<PodRejection> {
+    let allocatable = context.container_manager.allocatable();
+
+    let cpu = ResourceUsage {
+        name: "cpu",
+        requested: pod.cpu_millis,
+        used: total_request(others, |other| other.cpu_millis),
+        capacity: allocatable.cpu_millis,
+    };
+    if cpu.is_exceeded() {
+        return Some(cpu.rejection("OutOfcpu"));
+    }
+
+    let memory = ResourceUsage {
+        name: "memory",
+        requested: pod.memory_bytes,
+        used: total_request(others, |other| other.memory_bytes),
+        capacity: allocatable.memory_bytes,
+    };
+    if memory.is_exceeded() {
+        return Some(memory.rejection("OutOfmemory"));
+    }
+
+    let pods = ResourceUsage {
+        name: "pods",
+        requested: 1,
+        used: i64::try_from(others.len()).unwrap_or(i64::MAX),
+        capacity: context.config.max_pods.into(),
+    };
+    if pods.is_exceeded() {
+        return Some(pods.rejection("OutOfpods"));
+    }
+    None
+}
+
+fn total_request(pods: &[CompressiblePod], request_of: impl Fn(&CachedPodFields) -> i64) -> i64 {
+    pods.iter().map(|pod| request_of(pod.summary())).fold(0, i64::saturating_add)
 }
 
 /// Rejects a pod that needs an OS, sysctl or AppArmor profile that this node does not offer.
@@ -157,11 +209,14 @@ async fn check_node_match(context: &PodWorkerContext, pod: &Pod) -> Option<PodRe
         return Some(rejection);
     }
 
+    // The labels cost a request, which most pods do not need.
     let spec = pod.spec.as_ref()?;
     let labels = if depends_on_node_labels(spec) { node_labels(context).await } else { BTreeMap::new() };
+    if matches_node(spec, &context.config.node_name, &labels) {
+        return None;
+    }
     let message = "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector";
-    (!matches_node(spec, &context.config.node_name, &labels))
-        .then(|| PodRejection::new("NodeAffinity", message))
+    Some(PodRejection::new("NodeAffinity", message))
 }
 
 /// Reads the Node's labels from the API server, because cached ones may be stale. If it does not respond,
@@ -170,7 +225,7 @@ async fn node_labels(context: &PodWorkerContext) -> BTreeMap<String, String> {
     match Api::<Node>::all(context.client.clone()).get_metadata(&context.config.node_name).await {
         Ok(node) => node.metadata.labels.unwrap_or_default(),
         Err(error) => {
-            tracing::warn!(%error, "failed to get the node's labels");
+            tracing::warn!(%error, "failed to get the node's labels, using the configured ones");
             crate::node::labels(&context.config)
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
+use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Map, Value, json};
 
 use super::tracked_pod::TrackedPod;
@@ -35,43 +35,58 @@ pub(super) fn record_termination(
     events.pod(pod, None, level, reason.as_str(), message.to_owned());
 }
 
+/// Records the progress of an in-place resize. A resize that is pending or has failed gets a warning.
 pub(super) fn record_resize(events: &KubeletEventRecorder, pod: &TrackedPod, event: ResizeEvent) {
     use PendingResizeReason::{Deferred, Infeasible};
 
-    let (reason, title, error) = match event {
-        ResizeEvent::Pending(PendingResize { reason: Deferred, message }) => {
-            ("ResizeDeferred", "Deferred", Some(message))
-        }
-        ResizeEvent::Pending(PendingResize { reason: Infeasible, message }) => {
-            ("ResizeInfeasible", "Infeasible", Some(message))
-        }
-        ResizeEvent::Started => ("ResizeStarted", "started", None),
-        ResizeEvent::Failed(error) => ("ResizeError", "error", Some(error)),
-        ResizeEvent::Completed => ("ResizeCompleted", "completed", None),
+    let (reason, outcome) = match &event {
+        ResizeEvent::Pending(PendingResize { reason: Deferred, .. }) => ("ResizeDeferred", "Deferred"),
+        ResizeEvent::Pending(PendingResize { reason: Infeasible, .. }) => ("ResizeInfeasible", "Infeasible"),
+        ResizeEvent::Started => ("ResizeStarted", "started"),
+        ResizeEvent::Failed(_) => ("ResizeError", "error"),
+        ResizeEvent::Completed => ("ResizeCompleted", "completed"),
+    };
+    let error = match event {
+        ResizeEvent::Pending(PendingResize { message, .. }) | ResizeEvent::Failed(message) => Some(message),
+        ResizeEvent::Started | ResizeEvent::Completed => None,
     };
 
     let level = if error.is_some() { Level::Warning } else { Level::Normal };
-    let details = resize_details(pod.current(), pod.containers(), error.as_deref());
-    events.pod(pod.current(), None, level, reason, format!("Pod resize {title}: {details}"));
+    let details = resize_details(pod, error);
+    events.pod(pod.current(), None, level, reason, format!("Pod resize {outcome}: {details}"));
 }
 
 /// Formats the resources of a pod's containers as in upstream's resize events.
-fn resize_details(pod: &Pod, containers: &[PodContainer], error: Option<&str>) -> Value {
-    let list = |kinds: &[ContainerKind]| -> Vec<Value> {
-        let chosen = containers.iter().filter(|c| kinds.contains(&c.kind));
-        let resources =
-            |c: &PodContainer| -> ResourceRequirements { c.spec.resources.clone().unwrap_or_default() };
-        chosen.map(|c| json!({"name": c.name(), "resources": resources(c)})).collect()
-    };
-    let lists = [
-        ("initContainers", list(&[ContainerKind::Init, ContainerKind::Sidecar])),
-        ("containers", list(&[ContainerKind::App])),
-    ];
-    let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
-    let mut details: Map<String, Value> = lists.map(|(name, list)| (name.to_owned(), list.into())).collect();
-    details.insert("generation".to_owned(), pod.metadata.generation.into());
-    details.extend(error.map(|error| ("error".to_owned(), error.into())));
-    details.into()
+fn resize_details(pod: &TrackedPod, error: Option<String>) -> Value {
+    let mut details = Map::new();
+
+    let init_containers =
+        container_resources(pod.containers(), &[ContainerKind::Init, ContainerKind::Sidecar]);
+    if !init_containers.is_empty() {
+        details.insert("initContainers".to_owned(), Value::Array(init_containers));
+    }
+    let containers = container_resources(pod.containers(), &[ContainerKind::App]);
+    if !containers.is_empty() {
+        details.insert("containers".to_owned(), Value::Array(containers));
+    }
+
+    details.insert("generation".to_owned(), Value::from(pod.current().metadata.generation));
+    if let Some(error) = error {
+        details.insert("error".to_owned(), Value::String(error));
+    }
+    Value::Object(details)
+}
+
+/// Lists the name and resources of each container of these kinds.
+fn container_resources(containers: &[PodContainer], kinds: &[ContainerKind]) -> Vec<Value> {
+    containers
+        .iter()
+        .filter(|container| kinds.contains(&container.kind))
+        .map(|container| {
+            let resources = container.spec.resources.clone().unwrap_or_default();
+            json!({"name": container.name(), "resources": resources})
+        })
+        .collect()
 }
 
 /// Records one `BackOff` event for each backoff period of each container.
@@ -84,26 +99,12 @@ pub(super) struct BackoffEvents {
 impl BackoffEvents {
     pub(super) fn record(&mut self, events: &KubeletEventRecorder, input: &PodSyncInput<'_>) {
         for container in input.containers {
-            let name = container.name();
             let Some((since, backoff)) = current_backoff(input, container) else { continue };
-            if self.periods.insert(name.to_owned(), since) == Some(since) {
-                continue;
-            }
 
-            let emit = |level, reason, message| events.pod(input.pod, Some(name), level, reason, message);
-            match backoff {
-                ContainerBackoff::CrashLoop => {
-                    let pod = full_name(&pod_ref(input.pod));
-                    emit(
-                        Level::Warning,
-                        "BackOff",
-                        format!("Back-off restarting failed container {name} in pod {pod}"),
-                    );
-                }
-                ContainerBackoff::ImagePull(pull) => {
-                    emit(Level::Normal, "BackOff", pull.message());
-                    emit(Level::Warning, "Failed", format!("Error: {}", ImagePullBackoff::REASON));
-                }
+            // Every sync during one period finds the same backoff.
+            let previous = self.periods.insert(container.name().to_owned(), since);
+            if previous != Some(since) {
+                record_backoff(events, input.pod, container.name(), &backoff);
             }
         }
     }
@@ -114,16 +115,34 @@ enum ContainerBackoff<'a> {
     ImagePull(&'a ImagePullBackoff),
 }
 
-/// Returns the backoff that a container is in, and when it began.
+/// Returns when the backoff that a container is in began, and its kind.
 fn current_backoff<'a>(
     input: &PodSyncInput<'a>,
     container: &PodContainer,
 ) -> Option<(Timestamp, ContainerBackoff<'a>)> {
-    let exited = input.observed.latest(container.name()).filter(|c| c.state == ContainerState::Exited);
-    if let Some(exited) = exited.filter(|c| is_in_crash_loop(input, container, c)) {
-        return Some((exited.finished_at.unwrap_or(exited.created_at), ContainerBackoff::CrashLoop));
+    if let Some(latest) = input.observed.latest(container.name())
+        && latest.state == ContainerState::Exited
+        && is_in_crash_loop(input, container, latest)
+    {
+        return Some((latest.finished_at.unwrap_or(latest.created_at), ContainerBackoff::CrashLoop));
     }
 
-    let pull = input.state.containers.start_failures.get(container.name())?.reported_backoff(input.now)?;
+    let failure = input.state.containers.start_failures.get(container.name())?;
+    let pull = failure.reported_backoff(input.now)?;
     Some((pull.from, ContainerBackoff::ImagePull(pull)))
+}
+
+fn record_backoff(events: &KubeletEventRecorder, pod: &Pod, name: &str, backoff: &ContainerBackoff<'_>) {
+    match backoff {
+        ContainerBackoff::CrashLoop => {
+            let pod_name = full_name(&pod_ref(pod));
+            let message = format!("Back-off restarting failed container {name} in pod {pod_name}");
+            events.pod(pod, Some(name), Level::Warning, "BackOff", message);
+        }
+        ContainerBackoff::ImagePull(pull) => {
+            events.pod(pod, Some(name), Level::Normal, "BackOff", pull.message());
+            let message = format!("Error: {}", ImagePullBackoff::REASON);
+            events.pod(pod, Some(name), Level::Warning, "Failed", message);
+        }
+    }
 }

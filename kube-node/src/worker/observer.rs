@@ -1,4 +1,7 @@
 //! Reads a pod's sandboxes and containers from the container runtime.
+//!
+//! A runtime event only wakes the worker. Its content is not used, so a lost event or a restarted kubelet needs
+//! no special handling: each observation lists everything again.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,9 +17,10 @@ use crate::{
         observed::ObservedPod,
         resize::adopted_resources,
         spec::{ContainerKind, pod_ref},
+        uid::{container_filter, uid_of},
         worker_state::{ContainerHistory, PodWorkerState, StatusDetails},
     },
-    seam::{ContainerFilter, ContainerId, ContainerState, ContainerStatus, Runtime, SandboxFilter},
+    seam::{ContainerId, ContainerState, ContainerStatus, Runtime, SandboxFilter},
     storage::volumes::PodDirs,
 };
 
@@ -24,11 +28,14 @@ use crate::{
 const MAX_CONTAINER_MESSAGE_BYTES: usize = 4 << 10;
 /// The delay before a runtime that did not respond is queried again.
 const QUERY_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The number of a container's latest instances whose files are kept even if the runtime has removed them.
+const KEPT_INSTANCES: u32 = 2;
 
 /// Keeps the last observation of one pod.
 #[derive(Default)]
 pub(super) struct RuntimeObserver {
     observed: ObservedPod,
+    /// The termination message of each container that has been seen to exit. It may be empty.
     termination_messages: BTreeMap<ContainerId, String>,
 }
 
@@ -49,12 +56,14 @@ impl RuntimeObserver {
             match self.observe(context, pod, state).await {
                 Ok(observed) => break observed,
                 Err(error) => {
-                    tracing::warn!(pod = %pod_ref(pod.current()), %error, "failed to query the container runtime")
+                    let pod = pod_ref(pod.current());
+                    tracing::warn!(%pod, %error, "failed to query the container runtime, retrying");
                 }
             }
             tokio::time::sleep(QUERY_RETRY_DELAY).await;
         };
 
+        // Containers that had exited before the first observation are not new terminations.
         if state.has_observed {
             self.count_terminations(context, pod, &observed);
         }
@@ -74,16 +83,16 @@ impl RuntimeObserver {
         state: &mut PodWorkerState,
     ) -> Result<ObservedPod> {
         let runtime = &*context.runtime;
-        let uid = pod_ref(pod.current()).uid;
-        let sandboxes = runtime.sandboxes(&SandboxFilter::of_pod(uid.clone())).await?;
-        let labels = BTreeMap::from([(names::POD_UID.to_owned(), uid.clone())]);
-        let mut containers =
-            runtime.containers(&ContainerFilter { labels, ..ContainerFilter::default() }).await?;
+        let uid = uid_of(pod.current());
+        let sandboxes = runtime.sandboxes(&SandboxFilter::of_pod(uid)).await?;
+        let mut containers = runtime.containers(&container_filter(uid)).await?;
+
+        // The order matters: an exited container counts as new until its termination message has been read.
         self.read_interruptions(&containers, &mut state.containers).await;
-        self.add_termination_messages(&PodDirs::new(&context.config.root_dir, &uid), &mut containers).await;
+        self.add_termination_messages(&PodDirs::new(&context.config.root_dir, uid), &mut containers).await;
         fail_interrupted(pod, &state.containers, &mut containers);
 
-        state.retain_containers(|id| containers.iter().any(|c| c.id == *id));
+        state.retain_containers(|id| containers.iter().any(|container| container.id == *id));
         adopt_container_resources(runtime, pod.current(), &containers, state).await;
         read_container_users(runtime, &containers, &mut state.details).await;
         recheck_absent_images(context, &mut state.containers).await;
@@ -99,9 +108,8 @@ impl RuntimeObserver {
 
     /// Finds out which of the newly exited containers a node shutdown has stopped.
     async fn read_interruptions(&self, containers: &[ContainerStatus], history: &mut ContainerHistory) {
-        for status in containers.iter().filter(|c| c.state == ContainerState::Exited) {
-            let is_new = !self.termination_messages.contains_key(&status.id);
-            if is_new && interruption::is_recorded(status).await {
+        for status in containers {
+            if self.is_newly_exited(status) && interruption::is_recorded(status).await {
                 history.interrupted.insert(status.id.clone());
             }
         }
@@ -109,58 +117,83 @@ impl RuntimeObserver {
 
     /// Adds their termination messages to the exited containers. Each is read only once.
     async fn add_termination_messages(&mut self, dirs: &PodDirs, containers: &mut [ContainerStatus]) {
-        for status in containers.iter_mut().filter(|c| c.state == ContainerState::Exited) {
-            if !self.termination_messages.contains_key(&status.id) {
+        for status in containers.iter_mut() {
+            if self.is_newly_exited(status) {
                 let message = read_termination_message(dirs, status).await;
                 self.termination_messages.insert(status.id.clone(), message);
             }
-            if let Some(message) = self.termination_messages.get(&status.id).filter(|text| !text.is_empty()) {
+
+            // Without a termination message, the runtime's own message stays.
+            if has_exited(status)
+                && let Some(message) = self.termination_messages.get(&status.id)
+                && !message.is_empty()
+            {
                 status.message.clone_from(message);
             }
         }
-        self.termination_messages.retain(|id, _| containers.iter().any(|c| c.id == *id));
+        self.termination_messages.retain(|id, _| containers.iter().any(|container| container.id == *id));
+    }
+
+    fn is_newly_exited(&self, status: &ContainerStatus) -> bool {
+        has_exited(status) && !self.termination_messages.contains_key(&status.id)
     }
 
     /// Counts the containers that have exited since the previous observation.
     fn count_terminations(&self, context: &PodWorkerContext, pod: &TrackedPod, observed: &ObservedPod) {
-        let is_exited = |c: &&ContainerStatus| c.state == ContainerState::Exited;
-        for exited in observed.containers().iter().filter(is_exited) {
-            if self.observed.containers().iter().filter(is_exited).any(|known| known.id == exited.id) {
+        let previous = self.observed.containers();
+        for status in observed.containers() {
+            if !has_exited(status) || previous.iter().any(|old| has_exited(old) && old.id == status.id) {
                 continue;
             }
 
-            let kind = match pod.containers().iter().find(|c| c.name() == exited.name).map(|c| c.kind) {
+            let kind = match pod.container(&status.name).map(|container| container.kind) {
                 Some(ContainerKind::Init | ContainerKind::Sidecar) => "init_container",
                 Some(ContainerKind::Ephemeral) => "ephemeral_container",
                 _ => "container",
             };
-            context.metrics.record_termination(kind, exited.exit_code, exited.reason.as_str());
+            context.metrics.record_termination(kind, status.exit_code, status.reason.as_str());
         }
     }
 
     /// Removes the files of container instances that the runtime no longer has, however and whenever they
-    /// were removed. The files of the last two instances are kept.
+    /// were removed.
     async fn remove_old_files(&self, context: &PodWorkerContext, pod: &TrackedPod, observed: &ObservedPod) {
-        for name in pod.containers().iter().map(|container| container.name()) {
-            let attempts = |state: &ObservedPod| state.instances(name).map(|c| c.attempt).collect::<Vec<_>>();
-            let existing = attempts(observed);
-            let Some(&latest @ 2..) = existing.first() else { continue };
-
-            if existing != attempts(&self.observed) {
-                let is_obsolete = move |attempt| attempt < latest - 1 && !existing.contains(&attempt);
-                let pod = pod_ref(pod.current());
-                instance_files::remove_instance_files(&context.config, &pod, name, is_obsolete).await;
+        for container in pod.containers().iter() {
+            let name = container.name();
+            let existing = attempts(observed, name);
+            let Some(&latest) = existing.first() else { continue };
+            if latest < KEPT_INSTANCES || existing == attempts(&self.observed, name) {
+                continue;
             }
+
+            let identity = pod_ref(pod.current());
+            instance_files::remove_instance_files(&context.config, &identity, name, move |attempt| {
+                attempt <= latest - KEPT_INSTANCES && !existing.contains(&attempt)
+            })
+            .await;
         }
     }
 }
 
+fn has_exited(status: &ContainerStatus) -> bool {
+    status.state == ContainerState::Exited
+}
+
+/// Returns the attempt numbers of a container's instances, latest first.
+fn attempts(observed: &ObservedPod, name: &str) -> Vec<u32> {
+    observed.instances(name).map(|instance| instance.attempt).collect()
+}
+
 /// Keeps containers that a node shutdown has stopped from counting as completed.
 fn fail_interrupted(pod: &TrackedPod, history: &ContainerHistory, containers: &mut [ContainerStatus]) {
-    for status in containers.iter_mut().filter(|c| history.interrupted.contains(&c.id)) {
-        let has_succeeded = status.state == ContainerState::Exited && status.exit_code == 0;
-        let spec = pod.containers().iter().find(|container| container.name() == status.name);
-        if has_succeeded && spec.is_some_and(|spec| !spec.restarts_after(0)) {
+    for status in containers {
+        if !history.interrupted.contains(&status.id) {
+            continue;
+        }
+
+        // A container that restarts after a success runs again anyway.
+        let has_succeeded = has_exited(status) && status.exit_code == 0;
+        if has_succeeded && pod.container(&status.name).is_some_and(|spec| !spec.restarts_after(0)) {
             interruption::mark_failed(status);
         }
     }
@@ -173,8 +206,11 @@ async fn adopt_container_resources(
     containers: &[ContainerStatus],
     state: &mut PodWorkerState,
 ) {
-    for status in containers.iter().filter(|c| c.state == ContainerState::Running) {
-        if state.operations.is_starting(&status.name) || state.resize.applied.contains_key(&status.id) {
+    for status in containers {
+        if status.state != ContainerState::Running
+            || state.operations.is_starting(&status.name)
+            || state.resize.applied.contains_key(&status.id)
+        {
             continue;
         }
 
@@ -185,16 +221,20 @@ async fn adopt_container_resources(
     }
 }
 
+/// Reads the user of each container that has started, for the pod's status.
 async fn read_container_users(
     runtime: &dyn Runtime,
     containers: &[ContainerStatus],
     details: &mut StatusDetails,
 ) {
-    for ContainerStatus { id, .. } in containers.iter().filter(|c| c.state != ContainerState::Created) {
-        if !details.users.contains_key(id)
-            && let Ok(user) = runtime.container_user(id).await
-        {
-            details.users.insert(id.clone(), user);
+    for status in containers {
+        if status.state == ContainerState::Created || details.users.contains_key(&status.id) {
+            continue;
+        }
+
+        // After an error, the next observation asks again.
+        if let Ok(user) = runtime.container_user(&status.id).await {
+            details.users.insert(status.id.clone(), user);
         }
     }
 }
@@ -208,28 +248,37 @@ async fn recheck_absent_images(context: &PodWorkerContext, history: &mut Contain
     }
 }
 
+/// Asks the runtime whether it supports recursive read-only mounts, if the status of a mount with
+/// `recursiveReadOnly: IfPossible` depends on that.
 async fn detect_recursive_read_only(
     runtime: &dyn Runtime,
     pod: &TrackedPod,
     observed: &ObservedPod,
     details: &mut StatusDetails,
 ) {
-    let mut mounts = pod.containers().iter().flat_map(|c| c.spec.volume_mounts.iter().flatten());
-    let is_needed = mounts.any(|mount| mount.recursive_read_only.as_deref() == Some("IfPossible"));
-    if !is_needed || details.supports_recursive_read_only.is_some() {
+    if details.supports_recursive_read_only.is_some() || !has_optional_recursive_read_only(pod) {
         return;
     }
 
+    // The support depends on the sandbox's runtime handler. After an error, the next observation asks again.
     let Some(sandbox) = observed.sandbox() else { return };
     let handler = sandbox.annotations.get(names::RUNTIME_HANDLER).map_or("", String::as_str);
-    let capabilities = runtime.capabilities(handler).await;
-    details.supports_recursive_read_only = capabilities.ok().map(|found| found.recursive_read_only);
+    if let Ok(capabilities) = runtime.capabilities(handler).await {
+        details.supports_recursive_read_only = Some(capabilities.recursive_read_only);
+    }
+}
+
+fn has_optional_recursive_read_only(pod: &TrackedPod) -> bool {
+    pod.containers()
+        .iter()
+        .flat_map(|container| container.spec.volume_mounts.iter().flatten())
+        .any(|mount| mount.recursive_read_only.as_deref() == Some("IfPossible"))
 }
 
 /// Updates the health of the pod's devices and returns whether it changed. A pod that has released its
 /// devices keeps their last known health.
 fn refresh_device_health(context: &PodWorkerContext, pod: &Pod, details: &mut StatusDetails) -> bool {
-    let mut health = context.devices.health(pod.metadata.uid.as_deref().unwrap_or_default());
+    let mut health = context.devices.health(uid_of(pod));
     context.claims.add_health(pod, &mut health);
 
     let has_changed = !health.is_empty() && health != details.device_health;
@@ -239,15 +288,17 @@ fn refresh_device_health(context: &PodWorkerContext, pod: &Pod, details: &mut St
     has_changed
 }
 
+/// Reads an exited container's termination message. A message that cannot be read counts as empty.
 async fn read_termination_message(dirs: &PodDirs, status: &ContainerStatus) -> String {
     let path = dirs.termination_log(&status.name, status.attempt);
     let policy = status.annotations.get(names::TERMINATION_MESSAGE_POLICY);
     let falls_back = policy.is_some_and(|policy| policy == "FallbackToLogsOnError") && status.exit_code != 0;
-    let log = falls_back.then(|| status.log_path.clone());
-    let read =
-        move || Ok(log::read_termination_message(&path, MAX_CONTAINER_MESSAGE_BYTES as u64, log.as_deref()));
+    let fallback_log = if falls_back { Some(status.log_path.clone()) } else { None };
 
-    let mut message = blocking(read).await.unwrap_or_default();
+    let read = blocking(move || {
+        Ok(log::read_termination_message(&path, MAX_CONTAINER_MESSAGE_BYTES as u64, fallback_log.as_deref()))
+    });
+    let mut message = read.await.unwrap_or_default();
     message.truncate(message.floor_char_boundary(MAX_CONTAINER_MESSAGE_BYTES));
     message
 }

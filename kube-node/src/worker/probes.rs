@@ -1,4 +1,7 @@
 //! Runs the probes of a pod's containers.
+//!
+//! A container has only its startup probe until that succeeds. Its tasks are then replaced by those of the
+//! liveness and readiness probes.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -9,6 +12,7 @@ use super::operations::{PodSnapshot, probe_target};
 use crate::{
     container::probe::{ProbeResult, ProbeTasks, Prober},
     pod::{
+        mirror::is_static,
         observed::ObservedPod,
         spec::{ContainerKind, PodContainer},
         worker_state::{ContainerProbeState, PodWorkerState},
@@ -19,20 +23,35 @@ use crate::{
 
 /// The capacity of the probe result channel.
 const RESULT_CHANNEL_CAPACITY: usize = 16;
+/// A container that is older than this when its first probes start was adopted after a kubelet restart.
+const ADOPTED_CONTAINER_AGE: Duration = Duration::from_secs(10);
+/// How long the probes of a control plane's static pod may fail without a Warning event.
+const CONTROL_PLANE_QUIET_PERIOD: Duration = Duration::from_secs(30);
 
 /// Starts and stops probe tasks as containers start and exit.
 #[derive(Default)]
 pub(super) struct ProbeManager {
-    /// The tasks of each container, and whether it had started when they were spawned.
-    running: HashMap<ContainerId, (bool, ProbeTasks)>,
-    /// The probe result channel, created when the first probe starts.
-    results: Option<(mpsc::Sender<ProbeResult>, mpsc::Receiver<ProbeResult>)>,
+    running: HashMap<ContainerId, ContainerProbes>,
+    /// Created when the first probe starts, so that a pod without probes has none.
+    results: Option<ResultChannel>,
+}
+
+/// The probe tasks of one container.
+struct ContainerProbes {
+    tasks: ProbeTasks,
+    /// Whether the container had passed its startup probe when the tasks were spawned.
+    had_started: bool,
+}
+
+struct ResultChannel {
+    sender: mpsc::Sender<ProbeResult>,
+    receiver: mpsc::Receiver<ProbeResult>,
 }
 
 impl ProbeManager {
     /// Waits for the next probe result. Returns `None` immediately if no probe was ever started.
     pub(super) async fn next_result(&mut self) -> Option<ProbeResult> {
-        self.results.as_mut()?.1.recv().await
+        self.results.as_mut()?.receiver.recv().await
     }
 
     /// Reconciles the probe results and probe tasks with the running containers.
@@ -42,11 +61,12 @@ impl ProbeManager {
         observed: &ObservedPod,
         state: &mut PodWorkerState,
     ) {
-        let alive = |c: &&ContainerStatus| c.state == ContainerState::Running;
-        let live: Vec<&ContainerStatus> = observed.containers().iter().filter(alive).collect();
-        state.probes.retain(|id| live.iter().any(|c| c.id == *id));
-        self.running.retain(|id, _| live.iter().any(|c| c.id == *id));
+        let live: Vec<&ContainerStatus> =
+            observed.containers().iter().filter(|status| status.state == ContainerState::Running).collect();
+        state.probes.retain(|id| live.iter().any(|status| status.id == *id));
+        self.running.retain(|id, _| live.iter().any(|status| status.id == *id));
 
+        let is_stopping = state.is_stopping || state.suspension.is_some();
         for status in live {
             // A container does not count as started until its postStart hook has finished.
             if state.operations.is_starting(&status.name) {
@@ -54,63 +74,74 @@ impl ProbeManager {
             }
             let Some(container) = snapshot.container(&status.name) else { continue };
             let health = state.probes.track(&snapshot.pod, container, &status.id);
-            let is_stopping = state.is_stopping || state.suspension.is_some();
-            self.sync_container(snapshot, container, status, health, is_stopping);
+            if !has_probes(container) {
+                continue;
+            }
+
+            if !is_stopping {
+                self.start_probes(snapshot, container, status, health);
+            } else if let Some(probes) = self.running.get_mut(&status.id) {
+                // A terminating pod's containers are not restarted, but their readiness can still change.
+                probes.tasks.stop_all_but_readiness();
+            }
         }
     }
 
-    fn sync_container(
+    /// Starts the probes that suit a container's `health`, unless they are running already.
+    fn start_probes(
         &mut self,
         snapshot: &PodSnapshot,
         container: &PodContainer,
         status: &ContainerStatus,
         health: &ContainerProbeState,
-        stopping: bool,
     ) {
-        let spec = &container.spec;
-        let probes = [&spec.startup_probe, &spec.liveness_probe, &spec.readiness_probe];
-        if container.kind == ContainerKind::Init || probes.iter().all(|probe| probe.is_none()) {
-            return;
-        }
-        let started = health.started;
-        if stopping {
-            // A terminating pod's containers are not restarted, but their readiness can still change.
-            if let Some((_, tasks)) = self.running.get_mut(&status.id) {
-                tasks.stop_all_but_readiness();
-            }
-            return;
-        }
-        if self.running.get(&status.id).is_some_and(|(was_started, _)| *was_started == started) {
+        if self.running.get(&status.id).is_some_and(|probes| probes.had_started == health.started) {
             return;
         }
 
-        let age = status.started_at.map_or(0, |at| snapshot.context.clock.now().duration_since(at).as_secs());
+        let context = &snapshot.context;
+        let age_seconds = status.started_at.map_or(0, |at| context.clock.now().duration_since(at).as_secs());
+        let container_age = Duration::from_secs(age_seconds.try_into().unwrap_or_default());
         let prober = Prober {
-            container_age: Duration::from_secs(age.try_into().unwrap_or_default()),
-            metrics: snapshot.context.metrics.clone(),
+            container_age,
+            metrics: context.metrics.clone(),
             target: probe_target(snapshot, &status.id, container.spec.clone()),
             object_ref: reference(&snapshot.pod, Some(container.name())),
-            events: snapshot.context.events.clone(),
+            events: context.events.clone(),
             quiet_period: quiet_period(&snapshot.pod),
-            results: self.results.get_or_insert_with(|| mpsc::channel(RESULT_CHANNEL_CAPACITY)).0.clone(),
+            results: self.results.get_or_insert_with(ResultChannel::new).sender.clone(),
         };
 
-        // A container that has run for a while was adopted after a kubelet restart, so add jitter to its probes.
-        let jitter =
-            if age > 10 && !self.running.contains_key(&status.id) { snapshot.context.jitter() } else { 0.0 };
-        let tasks = match started {
-            false => ProbeTasks::startup(prober, jitter),
-            true => ProbeTasks::liveness_and_readiness(prober, jitter),
+        // Without jitter, the probes of all adopted containers would run at the same moment.
+        let is_adopted = container_age > ADOPTED_CONTAINER_AGE && !self.running.contains_key(&status.id);
+        let jitter = if is_adopted { context.jitter() } else { 0.0 };
+        let tasks = if health.started {
+            ProbeTasks::liveness_and_readiness(prober, jitter)
+        } else {
+            ProbeTasks::startup(prober, jitter)
         };
-        self.running.insert(status.id.clone(), (started, tasks));
+        self.running.insert(status.id.clone(), ContainerProbes { tasks, had_started: health.started });
     }
+}
+
+impl ResultChannel {
+    fn new() -> Self {
+        let (sender, receiver) = mpsc::channel(RESULT_CHANNEL_CAPACITY);
+        Self { sender, receiver }
+    }
+}
+
+/// Returns whether a container has probes to run. A regular init container never has.
+fn has_probes(container: &PodContainer) -> bool {
+    let spec = &container.spec;
+    container.kind != ContainerKind::Init
+        && (spec.startup_probe.is_some() || spec.liveness_probe.is_some() || spec.readiness_probe.is_some())
 }
 
 /// The static pods of a control plane start and are replaced together, and fail their probes while they wait for
 /// each other. That is no reason for a Warning event. Other pods report every failure, as upstream does.
 fn quiet_period(pod: &Pod) -> Duration {
     let tier = pod.metadata.labels.as_ref().and_then(|labels| labels.get("tier"));
-    let is_control_plane =
-        crate::pod::mirror::is_static(pod) && tier.is_some_and(|tier| tier == "control-plane");
-    Duration::from_secs(if is_control_plane { 30 } else { 0 })
+    let is_control_plane = is_static(pod) && tier.is_some_and(|tier| tier == "control-plane");
+    if is_control_plane { CONTROL_PLANE_QUIET_PERIOD } else { Duration::ZERO }
 }

@@ -49,7 +49,9 @@ struct SentPatch {
 #[derive(Default)]
 pub(super) struct StatusReporter {
     in_flight: Option<SentPatch>,
+    /// The earliest time for the next patch, after one that failed or changed nothing.
     retry_at: Option<Timestamp>,
+    /// The number of patches that the API server has refused since it last accepted one.
     refusals: u32,
     /// When the pod was created or deleted, for as long as no status has been computed for that change.
     held_since: Option<Timestamp>,
@@ -70,16 +72,32 @@ impl StatusReporter {
         desired: DesiredPodState,
         planned: &[PodAction],
     ) -> Option<Timestamp> {
-        let until = self.held_since?.checked_add(COALESCE_WINDOW).ok().filter(|until| input.now < *until)?;
+        let until = self.held_since?.checked_add(COALESCE_WINDOW).ok()?;
+        if input.now >= until {
+            return None;
+        }
+
         // The status has to record how the containers of an evicted pod ended before they are removed.
         if input.is_evicted() {
             return None;
         }
 
+        // An idle pod has no further update to wait for. Its deletion does not count as work, because that
+        // itself waits for the status.
         let is_busy =
             planned.iter().any(|action| *action != PodAction::DeletePod) || !input.state.operations.is_idle();
-        let has_ended = input.observed.containers().iter().any(|c| c.state == ContainerState::Exited);
-        (is_busy && (desired != DesiredPodState::Run || !has_ended)).then_some(until)
+        if !is_busy {
+            return None;
+        }
+
+        // A container that exits while its pod is starting is reported at once.
+        let containers = input.observed.containers();
+        if desired == DesiredPodState::Run
+            && containers.iter().any(|status| status.state == ContainerState::Exited)
+        {
+            return None;
+        }
+        Some(until)
     }
 
     pub(super) fn retry_at(&self) -> Option<Timestamp> {
@@ -109,9 +127,9 @@ impl StatusReporter {
             return StatusStep::Done;
         }
 
-        let none = PodStatus::default();
-        let [reported, status] =
-            [pod.reported(), pod.current()].map(|pod| pod.status.as_ref().unwrap_or(&none));
+        let empty = PodStatus::default();
+        let reported = pod.reported().status.as_ref().unwrap_or(&empty);
+        let status = pod.current().status.as_ref().unwrap_or(&empty);
         let Some(patch) = status_patch(reported, status) else { return StatusStep::Done };
         if self.retry_at.is_some_and(|at| at > now) {
             return StatusStep::Wait;
@@ -138,9 +156,10 @@ impl StatusReporter {
 
         // Delay the next attempt, or a patch that changes nothing would be resent in a hot loop.
         let is_unchanged = ObjectIdentity::of(response).version == sent.base_version;
-        self.retry_at = is_unchanged.then(|| now + RETRY_DELAY);
+        self.retry_at = if is_unchanged { Some(now + RETRY_DELAY) } else { None };
     }
 
+    /// Records that the patch has failed, and delays the next one.
     pub(super) fn record_failure(&mut self, error: &Error, now: Timestamp) {
         self.in_flight = None;
         if is_refusal(error) {

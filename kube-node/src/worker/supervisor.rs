@@ -1,13 +1,27 @@
 //! Restarts a pod worker that panics.
 
-use std::{any::Any, panic::AssertUnwindSafe, sync::Arc};
+use std::{
+    any::Any,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
 
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{Notify, watch};
 
-use super::{ApiPodState, PodAdmissionState, PodUpdate, PodWorkerContext, pod_worker::PodWorker};
+use super::{
+    ApiPodState, PodAdmissionState, PodUpdate, PodWorkerContext, admission::has_started,
+    pod_worker::PodWorker,
+};
 use crate::pod::{backoff::Backoff, spec::pod_ref};
+
+/// The remains of a worker that has panicked.
+struct WorkerPanic {
+    /// The pod as the worker last saw it.
+    pod: Arc<Pod>,
+    payload: Box<dyn Any + Send>,
+}
 
 /// Runs a pod's worker to completion. A panic is logged, its running operations are cancelled, and a new
 /// worker starts after 10 s, doubling up to 5 min. The new worker adopts running containers as after a
@@ -19,52 +33,62 @@ pub(crate) async fn supervise(
     updates: watch::Receiver<PodUpdate>,
     runtime_event: Arc<Notify>,
 ) {
-    let mut panics = None;
+    let mut last_backoff = None;
     loop {
-        let Some((last_seen, panic)) = run_worker(&context, pod, &admission, &updates, &runtime_event).await
-        else {
+        let Err(panic) = run_worker(&context, pod, &admission, &updates, &runtime_event).await else {
             return;
         };
-        pod = last_seen;
-        let next = Backoff::next(panics.as_ref(), context.clock.now());
-        let name = pod_ref(&pod);
-        let wait = next.delay.unsigned_abs();
-        tracing::error!(pod = %name, panic = panic_message(&*panic), ?wait, "pod worker panicked, restarting it");
-        panics = Some(next);
+        pod = panic.pod;
+
+        let backoff = Backoff::next(last_backoff.as_ref(), context.clock.now());
+        let wait = backoff.delay.unsigned_abs();
+        last_backoff = Some(backoff);
+        let text = panic_message(&*panic.payload);
+        tracing::error!(pod = %pod_ref(&pod), panic = text, ?wait, "pod worker panicked, restarting it");
         tokio::time::sleep(wait).await;
-        if let ApiPodState::Pod(now) = &updates.borrow().state {
-            pod = now.get();
+
+        // The pod may have changed during the wait. A deleted pod keeps its last version.
+        if let ApiPodState::Pod(latest) = &updates.borrow().state {
+            pod = latest.get();
         }
-        // A pod with a `startTime` has already been admitted.
-        if pod.status.as_ref().is_some_and(|status| status.start_time.is_some()) {
+        if has_started(&pod) {
             admission = PodAdmissionState::Admitted;
         }
     }
 }
 
-/// Runs one worker. If it panics, returns the pod as last seen and the panic payload.
+/// Runs one worker until it exits or panics.
 async fn run_worker(
     context: &Arc<PodWorkerContext>,
     pod: Arc<Pod>,
     admission: &PodAdmissionState,
     updates: &watch::Receiver<PodUpdate>,
     runtime_event: &Notify,
-) -> Option<(Arc<Pod>, Box<dyn Any + Send>)> {
-    let new = || Box::new(PodWorker::new(Arc::clone(context), Arc::clone(&pod)));
-    let mut worker = match std::panic::catch_unwind(AssertUnwindSafe(new)) {
+) -> Result<(), WorkerPanic> {
+    let mut worker = match catch_unwind(AssertUnwindSafe(|| new_worker(context, &pod))) {
         Ok(worker) => worker,
-        Err(panic) => return Some((pod, panic)),
+        Err(payload) => return Err(WorkerPanic { pod, payload }),
     };
+    // This reference would keep the decoded pod in memory while the worker has compressed it.
     drop(pod);
+
     // Unwind safety: the worker's own state is discarded, and shared state is consistent between any two of
     // its steps.
-    let panic =
-        AssertUnwindSafe(worker.run(admission, updates.clone(), runtime_event)).catch_unwind().await.err()?;
-    Some((worker.into_api_pod(), panic))
+    let result = AssertUnwindSafe(worker.run(admission, updates.clone(), runtime_event)).catch_unwind().await;
+    result.map_err(|payload| WorkerPanic { pod: worker.into_api_pod(), payload })
+}
+
+fn new_worker(context: &Arc<PodWorkerContext>, pod: &Arc<Pod>) -> Box<PodWorker> {
+    Box::new(PodWorker::new(Arc::clone(context), Arc::clone(pod)))
 }
 
 /// Returns the message of a panic payload.
-fn panic_message(panic: &(dyn Any + Send)) -> &str {
-    let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no panic message")
+fn panic_message(payload: &(dyn Any + Send)) -> &str {
+    if let Some(message) = payload.downcast_ref::<&str>() {
+        message
+    } else if let Some(message) = payload.downcast_ref::<String>() {
+        message
+    } else {
+        "no panic message"
+    }
 }

@@ -2,13 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use futures::FutureExt;
 use tokio::task::{AbortHandle, JoinError, JoinSet};
 
 use super::operations::PodOperationResult;
 use crate::pod::worker_state::PodOperationKey;
 
-/// The result of an operation, with its key. A status patch has none.
-pub(super) type FinishedOperation = (Option<PodOperationKey>, PodOperationResult);
+/// The output of an operation's task.
+#[derive(Debug)]
+pub(super) struct FinishedOperation {
+    /// The key under which the worker's state tracks the operation. A status patch has none.
+    pub(super) key: Option<PodOperationKey>,
+    pub(super) result: PodOperationResult,
+}
 
 /// Owns the tasks of one pod, and aborts them when it is dropped.
 #[derive(Default)]
@@ -29,7 +35,7 @@ impl OperationTasks {
         operation: impl Future<Output = PodOperationResult> + Send + 'static,
     ) {
         let result_key = key.clone();
-        let handle = self.all.spawn(futures::FutureExt::map(operation, |result| (result_key, result)));
+        let handle = self.all.spawn(operation.map(|result| FinishedOperation { key: result_key, result }));
         if let Some(PodOperationKey::Start(name)) = key {
             self.starts.insert(name, handle);
         }
@@ -38,14 +44,16 @@ impl OperationTasks {
     /// Waits for a task to end. Returns `None` at once if there is none.
     pub(super) async fn join_next(&mut self) -> Option<Result<FinishedOperation, JoinError>> {
         let joined = self.all.join_next().await?;
-        if let Ok((Some(PodOperationKey::Start(name)), _)) = &joined {
+        if let Ok(FinishedOperation { key: Some(PodOperationKey::Start(name)), .. }) = &joined {
             self.starts.remove(name);
         }
         Some(joined)
     }
 
     pub(super) fn abort_starts(&self) {
-        self.starts.values().for_each(AbortHandle::abort);
+        for start in self.starts.values() {
+            start.abort();
+        }
     }
 
     /// Returns the keys of the starts that have ended. Those that were aborted never give a result.

@@ -71,6 +71,10 @@ impl TrackedPod {
         &self.containers
     }
 
+    pub(super) fn container(&self, name: &str) -> Option<&PodContainer> {
+        self.containers.iter().find(|container| container.name() == name)
+    }
+
     pub(super) fn deleted_at(&self) -> Option<Timestamp> {
         self.deleted_at
     }
@@ -90,14 +94,15 @@ impl TrackedPod {
         self.current.status.as_ref().is_none_or(|status| status.start_time.is_none())
     }
 
+    /// Returns whether the API server has the status that the worker has computed.
     pub(super) fn is_fully_reported(&self) -> bool {
         Arc::ptr_eq(&self.current, &self.reported)
     }
 
     /// Returns whether the worker has seen the resourceVersion of this encoded pod, or a later one.
     pub(super) fn has_version_of(&self, pod: &str) -> bool {
-        let version = ObjectIdentity::of(pod).version.parse();
-        version.is_ok_and(|number: u64| Some(number) <= resource_version(&self.current))
+        let Ok(version) = ObjectIdentity::of(pod).version.parse::<u64>() else { return false };
+        resource_version(&self.current).is_some_and(|seen| seen >= version)
     }
 
     pub(super) fn mark_deleted(&mut self, at: Timestamp) {
@@ -119,10 +124,15 @@ impl TrackedPod {
         if Arc::ptr_eq(&pod, &self.reported) {
             return PodChange::default();
         }
+
         // For a static pod, the response is its mirror pod, of which only the status is used.
         let pod = if is_mirror(&pod) { Arc::new(with_mirror_status(&self.current, Some(&pod))) } else { pod };
+
         // The response to a status patch may overtake the watch, so ignore older versions.
-        if resource_version(&pod).zip(resource_version(&self.current)).is_some_and(|(new, old)| new < old) {
+        if let Some(new) = resource_version(&pod)
+            && let Some(old) = resource_version(&self.current)
+            && new < old
+        {
             return PodChange::default();
         }
 
@@ -131,7 +141,8 @@ impl TrackedPod {
             self.containers = Arc::new(containers(&pod));
         }
 
-        let local = self.current.status.clone().filter(|_| !change.adopts_status);
+        // The worker's status may not have been reported yet, so it is merged into the new version.
+        let local = if change.adopts_status { None } else { self.current.status.clone() };
         let status = merge_update(local, &self.reported, &pod);
         self.current = Arc::clone(&pod);
         self.reported = pod;
@@ -146,6 +157,8 @@ impl TrackedPod {
             return self.apply(Arc::new(Pod { spec: self.current.spec.clone(), ..response }), observed);
         }
 
+        // The metadata of another generation would not match the worker's spec, so only the version and the
+        // status are taken.
         Arc::make_mut(&mut self.current).metadata.resource_version = response.metadata.resource_version;
         self.reported = Arc::new(Pod { status: response.status, ..Pod::clone(&self.current) });
         PodChange::default()
@@ -171,7 +184,7 @@ impl TrackedPod {
         let old = &self.current.metadata;
         let new = &pod.metadata;
         let has_new_spec = self.current.spec != pod.spec;
-        let is_relabelled = (&old.labels, &old.annotations) != (&new.labels, &new.annotations);
+        let is_relabelled = old.labels != new.labels || old.annotations != new.annotations;
 
         let outdates_downward_api = (has_new_spec || is_relabelled) && uses_downward_api(pod);
         // A new ephemeral container may be the first to mount a volume.
@@ -182,21 +195,33 @@ impl TrackedPod {
             outdates_volumes: outdates_downward_api || uses_other_volumes,
             adopts_status: self.is_first_mirror(pod, observed),
             is_resized: has_new_spec && is_resized(&self.current, pod),
-            previous_containers: has_new_spec.then(|| Arc::clone(&self.containers)),
+            previous_containers: if has_new_spec { Some(Arc::clone(&self.containers)) } else { None },
         }
     }
 
     /// Returns whether this is the first mirror pod that a static pod's worker sees, and an earlier kubelet
     /// reported a container there that is still running.
     fn is_first_mirror(&self, pod: &Pod, observed: &ObservedPod) -> bool {
-        let running = || observed.containers().iter().filter(|c| is_alive(c));
-        let runs = |id: &str| running().any(|c| id.ends_with(&format!("//{}", c.id)));
-        let mut reported = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+        // A static pod gets its resourceVersion from its mirror pod.
+        if !is_static(pod) || resource_version(&self.current).is_some() {
+            return false;
+        }
 
-        is_static(pod)
-            && resource_version(&self.current).is_none()
-            && reported.any(|c| c.container_id.as_deref().is_some_and(runs))
+        let reported = pod.status.as_ref().and_then(|status| status.container_statuses.as_deref());
+        reported
+            .unwrap_or_default()
+            .iter()
+            .filter_map(|status| status.container_id.as_deref())
+            .any(|container_id| is_container_alive(observed, container_id))
     }
+}
+
+/// Returns whether the container with this `containerID`, of the form `RUNTIME://ID`, is alive.
+fn is_container_alive(observed: &ObservedPod, container_id: &str) -> bool {
+    observed
+        .containers()
+        .iter()
+        .any(|container| is_alive(container) && container_id.ends_with(&format!("//{}", container.id)))
 }
 
 /// Returns a pod's resourceVersion as a number.

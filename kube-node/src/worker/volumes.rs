@@ -7,16 +7,23 @@ use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::watch;
 
 use crate::{
-    pod::spec::pod_ref,
     state::objects::{ObjectWatch, ReferencedObjectManager},
     storage::volumes::{MountedVolumes, image_source, references},
 };
 
+/// The volumes of one pod.
 #[derive(Default)]
 pub(super) struct PodVolumes {
     /// The result of the last successful mount.
     pub(super) mounted: Arc<MountedVolumes>,
-    sources: Vec<(Arc<ObjectWatch>, watch::Receiver<u64>)>,
+    sources: Vec<WatchedSource>,
+}
+
+/// An API object from which a volume gets its content.
+struct WatchedSource {
+    /// Keeps the watch running. All pods that use the object share it.
+    _watch: Arc<ObjectWatch>,
+    version: watch::Receiver<u64>,
 }
 
 impl PodVolumes {
@@ -26,34 +33,56 @@ impl PodVolumes {
             return;
         }
 
-        let namespace = pod_ref(pod).namespace;
-        let watches = references(pod).into_iter().map(|source| objects.changes(&namespace, &source));
-        self.sources = watches.map(|watch| (Arc::clone(&watch), watch.version.clone())).collect();
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        self.sources = references(pod)
+            .into_iter()
+            .map(|source| WatchedSource::new(objects.changes(namespace, &source)))
+            .collect();
     }
 
-    /// Waits until one of the watched objects changes.
+    /// Waits until one of the watched objects changes. Stays pending if there are none.
     pub(super) async fn source_changed(&mut self) {
-        let waiting = self.sources.iter_mut().map(|(_, version)| async {
-            if version.changed().await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        });
-        if waiting.len() == 0 || waiting.collect::<FuturesUnordered<_>>().next().await.is_none() {
-            std::future::pending::<()>().await;
+        if self.sources.is_empty() {
+            return std::future::pending().await;
         }
+
+        let mut changes = FuturesUnordered::new();
+        for source in &mut self.sources {
+            changes.push(source.changed());
+        }
+        changes.next().await;
     }
 
     /// Returns whether this is an ephemeral container with a volume that is not set up yet.
     pub(super) fn are_awaited_by(&self, pod: &Pod, name: &str) -> bool {
-        let mut ephemeral = pod.spec.iter().flat_map(|spec| spec.ephemeral_containers.iter().flatten());
-        let Some(container) = ephemeral.find(|container| container.name == name) else { return false };
+        let ephemeral = pod.spec.as_ref().and_then(|spec| spec.ephemeral_containers.as_deref());
+        let Some(container) = ephemeral.unwrap_or_default().iter().find(|container| container.name == name)
+        else {
+            return false;
+        };
 
         let mounts = container.volume_mounts.iter().flatten().map(|mount| &mount.name);
         let devices = container.volume_devices.iter().flatten().map(|device| &device.name);
-        mounts.chain(devices).any(|volume| {
-            !self.mounted.volumes.contains_key(volume)
-                && !self.mounted.devices.contains_key(volume)
-                && image_source(pod, volume).is_none()
-        })
+        mounts.chain(devices).any(|volume| !self.is_set_up(pod, volume))
+    }
+
+    /// An image volume needs no setup, because the runtime mounts it.
+    fn is_set_up(&self, pod: &Pod, volume: &str) -> bool {
+        self.mounted.volumes.contains_key(volume)
+            || self.mounted.devices.contains_key(volume)
+            || image_source(pod, volume).is_some()
+    }
+}
+
+impl WatchedSource {
+    fn new(watch: Arc<ObjectWatch>) -> Self {
+        Self { version: watch.version.clone(), _watch: watch }
+    }
+
+    async fn changed(&mut self) {
+        // A watch that has ended would otherwise wake the worker in a loop.
+        if self.version.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
     }
 }

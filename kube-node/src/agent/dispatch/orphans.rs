@@ -2,181 +2,190 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use tokio::time::Instant;
 
 use super::PodDispatcher;
 use crate::{
     PodFilesMode, Result,
-    agent::{logs, manifest::DesiredStaticPods, mirrors::name_of},
-    container::ownership::{PodDirInventory, PodUidSet},
+    agent::logs,
+    container::ownership::PodDirInventory,
     pod::{
-        mirror::{FILE_SOURCE, SOURCE_ANNOTATION, is_static},
+        mirror::{SOURCE_ANNOTATION, static_uid},
         names,
+        uid::{PodUid, PodUidSet},
     },
-    seam::{ContainerFilter, PodRef, SandboxFilter, SandboxState, SandboxStatus},
+    seam::{ContainerFilter, ContainerStatus, PodRef, SandboxFilter, SandboxState, SandboxStatus},
     worker::ApiPodState,
 };
 
-/// The grace period for a replaced static pod, whose original manifest is no longer available.
-const REPLACED_STATIC_POD_GRACE_SECONDS: i64 = 10;
+/// The grace period for an orphaned pod, whose spec is unknown.
+const ORPHAN_GRACE_SECONDS: i64 = 1;
+
+/// The evidence from which the first orphan cleanup decides which pods of an earlier kubelet version, which kept
+/// no ownership records, belong to this kubelet.
+pub(super) struct PendingAdoption {
+    /// The pods that were on the node at startup without an ownership record.
+    unclaimed: PodUidSet,
+    /// The static pods whose mirror pods show that they belong to this node.
+    mirrored: PodUidSet,
+}
+
+impl PendingAdoption {
+    pub(super) fn new(unclaimed: PodUidSet) -> Self {
+        Self { unclaimed, mirrored: PodUidSet::new() }
+    }
+
+    pub(super) fn record_mirror(&mut self, mirror: &Pod) {
+        if let Some(uid) = static_uid(mirror) {
+            self.mirrored.insert(PodUid::from(uid));
+        }
+    }
+
+    /// Returns the unclaimed pods that belong to this kubelet.
+    fn adopted(&self, inventory: &PodDirInventory, runtime_pods: &BTreeMap<PodUid, PodRef>) -> PodUidSet {
+        // A pod in this kubelet's runtime with a directory but no record shows that an earlier version ran here.
+        let earlier_version_ran =
+            runtime_pods.keys().any(|uid| self.unclaimed.contains(uid) && inventory.pods.contains(uid));
+        if earlier_version_ran {
+            self.unclaimed.clone()
+        } else {
+            self.unclaimed.intersection(&self.mirrored).cloned().collect()
+        }
+    }
+}
 
 impl PodDispatcher {
     /// Finds this kubelet's sandboxes, containers and directories that belong to no pod, and spawns workers
     /// to remove them.
     pub(in crate::agent) async fn clean_up_orphans(&mut self) -> Result<()> {
         let started_at = Instant::now();
-        let mut survey = self.context.ownership.inventory().await?;
-        survey.unclaimed = self.unclaimed.clone().unwrap_or_default();
-        let mut orphans = self.runtime_pods(&survey).await?;
-        self.record_ownership(&mut survey, &orphans).await;
-        for uid in survey.pods.intersection(&survey.owned) {
-            orphans.entry(uid.clone()).or_insert_with(|| PodRef { uid: uid.clone(), ..PodRef::default() });
+        let mut inventory = self.inventory().await?;
+        let mut present = self.runtime_pods(&inventory).await?;
+        self.record_ownership(&mut inventory, &present).await;
+
+        // Of a pod that has only its directory left, nothing but the UID is known.
+        for uid in inventory.pods.intersection(&inventory.owned) {
+            present
+                .entry(uid.clone())
+                .or_insert_with(|| PodRef { uid: uid.to_string(), ..PodRef::default() });
         }
-        self.remove_leftovers(&survey, &orphans, started_at).await;
-        for (uid, pod) in orphans {
-            let is_kept =
-                self.unreadable.contains(&uid) || self.retained.iter().any(|uids| uids.contains(&uid));
-            if !uid.is_empty() && !self.workers.contains_key(&uid) && !is_kept {
-                tracing::debug!(uid, "cleaning up an orphaned pod");
-                let gone = ApiPodState::Deleted(self.context.clock.now());
-                self.spawn(&uid, &Arc::new(orphan_pod(pod)), gone);
+        self.remove_leftovers(&inventory, &present, started_at).await;
+
+        for (uid, pod) in present {
+            if self.is_orphan(uid.as_str()) {
+                tracing::debug!(uid = uid.as_str(), "cleaning up an orphaned pod");
+                let deleted = ApiPodState::Deleted(self.context.clock.now());
+                self.spawn(uid, &Arc::new(orphan_pod(pod)), deleted);
             }
         }
+
+        // The leftovers may have included devices that a pod waits for.
         self.retry_waiting_pods();
         Ok(())
     }
 
-    /// Applies the manifests, also to the static pods that were running before the kubelet started.
-    pub(in crate::agent) async fn update_static_pods(&mut self, desired: DesiredStaticPods) {
-        if self.retained.as_ref().is_none_or(|uids| !uids.is_empty()) {
-            match self.stop_replaced_static_pods(&desired).await {
-                Ok(retained) => self.retained = Some(retained),
-                Err(error) => tracing::warn!(%error, "failed to look for earlier versions of static pods"),
-            }
+    /// Lists the pods in the kubelet's directories.
+    pub(super) async fn inventory(&self) -> Result<PodDirInventory> {
+        let mut inventory = self.context.ownership.inventory().await?;
+        if let Some(adoption) = &self.adoption {
+            inventory.unclaimed.clone_from(&adoption.unclaimed);
         }
-        if desired.is_complete {
-            self.retained = Some(PodUidSet::new());
-        }
-
-        self.set_static_pods(desired.pods);
-        self.mirrors.set_retained(self.retained.clone().unwrap_or_default());
+        Ok(inventory)
     }
 
-    /// Stops static pods whose manifests changed while the kubelet was down. Their replacements wait for
-    /// that, because they may need the same ports and files. Orphan cleanup would come too late, since it
-    /// needs the API server. Returns the pods that an unreadable manifest may define.
-    async fn stop_replaced_static_pods(&mut self, desired: &DesiredStaticPods) -> Result<PodUidSet> {
-        let mut retained = PodUidSet::new();
-        if desired.pods.is_empty() && desired.is_complete {
-            return Ok(retained);
-        }
-        let mut survey = self.context.ownership.inventory().await?;
-        survey.unclaimed = self.unclaimed.clone().unwrap_or_default();
-        let own = self.runtime_pods(&survey).await?;
-        for sandbox in self.context.runtime.sandboxes(&SandboxFilter::default()).await? {
-            let uid = sandbox.pod.uid.clone();
-            let mut pod = orphan_pod(sandbox.pod);
-            pod.metadata.annotations = sandbox
-                .annotations
-                .get_key_value(SOURCE_ANNOTATION)
-                .map(|(key, value)| [(key.clone(), value.clone())].into());
-            pod.metadata.deletion_grace_period_seconds = Some(REPLACED_STATIC_POD_GRACE_SECONDS);
-            if !is_static(&pod) || !own.contains_key(&uid) || self.workers.contains_key(&uid) {
-                continue;
-            }
-
-            let is_from_file =
-                sandbox.annotations.get(SOURCE_ANNOTATION).is_some_and(|source| source == FILE_SOURCE);
-            match desired.pods.get(&name_of(&pod)) {
-                Some(successor) if successor.metadata.uid != pod.metadata.uid => {
-                    self.spawn(&uid, &Arc::new(pod), ApiPodState::Deleted(self.context.clock.now()));
-                }
-                None if !desired.is_complete && is_from_file && sandbox.state == SandboxState::Ready => {
-                    tracing::warn!(
-                        pod = pod.metadata.name,
-                        "keeping a static pod until all manifests are readable"
-                    );
-                    retained.insert(uid);
-                }
-                _ => {}
-            }
-        }
-        Ok(retained)
-    }
-
-    /// Returns this kubelet's pods that have a sandbox or container in the runtime, by UID.
-    async fn runtime_pods(&self, survey: &PodDirInventory) -> Result<BTreeMap<String, PodRef>> {
+    /// Returns this kubelet's pods that have a sandbox or container in the runtime.
+    pub(super) async fn runtime_pods(&self, inventory: &PodDirInventory) -> Result<BTreeMap<PodUid, PodRef>> {
         let runtime = &self.context.runtime;
         let config = &self.context.config;
+        // A shared runtime also lists the pods of other kubelets.
         let is_shared = config.files == PodFilesMode::Write && runtime.capabilities("").await?.shared;
         let root = config.root_dir.to_string_lossy();
-        let mut found = BTreeMap::new();
+
+        let mut pods = BTreeMap::new();
         for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {
-            if !is_shared || is_own_sandbox(&sandbox, &root, survey) {
-                found.insert(sandbox.pod.uid.clone(), sandbox.pod);
+            if !is_shared || is_own_sandbox(&sandbox, &root, inventory) {
+                pods.insert(PodUid::from(sandbox.pod.uid.as_str()), sandbox.pod);
             }
         }
         for container in runtime.containers(&ContainerFilter::default()).await? {
-            let label = |key| container.labels.get(key).cloned().unwrap_or_default();
-            let namespace = label(names::POD_NAMESPACE);
-            let name = label(names::POD_NAME);
-            let uid = label(names::POD_UID);
-            if !is_shared || survey.owned.contains(&uid) {
-                found.entry(uid.clone()).or_insert(PodRef { namespace, name, uid });
+            let pod = pod_of(&container);
+            if !is_shared || inventory.owned.contains(pod.uid.as_str()) {
+                pods.entry(PodUid::from(pod.uid.as_str())).or_insert(pod);
             }
         }
-        Ok(found)
+        Ok(pods)
+    }
+
+    /// Returns whether a pod that is present on the node has to be removed. A container without a pod's labels
+    /// gives an empty UID.
+    fn is_orphan(&self, uid: &str) -> bool {
+        !uid.is_empty()
+            && !self.pods.has_worker(uid)
+            && !self.pods.is_unreadable(uid)
+            && !self.pods.is_retained(uid)
     }
 
     /// Writes the missing files that record which pods belong to this kubelet. The first orphan cleanup also
     /// adopts the pods that an earlier kubelet version left behind.
     async fn record_ownership(
         &mut self,
-        survey: &mut PodDirInventory,
-        runtime_pods: &BTreeMap<String, PodRef>,
+        inventory: &mut PodDirInventory,
+        runtime_pods: &BTreeMap<PodUid, PodRef>,
     ) {
-        let was_here =
-            runtime_pods.keys().any(|uid| survey.unclaimed.contains(uid) && survey.pods.contains(uid));
-        let inherited = survey.unclaimed.iter().filter(|uid| was_here || self.mirrored.contains(*uid));
-        let own = self.workers.keys().chain(&self.unreadable).chain(runtime_pods.keys()).chain(inherited);
-        let new: PodUidSet = own.filter(|uid| !survey.owned.contains(*uid)).cloned().collect();
-        survey.owned.extend(new.clone());
-        let ledger = &self.context.ownership;
-        let mut recorded = ledger.claim(new).await;
-        if recorded.is_ok() && self.unclaimed.is_some() {
-            recorded = ledger.mark_adoption_done().await;
+        let unrecorded = self.unrecorded_pods(inventory, runtime_pods);
+        inventory.owned.extend(unrecorded.iter().cloned());
+
+        let records = &self.context.ownership;
+        let mut result = records.claim(unrecorded).await;
+        if result.is_ok() && self.adoption.is_some() {
+            result = records.mark_adoption_done().await;
         }
-        match recorded {
-            Ok(()) => (self.unclaimed, self.mirrored) = Default::default(),
-            // Continue the cleanup even if a pod's ownership cannot be recorded: the disk may be full, and
-            // removing pods frees space.
-            Err(error) => tracing::warn!(%error, "failed to record the node's pods"),
+        match result {
+            Ok(()) => self.adoption = None,
+            // The disk may be full, and removing pods frees space.
+            Err(error) => tracing::warn!(%error, "failed to record the node's pods, continuing the cleanup"),
         }
+    }
+
+    /// Returns this kubelet's pods that have no ownership record.
+    fn unrecorded_pods(
+        &self,
+        inventory: &PodDirInventory,
+        runtime_pods: &BTreeMap<PodUid, PodRef>,
+    ) -> PodUidSet {
+        let unreadable = self.pods.unreadable();
+        let adopted =
+            self.adoption.as_ref().map_or_default(|adoption| adoption.adopted(inventory, runtime_pods));
+        let with_worker = self.pods.workers().map(|(uid, _)| uid);
+
+        let own = with_worker.chain(&unreadable).chain(runtime_pods.keys()).chain(&adopted);
+        own.filter(|uid| !inventory.owned.contains(*uid)).cloned().collect()
     }
 
     /// Removes the logs, device allocations and ownership records of pods that have nothing else left.
     async fn remove_leftovers(
         &self,
-        survey: &PodDirInventory,
-        orphans: &BTreeMap<String, PodRef>,
+        inventory: &PodDirInventory,
+        present: &BTreeMap<PodUid, PodRef>,
         started_at: Instant,
     ) {
         let is_known = |uid: &str| {
-            self.workers.contains_key(uid) || orphans.contains_key(uid) || self.unreadable.contains(uid)
+            self.pods.has_worker(uid) || present.contains_key(uid) || self.pods.is_unreadable(uid)
         };
-        let exists = |uid: &str| is_known(uid) || survey.pods.contains(uid);
+        let exists = |uid: &str| is_known(uid) || inventory.pods.contains(uid);
+
         self.context.metrics.record_relist(started_at, exists);
         self.context.devices.retain(exists);
         self.context.container_manager.resource_manager.retain(exists);
         self.context.claims.retain(exists);
-        logs::remove_orphans(survey.logs_of_gone_pods(is_known));
+        logs::remove_orphans(inventory.logs_of_gone_pods(is_known));
 
         // Keep the file that marks a pod as this kubelet's until a later cleanup has seen that the pod's logs
         // are gone.
         let mut gone: PodUidSet =
-            survey.owned.iter().filter(|uid| survey.is_gone(uid, is_known)).cloned().collect();
-        for (uid, _) in &survey.logs {
+            inventory.owned.iter().filter(|uid| inventory.is_gone(uid, is_known)).cloned().collect();
+        for (uid, _) in &inventory.logs {
             gone.remove(uid);
         }
         if let Err(error) = self.context.ownership.release(gone).await {
@@ -185,31 +194,44 @@ impl PodDispatcher {
     }
 }
 
-/// Returns whether this kubelet, with the root directory `root`, created a sandbox in a shared runtime.
-fn is_own_sandbox(sandbox: &SandboxStatus, root: &str, survey: &PodDirInventory) -> bool {
-    let uid = &sandbox.pod.uid;
-    if let Some(owner_root) = sandbox.annotations.get(names::KUBELET_ROOT_DIR) {
-        return owner_root == root || survey.owned.contains(uid);
+/// Builds a placeholder for an orphaned pod, of which only the namespace, name and UID are known.
+pub(super) fn orphan_pod(identity: PodRef) -> Pod {
+    let mut pod = Pod::default();
+    pod.metadata.namespace = Some(identity.namespace);
+    pod.metadata.name = Some(identity.name);
+    pod.metadata.uid = Some(identity.uid);
+    // The pod is already deleted, so it must not be rejected by admission or have its status reported.
+    pod.metadata.deletion_grace_period_seconds = Some(ORPHAN_GRACE_SECONDS);
+    pod.status = Some(PodStatus::default());
+    pod
+}
+
+/// Returns the pod that a container's labels name.
+fn pod_of(container: &ContainerStatus) -> PodRef {
+    let label = |key: &str| container.labels.get(key).cloned().unwrap_or_default();
+    PodRef {
+        namespace: label(names::POD_NAMESPACE),
+        name: label(names::POD_NAME),
+        uid: label(names::POD_UID),
     }
+}
+
+/// Returns whether this kubelet, with the root directory `root`, created a sandbox in a shared runtime.
+fn is_own_sandbox(sandbox: &SandboxStatus, root: &str, inventory: &PodDirInventory) -> bool {
+    let uid = sandbox.pod.uid.as_str();
+    if inventory.owned.contains(uid) {
+        return true;
+    }
+    if let Some(owner_root) = sandbox.annotations.get(names::KUBELET_ROOT_DIR) {
+        return owner_root == root;
+    }
+
     // An earlier version of this kubelet kept only the logs of a terminated pod, so recognize that pod by its
     // stopped sandbox. The upstream kubelet's sandboxes differ in that they always have the config source
     // annotation.
     let is_terminated =
         sandbox.state == SandboxState::NotReady && !sandbox.annotations.contains_key(SOURCE_ANNOTATION);
-    survey.owned.contains(uid)
-        || (survey.unclaimed.contains(uid) && (is_terminated || survey.pods.contains(uid)))
-}
-
-/// Builds a placeholder for an orphaned pod, of which only the namespace, name and UID are known.
-fn orphan_pod(PodRef { namespace, name, uid }: PodRef) -> Pod {
-    let mut pod = Pod::default();
-    pod.metadata.namespace = Some(namespace);
-    pod.metadata.name = Some(name);
-    pod.metadata.uid = Some(uid);
-    // The pod is already deleted, so it must not be rejected by admission or have its status reported.
-    pod.metadata.deletion_grace_period_seconds = Some(1);
-    pod.status = Some(Default::default());
-    pod
+    inventory.unclaimed.contains(uid) && (is_terminated || inventory.pods.contains(uid))
 }
 
 #[cfg(test)]
@@ -218,7 +240,7 @@ mod tests {
 
     #[test]
     fn sandbox_ownership_is_detected_in_shared_runtime() {
-        let uids = |uids: &[&str]| uids.iter().map(|uid| (*uid).to_owned()).collect();
+        let uids = |uids: &[&str]| uids.iter().map(|uid| PodUid::from(*uid)).collect();
         let survey = PodDirInventory {
             owned: uids(&["noted"]),
             pods: uids(&["old"]),

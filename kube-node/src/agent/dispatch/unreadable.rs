@@ -3,8 +3,8 @@
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use kube_ctrl_informer::UndecodableObject;
 
-use super::{PodDispatcher, uid_of};
-use crate::pod::mirror::is_mirror;
+use super::PodDispatcher;
+use crate::pod::{mirror::is_mirror, uid::PodUid};
 
 impl PodDispatcher {
     /// Handles a pod that cannot be deserialized. A running pod continues with its last known spec until it
@@ -13,14 +13,17 @@ impl PodDispatcher {
     pub(in crate::agent) fn handle_unreadable(&mut self, object: &UndecodableObject) {
         let status: PodStatus = object.part("status");
         let mut pod = Pod { metadata: object.metadata.clone(), spec: None, status: Some(status) };
-        let uid = uid_of(&pod);
-        pod.spec = self.table.get(&uid).and_then(|cached| cached.spec.clone());
+        let uid = PodUid::of(&pod);
+        pod.spec = self.table.get(uid.as_str()).and_then(|cached| cached.spec.clone());
+
+        // Stopping a pod needs no spec, and neither does tracking a mirror pod.
         if pod.spec.is_some() || pod.metadata.deletion_timestamp.is_some() || is_mirror(&pod) {
-            return self.apply(pod);
+            self.apply(pod);
+            return;
         }
-        if let Some(listing) = &mut self.listing {
-            listing.insert(uid.clone());
-        }
-        self.unreadable.insert(uid);
+
+        tracing::debug!(%uid, "not starting a pod whose spec cannot be deserialized");
+        self.mark_listed(&uid);
+        self.pods.mark_unreadable(&uid);
     }
 }

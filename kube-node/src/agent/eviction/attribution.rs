@@ -10,18 +10,28 @@ use super::{
     thresholds::{EvictionResource, StarvedResource},
 };
 use crate::{
-    pod::quantity,
+    pod::{
+        quantity,
+        uid::{PodUid, PodUidSet},
+    },
     seam::PodRef,
     storage::volumes::{StoppedVolume, VolumeShortage},
 };
 
+const MIB: u64 = 1 << 20;
+const GIB: u64 = 1 << 30;
+
 /// A claim has no number of inodes. It gets one for this many bytes, as an ext4 of its size would.
 const BYTES_PER_INODE: u64 = 16 << 10;
 /// Growth below these amounts is that of ordinary logs and restarts.
-const MIN_GROWTH_BYTES: u64 = 2 << 20;
+const MIN_GROWTH_BYTES: u64 = 2 * MIB;
 const MIN_GROWTH_INODES: u64 = 64;
+/// A volume that is this many times smaller than the largest of its namespace is not blamed along with it.
+const NEGLIGIBLE_RATIO: u64 = 10;
 /// The most volumes that the Node's condition names.
 const MAX_NAMED: usize = 3;
+/// From this usage on, messages round it up to whole GiB instead of MiB.
+const ROUND_TO_GIB_FROM: u64 = 10 * GIB;
 
 /// The users of the starved disk. Amounts are in bytes or inodes, like the starved resource.
 #[derive(Debug)]
@@ -33,11 +43,11 @@ pub(super) struct DiskUsers<'a> {
     pub(super) images: u64,
 }
 
-/// The usage when volumes first explained the pressure, by PV name and by pod UID.
+/// The usage when volumes first explained the pressure, by PV name and by pod.
 #[derive(Debug, Default)]
 pub(super) struct Baseline {
     volumes: BTreeMap<String, u64>,
-    pods: BTreeMap<String, u64>,
+    pods: BTreeMap<PodUid, u64>,
 }
 
 /// How a volume relates to its claim, in the order in which volumes are blamed.
@@ -49,8 +59,9 @@ enum ClaimFit {
     Within,
 }
 
+/// A volume's usage of the starved resource, compared with its claim.
 #[derive(Debug, Clone, Copy)]
-struct Suspect<'a> {
+struct VolumeShare<'a> {
     measured: &'a MeasuredVolume,
     fit: ClaimFit,
     used: u64,
@@ -58,62 +69,76 @@ struct Suspect<'a> {
     amount: u64,
 }
 
+impl<'a> VolumeShare<'a> {
+    fn name(&self) -> &'a str {
+        &self.measured.volume.name
+    }
+
+    fn namespace(&self) -> &'a str {
+        &self.measured.volume.namespace
+    }
+}
+
 impl DiskUsers<'_> {
+    /// Returns the current usage, against which later growth is measured.
     pub(super) fn baseline(&self) -> Baseline {
-        let volumes = self.suspects().into_iter().map(|it| (it.measured.volume.name.clone(), it.used));
-        let pods = self.pods.iter().map(|(pod, used)| (pod.uid.clone(), *used));
-        Baseline { volumes: volumes.collect(), pods: pods.collect() }
+        Baseline {
+            volumes: self.shares().iter().map(|share| (share.name().to_owned(), share.used)).collect(),
+            pods: self.pods.iter().map(|(pod, used)| (PodUid::from(pod.uid.as_str()), *used)).collect(),
+        }
     }
 
     /// Returns the consequences if volumes explain the pressure, and `None` if something else does.
     pub(super) fn attribute(&self, baseline: &Baseline) -> Option<VolumeShortage> {
-        let suspects = self.suspects();
-        if !self.is_explained_by(&suspects) {
+        let shares = self.shares();
+        if !self.is_explained_by(&shares) {
             return None;
         }
 
-        let mut culprits = self.largest(&suspects);
+        let mut blamed = self.largest(&shares);
         // Data within claims is expected, so unused images must make room for it.
-        let spares_images = total(&culprits, ClaimFit::LargerThanDisk) > self.images;
-        for suspect in &suspects {
-            let name = &suspect.measured.volume.name;
-            let is_listed = culprits.iter().any(|culprit| culprit.measured.volume.name == *name);
-            if !is_listed && self.has_grown(suspect.used, baseline.volumes.get(name)) {
-                culprits.push(*suspect);
+        let spares_images = total(&blamed, ClaimFit::LargerThanDisk) > self.images;
+
+        // A smaller volume is blamed too if it takes the room that the largest ones have left.
+        for share in &shares {
+            let is_blamed = blamed.iter().any(|other| other.name() == share.name());
+            if !is_blamed && self.has_grown(share.used, baseline.volumes.get(share.name())) {
+                blamed.push(*share);
             }
         }
 
-        let must_stop =
-            |it: &&Suspect<'_>| it.fit == ClaimFit::Exceeded || self.starved.is_nearly_exhausted();
-        let stopped = culprits.iter().filter(must_stop).map(|culprit| StoppedVolume {
-            volume: culprit.measured.volume.clone(),
-            message: self.pod_message(culprit.measured),
-        });
-        Some(VolumeShortage {
-            message: self.node_message(&culprits),
-            stopped: stopped.collect(),
-            spares_images,
-        })
+        let mut stopped = Vec::new();
+        for share in &blamed {
+            if share.fit == ClaimFit::Exceeded || self.starved.is_nearly_exhausted() {
+                let message = self.pod_message(share.measured);
+                stopped.push(StoppedVolume { volume: share.measured.volume.clone(), message });
+            }
+        }
+        Some(VolumeShortage { message: self.node_message(&blamed), stopped, spares_images })
     }
 
-    /// Returns the UIDs of the pods whose ephemeral storage is taking the room that the volumes have left.
-    pub(super) fn grown_pods(&self, baseline: &Baseline) -> Vec<String> {
-        let grown = self.pods.iter().filter(|(pod, used)| self.has_grown(*used, baseline.pods.get(&pod.uid)));
-        grown.map(|(pod, _)| pod.uid.clone()).collect()
+    /// Returns the pods whose ephemeral storage is taking the room that the volumes have left.
+    pub(super) fn grown_pods(&self, baseline: &Baseline) -> PodUidSet {
+        self.pods
+            .iter()
+            .filter(|(pod, used)| self.has_grown(*used, baseline.pods.get(pod.uid.as_str())))
+            .map(|(pod, _)| PodUid::from(pod.uid.as_str()))
+            .collect()
     }
 
     /// Returns whether a user has taken more since the baseline than is still available.
     fn has_grown(&self, used: u64, before: Option<&u64>) -> bool {
         let ordinary = if self.counts_inodes() { MIN_GROWTH_INODES } else { MIN_GROWTH_BYTES };
-        used.saturating_sub(before.copied().unwrap_or(0)) > self.starved.threshold.available.max(ordinary)
+        let growth = used.saturating_sub(before.copied().unwrap_or(0));
+        growth > self.starved.threshold.available.max(ordinary)
     }
 
     fn counts_inodes(&self) -> bool {
         self.starved.resource == EvictionResource::Inodes
     }
 
-    fn suspects(&self) -> Vec<Suspect<'_>> {
-        let mut suspects = Vec::new();
+    fn shares(&self) -> Vec<VolumeShare<'_>> {
+        let mut shares = Vec::new();
         for measured in self.volumes {
             let used = self.starved.resource.amount_of(measured.used);
             let mut claimed = measured.volume.claimed_bytes;
@@ -128,19 +153,25 @@ impl DiskUsers<'_> {
             } else {
                 (ClaimFit::Within, used)
             };
-            suspects.push(Suspect { measured, fit, used, amount });
+            shares.push(VolumeShare { measured, fit, used, amount });
         }
-        suspects
+        shares
     }
 
-    /// Half of the shortage is enough, because the disk and its users are not measured at the same moment.
-    fn is_explained_by(&self, suspects: &[Suspect<'_>]) -> bool {
-        let by_namespace = sum_by_namespace(self.pods.iter().map(|(pod, used)| (&*pod.namespace, *used)));
+    /// Returns whether the volumes account for the shortage, and for more than the pods of any one namespace.
+    fn is_explained_by(&self, shares: &[VolumeShare<'_>]) -> bool {
+        let by_namespace =
+            sum_by_namespace(self.pods.iter().map(|(pod, used)| (pod.namespace.as_str(), *used)));
         let ephemeral = by_namespace.into_values().max().unwrap_or(0);
-        let explains = |fit| total(suspects, fit) > ephemeral.max(self.starved.shortage() / 2);
+
+        // Half of the shortage is enough, because the disk and its users are not measured at the same moment.
+        let needed = ephemeral.max(self.starved.shortage() / 2);
+        if total(shares, ClaimFit::LargerThanDisk) > needed {
+            return true;
+        }
 
         // Data within claims is expected, so it is the cause only if no pods hold a significant amount.
-        explains(ClaimFit::LargerThanDisk) || (explains(ClaimFit::Within) && ephemeral < self.significant())
+        total(shares, ClaimFit::Within) > needed && ephemeral < self.significant()
     }
 
     /// Returns the least usage that matters. The shortage alone is tiny when the threshold has just been met.
@@ -148,56 +179,68 @@ impl DiskUsers<'_> {
         self.starved.shortage().max(self.starved.floor()) / 2
     }
 
-    /// Returns the volumes that account for the shortage, largest first. Those of one namespace count together,
-    /// so that many small claims do not put the blame on another namespace's single one.
-    fn largest<'a>(&self, suspects: &[Suspect<'a>]) -> Vec<Suspect<'a>> {
-        let fits = [ClaimFit::Exceeded, ClaimFit::LargerThanDisk];
-        let fit = fits.into_iter().find(|fit| total(suspects, *fit) >= self.significant());
-        let fit = fit.unwrap_or(ClaimFit::Within);
-        let mut eligible = Vec::from_iter(suspects.iter().filter(|it| it.fit <= fit).copied());
-        eligible.sort_by_key(|it| Reverse(it.amount));
+    /// Returns the first kind of fit whose volumes, together with those blamed before them, use a significant amount.
+    fn last_blamed_fit(&self, shares: &[VolumeShare<'_>]) -> ClaimFit {
+        if total(shares, ClaimFit::Exceeded) >= self.significant() {
+            ClaimFit::Exceeded
+        } else if total(shares, ClaimFit::LargerThanDisk) >= self.significant() {
+            ClaimFit::LargerThanDisk
+        } else {
+            ClaimFit::Within
+        }
+    }
 
-        let amounts = eligible.iter().map(|it| (&*it.measured.volume.namespace, it.amount));
-        let mut namespaces = Vec::from_iter(sum_by_namespace(amounts));
+    /// Returns the volumes that account for the shortage, largest first.
+    fn largest<'a>(&self, shares: &[VolumeShare<'a>]) -> Vec<VolumeShare<'a>> {
+        let last_fit = self.last_blamed_fit(shares);
+        let mut eligible: Vec<_> = shares.iter().copied().filter(|share| share.fit <= last_fit).collect();
+        eligible.sort_by_key(|share| Reverse(share.amount));
+
+        // The volumes of one namespace count together, so that many small claims do not put the blame on another
+        // namespace's single one.
+        let sums = sum_by_namespace(eligible.iter().map(|share| (share.namespace(), share.amount)));
+        let mut namespaces: Vec<_> = sums.into_iter().collect();
         namespaces.sort_by_key(|(_, amount)| Reverse(*amount));
 
-        let mut culprits = Vec::new();
+        let mut blamed = Vec::new();
         for (namespace, _) in namespaces {
-            let own = eligible.iter().filter(|it| it.measured.volume.namespace == namespace);
-            let largest = own.clone().next().map_or(0, |it| it.amount);
-            culprits.extend(own.filter(|it| it.amount > largest / 10));
-            if total(&culprits, ClaimFit::Within) >= self.starved.shortage() / 2 {
+            let own: Vec<_> =
+                eligible.iter().copied().filter(|share| share.namespace() == namespace).collect();
+            let largest = own.first().map_or(0, |share| share.amount);
+            blamed.extend(own.into_iter().filter(|share| share.amount > largest / NEGLIGIBLE_RATIO));
+
+            if total(&blamed, ClaimFit::Within) >= self.starved.shortage() / 2 {
                 break;
             }
         }
-        culprits
+        blamed
     }
 
-    fn describe(&self, MeasuredVolume { volume, used }: &MeasuredVolume) -> String {
-        let size = |bytes: u64| quantity::from_bytes(i64::try_from(bytes).unwrap_or(i64::MAX)).0;
-        let unit = if used.bytes >= 10 << 30 { 1 << 30 } else { 1 << 20 };
-        let mut usage = size(used.bytes.next_multiple_of(unit));
-        if self.counts_inodes() {
-            usage = format!("{} inodes", used.files);
-        }
-        format!(
-            "PVC {}/{} uses {usage} and claims {}",
-            volume.namespace,
-            volume.claim,
-            size(volume.claimed_bytes)
-        )
+    fn describe(&self, measured: &MeasuredVolume) -> String {
+        let MeasuredVolume { volume, used } = measured;
+        let usage = if self.counts_inodes() {
+            format!("{} inodes", used.files)
+        } else {
+            let unit = if used.bytes >= ROUND_TO_GIB_FROM { GIB } else { MIB };
+            format_bytes(used.bytes.next_multiple_of(unit))
+        };
+
+        let claimed = format_bytes(volume.claimed_bytes);
+        format!("PVC {}/{} uses {usage} and claims {claimed}", volume.namespace, volume.claim)
     }
 
-    fn node_message(&self, culprits: &[Suspect<'_>]) -> String {
-        let mut named = Vec::from_iter(culprits.iter().take(MAX_NAMED).map(|it| self.describe(it.measured)));
-        if culprits.len() > MAX_NAMED {
-            named.push(format!("and {} more", culprits.len() - MAX_NAMED));
+    fn node_message(&self, blamed: &[VolumeShare<'_>]) -> String {
+        let mut named: Vec<String> =
+            blamed.iter().take(MAX_NAMED).map(|share| self.describe(share.measured)).collect();
+        if blamed.len() > MAX_NAMED {
+            named.push(format!("and {} more", blamed.len() - MAX_NAMED));
         }
         format!("local volumes fill the disk: {}", named.join(", "))
     }
 
     fn pod_message(&self, measured: &MeasuredVolume) -> String {
         let resource = if self.counts_inodes() { "inodes" } else { "space" };
+        // On a nearly exhausted disk, even a volume within its claim is stopped.
         let remedy = if self.starved.is_nearly_exhausted() { "Free" } else { "Expand the claim, or free" };
         format!(
             "The node's disk is low on {resource}, and {}. Its data is kept, but no pod may write to it. \
@@ -208,8 +251,8 @@ impl DiskUsers<'_> {
 }
 
 /// Sums the amounts of the volumes that are blamed no later than those of `fit`.
-fn total(suspects: &[Suspect<'_>], fit: ClaimFit) -> u64 {
-    suspects.iter().filter(|it| it.fit <= fit).map(|it| it.amount).sum()
+fn total(shares: &[VolumeShare<'_>], fit: ClaimFit) -> u64 {
+    shares.iter().filter(|share| share.fit <= fit).map(|share| share.amount).sum()
 }
 
 fn sum_by_namespace<'a>(amounts: impl Iterator<Item = (&'a str, u64)>) -> BTreeMap<&'a str, u64> {
@@ -218,4 +261,8 @@ fn sum_by_namespace<'a>(amounts: impl Iterator<Item = (&'a str, u64)>) -> BTreeM
         *sums.entry(namespace).or_default() += amount;
     }
     sums
+}
+
+fn format_bytes(bytes: u64) -> String {
+    quantity::from_bytes(i64::try_from(bytes).unwrap_or(i64::MAX)).0
 }

@@ -7,19 +7,26 @@ use super::{
     EvictionManager, EvictionState, URGENT_CHECK_INTERVAL,
     attribution::{Baseline, DiskUsers},
     disk_usage::DiskUsage,
+    eviction_for_own_usage,
     ranking::{is_worth_evicting, pod_usage, select_victim},
-    reclaim::pod_containers,
     thresholds::{EvictionFilesystem, StarvedResource, is_within},
 };
 use crate::{
     Result,
-    pod::{pressure::is_critical, spec::pod_ref},
+    node::VOLUMES_FILL_DISK,
+    pod::{
+        pressure::{NodePressure, is_critical},
+        spec::pod_ref,
+        uid::{container_filter, uid_of},
+    },
     state::events::Level,
     storage::volumes::{PodDirs, StoppedVolume, VolumeShortage, mounted_volume, writes_to_claim},
 };
 
 /// How long a measurement serves while the free space hardly changes. Volumes can fill a disk for days.
 const MEASUREMENT_TTL: SignedDuration = SignedDuration::from_secs(60);
+/// A measurement is outdated once the free space has changed by more than one part in this many.
+const MEASUREMENT_TOLERANCE_PARTS: u64 = 8;
 /// The number of checks for which a shortage that no active pod explains must last before a pod is evicted.
 const CLEANUP_CHECKS: u32 = 10;
 
@@ -32,16 +39,18 @@ pub(super) struct VolumeEpisode {
 }
 
 impl VolumeEpisode {
+    /// Returns whether the last measurement still describes the disk.
     fn is_current(&self, starved: &StarvedResource, now: Timestamp) -> bool {
         let before = self.starved.threshold.available;
         starved.resource == self.starved.resource
             && starved.is_nearly_exhausted() == self.starved.is_nearly_exhausted()
-            && starved.threshold.available.abs_diff(before) <= before / 8
+            && starved.threshold.available.abs_diff(before) <= before / MEASUREMENT_TOLERANCE_PARTS
             && now.duration_since(self.measured_at).abs() < MEASUREMENT_TTL
     }
 }
 
 impl EvictionManager {
+    /// Runs one round of the disk loop. `starved` is the disk resource whose threshold is met, if any.
     pub(super) async fn relieve_disk(
         &self,
         state: &mut EvictionState,
@@ -55,8 +64,9 @@ impl EvictionManager {
 
         // Limits that cannot be checked must not keep the pressure from being relieved.
         if let Err(error) = self.evict_over_storage_limit(state, now).await {
-            tracing::warn!(%error, "failed to check the pods' storage limits");
+            tracing::warn!(%error, "failed to check the pods' storage limits, relieving the pressure anyway");
         }
+        // The cleanup of an evicted pod may free enough.
         if !state.terminating.is_empty() {
             return Ok(());
         }
@@ -72,10 +82,11 @@ impl EvictionManager {
     async fn find_cause(&self, state: &mut EvictionState, starved: StarvedResource) {
         // Look at the volumes before reclaiming, which deletes other pods' logs and images for good.
         if !self.volumes.is_empty() {
-            let usage = self.readings.disk_usage().await;
+            let usage = self.stats.disk_usage().await;
             let shortage = disk_users(starved, &usage).attribute(&Baseline::default());
             if shortage.is_some_and(|shortage| shortage.spares_images) {
-                return self.act_on_usage(state, starved, &usage).await;
+                self.act_on_usage(state, starved, &usage).await;
+                return;
             }
         }
 
@@ -93,21 +104,35 @@ impl EvictionManager {
         starved: StarvedResource,
     ) -> Option<(StarvedResource, DiskUsage)> {
         let starved = self.reclaim(starved, state).await?;
-        let mut usage = self.readings.disk_usage().await;
+        let mut usage = self.stats.disk_usage().await;
 
         // A deleted pod holds its space for a moment longer, and evicting the next in line would hit a bystander.
         if self.may_end_with_cleanup(state, starved, &usage) {
-            for _ in 0..CLEANUP_CHECKS {
-                tokio::time::sleep(URGENT_CHECK_INTERVAL).await;
-                self.check_thresholds(state).await?;
+            tracing::debug!(
+                "no active pod explains the disk pressure, waiting for the cleanup of other pods"
+            );
+            if self.wait_for_cleanup(state, starved).await {
+                return None;
             }
-            // The pod may have left its logs behind since the first attempt.
-            self.reclaim(starved, state).await?;
-            usage = self.readings.disk_usage().await;
+            usage = self.stats.disk_usage().await;
         }
 
         // The cause may also have gone during the measurement.
-        Some((self.check_thresholds(state).await?, usage))
+        let starved = self.check_thresholds(state).await?;
+        Some((starved, usage))
+    }
+
+    /// Gives pods that have ended some time to free their space, and returns whether that ended the shortage.
+    async fn wait_for_cleanup(&self, state: &mut EvictionState, starved: StarvedResource) -> bool {
+        for _ in 0..CLEANUP_CHECKS {
+            tokio::time::sleep(URGENT_CHECK_INTERVAL).await;
+            if self.check_thresholds(state).await.is_none() {
+                return true;
+            }
+        }
+
+        // A pod may have left its logs behind since the first attempt to reclaim.
+        self.reclaim(starved, state).await.is_none()
     }
 
     /// Returns whether the space is held by pods that have ended, or by nothing that was measured.
@@ -122,32 +147,34 @@ impl EvictionManager {
         }
 
         let candidates = self.candidates(state, &usage.pods);
-        let of_all: u64 = usage.pods.iter().map(|pod| pod_usage(pod, &starved)).sum();
         let active = candidates.iter().filter_map(|candidate| candidate.stats.as_ref());
-        let of_active: u64 = active.map(|pod| pod_usage(pod, &starved)).sum();
-        of_all.saturating_sub(of_active) >= starved.shortage() || !is_worth_evicting(&starved, &candidates, 0)
+        let used_by_active: u64 = active.map(|pod| pod_usage(pod, &starved)).sum();
+        let used_by_all: u64 = usage.pods.iter().map(|pod| pod_usage(pod, &starved)).sum();
+        let used_by_ended = used_by_all.saturating_sub(used_by_active);
+        used_by_ended >= starved.shortage() || !is_worth_evicting(&starved, &candidates, 0)
     }
 
+    /// Begins, continues or ends the episode according to a new measurement, and evicts a pod if that helps.
     async fn act_on_usage(&self, state: &mut EvictionState, starved: StarvedResource, usage: &DiskUsage) {
         let users = disk_users(starved, usage);
-        let previous = state.episode.take().filter(|episode| episode.starved.resource == starved.resource);
-        let is_new = previous.is_none();
-        let baseline = previous.map_or_else(|| users.baseline(), |episode| episode.baseline);
         let mut candidates = self.candidates(state, &usage.pods);
 
+        // A baseline in bytes says nothing about inodes, or the other way round.
+        let previous = state.episode.take().filter(|episode| episode.starved.resource == starved.resource);
+        let is_new = previous.is_none();
+        let baseline = match previous {
+            Some(episode) => episode.baseline,
+            None => users.baseline(),
+        };
+
         let shortage = users.attribute(&baseline);
-        if let Some(VolumeShortage { message, .. }) = &shortage {
+        if let Some(shortage) = &shortage {
             if is_new {
-                tracing::warn!(reason = message, "the disk is low on space or inodes");
-                self.events.node(
-                    &self.config.node_name,
-                    Level::Warning,
-                    crate::node::VOLUMES_FILL_DISK,
-                    message.clone(),
-                );
+                self.report_shortage(shortage);
             }
+            // While volumes are the cause, only a pod that takes the remaining room is evicted.
             let grown = users.grown_pods(&baseline);
-            candidates.retain(|candidate| grown.contains(&pod_ref(&candidate.pod).uid));
+            candidates.retain(|candidate| grown.contains(uid_of(&candidate.pod)));
             state.episode = Some(VolumeEpisode { baseline, starved, measured_at: self.clock.now() });
         }
         self.volumes.set_shortage(shortage);
@@ -155,22 +182,28 @@ impl EvictionManager {
 
         if state.episode.is_none() {
             self.evict_one(state, &starved, &candidates, users.images).await;
-        } else if let Some(grown) = select_victim(&starved, &candidates, self.clock.now()) {
-            self.evict(&starved, grown, state).await;
+        } else if let Some(victim) = select_victim(&starved, &candidates, self.clock.now()) {
+            self.evict(&starved, victim, state).await;
         }
+    }
+
+    fn report_shortage(&self, shortage: &VolumeShortage) {
+        tracing::warn!(reason = shortage.message.as_str(), "the disk is low on space or inodes");
+        self.events.node(&self.config.node_name, Level::Warning, VOLUMES_FILL_DISK, shortage.message.clone());
     }
 
     /// Evicts the pods that write to stopped volumes. Once there are none, the other pods get the reserve.
     async fn stop_volumes(&self, state: &mut EvictionState) {
         let Some(shortage) = self.volumes.shortage() else { return };
         for pod in self.active_pods(state) {
-            let owner = pod_ref(&pod);
             let Some(stopped) = self.stopped_volume_of(&pod, &shortage).await else { continue };
 
             // A pod without containers waits for its mount. Evicting it would only produce another successor.
-            let is_waiting = pod_containers(&*self.runtime, &owner).await.is_ok_and(|all| all.is_empty());
+            let containers = self.runtime.containers(&container_filter(uid_of(&pod))).await;
+            let is_waiting = containers.is_ok_and(|containers| containers.is_empty());
             if !is_waiting && !is_critical(&pod) {
-                self.request_eviction(state, owner, stopped.message.clone(), 1, false).await;
+                let termination = eviction_for_own_usage(stopped.message.clone());
+                self.request_eviction(state, pod_ref(&pod), termination).await;
             }
         }
 
@@ -180,6 +213,7 @@ impl EvictionManager {
         }
     }
 
+    /// Returns the first stopped volume to which a pod writes.
     async fn stopped_volume_of<'s>(
         &self,
         pod: &Pod,
@@ -205,17 +239,20 @@ impl EvictionManager {
     async fn recover(&self, state: &mut EvictionState, now: Timestamp) {
         if let Some(episode) = &state.episode {
             // Without a margin, the little that an eviction frees would let the successor start and be evicted too.
-            let is_recent = is_within(self.config.eviction_pressure_transition, now)(episode.measured_at);
+            let is_recent = is_within(self.config.eviction_pressure_transition, episode.measured_at, now);
             if is_recent && self.is_near_threshold(state) {
                 return;
             }
+
+            tracing::debug!("local volumes have stopped filling the disk");
             state.episode = None;
             state.thresholds.end_disk_pressure();
-            state.conditions = [false; 3];
+            state.conditions = NodePressure::NONE;
             self.publish_conditions(state);
         }
         self.volumes.set_shortage(None);
 
+        // Filling the reserve takes space, which must not bring the pressure back.
         if !self.is_near_threshold(state) {
             self.volumes.fill_reserve().await;
         }
@@ -231,6 +268,7 @@ impl EvictionManager {
     }
 }
 
+/// Selects the part of a measurement that is on the starved filesystem.
 fn disk_users(starved: StarvedResource, usage: &DiskUsage) -> DiskUsers<'_> {
     let holds_volumes =
         !matches!(starved.filesystem, EvictionFilesystem::Image | EvictionFilesystem::ImagesOnly);

@@ -5,11 +5,13 @@
 //! for that cleanup.
 //!
 //! Disk signals have a separate loop, in `disk`, so that measuring disk usage never delays an eviction for memory
-//! or PIDs. `attribution` decides whether local PersistentVolumes cause the disk pressure, which evictions cannot relieve.
+//! or PIDs. `attribution` decides whether local PersistentVolumes cause the disk pressure, which evictions cannot
+//! relieve. `limits` checks the pods' own storage limits.
 
 mod attribution;
 mod disk;
 mod disk_usage;
+mod limits;
 mod ranking;
 mod reclaim;
 mod stats_provider;
@@ -17,7 +19,7 @@ mod stats_provider;
 mod tests;
 mod thresholds;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
@@ -29,10 +31,8 @@ use tokio::{
 
 use self::{
     disk::VolumeEpisode,
-    ranking::{
-        EvictionCandidate, eviction_message, has_storage_limit, is_worth_evicting, select_victim,
-        storage_limit_violation,
-    },
+    limits::{has_storage_limit, storage_limit_violation},
+    ranking::{EvictionCandidate, eviction_message, is_worth_evicting, select_victim},
     thresholds::{
         EvictionFilesystem, EvictionResource, SignalGroup, StarvedResource, ThresholdTracker, runs_out_within,
     },
@@ -45,14 +45,16 @@ use crate::{
     container::ownership::PodOwnershipRecords,
     host::availability::SignalObservations,
     pod::{
-        pressure::is_critical,
+        plan::termination_grace_seconds,
+        pressure::{NodePressure, is_critical},
         spec::pod_ref,
         termination::{PodTermination, TerminationReason},
+        uid::{PodUid, PodUidSet, uid_of},
     },
     seam::{PodRef, Runtime},
     state::{
         events::{KubeletEventRecorder, Level},
-        metrics::KubeletMetric,
+        metrics::{KubeletMetric, KubeletMetrics},
         pod_table::PodTable,
         termination_stages::PodTerminationTracker,
     },
@@ -65,6 +67,10 @@ pub(super) use stats_provider::{EvictionStatsProvider, HostStatsProvider};
 pub(super) const QUEUE_CAPACITY: usize = 16;
 /// The interval between checks of pods' local storage limits.
 const STORAGE_LIMIT_CHECK_INTERVAL: SignedDuration = SignedDuration::from_secs(60);
+/// The grace period of a pod that has to stop at once.
+const IMMEDIATE_GRACE_SECONDS: i64 = 1;
+/// The longest grace period that the next eviction waits for.
+const MAX_AWAITED_GRACE_SECONDS: i64 = 24 * 3600;
 /// How long the next eviction waits for an evicted pod's cleanup, on top of its grace period.
 const CLEANUP_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 /// The cleanup timeout under disk pressure, where millions of files may have to be deleted.
@@ -77,25 +83,30 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between checks while a resource is running out, an evicted pod is stopping, or the node has
 /// `PIDPressure`.
 const URGENT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A resource is running out if it would be exhausted within this many regular checks.
+const LOOKAHEAD_CHECKS: u32 = 3;
 
-/// The UID of a pod to evict, and the reason for its termination.
-pub(super) type EvictionRequest = (String, PodTermination);
+/// Asks the pod dispatcher to evict a pod.
+pub(super) struct EvictionRequest {
+    pub(super) uid: PodUid,
+    pub(super) termination: PodTermination,
+}
 
 /// Monitors node resources and evicts pods, like upstream's eviction manager.
 pub(super) struct EvictionManager {
-    pub(super) readings: Box<dyn EvictionStatsProvider>,
+    pub(super) stats: Box<dyn EvictionStatsProvider>,
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) stages: PodTerminationTracker,
     pub(super) config: Arc<Config>,
     pub(super) clock: Clock,
-    pub(super) metrics: crate::state::metrics::KubeletMetrics,
+    pub(super) metrics: KubeletMetrics,
     pub(super) events: KubeletEventRecorder,
     pub(super) table: PodTable,
     pub(super) images: ImageReclaimer,
     pub(super) volumes: LocalVolumeTracker,
     pub(super) ownership: PodOwnershipRecords,
     pub(super) requests: mpsc::Sender<EvictionRequest>,
-    pub(super) pressures: watch::Sender<[bool; 3]>,
+    pub(super) pressures: watch::Sender<NodePressure>,
 }
 
 /// The state that each of the eviction manager's loops keeps between synchronization rounds.
@@ -105,14 +116,19 @@ struct EvictionState {
     signals: SignalObservations,
     thresholds: ThresholdTracker,
     /// The pressure conditions that follow from the thresholds.
-    conditions: [bool; 3],
+    conditions: NodePressure,
     /// The time of the last check of pods' local storage limits.
     last_storage_check: Option<Timestamp>,
-    /// Evicted pods that are not cleaned up yet, each with its grace period deadline.
-    terminating: Vec<(PodRef, Timestamp)>,
-    /// The UIDs of evicted pods. The API server may not reflect their eviction yet, or may be unreachable.
-    evicted: BTreeSet<String>,
+    /// Evicted pods that are not cleaned up yet.
+    terminating: Vec<TerminatingPod>,
+    /// All evicted pods. The API server may not reflect their eviction yet, or may be unreachable.
+    evicted: PodUidSet,
     episode: Option<VolumeEpisode>,
+}
+
+struct TerminatingPod {
+    pod: PodRef,
+    grace_deadline: Timestamp,
 }
 
 impl EvictionManager {
@@ -124,7 +140,11 @@ impl EvictionManager {
             self.volumes.set_shortage(None);
             std::future::pending::<()>().await;
         }
-        SIGNALS.into_iter().for_each(|signal| self.metrics.declare(KubeletMetric::Evictions, signal));
+
+        for signal in SIGNALS {
+            self.metrics.declare(KubeletMetric::Evictions, signal);
+        }
+
         // Boxing keeps the loops' state out of every simulated node.
         Box::pin(futures::future::join(self.monitor(SignalGroup::Compute), self.monitor(SignalGroup::Disk)))
             .await;
@@ -134,19 +154,19 @@ impl EvictionManager {
         let mut state = EvictionState { group, ..EvictionState::default() };
         let mut last_round = Instant::now();
         loop {
-            let before = state.signals;
-            let elapsed = std::mem::replace(&mut last_round, Instant::now()).elapsed();
+            let previous_signals = state.signals;
+            let elapsed = last_round.elapsed();
+            last_round = Instant::now();
             if let Err(error) = self.synchronize(&mut state).await {
-                tracing::warn!(%error, "failed to get pod resource usage");
+                tracing::warn!(%error, "failed to get pod resource usage, evicting no pod in this round");
             }
 
             let mut next = next_poll(self.config.status_check);
-            let horizon = self.config.status_check.saturating_mul(3);
+            let horizon = self.config.status_check.saturating_mul(LOOKAHEAD_CHECKS);
             // The other replicas of a pod that leaks processes take what its eviction has freed within a second.
-            let [_, _, has_pid_pressure] = state.conditions;
-            if has_pid_pressure
+            if state.conditions.pids
                 || !state.terminating.is_empty()
-                || runs_out_within(horizon, &before, &state.signals, elapsed)
+                || runs_out_within(horizon, &previous_signals, &state.signals, elapsed)
             {
                 next = next.min(Instant::now() + URGENT_CHECK_INTERVAL);
             }
@@ -154,6 +174,7 @@ impl EvictionManager {
         }
     }
 
+    /// Runs one round of a loop.
     async fn synchronize(&self, state: &mut EvictionState) -> Result<()> {
         // Check which evicted pods are cleaned up before reading the eviction signals, so that the signals
         // include the resources that those pods have freed.
@@ -163,58 +184,75 @@ impl EvictionManager {
             return self.relieve_disk(state, starved).await;
         }
 
+        // Pods are evicted one at a time, because the previous one may free enough.
         let Some(starved) = starved else { return Ok(()) };
-        if state.terminating.is_empty() {
-            self.record_threshold_met(&starved);
-            let candidates = self.candidates(state, &self.readings.usage(starved.resource).await?);
-            self.evict_one(state, &starved, &candidates, 0).await;
+        if !state.terminating.is_empty() {
+            return Ok(());
         }
+
+        self.record_threshold_met(&starved);
+        let usage = self.stats.usage(starved.resource).await?;
+        let candidates = self.candidates(state, &usage);
+        self.evict_one(state, &starved, &candidates, 0).await;
         Ok(())
     }
 
     /// Updates the node's pressure conditions, and returns the resource to reclaim.
     async fn check_thresholds(&self, state: &mut EvictionState) -> Option<StarvedResource> {
-        state.signals = self.readings.read_signals(state.group).await;
+        state.signals = self.stats.read_signals(state.group).await;
         let (conditions, starved) = state.thresholds.evaluate(&self.config, &state.signals, self.clock.now());
         state.conditions = conditions;
         self.publish_conditions(state);
+
         let mut starved = starved?;
-        if starved.resource.is_on_disk() && self.readings.has_layers_on_node_fs().await {
+        if starved.resource.is_on_disk() && self.stats.has_layers_on_node_fs().await {
             starved.filesystem = starved.filesystem.with_layers_on_node_fs();
         }
         Some(starved)
     }
 
-    /// Publishes the conditions of one loop. `DiskPressure` taints the node for all namespaces, so local volumes cause it
-    /// only if the disk is nearly exhausted.
+    /// Publishes the conditions of one loop, and keeps those of the other.
     fn publish_conditions(&self, state: &EvictionState) {
-        let [memory, disk, pids] = state.conditions;
+        // `DiskPressure` taints the node for all namespaces, so local volumes cause it only if the disk is nearly
+        // exhausted.
         let has_room = state.episode.as_ref().is_some_and(|episode| !episode.starved.is_nearly_exhausted());
-        self.pressures.send_if_modified(|current| {
-            let updated = match state.group {
-                SignalGroup::Compute => [memory, current[1], pids],
-                SignalGroup::Disk => [current[0], disk && !has_room, current[2]],
-            };
-            std::mem::replace(current, updated) != updated
+
+        self.pressures.send_if_modified(|pressure| {
+            let previous = *pressure;
+            match state.group {
+                SignalGroup::Compute => {
+                    pressure.memory = state.conditions.memory;
+                    pressure.pids = state.conditions.pids;
+                }
+                SignalGroup::Disk => pressure.disk = state.conditions.disk && !has_room,
+            }
+            *pressure != previous
         });
     }
 
     fn record_threshold_met(&self, starved: &StarvedResource) {
-        let text = format!("Attempting to reclaim {}", starved.resource.name());
-        self.events.node(&self.config.node_name, Level::Warning, "EvictionThresholdMet", text);
+        let message = format!("Attempting to reclaim {}", starved.resource.name());
+        self.events.node(&self.config.node_name, Level::Warning, "EvictionThresholdMet", message);
     }
 
+    /// Stops waiting for the evicted pods that are cleaned up, or whose cleanup takes too long.
     async fn forget_cleaned_up(&self, state: &mut EvictionState, now: Timestamp) {
-        state.evicted.retain(|uid| self.table.get_stored(uid).is_some());
+        state.evicted.retain(|uid| self.table.get_stored(uid.as_str()).is_some());
+
         let timeout = if state.group == SignalGroup::Disk { DISK_CLEANUP_TIMEOUT } else { CLEANUP_TIMEOUT };
-        for (pod, deadline) in std::mem::take(&mut state.terminating) {
-            if now < deadline + timeout
-                && (self.stages.is_running(&pod.uid)
-                    || tokio::time::timeout(STEP_TIMEOUT, self.has_leftovers(&pod)).await.unwrap_or(true))
-            {
-                state.terminating.push((pod, deadline));
+        for terminating in std::mem::take(&mut state.terminating) {
+            if now >= terminating.grace_deadline + timeout {
+                tracing::debug!(pod = %terminating.pod, "giving up waiting for the cleanup of an evicted pod");
+            } else if self.holds_resources(&terminating.pod).await {
+                state.terminating.push(terminating);
             }
         }
+    }
+
+    /// Returns whether an evicted pod still runs or has leftovers. A check that hangs counts as `true`.
+    async fn holds_resources(&self, pod: &PodRef) -> bool {
+        self.stages.is_running(&pod.uid)
+            || tokio::time::timeout(STEP_TIMEOUT, self.has_leftovers(pod)).await.unwrap_or(true)
     }
 
     /// Removes dead containers, deleted pods' logs and then unused images. Returns the resource that is still starved,
@@ -227,22 +265,23 @@ impl EvictionManager {
         if starved.filesystem.holds_images() {
             self.images.delete_unused_images().await;
         }
+
         tokio::time::sleep(RECLAIM_SETTLE_DELAY).await;
         self.check_thresholds(state).await
     }
 
     /// Returns the pods that have neither finished nor been evicted.
     fn active_pods(&self, state: &EvictionState) -> Vec<Arc<Pod>> {
-        let active = self.table.matching(|pod| !pod.is_terminal && !state.evicted.contains(&pod.pod_ref.uid));
+        let active =
+            self.table.matching(|pod| !pod.is_terminal && !state.evicted.contains(pod.pod_ref.uid.as_str()));
         active.iter().map(|pod| pod.get()).collect()
     }
 
     /// Pairs the active pods with their resource usage.
-    fn candidates(&self, state: &EvictionState, used: &[PodSummary]) -> Vec<EvictionCandidate> {
+    fn candidates(&self, state: &EvictionState, usage: &[PodSummary]) -> Vec<EvictionCandidate> {
         let mut candidates = Vec::new();
         for pod in self.active_pods(state) {
-            let uid = pod_ref(&pod).uid;
-            let stats = used.iter().find(|stats| stats.pod_ref.uid == uid).cloned();
+            let stats = usage.iter().find(|stats| stats.pod_ref.uid == uid_of(&pod)).cloned();
             candidates.push(EvictionCandidate { pod, stats });
         }
         candidates
@@ -257,80 +296,84 @@ impl EvictionManager {
         candidates: &[EvictionCandidate],
         images: u64,
     ) {
-        match select_victim(starved, candidates, self.clock.now()) {
-            Some(victim) if is_worth_evicting(starved, candidates, images) => {
-                self.evict(starved, victim, state).await
-            }
-            _ => tracing::warn!(resource = starved.resource.name(), "no pod can be evicted to free enough"),
+        if let Some(victim) = select_victim(starved, candidates, self.clock.now())
+            && is_worth_evicting(starved, candidates, images)
+        {
+            self.evict(starved, victim, state).await;
+        } else {
+            tracing::warn!(resource = starved.resource.name(), "no pod can be evicted to free enough");
         }
     }
 
+    /// Evicts a pod to relieve node pressure, which counts as a disruption.
     async fn evict(
         &self,
         starved: &StarvedResource,
         candidate: &EvictionCandidate,
         state: &mut EvictionState,
     ) {
-        let pod_grace =
-            candidate.pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(30);
-        let max_grace = i64::try_from(self.config.eviction_max_pod_grace.as_secs()).unwrap_or(i64::MAX);
-        let grace = if starved.is_hard { 1 } else { pod_grace.min(max_grace) };
+        let grace = if starved.is_hard {
+            IMMEDIATE_GRACE_SECONDS
+        } else {
+            let max_grace = i64::try_from(self.config.eviction_max_pod_grace.as_secs()).unwrap_or(i64::MAX);
+            termination_grace_seconds(&candidate.pod).min(max_grace)
+        };
+        let termination = PodTermination {
+            reason: TerminationReason::Evicted,
+            message: eviction_message(starved, candidate),
+            grace: Some(grace),
+            is_disruption: true,
+        };
+
         self.metrics.observe(KubeletMetric::Evictions, SIGNALS[starved.threshold.signal], Duration::ZERO);
-        self.request_eviction(
-            state,
-            pod_ref(&candidate.pod),
-            eviction_message(starved, candidate),
-            grace,
-            true,
-        )
-        .await;
+        self.request_eviction(state, pod_ref(&candidate.pod), termination).await;
     }
 
-    /// Evicts pods that exceed their local storage limits.
+    /// Evicts pods that exceed their local storage limits, if a check is due.
     async fn evict_over_storage_limit(&self, state: &mut EvictionState, now: Timestamp) -> Result<()> {
-        let is_due = state
+        if state
             .last_storage_check
-            .is_none_or(|last| now.duration_since(last) >= STORAGE_LIMIT_CHECK_INTERVAL);
-        if !is_due {
+            .is_some_and(|last| now.duration_since(last) < STORAGE_LIMIT_CHECK_INTERVAL)
+        {
             return Ok(());
         }
         state.last_storage_check = Some(now);
+
+        // Measuring the usage walks all volumes and logs, which is wasted if no pod has a limit.
         if !self.active_pods(state).iter().any(|pod| has_storage_limit(pod)) {
             return Ok(());
         }
 
-        let used = self.readings.usage(EvictionResource::Storage).await?;
-        for candidate in self.candidates(state, &used) {
+        let usage = self.stats.usage(EvictionResource::Storage).await?;
+        for candidate in self.candidates(state, &usage) {
             if !is_critical(&candidate.pod)
                 && let Some(message) = storage_limit_violation(&candidate)
             {
-                self.request_eviction(state, pod_ref(&candidate.pod), message, 1, false).await;
+                self.request_eviction(state, pod_ref(&candidate.pod), eviction_for_own_usage(message)).await;
             }
         }
         Ok(())
     }
 
-    async fn request_eviction(
-        &self,
-        state: &mut EvictionState,
-        pod: PodRef,
-        message: String,
-        grace: i64,
-        disrupts: bool,
-    ) {
-        let uid = pod.uid.clone();
-        state
-            .terminating
-            .push((pod, self.clock.now() + SignedDuration::from_secs(grace.clamp(0, 24 * 3600))));
+    async fn request_eviction(&self, state: &mut EvictionState, pod: PodRef, termination: PodTermination) {
+        let uid = PodUid::from(pod.uid.as_str());
+        let grace = termination.grace.unwrap_or_default().clamp(0, MAX_AWAITED_GRACE_SECONDS);
+        let grace_deadline = self.clock.now() + SignedDuration::from_secs(grace);
+        state.terminating.push(TerminatingPod { pod, grace_deadline });
         state.evicted.insert(uid.clone());
-        tracing::info!(uid, reason = message, "evicting a pod");
-        let ending = PodTermination {
-            reason: TerminationReason::Evicted,
-            message,
-            grace: Some(grace),
-            is_disruption: disrupts,
-        };
+
+        tracing::info!(uid = uid.as_str(), reason = termination.message.as_str(), "evicting a pod");
         // Ignore a failure to send the eviction request: the receiver is closed when the kubelet shuts down.
-        let _closed = self.requests.send((uid, ending)).await;
+        let _closed = self.requests.send(EvictionRequest { uid, termination }).await;
+    }
+}
+
+/// Returns the termination of a pod that has used more than it may. That is the pod's fault, and no disruption.
+fn eviction_for_own_usage(message: String) -> PodTermination {
+    PodTermination {
+        reason: TerminationReason::Evicted,
+        message,
+        grace: Some(IMMEDIATE_GRACE_SECONDS),
+        is_disruption: false,
     }
 }

@@ -1,16 +1,13 @@
-//! Ranks pods for eviction and builds the eviction messages.
+//! Ranks pods for eviction and builds the eviction messages. Does no I/O.
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::{
-    api::core::v1::{Container, Pod},
-    apimachinery::pkg::api::resource::Quantity,
-};
+use k8s_openapi::api::core::v1::{Container, Pod};
 
 use super::thresholds::{EvictionFilesystem, EvictionResource, StarvedResource};
 use crate::{
-    api::stats::summary::{self, FsStats},
+    api::stats::summary::{ContainerSummary, FsStats, PodSummary},
     pod::{pressure::is_critical, quantity, resources, spec::priority},
 };
 
@@ -20,39 +17,17 @@ const RECENT_POD_AGE: SignedDuration = SignedDuration::from_mins(10);
 /// it holds enough to end that shortage.
 const NEGLIGIBLE_RATIO: i64 = 50;
 
+/// The amount of each resource that always makes evicting worthwhile.
+const WORTHWHILE_MEMORY_BYTES: u64 = 25 << 20;
+const WORTHWHILE_STORAGE_BYTES: u64 = 64 << 20;
+const WORTHWHILE_INODES: u64 = 1000;
+const WORTHWHILE_PROCESSES: u64 = 32;
+
 /// An active pod with its resource usage. A pod that has not started has no usage.
 #[derive(Debug, Clone)]
 pub(super) struct EvictionCandidate {
     pub(super) pod: Arc<Pod>,
-    pub(super) stats: Option<summary::PodSummary>,
-}
-
-fn total_used_bytes(disks: [Option<FsStats>; 2]) -> u64 {
-    disks.into_iter().flatten().map(|disk| disk.used_bytes).sum()
-}
-
-/// Returns a pod's usage of one filesystem.
-fn disk_usage(pod: &summary::PodSummary, filesystem: EvictionFilesystem, amount: fn(FsStats) -> u64) -> u64 {
-    let total = pod.ephemeral_storage.map_or(0, amount);
-    let layers = pod.containers.iter().filter_map(|container| container.rootfs).map(amount).sum();
-    match filesystem {
-        EvictionFilesystem::Shared | EvictionFilesystem::NodeWithLayers => total,
-        EvictionFilesystem::Node => total.saturating_sub(layers),
-        EvictionFilesystem::Image => layers,
-        EvictionFilesystem::ImagesOnly => 0,
-    }
-}
-
-/// Returns a pod's usage of the starved resource.
-pub(super) fn pod_usage(used: &summary::PodSummary, starved: &StarvedResource) -> u64 {
-    match starved.resource {
-        EvictionResource::Memory => used.used.memory.map_or(0, |memory| memory.working_set_bytes),
-        EvictionResource::Storage => disk_usage(used, starved.filesystem, |disk| disk.used_bytes),
-        EvictionResource::Inodes => {
-            disk_usage(used, starved.filesystem, |disk| disk.inodes_used.unwrap_or(0))
-        }
-        EvictionResource::Processes => used.processes.map_or(0, |processes| processes.process_count),
-    }
+    pub(super) stats: Option<PodSummary>,
 }
 
 /// The order of eviction: the least rank goes first. Fields are compared from top to bottom.
@@ -67,9 +42,96 @@ struct EvictionRank {
     excess: Reverse<i64>,
 }
 
+/// The facts about all candidates against which each of them is ranked.
+struct Ranking<'a> {
+    starved: &'a StarvedResource,
+    now: Timestamp,
+    /// The highest usage of any pod, including the critical ones.
+    largest_usage: i64,
+    /// The combined excess of the recently started pods, by namespace. One by one, a burst of small pods would
+    /// rank behind another namespace's ordinary pod.
+    bursts: BTreeMap<&'a str, i64>,
+}
+
+/// Returns the pod to evict first. There is none if a critical pod dwarfs all others.
+pub(super) fn select_victim<'a>(
+    starved: &StarvedResource,
+    candidates: &'a [EvictionCandidate],
+    now: Timestamp,
+) -> Option<&'a EvictionCandidate> {
+    let ranking = Ranking::new(starved, candidates, now);
+    let victim = evictable(candidates).min_by_key(|candidate| ranking.rank(candidate))?;
+    if ranking.rank(victim).is_negligible { None } else { Some(victim) }
+}
+
+/// Returns whether the evictable pods and the `images` hold enough to matter. Otherwise something else has taken the
+/// resource, such as the control plane, and all pods would be evicted for nothing.
+pub(super) fn is_worth_evicting(
+    starved: &StarvedResource,
+    candidates: &[EvictionCandidate],
+    images: u64,
+) -> bool {
+    // A threshold that cannot be met is set in order to see pods evicted.
+    if starved.threshold.minimum > starved.capacity {
+        return true;
+    }
+
+    let worthwhile = match starved.resource {
+        EvictionResource::Memory => WORTHWHILE_MEMORY_BYTES,
+        EvictionResource::Storage => WORTHWHILE_STORAGE_BYTES,
+        EvictionResource::Inodes => WORTHWHILE_INODES,
+        EvictionResource::Processes => WORTHWHILE_PROCESSES,
+    };
+    let held = evictable(candidates)
+        .map(|candidate| candidate.usage(starved).unsigned_abs())
+        .fold(images, u64::saturating_add);
+    held >= starved.floor().min(worthwhile)
+}
+
+/// Returns a pod's usage of the starved resource.
+pub(super) fn pod_usage(stats: &PodSummary, starved: &StarvedResource) -> u64 {
+    match starved.resource {
+        EvictionResource::Memory => stats.used.memory.map_or(0, |memory| memory.working_set_bytes),
+        EvictionResource::Storage => disk_usage(stats, starved.filesystem, |disk| disk.used_bytes),
+        EvictionResource::Inodes => {
+            disk_usage(stats, starved.filesystem, |disk| disk.inodes_used.unwrap_or(0))
+        }
+        EvictionResource::Processes => stats.processes.map_or(0, |processes| processes.process_count),
+    }
+}
+
+/// Builds the eviction message in upstream's format.
+pub(super) fn eviction_message(starved: &StarvedResource, candidate: &EvictionCandidate) -> String {
+    let resource = starved.resource;
+    let mut message = format!(
+        "The node was low on resource: {}. Threshold quantity: {}, available: {}. ",
+        resource.name(),
+        format_amount(resource, starved.threshold.minimum),
+        format_amount(resource, starved.threshold.available)
+    );
+
+    let Some(pod_stats) = &candidate.stats else { return message };
+    for stats in &pod_stats.containers {
+        if let Some(sentence) = describe_excess(resource, &candidate.pod, stats) {
+            message.push_str(&sentence);
+        }
+    }
+    message
+}
+
+/// Returns the bytes of a container's writable layer and logs.
+pub(super) fn container_disk_bytes(stats: &ContainerSummary) -> u64 {
+    stats.rootfs.map_or(0, |disk| disk.used_bytes) + stats.logs.map_or(0, |disk| disk.used_bytes)
+}
+
+/// Returns a pod's app containers and init containers.
+pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
+    pod.spec.iter().flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()))
+}
+
 impl EvictionCandidate {
     fn usage(&self, starved: &StarvedResource) -> i64 {
-        let amount = self.stats.as_ref().map_or(0, |used| pod_usage(used, starved));
+        let amount = self.stats.as_ref().map_or(0, |stats| pod_usage(stats, starved));
         i64::try_from(amount).unwrap_or(i64::MAX)
     }
 
@@ -94,33 +156,35 @@ impl EvictionCandidate {
     }
 }
 
-/// Returns the pod to evict first. There is none if a critical pod dwarfs all others.
-pub(super) fn select_victim<'a>(
-    starved: &StarvedResource,
-    candidates: &'a [EvictionCandidate],
-    now: Timestamp,
-) -> Option<&'a EvictionCandidate> {
-    let largest = candidates.iter().map(|candidate| candidate.usage(starved)).max()?;
-    let evictable = || candidates.iter().filter(|candidate| !is_critical(&candidate.pod));
+impl<'a> Ranking<'a> {
+    fn new(starved: &'a StarvedResource, candidates: &'a [EvictionCandidate], now: Timestamp) -> Self {
+        let largest_usage = candidates.iter().map(|candidate| candidate.usage(starved)).max().unwrap_or(0);
 
-    // One by one, a burst of small pods would rank behind another namespace's ordinary pod.
-    let mut bursts = BTreeMap::<&str, i64>::new();
-    for candidate in evictable() {
-        if let Some(namespace) = candidate.recent_namespace(now) {
-            let sum = bursts.entry(namespace).or_default();
-            *sum = sum.saturating_add(candidate.excess(starved).max(0));
+        let mut bursts = BTreeMap::<&str, i64>::new();
+        for candidate in evictable(candidates) {
+            if let Some(namespace) = candidate.recent_namespace(now) {
+                let sum = bursts.entry(namespace).or_default();
+                *sum = sum.saturating_add(candidate.excess(starved).max(0));
+            }
         }
+        Self { starved, now, largest_usage, bursts }
     }
 
-    let rank = |candidate: &EvictionCandidate| {
+    fn rank(&self, candidate: &EvictionCandidate) -> EvictionRank {
+        let starved = self.starved;
+
+        // A pod within its request is not blamed for the burst in its namespace.
         let excess = candidate.excess(starved);
-        let burst = candidate.recent_namespace(now).and_then(|namespace| bursts.get(namespace)).copied();
+        let burst =
+            candidate.recent_namespace(self.now).and_then(|namespace| self.bursts.get(namespace).copied());
         let combined_excess = if excess > 0 { burst.unwrap_or(excess) } else { excess };
-        let held = candidate.usage(starved).max(combined_excess);
+
         // A memory request is a guarantee, however small the pods that exceed theirs.
+        let held = candidate.usage(starved).max(combined_excess);
         let is_negligible = starved.resource != EvictionResource::Memory
-            && held < largest / NEGLIGIBLE_RATIO
+            && held < self.largest_usage / NEGLIGIBLE_RATIO
             && held.unsigned_abs() < starved.shortage();
+
         EvictionRank {
             has_no_stats: candidate.stats.is_none(),
             is_negligible,
@@ -129,126 +193,54 @@ pub(super) fn select_victim<'a>(
             combined_excess: Reverse(combined_excess),
             excess: Reverse(excess),
         }
-    };
-    evictable().min_by_key(|candidate| rank(candidate)).filter(|victim| !rank(victim).is_negligible)
-}
-
-/// Returns whether the evictable pods and the `images` hold enough to matter. Otherwise something else has taken the
-/// resource, such as the control plane, and all pods would be evicted for nothing.
-pub(super) fn is_worth_evicting(
-    starved: &StarvedResource,
-    candidates: &[EvictionCandidate],
-    images: u64,
-) -> bool {
-    let enough = match starved.resource {
-        EvictionResource::Memory => 25 << 20,
-        EvictionResource::Storage => 64 << 20,
-        EvictionResource::Inodes => 1000,
-        EvictionResource::Processes => 32,
-    };
-    let evictable = candidates.iter().filter(|candidate| !is_critical(&candidate.pod));
-    let held =
-        evictable.map(|candidate| candidate.usage(starved).unsigned_abs()).fold(images, u64::saturating_add);
-
-    // A threshold that cannot be met is set in order to see pods evicted.
-    held >= starved.floor().min(enough) || starved.threshold.minimum > starved.capacity
-}
-
-fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
-    pod.spec.iter().flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()))
-}
-
-/// Builds the eviction message in upstream's format.
-pub(super) fn eviction_message(starved: &StarvedResource, candidate: &EvictionCandidate) -> String {
-    let name = starved.resource.name();
-    let crossed = starved.threshold;
-    let amount = |value: u64| {
-        let value = i64::try_from(value).unwrap_or(i64::MAX);
-        match starved.resource {
-            EvictionResource::Memory | EvictionResource::Storage => quantity::from_bytes(value).0,
-            EvictionResource::Inodes | EvictionResource::Processes => value.to_string(),
-        }
-    };
-    let mut text = format!("The node was low on resource: {name}. ");
-    text += &format!(
-        "Threshold quantity: {}, available: {}. ",
-        amount(crossed.minimum),
-        amount(crossed.available)
-    );
-    for stats in candidate.stats.iter().flat_map(|used| &used.containers) {
-        let used = match starved.resource {
-            EvictionResource::Memory => stats.used.memory.map_or(0, |memory| memory.working_set_bytes),
-            EvictionResource::Storage => total_used_bytes([stats.rootfs, stats.logs]),
-            EvictionResource::Inodes | EvictionResource::Processes => continue,
-        };
-        let Some(container) = containers(&candidate.pod).find(|container| container.name == stats.name)
-        else {
-            continue;
-        };
-        let requested = container.resources.as_ref().and_then(|r| r.requests.as_ref()?.get(name));
-        if i64::try_from(used).unwrap_or(i64::MAX) > requested.map_or(0, quantity::value) {
-            let used = amount(used);
-            let requested = requested.map_or("0", |requested| requested.0.as_str());
-            text += &format!(
-                "Container {} was using {used}, request is {requested}, has larger consumption of {name}. ",
-                stats.name
-            );
-        }
     }
-    text
 }
 
-/// Returns a container's ephemeral storage limit.
-fn ephemeral_storage_limit(container: &Container) -> Option<&Quantity> {
-    container.resources.as_ref()?.limits.as_ref()?.get("ephemeral-storage")
+fn evictable(candidates: &[EvictionCandidate]) -> impl Iterator<Item = &EvictionCandidate> {
+    candidates.iter().filter(|candidate| !is_critical(&candidate.pod))
 }
 
-/// Returns whether a pod has an ephemeral storage limit or an `emptyDir` size limit.
-pub(super) fn has_storage_limit(pod: &Pod) -> bool {
-    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-    let mut empty_dirs = volumes.filter_map(|volume| volume.empty_dir.as_ref());
-    empty_dirs.any(|dir| dir.size_limit.is_some())
-        || containers(pod).any(|container| ephemeral_storage_limit(container).is_some())
+/// Returns a pod's usage of one filesystem. `amount` picks either the bytes or the inodes.
+fn disk_usage(pod: &PodSummary, filesystem: EvictionFilesystem, amount: fn(FsStats) -> u64) -> u64 {
+    let total = pod.ephemeral_storage.map_or(0, amount);
+    let layers = pod.containers.iter().filter_map(|container| container.rootfs).map(amount).sum();
+    match filesystem {
+        EvictionFilesystem::Shared | EvictionFilesystem::NodeWithLayers => total,
+        EvictionFilesystem::Node => total.saturating_sub(layers),
+        EvictionFilesystem::Image => layers,
+        EvictionFilesystem::ImagesOnly => 0,
+    }
 }
 
-/// Returns an eviction message in upstream's format if the pod exceeds a local storage limit.
-pub(super) fn storage_limit_violation(candidate: &EvictionCandidate) -> Option<String> {
-    let spec = candidate.pod.spec.as_ref()?;
-    let used = candidate.stats.as_ref()?;
-    let exceeds = |used: u64, limit: &Quantity| {
-        let limit = quantity::value(limit);
-        limit > 0 && i64::try_from(used).unwrap_or(i64::MAX) > limit
+/// Returns the sentence of an eviction message about a container that uses more than it requests.
+fn describe_excess(resource: EvictionResource, pod: &Pod, stats: &ContainerSummary) -> Option<String> {
+    let used = match resource {
+        EvictionResource::Memory => stats.used.memory.map_or(0, |memory| memory.working_set_bytes),
+        EvictionResource::Storage => container_disk_bytes(stats),
+        // Containers cannot request these.
+        EvictionResource::Inodes | EvictionResource::Processes => return None,
     };
-    for volume in spec.volumes.iter().flatten() {
-        let Some(limit) = volume.empty_dir.as_ref().and_then(|dir| dir.size_limit.as_ref()) else { continue };
-        if used.volume.iter().any(|stats| stats.name == volume.name && exceeds(stats.disk.used_bytes, limit))
-        {
-            return Some(format!(
-                "Usage of EmptyDir volume {:?} exceeds the limit {:?}. ",
-                volume.name, limit.0
-            ));
-        }
+
+    let container = containers(pod).find(|container| container.name == stats.name)?;
+    let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
+    let request = requests.and_then(|requests| requests.get(resource.name()));
+    if i64::try_from(used).unwrap_or(i64::MAX) <= request.map_or(0, quantity::value) {
+        return None;
     }
-    // As upstream, containers without a limit count towards the pod's usage but add nothing to its limit.
-    let limit_of = |container: &Container| ephemeral_storage_limit(container).map_or(0, quantity::value);
-    let sum = Some(resources::aggregate(&candidate.pod, limit_of)).filter(|sum| *sum > 0);
-    let pod_usage = used.ephemeral_storage.map_or(0, |disk| disk.used_bytes);
-    if let Some(sum) = sum.map(quantity::from_bytes).filter(|sum| exceeds(pod_usage, sum)) {
-        let text = "Pod ephemeral local storage usage exceeds the total limit of containers";
-        return Some(format!("{text} {}. ", sum.0));
+
+    Some(format!(
+        "Container {} was using {}, request is {}, has larger consumption of {}. ",
+        stats.name,
+        format_amount(resource, used),
+        request.map_or("0", |request| request.0.as_str()),
+        resource.name()
+    ))
+}
+
+fn format_amount(resource: EvictionResource, amount: u64) -> String {
+    let amount = i64::try_from(amount).unwrap_or(i64::MAX);
+    match resource {
+        EvictionResource::Memory | EvictionResource::Storage => quantity::from_bytes(amount).0,
+        EvictionResource::Inodes | EvictionResource::Processes => amount.to_string(),
     }
-    let exceeded = used.containers.iter().find_map(|stats| {
-        let sidecars = spec
-            .init_containers
-            .iter()
-            .flatten()
-            .filter(|init| init.restart_policy.as_deref() == Some("Always"));
-        let container =
-            spec.containers.iter().chain(sidecars).find(|container| container.name == stats.name)?;
-        let limit = ephemeral_storage_limit(container)?;
-        exceeds(total_used_bytes([stats.rootfs, stats.logs]), limit).then_some((&stats.name, limit))
-    });
-    exceeded.map(|(name, limit)| {
-        format!("Container {name} exceeded its local ephemeral storage limit {:?}. ", limit.0)
-    })
 }

@@ -11,10 +11,10 @@ use rustix::process::Pid;
 use super::{
     STEP_TIMEOUT,
     disk_usage::DiskUsage,
-    thresholds::{EvictionResource, SignalGroup},
+    thresholds::{EvictionResource, MEMORY_SIGNAL, PID_SIGNAL, SignalGroup},
 };
 use crate::{
-    Result,
+    Error, Result,
     api::stats::{
         StatsCollector, SummaryScope,
         summary::{MemoryStats, PodSummary, ProcessStats},
@@ -26,15 +26,14 @@ use crate::{
     },
     pod::{resources::cgroup_parent, spec::pod_ref},
     resources::cgroups::{KUBEPODS, find_cgroup},
-    seam::Runtime,
+    seam::{PodRef, Runtime},
     state::pod_table::PodTable,
     storage::volumes::LocalVolumeTracker,
     worker::PodWorkerContext,
 };
 
-/// Indexes into [`SignalObservations`].
-const MEMORY_SIGNAL: usize = 0;
-const PID_SIGNAL: usize = 5;
+/// The scale on which shares of PIDs are compared as integers.
+const PARTS_PER_MILLION: u64 = 1_000_000;
 
 /// A source of node and pod stats for the eviction manager.
 #[async_trait]
@@ -83,7 +82,22 @@ impl HostCgroups {
 
     fn usage(&self, cgroup: &str) -> Option<CgroupUsage> {
         let hierarchies = self.hierarchies()?;
-        Some(hierarchies.usage(&find_cgroup(hierarchies, cgroup)?))
+        let cgroup = find_cgroup(hierarchies, cgroup)?;
+        Some(hierarchies.usage(&cgroup))
+    }
+
+    /// Reads the memory and processes of pods, each given with its cgroup. Pods without a cgroup are omitted.
+    fn summarize(&self, pods: Vec<(PodRef, String)>) -> Vec<PodSummary> {
+        let mut summaries = Vec::new();
+        for (pod_ref, cgroup) in pods {
+            let Some(usage) = self.usage(&cgroup) else { continue };
+            let processes = Some(ProcessStats { process_count: usage.pids });
+            let mut summary = PodSummary { pod_ref, processes, ..PodSummary::default() };
+            summary.used.memory =
+                Some(MemoryStats { working_set_bytes: usage.working_set, ..Default::default() });
+            summaries.push(summary);
+        }
+        summaries
     }
 
     /// Reads memory and PIDs. Pods can reach the limit of their cgroup, or of one above it, while the host has plenty.
@@ -108,23 +122,37 @@ fn availability(headroom: Headroom) -> Availability {
     Availability { available: headroom.available, capacity: headroom.limit }
 }
 
-/// Returns the source of a signal that meets a hard threshold, or else a soft one. Thresholds can be amounts or
-/// percentages, so no single measure finds it. Among equals, the fewest bytes or the lowest share of PIDs decide.
-fn tightest(config: &Config, signal: usize, sources: &[Availability]) -> Availability {
-    let readable = sources.iter().copied().filter(|source| source.capacity > 0);
-    let tightest = readable.min_by_key(|source| {
-        let mut signals = SignalObservations::default();
-        signals[signal] = *source;
-        let is_above_hard = config.eviction_hard.thresholds_met(&signals).is_empty();
-        let is_above_soft = config.eviction_soft.thresholds_met(&signals).is_empty();
+/// How far one source of a signal is from causing an eviction. Fields are compared from top to bottom.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Slack {
+    is_above_hard: bool,
+    is_above_soft: bool,
+    /// The available bytes, or the available share of PIDs.
+    remaining: u64,
+}
 
-        let mut left = source.available;
-        if signal == PID_SIGNAL {
-            left = left.saturating_mul(1_000_000) / source.capacity;
-        }
-        (is_above_hard, is_above_soft, left)
-    });
-    tightest.unwrap_or_default()
+/// Returns the source of a signal that meets a hard threshold, or else a soft one. Thresholds can be amounts or
+/// percentages, so no single measure finds it.
+fn tightest(config: &Config, signal: usize, sources: &[Availability]) -> Availability {
+    // A source that could not be read has no capacity.
+    let readable = sources.iter().copied().filter(|source| source.capacity > 0);
+    readable.min_by_key(|source| slack(config, signal, *source)).unwrap_or_default()
+}
+
+fn slack(config: &Config, signal: usize, source: Availability) -> Slack {
+    let mut signals = SignalObservations::default();
+    signals[signal] = source;
+
+    let remaining = if signal == PID_SIGNAL {
+        source.available.saturating_mul(PARTS_PER_MILLION) / source.capacity
+    } else {
+        source.available
+    };
+    Slack {
+        is_above_hard: config.eviction_hard.thresholds_met(&signals).is_empty(),
+        is_above_soft: config.eviction_soft.thresholds_met(&signals).is_empty(),
+        remaining,
+    }
 }
 
 impl HostStatsProvider {
@@ -149,22 +177,38 @@ impl HostStatsProvider {
 
     /// Reads the pods' cgroups. They also hold the memory-backed volumes of a pod without running containers.
     async fn cgroup_usage(&self) -> Result<Vec<PodSummary>> {
-        let pods = self.table.matching(|pod| !pod.is_terminal).into_iter().map(|pod| pod.get());
-        let pods = Vec::from_iter(pods.map(|pod| (pod_ref(&pod), self.pod_cgroup(&pod))));
+        let mut pods = Vec::new();
+        for stored in self.table.matching(|pod| !pod.is_terminal) {
+            let pod = stored.get();
+            pods.push((pod_ref(&pod), self.pod_cgroup(&pod)));
+        }
+
         let cgroups = Arc::clone(&self.cgroups);
-        let read = move || {
-            let mut summaries = Vec::new();
-            for (pod_ref, cgroup) in pods {
-                let Some(usage) = cgroups.usage(&cgroup) else { continue };
-                let processes = Some(ProcessStats { process_count: usage.pids });
-                let mut pod = PodSummary { pod_ref, processes, ..PodSummary::default() };
-                pod.used.memory =
-                    Some(MemoryStats { working_set_bytes: usage.working_set, ..Default::default() });
-                summaries.push(pod);
-            }
-            summaries
+        let summaries = tokio::task::spawn_blocking(move || cgroups.summarize(pods)).await;
+        summaries.map_err(|error| Error::Failed(error.to_string()))
+    }
+
+    /// Returns the pods' memory usage. A pod may appear twice, in which case the first entry counts.
+    async fn memory_usage(&self) -> Result<Vec<PodSummary>> {
+        // The summary comes first, because it has the containers. The cgroups need no runtime, so they are
+        // enough if that fails or hangs.
+        let summary =
+            tokio::time::timeout(STEP_TIMEOUT, self.collector.summary(SummaryScope::CpuAndMemory)).await;
+        let mut pods = match summary {
+            Ok(Ok(summary)) => summary.pods,
+            Ok(Err(_)) | Err(_) => Vec::new(),
         };
-        tokio::task::spawn_blocking(read).await.map_err(|error| crate::Error::Failed(error.to_string()))
+        pods.extend(self.cgroup_usage().await?);
+        Ok(pods)
+    }
+
+    async fn process_usage(&self) -> Result<Vec<PodSummary>> {
+        // Prefer the cgroups: only the full summary counts processes, and it waits for the disks to be measured.
+        let pods = self.cgroup_usage().await?;
+        if pods.iter().any(|pod| pod.processes.is_some_and(|processes| processes.process_count > 0)) {
+            return Ok(pods);
+        }
+        Ok(self.collector.summary(SummaryScope::All).await?.pods)
     }
 }
 
@@ -172,15 +216,14 @@ impl HostStatsProvider {
 impl EvictionStatsProvider for HostStatsProvider {
     /// Signals that cannot be read do not trigger evictions.
     async fn read_signals(&self, group: SignalGroup) -> SignalObservations {
-        if group == SignalGroup::Compute {
-            let cgroups = Arc::clone(&self.cgroups);
-            let config = Arc::clone(&self.config);
-            return tokio::task::spawn_blocking(move || cgroups.read_signals(&config))
-                .await
-                .unwrap_or_default();
+        match group {
+            SignalGroup::Compute => {
+                let cgroups = Arc::clone(&self.cgroups);
+                let config = Arc::clone(&self.config);
+                tokio::task::spawn_blocking(move || cgroups.read_signals(&config)).await.unwrap_or_default()
+            }
+            SignalGroup::Disk => read_disk_signals(&*self.runtime.images(), &self.config.root_dir).await,
         }
-
-        read_disk_signals(&*self.runtime.images(), &self.config.root_dir).await
     }
 
     async fn has_layers_on_node_fs(&self) -> bool {
@@ -194,22 +237,8 @@ impl EvictionStatsProvider for HostStatsProvider {
 
     async fn usage(&self, resource: EvictionResource) -> Result<Vec<PodSummary>> {
         match resource {
-            EvictionResource::Memory => {
-                // The summary comes first, because it has the containers. The cgroups need no runtime.
-                let summary = self.collector.summary(SummaryScope::CpuAndMemory);
-                let summary = tokio::time::timeout(STEP_TIMEOUT, summary).await.ok().and_then(Result::ok);
-                let mut pods = summary.map_or_default(|summary| summary.pods);
-                pods.extend(self.cgroup_usage().await?);
-                Ok(pods)
-            }
-            EvictionResource::Processes => {
-                // Only the full summary counts processes, and it waits for the disks to be measured.
-                let pods = self.cgroup_usage().await?;
-                if pods.iter().any(|pod| pod.processes.is_some_and(|it| it.process_count > 0)) {
-                    return Ok(pods);
-                }
-                Ok(self.collector.summary(SummaryScope::All).await?.pods)
-            }
+            EvictionResource::Memory => self.memory_usage().await,
+            EvictionResource::Processes => self.process_usage().await,
             EvictionResource::Storage | EvictionResource::Inodes => {
                 Ok(self.collector.summary(SummaryScope::All).await?.pods)
             }

@@ -5,7 +5,20 @@ use std::{cmp::Reverse, time::Duration};
 use jiff::{SignedDuration, Timestamp};
 use kube_node_host::usage::DirUsage;
 
-use crate::{Config, config::eviction::MetEvictionThreshold, host::availability::SignalObservations};
+use crate::{
+    Config,
+    config::eviction::{MetEvictionThreshold, SIGNALS},
+    host::availability::SignalObservations,
+    pod::pressure::NodePressure,
+};
+
+// The indexes of the signals in `SIGNALS` and in `SignalObservations`.
+pub(super) const MEMORY_SIGNAL: usize = 0;
+const NODE_FS_BYTES_SIGNAL: usize = 1;
+const NODE_FS_INODES_SIGNAL: usize = 2;
+const IMAGE_FS_BYTES_SIGNAL: usize = 3;
+const IMAGE_FS_INODES_SIGNAL: usize = 4;
+pub(super) const PID_SIGNAL: usize = 5;
 
 /// The signals that one loop of the eviction manager watches.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -29,9 +42,9 @@ pub(in crate::agent) enum EvictionResource {
 impl EvictionResource {
     fn from_signal(signal: usize) -> Self {
         match signal {
-            0 => Self::Memory,
-            1 | 3 => Self::Storage,
-            2 | 4 => Self::Inodes,
+            MEMORY_SIGNAL => Self::Memory,
+            NODE_FS_BYTES_SIGNAL | IMAGE_FS_BYTES_SIGNAL => Self::Storage,
+            NODE_FS_INODES_SIGNAL | IMAGE_FS_INODES_SIGNAL => Self::Inodes,
             _ => Self::Processes,
         }
     }
@@ -54,15 +67,6 @@ impl EvictionResource {
     pub(super) fn amount_of(self, usage: DirUsage) -> u64 {
         if self == Self::Inodes { usage.files } else { usage.bytes }
     }
-
-    /// Returns the index of the resource's node condition in `[MemoryPressure, DiskPressure, PIDPressure]`.
-    fn condition_index(self) -> usize {
-        match self {
-            Self::Memory => 0,
-            Self::Storage | Self::Inodes => 1,
-            Self::Processes => 2,
-        }
-    }
 }
 
 /// The filesystem under pressure, which determines what counts as a pod's disk usage.
@@ -82,10 +86,12 @@ pub(super) enum EvictionFilesystem {
 
 impl EvictionFilesystem {
     /// Returns the filesystem that a signal refers to.
-    fn from_signal(signal: usize, [_, node, _, image, ..]: &SignalObservations) -> Self {
+    fn from_signal(signal: usize, signals: &SignalObservations) -> Self {
+        if signals[NODE_FS_BYTES_SIGNAL].is_same_filesystem(signals[IMAGE_FS_BYTES_SIGNAL]) {
+            return Self::Shared;
+        }
         match signal {
-            _ if node.is_same_filesystem(*image) => Self::Shared,
-            3 | 4 => Self::Image,
+            IMAGE_FS_BYTES_SIGNAL | IMAGE_FS_INODES_SIGNAL => Self::Image,
             _ => Self::Node,
         }
     }
@@ -130,21 +136,51 @@ impl StarvedResource {
         self.threshold.available < self.floor()
     }
 
-    /// Returns a sort key that puts memory first, then hard thresholds, then the one that is missed by most.
-    fn urgency(&self) -> impl Ord + use<> {
-        let MetEvictionThreshold { available, minimum, .. } = self.threshold;
-        let permille = u128::from(available) * 1000 / u128::from(minimum.max(1));
-        (self.resource != EvictionResource::Memory, !self.is_hard, permille, Reverse(minimum))
+    fn hard(threshold: MetEvictionThreshold, signals: &SignalObservations) -> Self {
+        Self {
+            resource: EvictionResource::from_signal(threshold.signal),
+            filesystem: EvictionFilesystem::from_signal(threshold.signal, signals),
+            threshold,
+            is_hard: true,
+            capacity: signals[threshold.signal].capacity,
+        }
     }
+
+    fn soft(threshold: MetEvictionThreshold, signals: &SignalObservations) -> Self {
+        Self { is_hard: false, ..Self::hard(threshold, signals) }
+    }
+
+    fn reclaim_rank(&self) -> ReclaimRank {
+        let MetEvictionThreshold { available, minimum, .. } = self.threshold;
+        ReclaimRank {
+            is_other_than_memory: self.resource != EvictionResource::Memory,
+            is_soft: !self.is_hard,
+            available_permille: u128::from(available) * 1000 / u128::from(minimum.max(1)),
+            minimum: Reverse(minimum),
+        }
+    }
+}
+
+/// The order in which starved resources are reclaimed: the least rank goes first. Fields are compared from top to
+/// bottom.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ReclaimRank {
+    is_other_than_memory: bool,
+    is_soft: bool,
+    /// The available amount relative to the threshold, so that bytes, inodes and PIDs are comparable.
+    available_permille: u128,
+    minimum: Reverse<u64>,
 }
 
 /// Tracks when eviction thresholds were met, for soft grace periods and the pressure transition period.
 #[derive(Debug, Default)]
 pub(super) struct ThresholdTracker {
-    /// The time at which each signal's soft threshold was first met.
-    soft_met_since: [Option<Timestamp>; 6],
-    /// The time at which each pressure condition was last observed.
-    pressure_last_seen: [Option<Timestamp>; 3],
+    /// The time since which each signal's soft threshold has been met without a break.
+    soft_met_since: [Option<Timestamp>; SIGNALS.len()],
+    /// The times at which a threshold of each pressure condition was last met.
+    memory_last_met: Option<Timestamp>,
+    disk_last_met: Option<Timestamp>,
+    pids_last_met: Option<Timestamp>,
 }
 
 impl ThresholdTracker {
@@ -155,43 +191,58 @@ impl ThresholdTracker {
         config: &Config,
         signals: &SignalObservations,
         now: Timestamp,
-    ) -> ([bool; 3], Option<StarvedResource>) {
+    ) -> (NodePressure, Option<StarvedResource>) {
         let hard = config.eviction_hard.thresholds_met(signals);
         let soft = config.eviction_soft.thresholds_met(signals);
-        for signal in 0..self.soft_met_since.len() {
-            let is_crossed = soft.iter().any(|(crossed, _)| crossed.signal == signal);
-            self.soft_met_since[signal] = self.soft_met_since[signal].or(Some(now)).filter(|_| is_crossed);
-        }
-        for crossed in hard.iter().chain(soft.iter().map(|(crossed, _)| crossed)) {
-            self.pressure_last_seen[EvictionResource::from_signal(crossed.signal).condition_index()] =
-                Some(now);
-        }
-        let is_in_transition = is_within(config.eviction_pressure_transition, now);
-        let pressures = self
-            .pressure_last_seen
-            .map(|seen| seen.is_some_and(|seen| seen == now || is_in_transition(seen)));
-        let is_due = |(crossed, grace_period): &(MetEvictionThreshold, Duration)| {
-            let since = self.soft_met_since[crossed.signal].unwrap_or(now);
-            !is_within(*grace_period, now)(since)
-        };
-        let starved = |is_hard| {
-            move |crossed: MetEvictionThreshold| StarvedResource {
-                resource: EvictionResource::from_signal(crossed.signal),
-                filesystem: EvictionFilesystem::from_signal(crossed.signal, signals),
-                threshold: crossed,
-                is_hard,
-                capacity: signals[crossed.signal].capacity,
+
+        for (signal, since) in self.soft_met_since.iter_mut().enumerate() {
+            if soft.iter().any(|(threshold, _)| threshold.signal == signal) {
+                since.get_or_insert(now);
+            } else {
+                *since = None;
             }
+        }
+
+        let mut starved = Vec::new();
+        for threshold in hard {
+            self.record_met(threshold.signal, now);
+            starved.push(StarvedResource::hard(threshold, signals));
+        }
+        // A soft threshold sets its condition at once, but evicts only after its grace period.
+        for (threshold, grace_period) in soft {
+            self.record_met(threshold.signal, now);
+            let since = self.soft_met_since[threshold.signal].unwrap_or(now);
+            if !is_within(grace_period, since, now) {
+                starved.push(StarvedResource::soft(threshold, signals));
+            }
+        }
+
+        let transition = config.eviction_pressure_transition;
+        let pressure = NodePressure {
+            memory: is_under_pressure(self.memory_last_met, transition, now),
+            disk: is_under_pressure(self.disk_last_met, transition, now),
+            pids: is_under_pressure(self.pids_last_met, transition, now),
         };
-        let due = soft.into_iter().filter(is_due).map(|(crossed, _)| crossed);
-        let all = hard.into_iter().map(starved(true)).chain(due.map(starved(false)));
-        (pressures, all.min_by_key(StarvedResource::urgency))
+        (pressure, starved.into_iter().min_by_key(StarvedResource::reclaim_rank))
     }
 
     /// Ends `DiskPressure` without its transition period.
     pub(super) fn end_disk_pressure(&mut self) {
-        self.pressure_last_seen[EvictionResource::Storage.condition_index()] = None;
+        self.disk_last_met = None;
     }
+
+    fn record_met(&mut self, signal: usize, now: Timestamp) {
+        match EvictionResource::from_signal(signal) {
+            EvictionResource::Memory => self.memory_last_met = Some(now),
+            EvictionResource::Storage | EvictionResource::Inodes => self.disk_last_met = Some(now),
+            EvictionResource::Processes => self.pids_last_met = Some(now),
+        }
+    }
+}
+
+/// Returns whether a condition is true: its threshold is met now, or was within the transition period.
+fn is_under_pressure(last_met: Option<Timestamp>, transition: Duration, now: Timestamp) -> bool {
+    last_met.is_some_and(|last_met| last_met == now || is_within(transition, last_met, now))
 }
 
 /// Returns whether a signal would reach 0 within `horizon`, if it kept falling as it has for `elapsed`.
@@ -202,15 +253,15 @@ pub(super) fn runs_out_within(
     elapsed: Duration,
 ) -> bool {
     before.iter().zip(after).any(|(before, after)| {
+        // This compares `consumed / elapsed` with `available / horizon`, without dividing by an `elapsed` of 0.
         let consumed = before.available.saturating_sub(after.available);
         consumed as f64 * horizon.as_secs_f64() > after.available as f64 * elapsed.as_secs_f64()
     })
 }
 
-/// Returns a predicate that tests whether less than `period` has passed since a timestamp.
-pub(super) fn is_within(period: Duration, now: Timestamp) -> impl Fn(Timestamp) -> bool {
-    let period = SignedDuration::try_from(period).unwrap_or(SignedDuration::MAX);
-    move |since| now.duration_since(since) < period
+/// Returns whether less than `period` has passed between `since` and `now`.
+pub(super) fn is_within(period: Duration, since: Timestamp, now: Timestamp) -> bool {
+    now.duration_since(since) < SignedDuration::try_from(period).unwrap_or(SignedDuration::MAX)
 }
 
 #[cfg(test)]
@@ -248,9 +299,9 @@ mod tests {
                 tracker.evaluate(&config, &signals, Timestamp::from_second(second).expect("in range"));
             (pressures, starved.map(|starved| (starved.resource, starved.is_hard)))
         };
-        let none = [false; 3];
-        let memory = [true, false, false];
-        let both = [true, true, false];
+        let none = NodePressure::NONE;
+        let memory = NodePressure::MEMORY_ONLY;
+        let both = NodePressure { disk: true, ..memory };
         assert_eq!(evaluate(0, 500, 500), (none, None));
         assert_eq!(evaluate(10, 150, 500), (memory, None), "not long enough");
         assert_eq!(evaluate(39, 150, 500), (memory, None));

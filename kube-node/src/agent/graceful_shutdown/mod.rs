@@ -15,13 +15,14 @@ use futures::{
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{mpsc, watch};
 
-use self::plan::{PodProgress, STATUS_FLUSH_TIMEOUT, ShutdownSchedule, ShutdownStep};
+use self::plan::{PodProgress, PodShutdown, STATUS_FLUSH_TIMEOUT, ShutdownSchedule, ShutdownStep};
 use crate::{
     Clock, ShutdownGrace, ShutdownPolicy,
     config::Config,
     pod::{
         mirror::is_static,
         termination::{NODE_SHUTDOWN_MESSAGE, PodTermination, TerminationReason},
+        uid::PodUid,
     },
     seam::{ShutdownEvent, ShutdownHold, ShutdownSource},
     state::{
@@ -40,9 +41,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) enum ShutdownRequest {
     /// Ends a pod for good.
-    Terminate { uid: String, termination: PodTermination },
+    Terminate { uid: PodUid, termination: PodTermination },
     /// Stops a pod within `grace` seconds, and keeps it stopped.
-    Suspend { uid: String, grace: i64 },
+    Suspend { uid: PodUid, grace: i64 },
     /// Lets the suspended pods run again.
     ResumeAll,
 }
@@ -63,28 +64,36 @@ pub(super) struct ShutdownManager {
 impl ShutdownManager {
     /// Watches the shutdown source, resubscribing on failure. Never returns.
     pub(super) async fn run(self) {
-        let source = self.source.as_ref().filter(|_| !self.config.shutdown_grace.is_none());
-        let Some(source) = source else { return std::future::pending().await };
-        let needed = self.config.shutdown_grace.total().saturating_add(STATUS_FLUSH_TIMEOUT);
-        let mut last_error = String::new();
+        let Some(source) = &self.source else { return std::future::pending().await };
+        if self.config.shutdown_grace.is_none() {
+            tracing::debug!("graceful node shutdown is disabled, because no grace period is configured");
+            return std::future::pending().await;
+        }
+
+        let needed_delay = self.config.shutdown_grace.total().saturating_add(STATUS_FLUSH_TIMEOUT);
+        let mut last_logged = String::new();
         loop {
-            match source.follow(needed).await {
+            match source.follow(needed_delay).await {
                 Ok(notifications) => {
-                    last_error.clear();
+                    last_logged.clear();
                     self.handle_events(notifications).await;
                 }
-                // Log each distinct error only once: a missing shutdown source is unlikely to appear soon.
-                Err(error) if last_error != error.to_string() => {
-                    last_error = error.to_string();
-                    tracing::warn!(%error, "no shutdown notifications: graceful node shutdown is unavailable");
+                Err(error) => {
+                    // Log each distinct error only once: a missing shutdown source is unlikely to appear soon.
+                    let text = error.to_string();
+                    if text != last_logged {
+                        tracing::warn!(%error, "no shutdown notifications: graceful node shutdown is unavailable");
+                        last_logged = text;
+                    }
                 }
-                Err(_) => {}
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
+    /// Handles notifications until their stream ends.
     async fn handle_events(&self, mut notifications: BoxStream<'static, ShutdownEvent>) {
+        // The termination runs beside the notifications, so that a cancellation can interrupt it.
         let mut termination: OptionFuture<BoxFuture<'_, ()>> = None.into();
         loop {
             tokio::select! {
@@ -97,7 +106,8 @@ impl ShutdownManager {
                         termination = Some(self.begin(&grace, |pod| !is_static(pod), hold)).into();
                     }
                     Some(ShutdownEvent::CalledOff) => {
-                        self.set_shutting_down(false, "Shutdown manager detected shutdown cancellation");
+                        self.announce("Shutdown manager detected shutdown cancellation");
+                        self.shutting_down.send_replace(false);
                         termination = None.into();
                         self.send(ShutdownRequest::ResumeAll).await;
                     }
@@ -107,6 +117,7 @@ impl ShutdownManager {
                 Some(()) = &mut termination => termination = None.into(),
             }
         }
+
         // The shutdown may stop the notification source first, so finish terminating the pods anyway.
         termination.await;
     }
@@ -118,17 +129,18 @@ impl ShutdownManager {
         includes: fn(&Pod) -> bool,
         hold: ShutdownHold,
     ) -> BoxFuture<'_, ()> {
-        self.set_shutting_down(true, "Shutdown manager detected shutdown event");
+        self.announce("Shutdown manager detected shutdown event");
+        self.shutting_down.send_replace(true);
 
-        let mut pods: Vec<_> = self.table.all();
+        // The schedule needs only the current pods, because the flag keeps later ones from starting.
+        let mut pods = self.table.all();
         pods.retain(|pod| includes(pod));
         Box::pin(self.terminate_pods(ShutdownSchedule::new(grace, &pods), hold))
     }
 
-    fn set_shutting_down(&self, closing: bool, message: &str) {
-        tracing::info!(closing, "{message}");
+    fn announce(&self, message: &str) {
+        tracing::info!("{message}");
         self.events.node(&self.config.node_name, Level::Normal, "Shutdown", message.to_owned());
-        self.shutting_down.send_replace(closing);
     }
 
     /// Terminates the pods of `schedule`, then releases `hold` so that the shutdown can proceed.
@@ -137,9 +149,13 @@ impl ShutdownManager {
         loop {
             let current = stages.borrow_and_update().clone();
             match schedule.next_step(self.clock.now(), |uid| self.progress(current.get(uid).copied())) {
-                ShutdownStep::Terminate(group) => {
-                    for (uid, grace) in group {
-                        self.send(self.request_for(uid, grace)).await;
+                ShutdownStep::Terminate(pods) => {
+                    tracing::debug!(
+                        pods = pods.len(),
+                        "terminating the next priority group for the shutdown"
+                    );
+                    for pod in pods {
+                        self.send(self.request_for(pod)).await;
                     }
                 }
                 ShutdownStep::Wait(until) => tokio::select! {
@@ -149,10 +165,12 @@ impl ShutdownManager {
                 ShutdownStep::Done => break,
             }
         }
+
         tracing::info!("pods terminated, node shutdown may proceed");
         drop(hold);
     }
 
+    /// Translates a pod's termination stage. A pod has none if it has no worker.
     fn progress(&self, stage: Option<PodTerminationStage>) -> PodProgress {
         use PodTerminationStage::{Running, Settled, Suspended, Terminated};
 
@@ -167,18 +185,18 @@ impl ShutdownManager {
         }
     }
 
-    fn request_for(&self, uid: String, grace: i64) -> ShutdownRequest {
+    fn request_for(&self, pod: PodShutdown) -> ShutdownRequest {
         if self.config.shutdown_policy == ShutdownPolicy::Suspend {
-            return ShutdownRequest::Suspend { uid, grace };
+            return ShutdownRequest::Suspend { uid: pod.uid, grace: pod.grace_seconds };
         }
 
         let termination = PodTermination {
             reason: TerminationReason::NodeShutdown,
             message: NODE_SHUTDOWN_MESSAGE.to_owned(),
-            grace: Some(grace),
+            grace: Some(pod.grace_seconds),
             is_disruption: true,
         };
-        ShutdownRequest::Terminate { uid, termination }
+        ShutdownRequest::Terminate { uid: pod.uid, termination }
     }
 
     async fn send(&self, request: ShutdownRequest) {

@@ -7,20 +7,32 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::{
     config::shutdown_grace::ShutdownGrace,
-    pod::spec::{pod_ref, priority},
+    pod::{spec::priority, uid::PodUid},
 };
 
 /// Extra time after the pods' grace periods for reporting their final statuses to the API server.
 pub(super) const STATUS_FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pods that are terminated together, each as its UID and grace period in seconds.
-pub(super) type PriorityGroup = Vec<(String, i64)>;
+/// A pod with the grace period that it gets in a node shutdown.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct PodShutdown {
+    pub(super) uid: PodUid,
+    pub(super) grace_seconds: i64,
+}
+
+/// Pods that are terminated together.
+#[derive(Debug)]
+struct PriorityGroup {
+    /// How long the next group waits for this one at most.
+    period: Duration,
+    pods: Vec<PodShutdown>,
+}
 
 /// The next action of a graceful node shutdown.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ShutdownStep {
     /// Terminate these pods.
-    Terminate(PriorityGroup),
+    Terminate(Vec<PodShutdown>),
     /// Wait until a pod finishes terminating, or until this deadline.
     Wait(Timestamp),
     /// The node shutdown may proceed.
@@ -40,35 +52,38 @@ pub(super) enum PodProgress {
 /// The progress of terminating a node's pods in priority groups.
 #[derive(Debug)]
 pub(super) struct ShutdownSchedule {
-    /// The groups that are not terminating yet, each with its grace period.
-    groups: VecDeque<(Duration, PriorityGroup)>,
-    /// The UIDs of all pods whose termination has been requested. The priority group that the shutdown is
-    /// waiting for comes last and starts at index `current`.
-    terminating: Vec<String>,
-    current: usize,
+    /// The groups that are not terminating yet, lowest priority first.
+    groups: VecDeque<PriorityGroup>,
+    /// The pods of the group that the shutdown is waiting for.
+    current_group: Vec<PodUid>,
     group_deadline: Timestamp,
+    /// All pods whose termination has been requested.
+    terminating: Vec<PodUid>,
     /// The deadline for reporting the final pod statuses.
     flush_deadline: Option<Timestamp>,
 }
 
 impl ShutdownSchedule {
     pub(super) fn new(grace: &ShutdownGrace, pods: &[Arc<Pod>]) -> Self {
-        let mut groups: VecDeque<(Duration, PriorityGroup)> =
-            grace.periods().map(|period| (period, PriorityGroup::new())).collect();
+        let mut groups: VecDeque<PriorityGroup> =
+            grace.periods().map(|period| PriorityGroup { period, pods: Vec::new() }).collect();
         for pod in pods {
+            let Some(group) = groups.get_mut(grace.group_index(priority(pod))) else { continue };
+
+            // The group's period limits the pod's own grace period, and is the default for it.
+            let max_grace = i64::try_from(group.period.as_secs()).unwrap_or(i64::MAX);
             let pod_grace = pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds);
-            if let Some((period, group)) = groups.get_mut(grace.group_index(priority(pod))) {
-                let max_grace = i64::try_from(period.as_secs()).unwrap_or(i64::MAX);
-                group.push((pod_ref(pod).uid, pod_grace.unwrap_or(max_grace).min(max_grace)));
-            }
+            let grace_seconds = pod_grace.unwrap_or(max_grace).min(max_grace);
+            group.pods.push(PodShutdown { uid: PodUid::of(pod), grace_seconds });
         }
+
         // Skip empty groups, so that their periods are not waited for.
-        groups.retain(|(_, group)| !group.is_empty());
+        groups.retain(|group| !group.pods.is_empty());
         Self {
             groups,
-            terminating: Vec::new(),
-            current: 0,
+            current_group: Vec::new(),
             group_deadline: Timestamp::MIN,
+            terminating: Vec::new(),
             flush_deadline: None,
         }
     }
@@ -79,18 +94,22 @@ impl ShutdownSchedule {
         now: Timestamp,
         progress: impl Fn(&str) -> PodProgress,
     ) -> ShutdownStep {
-        let mut current = self.terminating.iter().skip(self.current);
-        if now < self.group_deadline && current.any(|uid| progress(uid) == PodProgress::Terminating) {
+        if now < self.group_deadline
+            && self.current_group.iter().any(|uid| progress(uid.as_str()) == PodProgress::Terminating)
+        {
             return ShutdownStep::Wait(self.group_deadline);
         }
-        if let Some((period, group)) = self.groups.pop_front() {
-            self.group_deadline = deadline_after(now, period);
-            self.current = self.terminating.len();
-            self.terminating.extend(group.iter().map(|(uid, _)| uid.clone()));
-            return ShutdownStep::Terminate(group);
+
+        if let Some(group) = self.groups.pop_front() {
+            self.group_deadline = deadline_after(now, group.period);
+            self.current_group = group.pods.iter().map(|pod| pod.uid.clone()).collect();
+            self.terminating.extend_from_slice(&self.current_group);
+            return ShutdownStep::Terminate(group.pods);
         }
+
+        // All groups have had their time. The wait for their statuses is short, since the API server may be down.
         let end = *self.flush_deadline.get_or_insert_with(|| deadline_after(now, STATUS_FLUSH_TIMEOUT));
-        let is_done = self.terminating.iter().all(|uid| progress(uid) == PodProgress::Done);
+        let is_done = self.terminating.iter().all(|uid| progress(uid.as_str()) == PodProgress::Done);
         if is_done || now >= end { ShutdownStep::Done } else { ShutdownStep::Wait(end) }
     }
 }
@@ -117,7 +136,8 @@ mod tests {
     }
 
     fn terminate_step(pods: &[(&str, i64)]) -> ShutdownStep {
-        ShutdownStep::Terminate(pods.iter().map(|(uid, grace)| ((*uid).to_owned(), *grace)).collect())
+        let pods = pods.iter().map(|&(uid, grace_seconds)| PodShutdown { uid: uid.into(), grace_seconds });
+        ShutdownStep::Terminate(pods.collect())
     }
 
     #[test]

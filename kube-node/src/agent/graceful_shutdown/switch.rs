@@ -41,8 +41,12 @@ impl ShutdownSwitch {
     /// Announces a node shutdown, and returns once all subscribed kubelets have terminated their pods.
     pub async fn begin(&self) {
         let (guard, mut held) = mpsc::channel::<Infallible>(1);
-        self.broadcast(true, || ShutdownEvent::Begins(ShutdownHold::new(guard.clone()))).await;
+        for subscriber in self.set_shutting_down(true) {
+            // Ignore a subscriber that has just stopped.
+            let _ = subscriber.send(ShutdownEvent::Begins(ShutdownHold::new(guard.clone()))).await;
+        }
         drop(guard);
+
         // No message is ever sent on this channel: `recv` returns once every subscribed kubelet has dropped
         // its `ShutdownHold`.
         held.recv().await;
@@ -51,20 +55,19 @@ impl ShutdownSwitch {
     /// Cancels the node shutdown. Pods that are already terminating continue to terminate, and
     /// [suspended](crate::ShutdownPolicy::Suspend) ones then run again.
     pub async fn call_off(&self) {
-        self.broadcast(false, || ShutdownEvent::CalledOff).await;
+        for subscriber in self.set_shutting_down(false) {
+            // Ignore a subscriber that has just stopped.
+            let _ = subscriber.send(ShutdownEvent::CalledOff).await;
+        }
     }
 
-    async fn broadcast(&self, begun: bool, make_event: impl Fn() -> ShutdownEvent) {
-        let subscribers = {
-            let mut state = self.0.lock();
-            state.is_shutting_down = begun;
-            state.subscribers.retain(|subscriber| !subscriber.is_closed());
-            state.subscribers.clone()
-        };
-        for subscriber in subscribers {
-            // Ignore a subscriber that has just stopped.
-            let _ = subscriber.send(make_event()).await;
-        }
+    /// Sets the flag and returns the subscribers to notify. Both happen under one lock, so that a kubelet that
+    /// subscribes at the same time hears of a shutdown exactly once.
+    fn set_shutting_down(&self, is_shutting_down: bool) -> Vec<mpsc::Sender<ShutdownEvent>> {
+        let mut state = self.0.lock();
+        state.is_shutting_down = is_shutting_down;
+        state.subscribers.retain(|subscriber| !subscriber.is_closed());
+        state.subscribers.clone()
     }
 }
 
@@ -75,7 +78,7 @@ impl ShutdownSource for ShutdownSwitch {
         let mut state = self.0.lock();
         if state.is_shutting_down {
             // A kubelet that subscribes during a node shutdown is notified, but the `begin` call in progress
-            // does not wait for it.
+            // does not wait for it. Sending cannot fail, because the channel is new.
             let _ = sender.try_send(ShutdownEvent::Begins(ShutdownHold::default()));
         }
         state.subscribers.push(sender);

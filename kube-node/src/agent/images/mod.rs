@@ -1,4 +1,8 @@
 //! Image garbage collection: removes unused images when the disk gets full.
+//!
+//! A periodic check frees space between the high and the low threshold, and removes images that have been unused
+//! for the maximum age. Under disk pressure, the eviction manager asks for all unused images to be removed.
+//! `policy` selects the images.
 
 mod policy;
 #[cfg(test)]
@@ -8,9 +12,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use jiff::{SignedDuration, Timestamp};
 use kube_shared_telemetry::trace::Tracer;
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
 
-use self::policy::{ImageRecord, bytes_to_free, is_used, removable_images};
+use self::policy::{DISABLED_PERCENT, ImageRecord, bytes_to_free, is_used, removable_images};
 use crate::{
     Clock, Result,
     config::{Config, PodFilesMode},
@@ -22,6 +29,9 @@ use crate::{
 };
 
 const GC_SPAN: &str = "Images/GarbageCollect";
+/// The number of the eviction manager's checks for which a collection waits to hear whether local volumes fill
+/// the disk.
+const VOLUME_VERDICT_CHECKS: u32 = 2;
 
 /// The node's image garbage collector.
 pub(super) struct ImageGcManager {
@@ -52,7 +62,8 @@ impl ImageReclaimer {
     /// Returns a handle that is not connected to a garbage collector.
     #[cfg(test)]
     pub(super) fn disconnected() -> Self {
-        Self::new().0
+        let (reclaimer, _requests) = Self::new();
+        reclaimer
     }
 
     /// Removes as many unused images as possible, and waits until that is done.
@@ -72,34 +83,50 @@ impl ImageGcManager {
             requests.close();
             std::future::pending::<()>().await;
         }
+
         let started = self.clock.now();
         tracer.start(GC_SPAN).instrument(self.check_disk()).await;
         // Treat images that predate this process as old. Otherwise, for the first minutes after a restart,
         // pods would be evicted instead of images being removed.
-        self.records.values_mut().for_each(|record| record.first_detected = Timestamp::UNIX_EPOCH);
+        for record in self.records.values_mut() {
+            record.first_detected = Timestamp::UNIX_EPOCH;
+        }
+
         loop {
-            let next = tokio::time::Instant::now() + self.config.image_gc_check;
-            while let Ok(Some(done)) = tokio::time::timeout_at(next, requests.recv()).await {
-                // A high threshold of 100 disables image removal, even under disk pressure.
-                if self.config.image_gc_high_percent < 100
-                    && let Err(error) = self.remove_unused(u64::MAX).await
-                {
-                    tracing::warn!(%error, "failed to remove unused images");
-                }
-                let _gone = done.send(());
-            }
-            tokio::time::sleep_until(next).await;
+            let next_check = Instant::now() + self.config.image_gc_check;
+            self.serve_requests_until(next_check, &mut requests).await;
+
             if let Err(error) = self.remove_expired(started).await {
-                tracing::warn!(%error, "failed to remove expired images");
+                tracing::warn!(%error, "failed to remove expired images, retrying at the next check");
             }
             tracer.start(GC_SPAN).instrument(self.check_disk()).await;
         }
     }
 
+    async fn serve_requests_until(&mut self, deadline: Instant, requests: &mut ImageReclaimReceiver) {
+        while let Ok(Some(done)) = tokio::time::timeout_at(deadline, requests.recv()).await {
+            if self.is_enabled()
+                && let Err(error) = self.remove_unused(u64::MAX).await
+            {
+                tracing::warn!(%error, "failed to remove unused images, so pods may be evicted instead");
+            }
+            // The eviction manager may have stopped waiting.
+            let _gone = done.send(());
+        }
+
+        // The loop above also ends early if the channel is closed.
+        tokio::time::sleep_until(deadline).await;
+    }
+
+    /// Returns whether images may be removed to free space. If not, they are kept even under disk pressure.
+    fn is_enabled(&self) -> bool {
+        self.config.image_gc_high_percent < DISABLED_PERCENT
+    }
+
     async fn check_disk(&mut self) {
-        let [disk, _] = image_fs_availability(&*self.runtime.images(), &self.config.root_dir).await;
-        if let Err(error) = self.garbage_collect(disk).await {
-            tracing::warn!(%error, "image garbage collection failed");
+        let [bytes, _inodes] = image_fs_availability(&*self.runtime.images(), &self.config.root_dir).await;
+        if let Err(error) = self.garbage_collect(bytes).await {
+            tracing::warn!(%error, "image garbage collection failed, retrying at the next check");
             self.emit_warning("ImageGCFailed", error.to_string());
         }
     }
@@ -110,24 +137,34 @@ impl ImageGcManager {
             tracing::warn!(%error, "failed to remove unused images after a pull ran out of space");
         }
 
-        let high = self.config.image_gc_high_percent;
-        let low = self.config.image_gc_low_percent;
-        let mut excess = bytes_to_free(disk, high, low);
-        if excess.is_some() && self.volumes.spares_images(self.config.status_check.saturating_mul(2)).await {
-            excess = None;
-        }
-        let Some(excess) = excess else {
+        // Even if nothing has to go, the records must show when each image was last in use.
+        let Some(excess) = self.excess_bytes(disk).await else {
             self.pulls.prune(&*self.runtime.images()).await;
-            return self.detect_images().await.map(drop);
+            self.detect_images().await?;
+            return Ok(());
         };
+
         let freed = self.remove_unused(excess).await?;
         if freed < excess {
-            let text = format!(
+            let message = format!(
                 "Failed to garbage collect required amount of images. Attempted to free {excess} bytes, but only found {freed} bytes eligible to free."
             );
-            self.emit_warning("FreeDiskSpaceFailed", text);
+            self.emit_warning("FreeDiskSpaceFailed", message);
         }
         Ok(())
+    }
+
+    /// Returns the bytes that removing images has to free, if any.
+    async fn excess_bytes(&self, disk: Availability) -> Option<u64> {
+        let excess =
+            bytes_to_free(disk, self.config.image_gc_high_percent, self.config.image_gc_low_percent)?;
+
+        let timeout = self.config.status_check.saturating_mul(VOLUME_VERDICT_CHECKS);
+        if self.volumes.spares_images(timeout).await {
+            tracing::debug!("keeping unused images, because local volumes fill the disk");
+            return None;
+        }
+        Some(excess)
     }
 
     /// Removes unused images if a pull has not fitted, which can happen far below the high threshold. That image may
@@ -135,7 +172,7 @@ impl ImageGcManager {
     async fn make_room_for_pulls(&mut self) -> Result<()> {
         let lacks_space = self.pulls.take_lacks_space().await;
         let is_spared = self.volumes.shortage().is_some_and(|shortage| shortage.spares_images);
-        if lacks_space && !is_spared && self.config.image_gc_high_percent < 100 {
+        if lacks_space && !is_spared && self.is_enabled() {
             self.remove_unused_if(u64::MAX, |image| !image.repo_digests.is_empty()).await?;
         }
         Ok(())
@@ -148,15 +185,21 @@ impl ImageGcManager {
         let max_age = SignedDuration::try_from(max_age).unwrap_or(SignedDuration::MAX);
         let (images, now) = self.detect_images().await?;
         let service = self.runtime.images();
-        let mut result = Ok(());
+
+        // One image that cannot be removed must not protect the others, so its error is returned at the end.
+        let mut first_error = None;
         for image in removable_images(&images, &self.records, now, max_age) {
             let last_used = self.records.get(&image.id).and_then(|record| record.last_used);
-            if now.duration_since(last_used.unwrap_or(started)) > max_age {
-                tracing::info!(id = image.id, names = ?image.repo_tags, "removing an expired image");
-                result = result.and(service.remove(&image.id).await);
+            if now.duration_since(last_used.unwrap_or(started)) <= max_age {
+                continue;
+            }
+
+            tracing::info!(id = image.id, names = ?image.repo_tags, "removing an expired image");
+            if let Err(error) = service.remove(&image.id).await {
+                first_error.get_or_insert(error);
             }
         }
-        result
+        first_error.map_or(Ok(()), Err)
     }
 
     /// Lists the images and updates their usage records. Also returns the timestamp recorded for images in use.
@@ -165,12 +208,11 @@ impl ImageGcManager {
         let now = self.clock.now();
         let images = service.list().await?;
         let containers = self.runtime.containers(&ContainerFilter::default()).await?;
+
         self.records.retain(|id, _| images.iter().any(|image| image.id == *id));
         for image in &images {
-            let record = self
-                .records
-                .entry(image.id.clone())
-                .or_insert(ImageRecord { first_detected: now, last_used: None });
+            let new = ImageRecord { first_detected: now, last_used: None };
+            let record = self.records.entry(image.id.clone()).or_insert(new);
             if is_used(image, &containers) {
                 record.last_used = Some(now);
             }
@@ -188,8 +230,10 @@ impl ImageGcManager {
         images.retain(is_eligible);
         let service = self.runtime.images();
         let min_age = SignedDuration::try_from(self.config.image_gc_min_age).unwrap_or(SignedDuration::MAX);
+
+        // Remember the first error, and keep removing the remaining images.
+        let mut first_error = service.prune().await.err();
         let mut freed = 0;
-        let mut failure = service.prune().await.err();
         for image in removable_images(&images, &self.records, now, min_age) {
             if freed >= excess {
                 break;
@@ -197,15 +241,21 @@ impl ImageGcManager {
             tracing::info!(id = image.id, names = ?image.repo_tags, "removing an unused image");
             match service.remove(&image.id).await {
                 Ok(()) => freed += image.size,
-                // Remember the first error, and keep removing the remaining images.
-                Err(error) => failure = failure.or(Some(error)),
+                Err(error) => {
+                    first_error.get_or_insert(error);
+                }
             }
         }
         self.pulls.prune(&*service).await;
-        failure.filter(|_| freed < excess).map_or(Ok(freed), Err)
+
+        // An error matters only if the other images were not enough.
+        match first_error {
+            Some(error) if freed < excess => Err(error),
+            _ => Ok(freed),
+        }
     }
 
-    fn emit_warning(&self, reason: &'static str, text: String) {
-        self.events.node(&self.config.node_name, Level::Warning, reason, text);
+    fn emit_warning(&self, reason: &'static str, message: String) {
+        self.events.node(&self.config.node_name, Level::Warning, reason, message);
     }
 }

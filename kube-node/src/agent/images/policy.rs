@@ -9,6 +9,9 @@ use crate::{
     seam::{ContainerStatus, ImageStatus},
 };
 
+/// The high threshold that disables the removal of images to free space.
+pub(super) const DISABLED_PERCENT: u8 = 100;
+
 /// When an image was first detected and last used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::agent) struct ImageRecord {
@@ -20,38 +23,56 @@ pub(in crate::agent) struct ImageRecord {
 
 /// Returns the bytes to free to bring disk usage down to `low` percent, or `None` if usage is below `high` percent.
 pub(super) fn bytes_to_free(disk: Availability, high: u8, low: u8) -> Option<u64> {
-    let percent_of_disk = |percent: u64| (u128::from(disk.capacity) * u128::from(percent) / 100) as u64;
-    let used = disk.capacity.saturating_sub(disk.available);
     // A filesystem that reports no capacity is never considered full.
-    let is_full = high < 100 && disk.capacity > 0 && used >= percent_of_disk(u64::from(high));
-    is_full.then(|| used.saturating_sub(percent_of_disk(u64::from(low)))).filter(|bytes| *bytes > 0)
+    if high >= DISABLED_PERCENT || disk.capacity == 0 {
+        return None;
+    }
+
+    let used = disk.capacity.saturating_sub(disk.available);
+    let target = percent_of(disk.capacity, low);
+    if used < percent_of(disk.capacity, high) || used <= target {
+        return None;
+    }
+    Some(used - target)
 }
 
 /// Returns whether any container, running or exited, uses this image.
 pub(super) fn is_used(image: &ImageStatus, containers: &[ContainerStatus]) -> bool {
-    let refers_to_image = |name: &String| {
-        *name == image.id || image.repo_digests.contains(name) || image.repo_tags.contains(name)
-    };
     containers
         .iter()
-        .any(|container| refers_to_image(&container.image_ref) || refers_to_image(&container.image))
+        .any(|container| has_name(image, &container.image_ref) || has_name(image, &container.image))
 }
 
 /// Returns the removable images, least recently used first. Images younger than `min_age` are kept, because
 /// they may have been pulled for a container that is being created.
 pub(super) fn removable_images<'a>(
     images: &'a [ImageStatus],
-    seen: &BTreeMap<String, ImageRecord>,
+    records: &BTreeMap<String, ImageRecord>,
     now: Timestamp,
     min_age: SignedDuration,
 ) -> Vec<&'a ImageStatus> {
-    let tracked = images.iter().filter_map(|image| Some((*seen.get(&image.id)?, image)));
-    let is_removable = |(seen, image): &(ImageRecord, &ImageStatus)| {
-        !image.pinned && seen.last_used != Some(now) && now.duration_since(seen.first_detected) >= min_age
-    };
-    let mut removable: Vec<(ImageRecord, &ImageStatus)> = tracked.filter(is_removable).collect();
-    removable.sort_by_key(|(seen, _)| (seen.last_used, seen.first_detected));
+    let mut removable = Vec::new();
+    for image in images {
+        let Some(record) = records.get(&image.id) else { continue };
+        let is_in_use = record.last_used == Some(now);
+        if !image.pinned && !is_in_use && now.duration_since(record.first_detected) >= min_age {
+            removable.push((record, image));
+        }
+    }
+
+    // `None` sorts first, so the images that were never used go first.
+    removable.sort_by_key(|(record, _)| (record.last_used, record.first_detected));
     removable.into_iter().map(|(_, image)| image).collect()
+}
+
+/// Returns whether `name` is the image's ID, or one of its digests or tags.
+fn has_name(image: &ImageStatus, name: &str) -> bool {
+    image.id == name || image.repo_digests.iter().chain(&image.repo_tags).any(|known| known == name)
+}
+
+fn percent_of(capacity: u64, percent: u8) -> u64 {
+    // The product may not fit into 64 bits.
+    (u128::from(capacity) * u128::from(percent) / 100) as u64
 }
 
 #[cfg(test)]

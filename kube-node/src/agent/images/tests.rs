@@ -126,7 +126,9 @@ async fn image_gc_removes_images_unused_for_maximum_age() {
     node.create_container("used").await;
     node.run_gc(0).await;
     // The images predate the kubelet.
-    node.collector.records.values_mut().for_each(|record| record.first_detected = Timestamp::UNIX_EPOCH);
+    for record in node.collector.records.values_mut() {
+        record.first_detected = Timestamp::UNIX_EPOCH;
+    }
     let started = node.collector.clock.now();
     for remaining in [2, 1] {
         node.run_gc(0).await;

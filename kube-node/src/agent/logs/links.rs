@@ -18,18 +18,28 @@ use crate::{
 const DEBOUNCE: Duration = Duration::from_millis(200);
 /// File names are limited to 255 bytes, including the `.log` extension.
 const MAX_STEM_LEN: usize = 251;
+/// The number of components of a log's path below the log directory: `POD/CONTAINER/ATTEMPT.log`.
+const LOG_PATH_DEPTH: usize = 3;
 
 /// Keeps the log symlinks in sync with the runtime's containers. Never returns.
 pub(in crate::agent) async fn run_symlink_sync(runtime: &dyn Runtime, config: &Config) {
-    let dir = config.container_log_links.as_ref().filter(|_| config.files == PodFilesMode::Write);
-    let Some(dir) = dir else { return std::future::pending().await };
+    let dir = match &config.container_log_links {
+        Some(dir) if config.files == PodFilesMode::Write => dir,
+        _ => return std::future::pending().await,
+    };
+
+    // A stream that has ended would be ready all the time, and make the loop spin.
     let mut events = runtime.events().chain(futures::stream::pending());
     loop {
         if let Err(error) = sync_symlinks(runtime, dir, &config.log_dir).await {
-            tracing::warn!(%error, "failed to link container logs");
+            tracing::warn!(%error, "failed to link container logs, retrying");
         }
+
+        // A timeout leads to a sync just as an event does, in case events were lost.
         let _ = tokio::time::timeout(config.relist, events.next()).await;
         tokio::time::sleep(DEBOUNCE).await;
+
+        // The next sync covers all events that have arrived by now.
         while events.next().now_or_never().is_some() {}
     }
 }
@@ -49,25 +59,44 @@ fn symlink_for(container: &ContainerStatus, log_dir: &Path) -> Option<(String, P
     let namespace = container.labels.get(names::POD_NAMESPACE)?;
     let mut name = format!("{pod}_{namespace}_{}-{}", container.name, container.id.0);
     name.truncate(name.floor_char_boundary(MAX_STEM_LEN));
-    // Use only the last three components of the log path, since the runtime may report the log directory
-    // under the path it had before it was mounted at `log_dir`.
-    let relative = container.log_path.strip_prefix(container.log_path.ancestors().nth(3)?).ok()?;
-    (!name.contains('/')).then(|| (name + ".log", log_dir.join(relative)))
+    // A slash would put the symlink into another directory.
+    if name.contains('/') {
+        return None;
+    }
+
+    // Use only the last components of the log path, since the runtime may report the log directory under the
+    // path it had before it was mounted at `log_dir`.
+    let reported_dir = container.log_path.ancestors().nth(LOG_PATH_DEPTH)?;
+    let relative = container.log_path.strip_prefix(reported_dir).ok()?;
+    Some((name + ".log", log_dir.join(relative)))
 }
 
 /// Creates the symlinks whose logs exist, and removes dangling symlinks into `log_dir`. Other symlinks may
 /// belong to another kubelet and are kept.
-fn apply_symlinks(dir: &Path, log_dir: &Path, mut desired: BTreeMap<String, PathBuf>) -> std::io::Result<()> {
+fn apply_symlinks(dir: &Path, log_dir: &Path, desired: BTreeMap<String, PathBuf>) -> std::io::Result<()> {
     std::fs::create_dir_all(dir)?;
+
+    let mut missing = desired;
     for entry in dir.read_dir()?.flatten() {
-        let is_desired = entry.file_name().to_str().and_then(|name| desired.remove(name)).is_some();
-        let is_dangling = |target: PathBuf| target.starts_with(log_dir) && !target.exists();
-        if !is_desired && entry.path().read_link().is_ok_and(is_dangling) {
+        if let Some(name) = entry.file_name().to_str()
+            && missing.contains_key(name)
+        {
+            missing.remove(name);
+        } else if is_dangling_link_into(&entry.path(), log_dir) {
             std::fs::remove_file(entry.path())?;
         }
     }
-    let mut missing = desired.into_iter().filter(|(_, target)| target.exists());
-    missing.try_for_each(|(name, target)| std::os::unix::fs::symlink(target, dir.join(name)))
+
+    for (name, target) in missing {
+        if target.exists() {
+            std::os::unix::fs::symlink(target, dir.join(name))?;
+        }
+    }
+    Ok(())
+}
+
+fn is_dangling_link_into(path: &Path, log_dir: &Path) -> bool {
+    path.read_link().is_ok_and(|target| target.starts_with(log_dir) && !target.exists())
 }
 
 #[cfg(test)]

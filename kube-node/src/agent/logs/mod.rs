@@ -23,7 +23,7 @@ use crate::{
     seam::{ContainerFilter, ContainerState, Runtime},
 };
 
-pub(super) use links::run_symlink_sync as keep_links;
+pub(super) use links::run_symlink_sync;
 pub(super) use orphans::remove_orphans;
 
 /// The delay of the check after a rotation, which keeps up with a container that floods its log. The names of
@@ -42,18 +42,22 @@ pub(super) async fn rotate(runtime: &dyn Runtime, clock: Clock, config: &Config)
     if config.files == PodFilesMode::Skip {
         std::future::pending::<()>().await;
     }
-    let mut is_flooded = false;
+
+    let mut has_rotated = false;
     loop {
         let mut next = next_poll(config.container_log_check);
-        if is_flooded {
+        if has_rotated {
             next = next.min(Instant::now() + FLOOD_CHECK_INTERVAL);
         }
         tokio::time::sleep_until(next).await;
 
-        let rotated = rotate_oversized_logs(runtime, clock, config).await;
-        let rotated =
-            rotated.inspect_err(|error| tracing::debug!(%error, "container log rotation check failed"));
-        is_flooded = rotated.unwrap_or(false);
+        has_rotated = match rotate_oversized_logs(runtime, clock, config).await {
+            Ok(has_rotated) => has_rotated,
+            Err(error) => {
+                tracing::debug!(%error, "failed to list the containers, skipping this check of their logs");
+                false
+            }
+        };
     }
 }
 
@@ -75,29 +79,36 @@ async fn rotate_oversized_logs(runtime: &dyn Runtime, clock: Clock, config: &Con
         let path = container.log_path.as_path();
         match rotate_log(path, clock.now(), retention, runtime.reopen_log(&container.id)).await {
             Ok(()) => has_rotated = true,
-            Err(error) => tracing::warn!(path = %path.display(), %error, "failed to rotate a container log"),
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "failed to rotate a container log, retrying later");
+            }
         }
     }
     Ok(has_rotated)
 }
 
-/// Rotates one log, leaving at most `max_files` files including the new one.
+/// Rotates one log, leaving at most `max_files` files including the new one. `reopen` makes the runtime create
+/// the new one.
 async fn rotate_log(
     path: &Path,
     now: Timestamp,
-    Retention { max_files, max_size }: Retention,
+    retention: Retention,
     reopen: impl Future<Output = Result<()>>,
 ) -> Result<()> {
-    let target = files::rotated_path(path, now);
     // The new log and the log being rotated count toward `max_files`, so keep two fewer old logs.
-    let keep = max_files.saturating_sub(2) as usize;
-    let log = path.to_owned();
+    let keep = retention.max_files.saturating_sub(2) as usize;
+    // A single log that is larger than all files together may be is a flood, and is not kept.
+    let flood_size = retention.max_size.saturating_mul(retention.max_files.into());
+
+    let target = files::rotated_path(path, now);
+    let from = path.to_owned();
     let to = target.clone();
     let renamed = tokio::task::spawn_blocking(move || {
-        files::prune_and_compress(&log, keep, max_size.saturating_mul(max_files.into()))?;
-        files::rename(&log, &to)
+        files::prune_and_compress(&from, keep, flood_size)?;
+        files::rename(&from, &to)
     });
     renamed.await.map_err(|error| Error::Failed(error.to_string()))??;
+
     if let Err(error) = reopen.await {
         // The runtime keeps writing to the old file, so restore its name unless a new file has taken it.
         if !tokio::fs::try_exists(path).await.unwrap_or(true) {

@@ -10,17 +10,24 @@ const MAX_DIRS_PER_CLEANUP: usize = 500;
 /// Removes the log directories of deleted pods in the background.
 pub(in crate::agent) fn remove_orphans(dirs: impl Iterator<Item = PathBuf>) {
     let orphans: Vec<PathBuf> = dirs.take(MAX_DIRS_PER_CLEANUP).collect();
-    if !orphans.is_empty() {
-        tokio::task::spawn_blocking(move || orphans.iter().for_each(|path| remove(path)));
+    if orphans.is_empty() {
+        return;
     }
+
+    tokio::task::spawn_blocking(move || {
+        for path in &orphans {
+            remove(path);
+        }
+    });
 }
 
 fn remove(path: &Path) {
+    // Unlike `fs::remove_dir_all`, this does not descend into a filesystem that is mounted below the directory.
     match SafeDir::remove_path(path) {
-        Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "failed to remove orphaned pod logs");
-        }
         Ok(()) => tracing::debug!(path = %path.display(), "removed orphaned pod logs"),
+        Err(error) => {
+            tracing::warn!(path = %path.display(), %error, "failed to remove orphaned pod logs, retrying later");
+        }
     }
 }
 
@@ -33,7 +40,8 @@ mod tests {
         if !test_support::require_root() {
             return;
         }
-        let [logs, disk] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let logs = tempfile::tempdir().unwrap();
+        let disk = tempfile::tempdir().unwrap();
         let mount_point = logs.path().join("c");
         std::fs::create_dir(&mount_point).unwrap();
         std::fs::write(disk.path().join("file"), "mine").unwrap();

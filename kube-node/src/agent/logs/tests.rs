@@ -15,10 +15,11 @@ fn dir_contents(dir: &Path) -> BTreeMap<String, String> {
         let name = entry.file_name().into_string().unwrap();
         let bytes = std::fs::read(entry.path()).unwrap();
         let mut text = String::new();
-        match name.ends_with(".gz") {
-            true => flate2::read::GzDecoder::new(&*bytes).read_to_string(&mut text).unwrap(),
-            false => (&*bytes).read_to_string(&mut text).unwrap(),
-        };
+        if name.ends_with(".gz") {
+            flate2::read::GzDecoder::new(&*bytes).read_to_string(&mut text).unwrap();
+        } else {
+            (&*bytes).read_to_string(&mut text).unwrap();
+        }
         (name, text)
     };
     std::fs::read_dir(dir).unwrap().map(|entry| read(entry.unwrap())).collect()

@@ -10,10 +10,16 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{
-    StaticPods, pod,
+    StaticPods,
+    error::{ManifestError, ReadError},
+    pod,
     reader::{ManifestContents, has_manifest_extension},
 };
-use crate::{agent::mirrors::name_of, config::PodValidator, pod::mirror};
+use crate::{agent::namespaced_name::NamespacedName, config::PodValidator, pod::mirror};
+
+/// The cached state of all static pod manifests, by path.
+#[derive(Debug, Default)]
+pub(in crate::agent) struct ManifestCache(BTreeMap<PathBuf, CachedManifest>);
 
 /// The cached state of one manifest file.
 #[derive(Debug, Default)]
@@ -22,16 +28,12 @@ struct CachedManifest {
     pods: Vec<Arc<Pod>>,
     /// Whether any version of the file was valid since the kubelet started.
     was_valid: bool,
-    /// The file's current error, if any.
-    error: Option<String>,
+    /// The message of the event for the file's current error, if it has one.
+    reported: Option<String>,
 }
 
-/// The cached state of all static pod manifests, by path.
-#[derive(Debug, Default)]
-pub(in crate::agent) struct ManifestCache(BTreeMap<PathBuf, CachedManifest>);
-
 impl ManifestCache {
-    /// Updates the cache from the current manifest contents, and returns the errors that are new.
+    /// Updates the cache from the current manifest contents. Returns the event message for each error that is new.
     pub(super) fn update(
         &mut self,
         texts: ManifestContents,
@@ -40,39 +42,27 @@ impl ManifestCache {
         validator: Option<PodValidator>,
     ) -> Vec<String> {
         self.0.retain(|path, _| texts.contains_key(path));
-        let mut new_errors = Vec::new();
-        let mut names = BTreeMap::new();
+
+        let mut messages = Vec::new();
+        let mut defined_by = BTreeMap::new();
         for (path, text) in texts {
             let display_path = path.display().to_string();
-            let file = self.0.entry(path).or_default();
-            let read = match text {
-                // An empty file may not have been written yet, so keep its previous pods.
-                Ok(text) if text.trim().is_empty() => Ok(None),
-                text => text
-                    .and_then(|text| validated(pod::read(&text, &display_path, node)?, validator))
-                    .map(Some),
-            };
-            let mut problem = read.as_ref().err().cloned();
-            if let Ok(Some(pods)) = read {
-                file.was_valid = true;
-                file.pods = pods.into_iter().map(|pod| reuse_or_mark_seen(pod, &file.pods, now)).collect();
+            let manifest = self.0.entry(path).or_default();
+
+            // An invalid file keeps its previous pods, so their names stay taken too.
+            let loaded = manifest.load(text, &display_path, node, now, validator);
+            let unique = register_names(&manifest.pods, &display_path, &mut defined_by);
+
+            // The manifests are read again periodically, but each error gets only one event.
+            let message = loaded.and(unique).err().map(|error| format!("{display_path}: {error}"));
+            if message != manifest.reported
+                && let Some(message) = &message
+            {
+                messages.push(message.clone());
             }
-            for name in file.pods.iter().map(|pod| name_of(pod)) {
-                match names.entry(name) {
-                    Entry::Vacant(slot) => drop(slot.insert(display_path.clone())),
-                    Entry::Occupied(first) => {
-                        let (namespace, name) = first.key();
-                        let first = first.get();
-                        problem.get_or_insert(format!("{first} already defines pod {namespace}/{name}"));
-                    }
-                }
-            }
-            if problem != file.error {
-                new_errors.extend(problem.iter().map(|problem| format!("{display_path}: {problem}")));
-            }
-            file.error = problem;
+            manifest.reported = message;
         }
-        new_errors
+        messages
     }
 
     pub(super) fn contains(&self, path: &Path) -> bool {
@@ -81,22 +71,69 @@ impl ManifestCache {
 
     /// Returns whether the pods of every manifest are known. A stray file such as a README does not count.
     pub(super) fn is_complete(&self) -> bool {
-        self.0.iter().all(|(path, file)| file.was_valid || !has_manifest_extension(path))
+        self.0.iter().all(|(path, manifest)| manifest.was_valid || !has_manifest_extension(path))
     }
 
     /// Returns the pods of all manifests. If two pods have the same name, the first by path wins.
     pub(super) fn pods(&self) -> StaticPods {
         let mut all = StaticPods::new();
-        for pod in self.0.values().flat_map(|file| &file.pods) {
-            all.entry(name_of(pod)).or_insert_with(|| Arc::clone(pod));
+        for pod in self.0.values().flat_map(|manifest| &manifest.pods) {
+            all.entry(NamespacedName::of(pod)).or_insert_with(|| Arc::clone(pod));
         }
         all
     }
 }
 
-fn validated(pods: Vec<Pod>, validator: Option<PodValidator>) -> Result<Vec<Pod>, String> {
-    validator.map_or(Ok(()), |validate| pods.iter().try_for_each(validate))?;
-    Ok(pods)
+impl CachedManifest {
+    /// Replaces the pods by those in `text`, if all of them are valid.
+    fn load(
+        &mut self,
+        text: Result<String, ReadError>,
+        path: &str,
+        node: &str,
+        now: Timestamp,
+        validator: Option<PodValidator>,
+    ) -> Result<(), ManifestError> {
+        // An empty file may not have been written yet, so keep its previous pods.
+        let text = text?;
+        if text.trim().is_empty() {
+            return Ok(());
+        }
+
+        let pods = pod::read(&text, path, node)?;
+        if let Some(validate) = validator {
+            for pod in &pods {
+                validate(pod).map_err(|message| ManifestError::Rejected { message })?;
+            }
+        }
+
+        self.pods = pods.into_iter().map(|pod| reuse_or_mark_seen(pod, &self.pods, now)).collect();
+        self.was_valid = true;
+        Ok(())
+    }
+}
+
+/// Records in `defined_by` that the manifest at `path` defines these pods. Returns an error for the first name
+/// that is taken already, but still records the others.
+fn register_names(
+    pods: &[Arc<Pod>],
+    path: &str,
+    defined_by: &mut BTreeMap<NamespacedName, String>,
+) -> Result<(), ManifestError> {
+    let mut result = Ok(());
+    for pod in pods {
+        match defined_by.entry(NamespacedName::of(pod)) {
+            Entry::Vacant(entry) => {
+                entry.insert(path.to_owned());
+            }
+            Entry::Occupied(entry) if result.is_ok() => {
+                result =
+                    Err(ManifestError::Duplicate { first: entry.get().clone(), name: entry.key().clone() });
+            }
+            Entry::Occupied(_) => {}
+        }
+    }
+    result
 }
 
 /// Returns the cached pod with the same UID, or annotates a new pod with the time it was first seen.
@@ -104,9 +141,8 @@ fn reuse_or_mark_seen(mut pod: Pod, cached: &[Arc<Pod>], now: Timestamp) -> Arc<
     if let Some(same) = cached.iter().find(|cached| cached.metadata.uid == pod.metadata.uid) {
         return Arc::clone(same);
     }
-    pod.metadata
-        .annotations
-        .get_or_insert_default()
-        .insert(mirror::SEEN_ANNOTATION.to_owned(), now.to_string());
+
+    let annotations = pod.metadata.annotations.get_or_insert_default();
+    annotations.insert(mirror::SEEN_ANNOTATION.to_owned(), now.to_string());
     Arc::new(pod)
 }

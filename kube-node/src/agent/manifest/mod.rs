@@ -6,6 +6,7 @@
 //! directory stops no pod either.
 
 mod cache;
+mod error;
 mod pod;
 mod reader;
 #[cfg(test)]
@@ -19,25 +20,14 @@ use kube_node_host::sys::InotifyEvents;
 use tokio::sync::watch;
 
 use self::{cache::ManifestCache, reader::ManifestContents};
-use super::mirrors::name_of;
+use super::namespaced_name::NamespacedName;
 use crate::{
-    Clock, Config,
+    Clock, Config, Result,
     host::dir_watcher::DirWatcher,
     state::events::{KubeletEventRecorder, Level},
 };
 
 pub(super) use self::pod::embedded_static_pod;
-
-/// Static pods by namespace and name.
-pub(super) type StaticPods = BTreeMap<(String, String), Arc<Pod>>;
-
-/// The result of reading the manifests.
-#[derive(Clone, PartialEq)]
-pub(super) struct DesiredStaticPods {
-    pub(super) pods: StaticPods,
-    /// False if the directory or a manifest could not be read, so that `pods` may lack a pod that is running.
-    pub(super) is_complete: bool,
-}
 
 /// How long manifests must stay unchanged to count as completely written.
 const SETTLE_DELAY: Duration = Duration::from_millis(50);
@@ -47,6 +37,16 @@ const MAX_SETTLE_ATTEMPTS: usize = 20;
 
 /// The inotify events that trigger a reload. A file that is being written is read once it is closed.
 const WATCHED_EVENTS: InotifyEvents = InotifyEvents::Files;
+
+pub(super) type StaticPods = BTreeMap<NamespacedName, Arc<Pod>>;
+
+/// The result of reading the manifests.
+#[derive(Clone, PartialEq)]
+pub(super) struct DesiredStaticPods {
+    pub(super) pods: StaticPods,
+    /// False if the directory or a manifest could not be read, so that `pods` may lack a pod that is running.
+    pub(super) is_complete: bool,
+}
 
 /// The source of static pods: manifest files, and pods from the embedding application.
 pub(super) struct StaticPodSource {
@@ -69,27 +69,20 @@ impl StaticPodSource {
     pub(super) async fn watch(mut self, pods: watch::Sender<DesiredStaticPods>) {
         let Some(path) = self.config.static_pod_path.clone() else { return std::future::pending().await };
         loop {
+            // Start watching before reading, so that no change is missed.
             let dir = if path.is_file() { path.parent().unwrap_or(&path) } else { &path };
-            // Start watching before reading, so that no change is missed. A directory that cannot be watched,
-            // for example because it does not exist yet, is polled.
-            let changes = DirWatcher::for_dir(dir, WATCHED_EVENTS);
+            let watcher = DirWatcher::for_dir(dir, WATCHED_EVENTS);
+
             let texts = self.read_until_settled().await;
             let latest = self.update(texts);
             pods.send_if_modified(|current| {
-                let changed = *current != latest;
+                let has_changed = *current != latest;
                 *current = latest;
-                changed
+                has_changed
             });
-            let changed = async {
-                let result = match changes {
-                    Ok(mut changes) => changes.changed().await,
-                    Err(error) => Err(error),
-                };
-                if result.is_err() {
-                    std::future::pending::<()>().await;
-                }
-            };
-            let _unchanged = tokio::time::timeout(self.config.file_check, changed).await;
+
+            // A timeout leads to a reload too, which polls a directory that cannot be watched.
+            let _unchanged = tokio::time::timeout(self.config.file_check, wait_for_change(watcher)).await;
         }
     }
 
@@ -99,11 +92,10 @@ impl StaticPodSource {
         for _ in 0..MAX_SETTLE_ATTEMPTS {
             tokio::time::sleep(SETTLE_DELAY).await;
             let again = self.read_manifests().await;
-            let is_settled = again == texts;
-            texts = again;
-            if is_settled {
+            if again == texts {
                 break;
             }
+            texts = again;
         }
         texts
     }
@@ -112,8 +104,11 @@ impl StaticPodSource {
     async fn read_manifests(&self) -> Option<ManifestContents> {
         let Some(path) = self.config.static_pod_path.clone() else { return Some(ManifestContents::new()) };
         let is_single_file = self.cache.contains(&path) || reader::has_manifest_extension(&path);
+
+        // If the blocking task fails, the directory counts as unreadable.
         match tokio::task::spawn_blocking(move || reader::read(&path)).await.ok()? {
             Ok(texts) => Some(texts),
+            // The path names a manifest instead of a directory, and removing a manifest stops its pods.
             Err(error) if error.kind() == ErrorKind::NotFound && is_single_file => {
                 Some(ManifestContents::new())
             }
@@ -126,19 +121,38 @@ impl StaticPodSource {
         }
     }
 
+    /// Applies the result of [`read_manifests`](Self::read_manifests), and reports its new errors.
     fn update(&mut self, texts: Option<ManifestContents>) -> DesiredStaticPods {
-        let node = &self.config.node_name;
-        let now = self.clock.now();
-        let is_listed = texts.is_some();
-        for problem in texts
-            .map(|texts| self.cache.update(texts, node, now, self.config.static_pod_validator))
-            .unwrap_or_default()
-        {
-            tracing::warn!(trouble = problem, "invalid static pod manifest");
-            self.events.node(node, Level::Warning, "InvalidStaticPod", problem);
+        let mut is_complete = false;
+        if let Some(texts) = texts {
+            let node = &self.config.node_name;
+            let messages = self.cache.update(texts, node, self.clock.now(), self.config.static_pod_validator);
+            for message in messages {
+                tracing::warn!(
+                    error = message.as_str(),
+                    "invalid static pod manifest, keeping the current pods"
+                );
+                self.events.node(node, Level::Warning, "InvalidStaticPod", message);
+            }
+            is_complete = self.cache.is_complete();
         }
+
+        // The application's pods replace a manifest's pod of the same name.
         let mut pods = self.cache.pods();
-        pods.extend(self.embedded.iter().map(|pod| (name_of(pod), Arc::clone(pod))));
-        DesiredStaticPods { pods, is_complete: is_listed && self.cache.is_complete() }
+        for pod in &self.embedded {
+            pods.insert(NamespacedName::of(pod), Arc::clone(pod));
+        }
+        DesiredStaticPods { pods, is_complete }
     }
+}
+
+/// Waits for a change in the watched directory. Stays pending if it cannot be watched, for example because it
+/// does not exist yet.
+async fn wait_for_change(watcher: Result<DirWatcher>) {
+    if let Ok(mut watcher) = watcher
+        && watcher.changed().await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
 }

@@ -19,7 +19,7 @@ spec:
 ";
 
 fn read(text: &str) -> Result<Vec<Pod>, String> {
-    pod::read(text, "/m/web.yaml", "N1")
+    pod::read(text, "/m/web.yaml", "N1").map_err(|error| error.to_string())
 }
 
 fn read_one(text: &str) -> Pod {
@@ -125,11 +125,10 @@ fn invalid_manifest_field_is_rejected_with_field_path() {
 #[test]
 fn manifest_rejected_by_validator_keeps_previous_pod() {
     let mut cache = ManifestCache::default();
-    let validator: crate::config::PodValidator =
-        |pod| match pod.metadata.labels.iter().flatten().any(|(_, value)| value == "a b") {
-            true => Err("no label value".to_owned()),
-            false => Ok(()),
-        };
+    let validator: crate::config::PodValidator = |pod| {
+        let has_invalid_label = pod.metadata.labels.iter().flatten().any(|(_, value)| value == "a b");
+        if has_invalid_label { Err("no label value".to_owned()) } else { Ok(()) }
+    };
     let mut take = |text: String| {
         let errors = cache.update(
             ManifestContents::from([("a".into(), Ok(text))]),
@@ -157,7 +156,8 @@ fn manifest_reader_handles_encodings_and_skips_backup_files() {
     fs::create_dir(dir.path().join("d.yaml")).unwrap();
     let texts = reader::read(dir.path()).unwrap();
     let at = |name: &str| dir.path().join(name);
-    let error = "line 1: invalid UTF-8; save the file as UTF-8".to_owned();
+    let error =
+        super::error::ReadError::from(std::io::Error::other("line 1: invalid UTF-8; save the file as UTF-8"));
     let expected = [(at("dos.yaml"), Ok(WEB.to_owned())), (at("latin.yaml"), Err(error))];
     assert_eq!(texts, ManifestContents::from(expected));
     assert_eq!(reader::read(&at("dos.yaml")).unwrap().len(), 1, "a file by itself");
@@ -183,7 +183,7 @@ fn apply_versions(versions: &[&[(&str, &str)]]) -> Vec<(Vec<String>, Vec<String>
         let errors = cache.update(texts, "n", Timestamp::UNIX_EPOCH, None);
         let image = |pod: &Pod| pod.spec.as_ref().and_then(|spec| spec.containers[0].image.clone());
         let pods = cache.pods();
-        let pods = pods.iter().map(|((_, name), pod)| format!("{name} {}", image(pod).unwrap_or_default()));
+        let pods = pods.iter().map(|(key, pod)| format!("{} {}", key.name, image(pod).unwrap_or_default()));
         (pods.collect(), errors)
     };
     versions.iter().map(version).collect()

@@ -9,6 +9,7 @@ use prost::Message;
 use tokio::sync::broadcast;
 
 use super::messages::{Envelope, EventType, WatchPodsEvent};
+use crate::pod::uid::PodUid;
 
 /// The number of events that a watcher may lag behind before its watch fails.
 pub(super) const WATCH_CAPACITY: usize = 256;
@@ -21,7 +22,7 @@ pub(crate) type ProtobufEncoder = fn(&serde_json::Value) -> Option<Vec<u8>>;
 pub(crate) struct PodRegistry {
     encoder: ProtobufEncoder,
     /// The pods by UID. Events are sent under this lock, so that a new watch misses none.
-    pods: Mutex<BTreeMap<String, Bytes>>,
+    pods: Mutex<BTreeMap<PodUid, Bytes>>,
     events: broadcast::Sender<WatchPodsEvent>,
 }
 
@@ -32,9 +33,10 @@ impl PodRegistry {
 
     /// Stores a pod, and notifies the watchers if it has changed.
     pub(crate) fn publish(&self, pod: &Pod) {
-        let Some((uid, encoded)) = pod.metadata.uid.clone().zip(self.encode(pod)) else { return };
+        let Some(uid) = pod.metadata.uid.as_deref() else { return };
+        let Some(encoded) = self.encode(pod) else { return };
         let mut pods = self.pods.lock();
-        let kind = match pods.insert(uid, encoded.clone()) {
+        let kind = match pods.insert(PodUid::from(uid), encoded.clone()) {
             None => EventType::Added,
             Some(before) if before == encoded => return,
             Some(_) => EventType::Modified,

@@ -20,7 +20,7 @@ use super::summary::{
 };
 use crate::{
     host::availability::Availability,
-    pod::stored::CompressiblePod,
+    pod::{stored::CompressiblePod, uid::PodUid},
     seam::{ContainerStats, FsUsage, NodeStats},
     storage::volumes::{claim_name, is_ephemeral_storage},
 };
@@ -37,9 +37,9 @@ pub(super) struct SummaryInputs {
     pub(super) proc_files: ProcFiles,
     pub(super) containers: Vec<(CachedContainerInfo, ContainerStats)>,
     /// The kubelet's pods, by UID.
-    pub(super) pods: HashMap<String, CompressiblePod>,
+    pub(super) pods: HashMap<PodUid, CompressiblePod>,
     /// The cgroup stats of each pod, and the usage of the cgroup that contains all pods.
-    pub(super) pod_cgroups: HashMap<String, PodCgroupStats>,
+    pub(super) pod_cgroups: HashMap<PodUid, PodCgroupStats>,
     pub(super) all_pods: Option<CgroupSample>,
     /// The disk stats, which are slower to collect. `None` if only CPU and memory were requested.
     pub(super) disk_stats: Option<DiskStats>,
@@ -54,7 +54,7 @@ pub(super) struct DiskStats {
     /// The filesystem of the writable layers, if it is not the image filesystem.
     pub(super) container_disk: Option<[Availability; 2]>,
     pub(super) images: FsUsage,
-    pub(super) pods: HashMap<String, Arc<PodDiskUsage>>,
+    pub(super) pods: HashMap<PodUid, Arc<PodDiskUsage>>,
 }
 
 impl DiskStats {
@@ -124,7 +124,7 @@ impl SummaryInputs {
 
     fn pod(&self, members: &[(&CachedContainerInfo, &ContainerStats)]) -> Option<PodSummary> {
         let (first, _) = members.first()?;
-        let uid = &first.pod.uid;
+        let uid = first.pod.uid.as_str();
         let cgroup = self.pod_cgroups.get(uid);
         let api_pod = self.pods.get(uid);
         let started = api_pod.and_then(|pod| pod.summary().start_time);
@@ -165,12 +165,13 @@ impl SummaryInputs {
             image: info.image.clone(),
             cgroup: self
                 .pod_cgroups
-                .get(&info.pod.uid)
+                .get(info.pod.uid.as_str())
                 .and_then(|cgroup| cgroup.cgroups.get(&stats.id))
                 .cloned(),
             ..ContainerSummary::default()
         };
-        let cgroup = self.pod_cgroups.get(&info.pod.uid).and_then(|cgroup| cgroup.containers.get(&stats.id));
+        let cgroup =
+            self.pod_cgroups.get(info.pod.uid.as_str()).and_then(|cgroup| cgroup.containers.get(&stats.id));
         if let Some(memory) = &mut container.used.memory {
             memory.rss_bytes = Some(stats.memory_rss);
             if let Some(cgroup) = cgroup {
@@ -187,7 +188,7 @@ impl SummaryInputs {
             add_swap_and_pressure(&mut container.used, self.at, cgroup);
         }
         if let Some(details) = &self.disk_stats {
-            let logs = details.pods.get(&info.pod.uid).and_then(|pod| pod.logs.get(&info.name));
+            let logs = details.pods.get(info.pod.uid.as_str()).and_then(|pod| pod.logs.get(&info.name));
             let written = DirUsage { bytes: stats.writable_layer.used_bytes, files: 0 };
             container.rootfs = Some(self.fs_stats(&details.container_fs(), Some(written)));
             container.logs = Some(self.fs_stats(&details.disk, Some(logs.copied().unwrap_or_default())));
@@ -196,7 +197,8 @@ impl SummaryInputs {
     }
 
     fn add_storage_stats(&self, pod: &mut PodSummary, api_pod: Option<&api::Pod>, details: &DiskStats) {
-        let volume_usage = details.pods.get(&pod.pod_ref.uid).map_or(&[][..], |on_disk| &on_disk.volumes);
+        let volume_usage =
+            details.pods.get(pod.pod_ref.uid.as_str()).map_or(&[][..], |on_disk| &on_disk.volumes);
         let spec = |name: &str| {
             let volumes = api_pod?.spec.as_ref()?.volumes.as_ref()?;
             volumes.iter().find(|volume| volume.name == name)

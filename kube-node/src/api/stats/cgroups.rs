@@ -6,12 +6,12 @@ use kube_node_host::cgroup::{CgroupHierarchies, CgroupUsage, Pressure, SwapUsage
 
 use super::procfs;
 use super::summary::{ContainerCgroupStats, InterfaceStats};
-use crate::{resources::cgroups::find_cgroup, seam::ContainerId};
+use crate::{pod::uid::PodUid, resources::cgroups::find_cgroup, seam::ContainerId};
 
 /// Identifies a pod whose cgroup stats are to be read.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PodCgroupQuery {
-    pub(super) uid: String,
+    pub(super) uid: PodUid,
     /// The path of the pod's cgroup, relative to each hierarchy's root.
     pub(super) cgroup: String,
     pub(super) containers: Vec<ContainerId>,
@@ -53,7 +53,7 @@ pub(super) struct PodCgroupStats {
 pub(super) fn read_pods(
     hierarchies: &CgroupHierarchies,
     pods: Vec<PodCgroupQuery>,
-) -> HashMap<String, PodCgroupStats> {
+) -> HashMap<PodUid, PodCgroupStats> {
     let stats = pods.into_iter().filter_map(|pod| {
         let cgroup = find_cgroup(hierarchies, &pod.cgroup)?;
         Some((pod.uid.clone(), read_pod(hierarchies, &pod, &cgroup)))

@@ -17,7 +17,7 @@ use crate::{
     Clock, Error, Result,
     config::{Config, PodFilesMode},
     host::availability::{container_fs_availability, image_fs_availability},
-    pod::{resources::cgroup_parent, spec::host_network},
+    pod::{resources::cgroup_parent, spec::host_network, uid::PodUid},
     resources::cgroups::KUBEPODS,
     seam::{ContainerFilter, ContainerStats, Runtime, StatsScope},
     state::pod_table::PodTable,
@@ -46,7 +46,7 @@ pub(crate) struct StatsCollector {
 #[derive(Default)]
 struct HostStats {
     proc_files: procfs::ProcFiles,
-    pod_cgroups: HashMap<String, PodCgroupStats>,
+    pod_cgroups: HashMap<PodUid, PodCgroupStats>,
     all_pods: Option<CgroupSample>,
 }
 
@@ -96,7 +96,10 @@ impl StatsCollector {
             runtime_node_stats,
             proc_files: host.proc_files,
             containers: members,
-            pods: pods.into_iter().map(|pod| (pod.summary().pod_ref.uid.clone(), pod)).collect(),
+            pods: pods
+                .into_iter()
+                .map(|pod| (PodUid::from(pod.summary().pod_ref.uid.as_str()), pod))
+                .collect(),
             pod_cgroups: host.pod_cgroups,
             all_pods: host.all_pods,
             disk_stats: details,
@@ -125,7 +128,7 @@ impl StatsCollector {
         &self,
         config: &Arc<Config>,
         table: &PodTable,
-    ) -> HashMap<String, Arc<PodDiskUsage>> {
+    ) -> HashMap<PodUid, Arc<PodDiskUsage>> {
         let pods = table.matching(|_| true).iter().map(|pod| pod.summary().pod_ref.clone()).collect();
         self.disks.lock().await.usage(config, pods, self.clock.now()).await
     }
@@ -146,7 +149,7 @@ impl StatsCollector {
                 continue;
             };
             let query = queries.entry(&info.pod.uid).or_insert_with(|| PodCgroupQuery {
-                uid: info.pod.uid.clone(),
+                uid: PodUid::of(&pod),
                 cgroup: below_root(&cgroup_parent(&pod)),
                 containers: Vec::new(),
                 own_network: !host_network(&pod),

@@ -13,7 +13,7 @@ use crate::{
         availability::{Availability, disk_availability},
         blocking::blocking,
     },
-    pod::config::log_dir,
+    pod::{config::log_dir, uid::PodUid},
     seam::{PodRef, VolumeStats},
     storage::volumes::{PodDirs, StoragePlugins, csi_volume_stats, measured_volume_paths},
 };
@@ -41,13 +41,13 @@ pub(super) struct VolumeDiskUsage {
 }
 
 /// Disk usage by pod UID.
-type DiskUsageByPod = Vec<(String, Arc<PodDiskUsage>)>;
+type DiskUsageByPod = Vec<(PodUid, Arc<PodDiskUsage>)>;
 
 /// Caches the latest disk usage of each pod, and tracks the measurement in progress.
 #[derive(Default)]
 pub(super) struct DiskUsageCache {
     pub(super) plugins: StoragePlugins,
-    cached: HashMap<String, Arc<PodDiskUsage>>,
+    cached: HashMap<PodUid, Arc<PodDiskUsage>>,
     /// The measurement in progress. It is kept until it finishes, however long that takes, so that only one
     /// runs at a time.
     in_progress: Option<JoinHandle<Result<DiskUsageByPod>>>,
@@ -60,11 +60,11 @@ impl DiskUsageCache {
         config: &Arc<Config>,
         pods: Vec<PodRef>,
         now: Timestamp,
-    ) -> HashMap<String, Arc<PodDiskUsage>> {
+    ) -> HashMap<PodUid, Arc<PodDiskUsage>> {
         if self.in_progress.as_ref().is_some_and(JoinHandle::is_finished) {
             self.wait_for_measurement().await;
         }
-        self.cached.retain(|uid, _| pods.iter().any(|pod| pod.uid == *uid));
+        self.cached.retain(|uid, _| pods.iter().any(|pod| pod.uid == uid.as_str()));
         if self.in_progress.is_none() {
             self.start_measurement(config, pods, now);
             self.wait_for_measurement().await;
@@ -75,7 +75,7 @@ impl DiskUsageCache {
     /// Starts a measurement for the pods whose cache entry is stale or missing, if there are any.
     fn start_measurement(&mut self, config: &Arc<Config>, pods: Vec<PodRef>, now: Timestamp) {
         let is_stale = |pod: &PodRef| {
-            self.cached.get(&pod.uid).is_none_or(|last| now.duration_since(last.at) >= CACHE_TTL)
+            self.cached.get(pod.uid.as_str()).is_none_or(|last| now.duration_since(last.at) >= CACHE_TTL)
         };
         let stale: Vec<PodRef> = pods.into_iter().filter(is_stale).collect();
         if stale.is_empty() {
@@ -84,8 +84,9 @@ impl DiskUsageCache {
         for pod in &stale {
             // Refresh the cache entry's timestamp before measuring, so that a failed measurement is not
             // retried immediately.
-            let last = self.cached.get(&pod.uid).map(|last| PodDiskUsage::clone(last)).unwrap_or_default();
-            self.cached.insert(pod.uid.clone(), Arc::new(PodDiskUsage { at: now, ..last }));
+            let uid = PodUid::from(pod.uid.as_str());
+            let last = self.cached.get(&uid).map(|last| PodDiskUsage::clone(last)).unwrap_or_default();
+            self.cached.insert(uid, Arc::new(PodDiskUsage { at: now, ..last }));
         }
         self.in_progress =
             Some(tokio::spawn(measure_pods(Arc::clone(config), self.plugins.clone(), stale, now)));
@@ -136,7 +137,7 @@ fn measure_pod(
     pod: PodRef,
     driver_stats: Vec<(String, VolumeStats)>,
     at: Timestamp,
-) -> (String, Arc<PodDiskUsage>) {
+) -> (PodUid, Arc<PodDiskUsage>) {
     let logs = std::fs::read_dir(log_dir(&config.log_dir, &pod)).into_iter().flatten().flatten();
     let logs =
         logs.filter_map(|log| Some((log.file_name().into_string().ok()?, measure_dir(&log.path()).ok()?)));
@@ -150,7 +151,7 @@ fn measure_pod(
         logs: logs.collect(),
         volumes: volumes.chain(driver_stats.into_iter().map(from_driver_stats)).collect(),
     };
-    (pod.uid, Arc::new(found))
+    (PodUid::from(pod.uid), Arc::new(found))
 }
 
 /// Returns the capacity and free space of the filesystem that holds the kubelet's root directory.

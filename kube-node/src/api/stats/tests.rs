@@ -71,14 +71,14 @@ fn details(name: &str, volume: DirUsage) -> DiskStats {
         image_disk: None,
         container_disk: None,
         images,
-        pods: HashMap::from([("u1".to_owned(), Arc::new(on_disk))]),
+        pods: HashMap::from([("u1".into(), Arc::new(on_disk))]),
     }
 }
 
-fn pod(volume: serde_json::Value) -> HashMap<String, CompressiblePod> {
+fn pod(volume: serde_json::Value) -> HashMap<crate::pod::uid::PodUid, CompressiblePod> {
     let pod = json!({"metadata": {"name": "web", "namespace": "shop", "uid": "u1"}, "spec": {"containers": [], "volumes": [volume]}});
     HashMap::from([(
-        "u1".to_owned(),
+        "u1".into(),
         CompressiblePod::new(
             serde_json::from_value::<k8s_openapi::api::core::v1::Pod>(pod).expect("a pod").into(),
         ),
@@ -220,7 +220,7 @@ fn cadvisor_metrics_include_throttling_block_io_and_packets() {
         ..InterfaceStats::default()
     }];
     let groups =
-        [("u1".to_owned(), PodCgroupStats { cgroups, interfaces, ..PodCgroupStats::default() })].into();
+        HashMap::from([("u1".into(), PodCgroupStats { cgroups, interfaces, ..PodCgroupStats::default() })]);
     let text = TextEncoder::render(|text| {
         cadvisor_metrics(
             text,

@@ -89,11 +89,10 @@ fn seconds(n: Option<i32>, default: i32) -> Duration {
 impl Prober {
     fn metric_labels(&self, kind: ProbeType) -> ProbeLabels {
         let ObjectReference { namespace, name, uid, .. } = self.object_ref.clone();
-        let [namespace, pod, uid] = [namespace, name, uid].map(Option::unwrap_or_default);
         ProbeLabels {
-            namespace,
-            pod,
-            uid,
+            namespace: namespace.unwrap_or_default(),
+            pod: name.unwrap_or_default(),
+            uid: uid.unwrap_or_default().into(),
             container: self.target.container.name.clone(),
             kind: kind.as_str(),
         }

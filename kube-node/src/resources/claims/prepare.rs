@@ -26,7 +26,10 @@ use super::{
 use crate::{
     Error, Result,
     host::{locks::KeyedLocks, plugins::PluginHandler},
-    pod::spec::{pod_ref, spec_of},
+    pod::{
+        spec::{pod_ref, spec_of},
+        uid::PodUid,
+    },
 };
 
 /// The maximum backoff after a failure, in seconds. The backoff starts at 2 s and doubles.
@@ -41,7 +44,7 @@ pub(crate) struct DraManager {
     /// Per-claim locks, held while drivers are called for a claim.
     claim_locks: KeyedLocks<ClaimKey>,
     /// The number of consecutive prepare failures, by pod UID.
-    failures: Mutex<BTreeMap<String, u32>>,
+    failures: Mutex<BTreeMap<PodUid, u32>>,
 }
 
 impl DraManager {
@@ -71,7 +74,7 @@ impl DraManager {
             Ok(claims) => self.prepare_all(cache, pod, &claims).await,
             Err(error) => Err(error),
         };
-        let uid = pod_ref(pod).uid;
+        let uid = PodUid::of(pod);
         let mut failures = self.failures.lock();
         match &prepared {
             Ok(()) => {
@@ -172,7 +175,7 @@ impl DraManager {
 
     /// Unprepares, in the background, the claims of pods that no longer exist.
     pub(crate) fn retain(self: &Arc<Self>, exists: impl Fn(&str) -> bool) {
-        self.failures.lock().retain(|uid, _| exists(uid));
+        self.failures.lock().retain(|uid, _| exists(uid.as_str()));
         let Some(cache) = &self.cache else { return };
         let users = |entries: &super::cache::ClaimInfoMap| -> BTreeSet<String> {
             entries.values().flat_map(|entry| entry.pods.keys().cloned()).collect()

@@ -11,6 +11,7 @@ use crate::{
         names,
         resize::{initial_allocation, with_allocation},
         resources::QosClass,
+        uid::PodUid,
     },
     seam::{ContainerFilter, ContainerState, Resources},
     state::{events::Level, pod_table::PodTable},
@@ -54,13 +55,13 @@ impl ContainerManager {
 
     /// Assigns CPUs and memory to pods that started without. `checked` has the UIDs of the pods that need no
     /// further attempt, or have had their warning.
-    async fn assign_running_pods(&self, table: &PodTable, checked: &mut BTreeSet<String>) {
-        checked.retain(|uid| self.stages.is_running(uid));
+    async fn assign_running_pods(&self, table: &PodTable, checked: &mut BTreeSet<PodUid>) {
+        checked.retain(|uid| self.stages.is_running(uid.as_str()));
         let started = table
             .matching(|pod| pod.qos == QosClass::Guaranteed && pod.start_time.is_some() && !pod.is_terminal);
         for stored in started {
-            let uid = &stored.summary().pod_ref.uid;
-            if !self.stages.is_running(uid) || !checked.insert(uid.clone()) {
+            let uid = stored.summary().pod_ref.uid.as_str();
+            if !self.stages.is_running(uid) || !checked.insert(PodUid::from(uid)) {
                 continue;
             }
             let pod = stored.get();

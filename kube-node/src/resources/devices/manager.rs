@@ -29,7 +29,8 @@ use crate::{
     host::{blocking::blocking, node_set::NodeSet},
     pod::{
         quantity,
-        spec::{extended_requests, pod_ref},
+        spec::extended_requests,
+        uid::{PodUid, uid_of},
     },
 };
 
@@ -52,7 +53,7 @@ pub(super) struct DevicePluginResource {
 }
 
 /// Device allocations by pod UID and container name.
-pub(super) type PodDevices = BTreeMap<String, BTreeMap<String, Vec<DeviceAllocation>>>;
+pub(super) type PodDevices = BTreeMap<PodUid, BTreeMap<String, Vec<DeviceAllocation>>>;
 
 /// The contents of the device checkpoint file.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -202,7 +203,7 @@ impl DeviceManager {
             return Ok(());
         }
         let _guard = self.allocation_lock.lock().await;
-        let uid = pod_ref(pod).uid;
+        let uid = PodUid::of(pod);
         // Discard any allocation from a previous kubelet that exited before it could report the pod's status.
         self.state.lock().allocations.remove(&uid);
         let mut grants = BTreeMap::<String, Vec<DeviceAllocation>>::new();
@@ -323,7 +324,7 @@ impl DeviceManager {
             let has_some = |grants: &BTreeMap<String, Vec<DeviceAllocation>>| {
                 grants.values().flatten().any(|grant| grant.resource == resource)
             };
-            state.allocations.iter().any(|(uid, grants)| has_some(grants) && !is_active(uid))
+            state.allocations.iter().any(|(uid, grants)| has_some(grants) && !is_active(uid.as_str()))
         };
         amounts.into_iter().any(|(resource, [before, while_running])| {
             let (free, _) = self.available_devices(&resource, &BTreeSet::new(), &BTreeMap::new());
@@ -343,7 +344,7 @@ impl DeviceManager {
     pub(crate) fn retain(self: &Arc<Self>, exists: impl Fn(&str) -> bool) {
         let mut state = self.state.lock();
         let before = state.allocations.len();
-        state.allocations.retain(|uid, _| exists(uid));
+        state.allocations.retain(|uid, _| exists(uid.as_str()));
         if state.allocations.len() != before {
             self.save_in_background();
         }
@@ -356,7 +357,7 @@ impl DeviceManager {
         pod: &Pod,
         container: &str,
     ) -> Result<ContainerDevices> {
-        let pod_uid = &pod_ref(pod).uid;
+        let pod_uid = uid_of(pod);
         if !self.state.lock().allocations.contains_key(pod_uid) {
             self.admit(pod).await?;
         }

@@ -22,6 +22,7 @@ use crate::{
         cpu_set::{CpuSet, format_list},
         topology::{Topology, read_nodes},
     },
+    pod::uid::PodUid,
     seam::{ContainerId, Resources},
     state::{
         metrics::CpuPools,
@@ -42,7 +43,7 @@ struct Checkpoint {
 struct State {
     pods: Assignments,
     /// The UIDs of pods from the checkpoint that have had no worker yet.
-    restored: BTreeSet<String>,
+    restored: BTreeSet<PodUid>,
 }
 
 /// The state of the CPU and memory managers.
@@ -160,7 +161,7 @@ impl ResourceManager {
         if assignments.is_empty() {
             return Ok(());
         }
-        self.state.lock().pods.insert(uid.to_owned(), assignments);
+        self.state.lock().pods.insert(PodUid::from(uid), assignments);
         self.changed.notify_one();
         self.save().await.inspect_err(|_| self.retain(|other| other != uid))
     }
@@ -169,7 +170,7 @@ impl ResourceManager {
     pub(crate) fn retain(&self, exists: impl Fn(&str) -> bool) {
         let State { pods, restored } = &mut *self.state.lock();
         let before = pods.len();
-        pods.retain(|uid, _| exists(uid));
+        pods.retain(|uid, _| exists(uid.as_str()));
         restored.retain(|uid| pods.contains_key(uid));
         if pods.len() != before {
             self.changed.notify_one();
@@ -220,7 +221,7 @@ fn restore(layout: &Layout, Checkpoint { cpu_manager, memory_manager, mut pods }
         let keep = is_same_policy && assignments.iter().all(is_valid);
         if !keep {
             tracing::warn!(
-                uid,
+                uid = uid.as_str(),
                 "the pod's CPUs or memory no longer suit the machine or its policies; it gets new ones"
             );
         }

@@ -16,6 +16,7 @@ use super::{MemoryBlock, Units, cpu, memory};
 use crate::{
     TopologyManagerScope,
     host::{cpu_set::CpuSet, node_set::NodeSet},
+    pod::uid::PodUid,
 };
 
 /// The exclusive CPUs and the memory of a container. Either may be empty.
@@ -29,7 +30,7 @@ pub(crate) struct Assignment {
 }
 
 /// The assignments of each pod by UID, in the order in which its containers start.
-pub(super) type Assignments = BTreeMap<String, Vec<Assignment>>;
+pub(super) type Assignments = BTreeMap<PodUid, Vec<Assignment>>;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct PodPlan {

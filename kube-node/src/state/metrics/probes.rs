@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use kube_shared_telemetry::prometheus::{DEFAULT_BUCKETS, Histogram, MetricType, TextEncoder};
 
+use crate::pod::uid::PodUid;
+
 /// Identifies one probe of one container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ProbeLabels {
     pub(crate) namespace: String,
     pub(crate) pod: String,
-    pub(crate) uid: String,
+    pub(crate) uid: PodUid,
     pub(crate) container: String,
     /// The probe type: `Liveness`, `Readiness` or `Startup`.
     pub(crate) kind: &'static str,
@@ -35,14 +37,15 @@ impl ProbeMetrics {
     }
 
     pub(super) fn retain(&mut self, exists: impl Fn(&str) -> bool) {
-        self.0.retain(|probe, _| exists(&probe.uid));
+        self.0.retain(|probe, _| exists(probe.uid.as_str()));
     }
 
     pub(super) fn render(&self, text: &mut TextEncoder) {
         text.family("prober_probe_total", MetricType::Counter, "[BETA] Probes of a container by result");
         for (probe, results) in &self.0 {
             for (result, count) in [("successful", results.successful), ("failed", results.failed)] {
-                let labels = [&probe.labels()[..], &[("pod_uid", &probe.uid), ("result", result)]].concat();
+                let labels =
+                    [&probe.labels()[..], &[("pod_uid", probe.uid.as_str()), ("result", result)]].concat();
                 text.sample(&labels, count);
             }
         }

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kube_shared_telemetry::prometheus::{MetricType, TextEncoder};
 
+use crate::pod::uid::PodUid;
+
 /// A volume, as the SELinux metrics identify it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SeLinuxVolume {
@@ -68,7 +70,7 @@ type Labels = Vec<(&'static str, String)>;
 #[derive(Debug)]
 struct VolumeUsers {
     label: String,
-    pods: BTreeSet<String>,
+    pods: BTreeSet<PodUid>,
 }
 
 #[derive(Debug, Default)]
@@ -91,7 +93,7 @@ impl SeLinuxMetrics {
     pub(crate) fn add_user(&mut self, volume: &SeLinuxVolume, pod_uid: &str, label: &str) {
         let unused = || VolumeUsers { label: label.to_owned(), pods: BTreeSet::new() };
         let users = self.volumes.entry(volume.clone()).or_insert_with(unused);
-        if !users.pods.insert(pod_uid.to_owned()) {
+        if !users.pods.insert(PodUid::from(pod_uid)) {
             return;
         }
         if users.label != label {

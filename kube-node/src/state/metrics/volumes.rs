@@ -9,6 +9,7 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::selinux::SeLinuxMetrics;
+use crate::pod::uid::PodUid;
 
 /// Upstream's bucket bounds, in seconds.
 const BUCKETS: &[f64] = &[0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 25.0, 50.0, 120.0, 300.0, 600.0];
@@ -22,7 +23,7 @@ pub(crate) struct VolumeMetrics(Arc<Mutex<VolumeMetricsState>>);
 #[derive(Debug, Default)]
 struct VolumeMetricsState {
     /// The volumes by pod UID and name.
-    pods: BTreeMap<String, BTreeMap<String, VolumeState>>,
+    pods: BTreeMap<PodUid, BTreeMap<String, VolumeState>>,
     /// The durations by operation, plugin and status.
     operations: BTreeMap<[&'static str; 3], Histogram>,
     selinux: SeLinuxMetrics,
@@ -67,7 +68,7 @@ impl VolumeMetrics {
             state.observe("volume_unmount", volume.plugin, started, &result);
         }
         if result.is_err() {
-            state.pods.insert(pod_uid.to_owned(), volumes);
+            state.pods.insert(PodUid::from(pod_uid), volumes);
         }
         result
     }
@@ -87,7 +88,8 @@ impl VolumeMetrics {
 impl VolumeMetricsState {
     fn update(&mut self, pod_uid: &str, volume: &Volume, change: impl FnOnce(&mut VolumeState)) {
         let new = VolumeState { plugin: plugin_name(volume), is_mounted: false };
-        change(self.pods.entry(pod_uid.to_owned()).or_default().entry(volume.name.clone()).or_insert(new));
+        let volumes = self.pods.entry(PodUid::from(pod_uid)).or_default();
+        change(volumes.entry(volume.name.clone()).or_insert(new));
     }
 
     fn observe<T, E>(

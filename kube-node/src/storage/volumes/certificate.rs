@@ -18,7 +18,11 @@ use serde_json::{Value, json};
 
 use self::key::GeneratedKey;
 use super::trust_bundle::{certificates, pem};
-use crate::{Clock, Error, Result, host::blocking::blocking, pod::spec::pod_ref};
+use crate::{
+    Clock, Error, Result,
+    host::blocking::blocking,
+    pod::{spec::pod_ref, uid::PodUid},
+};
 
 /// The delays between polls of a new request, in milliseconds. A slower signer does not block other volumes.
 const INITIAL_POLL_DELAYS_MS: [u64; 4] = [50, 150, 300, 500];
@@ -30,7 +34,7 @@ const RETRY_DELAY: SignedDuration = SignedDuration::from_mins(10);
 /// Identifies a `podCertificate` projection.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct PodCertificateKey {
-    pub(super) pod_uid: String,
+    pub(super) pod_uid: PodUid,
     pub(super) volume: String,
     /// The index in the volume's sources.
     pub(super) index: usize,
@@ -158,7 +162,7 @@ impl PodCertificateManager {
 
     /// Drops the cached credentials of a pod.
     pub(super) fn forget(&self, uid: &str) {
-        self.states.lock().retain(|key, _| key.pod_uid != uid);
+        self.states.lock().retain(|key, _| key.pod_uid.as_str() != uid);
     }
 }
 

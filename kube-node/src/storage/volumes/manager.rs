@@ -37,6 +37,7 @@ use crate::{
         downward_api::DownwardApiContext,
         security::has_user_namespace,
         spec::{pod_ref, spec_of},
+        uid::PodUid,
     },
     seam::IdRange,
     state::{
@@ -150,7 +151,7 @@ pub(crate) struct VolumeManager {
     /// Per-PV locks that serialize the check that only one pod uses a `ReadWriteOncePod` volume.
     pub(super) reservation_locks: KeyedLocks<String>,
     /// The `hostPath` volumes that are set up, by pod UID.
-    host_paths: Mutex<BTreeMap<String, Vec<HostPathVolumeSource>>>,
+    host_paths: Mutex<BTreeMap<PodUid, Vec<HostPathVolumeSource>>>,
     /// Set once the kubelet's root directory has been restricted to its owner.
     root_restricted: OnceCell<()>,
     pub(super) metrics: VolumeMetrics,
@@ -333,7 +334,7 @@ impl VolumeManager {
     /// Checks or creates a host path once for each pod. Repeating that could put a directory in the place of a
     /// socket whose server is restarting.
     pub(super) async fn set_up_host_path(&self, pod: &Pod, source: &HostPathVolumeSource) -> Result<PathBuf> {
-        let uid = pod_ref(pod).uid;
+        let uid = PodUid::of(pod);
         if self.host_paths.lock().get(&uid).is_some_and(|done| done.contains(source)) {
             return Ok(PathBuf::from(&source.path));
         }

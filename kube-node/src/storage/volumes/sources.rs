@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Clock, Error, Result,
-    pod::{downward_api::DownwardApiContext, spec::pod_ref},
+    pod::{downward_api::DownwardApiContext, spec::pod_ref, uid::PodUid},
     state::{objects::ReferencedObjectManager, pod_data::PodDataLimiter},
 };
 
@@ -59,7 +59,7 @@ impl VolumeContentFetcher {
     ) -> Result<(), MountError> {
         for (index, part) in volume.projected.iter().flat_map(|p| p.sources.iter().flatten()).enumerate() {
             let Some(source) = &part.pod_certificate else { continue };
-            let key = PodCertificateKey { pod_uid: pod_ref(pod).uid, volume: volume.name.clone(), index };
+            let key = PodCertificateKey { pod_uid: PodUid::of(pod), volume: volume.name.clone(), index };
             let credential = Box::pin(self.certificates.credential(pod, key, source)).await;
             let credential = credential.map_err(|error| MountError::Other(error).for_volume(volume))?;
             inputs.credentials.insert((volume.name.clone(), index), credential);

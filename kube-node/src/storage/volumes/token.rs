@@ -12,7 +12,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Api, Client, api::PostParams};
 use parking_lot::Mutex;
 
-use crate::{Clock, Error, Result, host::locks::KeyedLocks, pod::spec::pod_ref};
+use crate::{
+    Clock, Error, Result,
+    host::locks::KeyedLocks,
+    pod::{spec::pod_ref, uid::PodUid},
+};
 
 const DEFAULT_EXPIRATION_SECONDS: i64 = 3600;
 /// A token is renewed after this fraction of its lifetime.
@@ -23,7 +27,7 @@ const MAX_TTL: SignedDuration = SignedDuration::from_hours(24);
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
 
 /// The cache key: pod UID, audience and lifetime in seconds.
-type ServiceAccountTokenKey = (String, String, i64);
+type ServiceAccountTokenKey = (PodUid, String, i64);
 
 #[derive(Clone)]
 pub(super) struct ServiceAccountToken {
@@ -54,7 +58,7 @@ impl TokenManager {
         audience: &str,
         lifetime: Option<i64>,
     ) -> Result<ServiceAccountToken> {
-        let uid = pod.metadata.uid.clone().unwrap_or_default();
+        let uid = PodUid::of(pod);
         let lifetime = lifetime.unwrap_or(DEFAULT_EXPIRATION_SECONDS);
         let key = (uid, audience.to_owned(), lifetime);
         let _guard = self.locks.lock(&key).await;
@@ -114,6 +118,6 @@ impl TokenManager {
 
     /// Drops the cached tokens of a pod.
     pub(super) fn forget(&self, uid: &str) {
-        self.cache.lock().retain(|(pod, ..), _| pod != uid);
+        self.cache.lock().retain(|(pod, ..), _| pod.as_str() != uid);
     }
 }

@@ -28,17 +28,20 @@ pub(crate) async fn send_status(
 /// Sends a strategic merge patch of the status, and returns the updated pod as JSON.
 async fn patch_status(snapshot: &PodSnapshot, status: Value) -> Result<String> {
     let reference = pod_ref(&snapshot.pod);
-    let mut patch = match is_static(&snapshot.pod) {
-        // A static pod's mirror pod has a different UID, so no UID precondition is sent.
-        true => json!({}),
-        // The UID ensures that a new pod with the same name is not patched.
-        false => json!({"metadata": {"uid": reference.uid}}),
-    };
+    let mut patch = json!({});
+    // The UID ensures that a new pod with the same name is not patched. A static pod's is not sent, because its
+    // mirror pod has a different one.
+    if !is_static(&snapshot.pod) {
+        patch["metadata"] = json!({"uid": reference.uid});
+    }
     patch["status"] = status;
+
+    // A typed `Api` would decode the response, which the worker mostly does not need.
     let pods = Request::new(Pod::url_path(&(), Some(&reference.namespace)));
-    let request =
-        pods.patch_subresource("status", &reference.name, &PatchParams::default(), &Patch::Strategic(patch));
-    Ok(snapshot.context.client.request_text(request.map_err(kube::Error::BuildRequest)?).await?)
+    let request = pods
+        .patch_subresource("status", &reference.name, &PatchParams::default(), &Patch::Strategic(patch))
+        .map_err(kube::Error::BuildRequest)?;
+    Ok(snapshot.context.client.request_text(request).await?)
 }
 
 /// Deletes a fully terminated pod from the API server. Succeeds if the pod is already gone.
@@ -51,8 +54,10 @@ pub(super) async fn delete_pod(snapshot: &PodSnapshot) -> Result<()> {
         ..DeleteParams::default()
     };
     let request = pods.delete(&reference.name, &params).map_err(kube::Error::BuildRequest)?;
+
     match snapshot.context.client.request_text(request).await {
         Ok(_) => Ok(()),
+        // A conflict means that the UID differs: another pod has taken the name.
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
         Err(error) => Err(Error::from(error)),
     }

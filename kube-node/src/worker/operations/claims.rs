@@ -5,10 +5,7 @@ use std::time::Duration;
 use super::PodSnapshot;
 use crate::{
     Error, Result,
-    pod::{
-        names,
-        spec::{PodContainer, pod_ref},
-    },
+    pod::{names, spec::PodContainer, uid::uid_of},
     seam::ContainerConfig,
 };
 
@@ -18,27 +15,27 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// Prepares the pod's ResourceClaims, and records an event on failure.
 pub(super) async fn prepare(snapshot: &PodSnapshot) -> Result<()> {
-    let prepared = snapshot.context.claims.prepare(&snapshot.pod).await;
-    if let Err(error) = &prepared {
-        let text = format!("Failed to prepare dynamic resources: {error}");
-        snapshot.warn("FailedPrepareDynamicResources", text);
+    let result = snapshot.context.claims.prepare(&snapshot.pod).await;
+    if let Err(error) = &result {
+        let message = format!("Failed to prepare dynamic resources: {error}");
+        snapshot.warn("FailedPrepareDynamicResources", message);
     }
-    prepared
+    result
 }
 
 /// Unprepares the pod's ResourceClaims, retrying until it succeeds. This must finish before the pod is
 /// reported as terminated, because its devices may then be reallocated.
 pub(super) async fn unprepare(snapshot: &PodSnapshot) {
-    let uid = pod_ref(&snapshot.pod).uid;
     let mut delay = INITIAL_BACKOFF;
-    while let Err(error) = snapshot.context.claims.unprepare(&uid).await {
+    while let Err(error) = snapshot.context.claims.unprepare(uid_of(&snapshot.pod)).await {
         snapshot.warn("FailedKillPod", format!("error killing pod: unprepare dynamic resources: {error}"));
         tokio::time::sleep(delay).await;
         delay = (delay * 2).min(MAX_BACKOFF);
     }
 }
 
-/// Adds the CDI devices of a container's ResourceClaims to its configuration.
+/// Adds the CDI devices of a container's ResourceClaims to its configuration. Fails if the container has CDI
+/// devices from any source, and the runtime does not support them.
 pub(super) async fn add_cdi_devices(
     snapshot: &PodSnapshot,
     container: &PodContainer,
@@ -52,6 +49,7 @@ pub(super) async fn add_cdi_devices(
         prepare(snapshot).await?;
         devices = context.claims.cdi_devices(&snapshot.pod, &container.spec);
     }
+
     for name in devices? {
         if !config.cdi_devices.contains(&name) {
             config.cdi_devices.push(name);
@@ -63,9 +61,10 @@ pub(super) async fn add_cdi_devices(
 
     let handler =
         snapshot.sandbox.as_ref().and_then(|sandbox| sandbox.annotations.get(names::RUNTIME_HANDLER));
-    if context.runtime.capabilities(handler.map_or("", String::as_str)).await?.cdi_devices {
-        return Ok(());
+    let capabilities = context.runtime.capabilities(handler.map_or("", String::as_str)).await?;
+    if !capabilities.cdi_devices {
+        let names = config.cdi_devices.join(", ");
+        return Err(Error::Invalid(format!("CDI devices {names}: not supported by the container runtime")));
     }
-    let names = config.cdi_devices.join(", ");
-    Err(Error::Invalid(format!("CDI devices {names}: not supported by the container runtime")))
+    Ok(())
 }

@@ -10,8 +10,9 @@ use crate::{
 };
 
 /// A postStart hook has no timeout in the API. This limit only ends a hook that is stuck permanently.
-const POST_START_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const POST_START_TIMEOUT: Duration = Duration::from_hours(24);
 
+/// Returns the target for a container's probes and lifecycle hooks, which share their kinds of handlers.
 pub(crate) fn probe_target(snapshot: &PodSnapshot, id: &ContainerId, container: Container) -> ProbeTarget {
     ProbeTarget {
         runtime: snapshot.context.runtime.clone(),
@@ -27,23 +28,18 @@ pub(super) async fn post_start(
     id: &ContainerId,
     container: &PodContainer,
 ) -> Result<()> {
-    let Some(hook) = container.spec.lifecycle.as_ref().and_then(|l| l.post_start.as_ref()) else {
-        return Ok(());
-    };
+    let hook = container.spec.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.as_ref());
+    let Some(hook) = hook else { return Ok(()) };
+
     let target = probe_target(snapshot, id, container.spec.clone());
-    let result = target.run_handler(hook, POST_START_TIMEOUT).await;
-    if result.is_err() {
-        let name = Some(container.name());
-        snapshot.context.events.pod(
-            &snapshot.pod,
-            name,
-            Level::Warning,
-            "FailedPostStartHook",
-            "PostStartHook failed".to_owned(),
-        );
-    }
-    if let Some(warning) = result? {
-        snapshot.warn("LifecycleHTTPFallback", warning);
+    match target.run_handler(hook, POST_START_TIMEOUT).await {
+        Ok(None) => {}
+        Ok(Some(warning)) => snapshot.warn("LifecycleHTTPFallback", warning),
+        Err(error) => {
+            let message = "PostStartHook failed".to_owned();
+            snapshot.container_event(container.name(), Level::Warning, "FailedPostStartHook", message);
+            return Err(error);
+        }
     }
     Ok(())
 }

@@ -32,33 +32,35 @@ pub(super) use api::send_status;
 pub(super) use hooks::probe_target;
 pub(super) use snapshot::PodSnapshot;
 
+/// A container and the resources that it runs with.
+pub(super) type AppliedResources = (ContainerId, ResourceRequirements);
+
 /// The result of a pod worker's background operation.
 #[derive(Debug)]
 pub(crate) enum PodOperationResult {
     Mounted(Result<MountedVolumes, MountError>),
     Unmounted(Result<()>),
     VolumesReleased(Result<()>),
-    /// The result of creating a sandbox.
     SandboxCreated(Result<()>),
     /// The result of stopping or removing a sandbox.
     SandboxTornDown(Result<()>),
-    /// The result of starting a container: its ID and the resources it was started with.
-    Started(String, Result<(ContainerId, ResourceRequirements), ContainerStartError>),
-    /// A preStop hook has finished.
+    /// The name of a container, and the result of starting it.
+    Started(String, Result<AppliedResources, ContainerStartError>),
     PreStopFinished,
     /// The containers that were resized, and the new pod-level resources or the error that stopped the resize.
-    Resized(Vec<(ContainerId, ResourceRequirements)>, Result<PodLevelResources>),
+    Resized(Vec<AppliedResources>, Result<PodLevelResources>),
     Stopped(ContainerId, Result<()>),
     Removed(ContainerId, Result<()>),
+    /// The result of deleting the pod from the API server.
     Deleted(Result<()>),
     /// The result of a status patch: the updated pod as JSON.
     Reported(Result<String>),
 }
 
 /// Returns the key under which a pod action is tracked while it runs, so that conflicting actions do not run
-/// concurrently.
+/// concurrently. `Forget` has none, because it only ends the worker.
 pub(super) fn operation_key(action: &PodAction) -> Option<PodOperationKey> {
-    Some(match action {
+    let key = match action {
         PodAction::Mount | PodAction::Unmount | PodAction::ReleaseVolumes => PodOperationKey::Volumes,
         PodAction::RunSandbox { .. } | PodAction::StopSandbox(_) | PodAction::RemoveSandbox(_) => {
             PodOperationKey::Sandbox
@@ -70,13 +72,12 @@ pub(super) fn operation_key(action: &PodAction) -> Option<PodOperationKey> {
         PodAction::RemoveContainer(id) => PodOperationKey::Remove(id.clone()),
         PodAction::DeletePod => PodOperationKey::Delete,
         PodAction::Forget => return None,
-    })
+    };
+    Some(key)
 }
 
 /// Executes a planned action.
 pub(super) async fn perform(snapshot: PodSnapshot, action: PodAction) -> PodOperationResult {
-    let runtime = snapshot.context.runtime.clone();
-    let metrics = snapshot.context.metrics.clone();
     match action {
         PodAction::Mount => PodOperationResult::Mounted(volumes::mount(&snapshot).await),
         PodAction::Unmount | PodAction::Forget => {
@@ -86,9 +87,9 @@ pub(super) async fn perform(snapshot: PodSnapshot, action: PodAction) -> PodOper
         PodAction::RunSandbox { attempt } => {
             PodOperationResult::SandboxCreated(sandbox::run_sandbox(&snapshot, attempt).await)
         }
-        PodAction::StopSandbox(id) => PodOperationResult::SandboxTornDown(
-            metrics.instrument_operation("stop_podsandbox", runtime.stop_sandbox(&id)).await,
-        ),
+        PodAction::StopSandbox(id) => {
+            PodOperationResult::SandboxTornDown(sandbox::stop_sandbox(&snapshot, &id).await)
+        }
         PodAction::RemoveSandbox(id) => {
             PodOperationResult::SandboxTornDown(sandbox::remove_sandbox(&snapshot, &id).await)
         }
@@ -104,21 +105,30 @@ pub(super) async fn perform(snapshot: PodSnapshot, action: PodAction) -> PodOper
             PodOperationResult::PreStopFinished
         }
         PodAction::Resize(changes) => {
-            let (applied, result) = resize::resize(&snapshot, &changes).await;
+            let mut applied = Vec::new();
+            let result = resize::resize(&snapshot, &changes, &mut applied).await;
             PodOperationResult::Resized(applied, result.map(|()| pod_level_resources(&snapshot.pod)))
         }
         PodAction::Stop { id, name, grace, message, hooks, .. } => {
-            let result = stop::stop(&snapshot, &id, &name, grace, message, hooks).await;
+            let pre_stop = if hooks { stop::PreStop::Run { message } } else { stop::PreStop::Skip };
+            let result = stop::stop(&snapshot, &id, &name, grace, pre_stop).await;
             PodOperationResult::Stopped(id, result)
         }
         PodAction::RemoveContainer(id) => {
-            let result =
-                metrics.instrument_operation("remove_container", runtime.remove_container(&id)).await;
+            let result = stop::remove(&snapshot, &id).await;
             PodOperationResult::Removed(id, result)
         }
         PodAction::DeletePod => {
             claims::unprepare(&snapshot).await;
             PodOperationResult::Deleted(api::delete_pod(&snapshot).await)
         }
+    }
+}
+
+/// Joins error messages as upstream's aggregate errors do: several are listed in brackets.
+fn aggregate(messages: &[String]) -> String {
+    match messages {
+        [message] => message.clone(),
+        _ => format!("[{}]", messages.join(", ")),
     }
 }

@@ -4,8 +4,7 @@ use std::{collections::BTreeMap, path::Path};
 
 use k8s_openapi::api::core::v1::Container;
 
-use super::PodSnapshot;
-use super::pull;
+use super::{PodSnapshot, pull};
 use crate::{
     Error, Result,
     pod::{spec::PodContainer, start_failure::ContainerStartError},
@@ -29,11 +28,11 @@ pub(super) async fn pull_images(
         if images.contains_key(&reference) {
             continue;
         }
+
         // Pull an image volume with the same events, credentials and backoff as the container's own image.
-        let mut puller = container.clone();
-        puller.spec.image = Some(reference.clone());
-        puller.spec.image_pull_policy = source.pull_policy.clone();
-        images.insert(reference, pull::ensure_image(snapshot, &puller).await?.id);
+        let image =
+            pull::ensure_image(snapshot, container.name(), &reference, source.pull_policy.as_deref()).await?;
+        images.insert(reference, image.id);
     }
     Ok(images)
 }
@@ -46,32 +45,35 @@ pub(super) fn adapt_to_runtime(
     images: &ImageVolumeRefs,
     capabilities: &RuntimeCapabilities,
 ) -> Result<()> {
-    let if_possible = |path: &Path| {
-        let mut volume_mounts = container.volume_mounts.iter().flatten();
-        volume_mounts.any(|volume_mount| {
-            volume_mount.recursive_read_only.as_deref() == Some("IfPossible")
-                && Path::new("/").join(&volume_mount.mount_path) == path
-        })
-    };
     for mount in mounts {
-        match &mut mount.image {
-            Some(_) if !capabilities.image_volumes => {
+        if let Some(image) = &mut mount.image {
+            if !capabilities.image_volumes {
                 return Err(Error::Invalid("the runtime does not support image volumes".to_owned()));
             }
-            Some(image) => image.image = images.get(&image.user_image).cloned().unwrap_or_default(),
-            None if mount.recursive_read_only && !capabilities.recursive_read_only => {
-                return Err(Error::Invalid(format!(
-                    "{}: the runtime does not support recursive read-only mounts",
-                    mount.container_path.display()
-                )));
-            }
-            None => {
-                mount.recursive_read_only |=
-                    capabilities.recursive_read_only && if_possible(&mount.container_path)
-            }
+            image.image = images.get(&image.user_image).cloned().unwrap_or_default();
+            continue;
+        }
+
+        if mount.recursive_read_only && !capabilities.recursive_read_only {
+            let path = mount.container_path.display();
+            return Err(Error::Invalid(format!(
+                "{path}: the runtime does not support recursive read-only mounts"
+            )));
+        }
+        if capabilities.recursive_read_only && is_recursive_if_possible(container, &mount.container_path) {
+            mount.recursive_read_only = true;
         }
     }
     Ok(())
+}
+
+/// Returns whether the container's volume mount at `path` has `recursiveReadOnly: IfPossible`.
+fn is_recursive_if_possible(container: &Container, path: &Path) -> bool {
+    container.volume_mounts.iter().flatten().any(|mount| {
+        // A `mountPath` may be relative, whereas `path` is always absolute.
+        mount.recursive_read_only.as_deref() == Some("IfPossible")
+            && Path::new("/").join(&mount.mount_path) == path
+    })
 }
 
 #[cfg(test)]

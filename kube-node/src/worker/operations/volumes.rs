@@ -1,43 +1,67 @@
-//! Mounts and unmounts a pod's volumes.
+//! Mounts and unmounts a pod's volumes, and records the events for that.
 
 use super::PodSnapshot;
 use crate::{
     Error, Result,
     container::instance_files,
-    pod::spec::pod_ref,
+    pod::{
+        spec::pod_ref,
+        uid::{PodUid, PodUidSet, uid_of},
+    },
     storage::volumes::{MountError, MountedVolumes},
 };
 
+/// Mounts the pod's volumes, or updates their contents if they are mounted already.
 pub(super) async fn mount(snapshot: &PodSnapshot) -> Result<MountedVolumes, MountError> {
-    let fields = snapshot.context.fields(snapshot.ips());
-    // Record that this kubelet owns the pod's directories before any of its files are written.
-    let mounted = match snapshot.context.ownership.claim([pod_ref(&snapshot.pod).uid].into()).await {
-        Ok(()) => snapshot.context.volumes.mount(&snapshot.pod, fields).await,
-        Err(error) => Err(error.into()),
+    let mut mounted = match claim_and_mount(snapshot).await {
+        Ok(mounted) => mounted,
+        Err(error) => {
+            snapshot.warn(error.event_reason(), error.to_string());
+            return Err(error);
+        }
     };
-    let mut mounted = mounted.inspect_err(|error| snapshot.warn(error.event_reason(), error.to_string()))?;
 
+    // The worker keeps the result for as long as the pod runs, so the events are taken out of it.
+    let events = &snapshot.context.events;
     for (claim, (level, reason, message)) in std::mem::take(&mut mounted.claim_events) {
-        snapshot.context.events.send(claim, level, reason, message);
+        events.send(claim, level, reason, message);
     }
     for (level, reason, message) in std::mem::take(&mut mounted.events) {
-        snapshot.context.events.pod(&snapshot.pod, None, level, reason, message);
+        events.pod(&snapshot.pod, None, level, reason, message);
     }
     Ok(mounted)
 }
 
+/// Unmounts the volumes of a terminated pod, and removes its directory.
 pub(super) async fn unmount(snapshot: &PodSnapshot) -> Result<()> {
-    let pod = pod_ref(&snapshot.pod);
+    // Logs normally stay until their pod is deleted, but an eviction has to free their disk space.
     if snapshot.is_evicted {
-        instance_files::remove_logs(&snapshot.context.config, &pod).await;
+        instance_files::remove_logs(&snapshot.context.config, &pod_ref(&snapshot.pod)).await;
     }
-    let unmounted = snapshot.context.volumes.unmount(&pod.uid).await;
-    unmounted.inspect_err(|error| warn_unmount_failed(snapshot, error))
+
+    let result = snapshot.context.volumes.unmount(uid_of(&snapshot.pod)).await;
+    if let Err(error) = &result {
+        warn_unmount_failed(snapshot, error);
+    }
+    result
 }
 
+/// Releases the volumes of a suspended pod.
 pub(super) async fn release(snapshot: &PodSnapshot) -> Result<()> {
-    let released = snapshot.context.volumes.release(&pod_ref(&snapshot.pod).uid).await;
-    released.inspect_err(|error| warn_unmount_failed(snapshot, error))
+    let result = snapshot.context.volumes.release(uid_of(&snapshot.pod)).await;
+    if let Err(error) = &result {
+        warn_unmount_failed(snapshot, error);
+    }
+    result
+}
+
+async fn claim_and_mount(snapshot: &PodSnapshot) -> Result<MountedVolumes, MountError> {
+    let context = &snapshot.context;
+    let downward_api = context.downward_api(snapshot.ips());
+
+    // Record that this kubelet owns the pod's directories before any of its files are written.
+    context.ownership.claim(PodUidSet::from([PodUid::of(&snapshot.pod)])).await?;
+    context.volumes.mount(&snapshot.pod, downward_api).await
 }
 
 fn warn_unmount_failed(snapshot: &PodSnapshot, error: &Error) {

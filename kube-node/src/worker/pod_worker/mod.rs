@@ -21,7 +21,7 @@ use super::{
     operations::PodOperationResult,
     probes::ProbeManager,
     status_reporter::StatusReporter,
-    tasks::OperationTasks,
+    tasks::{FinishedOperation, OperationTasks},
     trace::SyncSpan,
     tracked_pod::TrackedPod,
     volumes::PodVolumes,
@@ -100,7 +100,8 @@ impl PodWorker {
 
         let mut next = NextStep::ObserveAndSync;
         let mut wake_at = Instant::now();
-        let mut first_seen = self.pod.is_new().then_some(wake_at);
+        // The start latency is measured only for a pod that this worker starts, not for one that it adopts.
+        let mut first_seen = if self.pod.is_new() { Some(wake_at) } else { None };
 
         loop {
             let start = Instant::now();
@@ -158,7 +159,9 @@ impl PodWorker {
             self.pod.unpack(&stored);
         }
 
-        if let Wakeup::Operation(Ok((_, PodOperationResult::Reported(Ok(response))))) = &wakeup {
+        if let Wakeup::Operation(Ok(FinishedOperation { result, .. })) = &wakeup
+            && let PodOperationResult::Reported(Ok(response)) = result
+        {
             Box::pin(self.await_watch_echo(updates, response)).await;
         }
         Some(wakeup)
@@ -171,15 +174,19 @@ impl PodWorker {
         until: Instant,
     ) -> Option<Wakeup> {
         // A random order would make the reported statuses differ between runs with one seed.
-        Some(tokio::select! {
+        tokio::select! {
             biased;
-            changed = updates.changed() => Wakeup::Update(changed.map(|()| updates.borrow_and_update().clone()).ok()?),
-            Some(joined) = self.tasks.join_next() => Wakeup::Operation(joined),
-            Some(result) = self.probes.next_result() => Wakeup::Probe(result),
-            () = self.volumes.source_changed() => Wakeup::VolumeSourceChanged,
-            () = runtime_event.notified() => Wakeup::RuntimeEvent,
-            () = tokio::time::sleep_until(until) => Wakeup::Timer,
-        })
+            changed = updates.changed() => match changed {
+                Ok(()) => Some(Wakeup::Update(updates.borrow_and_update().clone())),
+                // The dispatcher has dropped this worker's handle.
+                Err(_) => None,
+            },
+            Some(joined) = self.tasks.join_next() => Some(Wakeup::Operation(joined)),
+            Some(result) = self.probes.next_result() => Some(Wakeup::Probe(result)),
+            () = self.volumes.source_changed() => Some(Wakeup::VolumeSourceChanged),
+            () = runtime_event.notified() => Some(Wakeup::RuntimeEvent),
+            () = tokio::time::sleep_until(until) => Some(Wakeup::Timer),
+        }
     }
 
     /// Drops the decoded pod to save memory, if no operation is running and the status is fully reported.
@@ -197,9 +204,12 @@ impl PodWorker {
 
     /// Waits briefly for the pod watch to deliver the resourceVersion that a status patch returned.
     async fn await_watch_echo(&mut self, updates: &mut watch::Receiver<PodUpdate>, response: &str) {
-        if !self.pod.has_version_of(response)
-            && matches!(tokio::time::timeout(WATCH_ECHO_TIMEOUT, updates.changed()).await, Ok(Ok(())))
-        {
+        if self.pod.has_version_of(response) {
+            return;
+        }
+
+        let changed = tokio::time::timeout(WATCH_ECHO_TIMEOUT, updates.changed()).await;
+        if matches!(changed, Ok(Ok(()))) {
             self.apply_latest_update(updates);
         }
     }
@@ -215,12 +225,20 @@ impl PodWorker {
         let operation = if first_seen.is_some() { "create" } else { "sync" };
         metrics.observe(KubeletMetric::PodWorker, operation, start.elapsed());
 
-        let has_started =
-            |name: &str| self.observer.observed().latest(name).is_some_and(|c| c.started_at.is_some());
-        let containers = || self.pod.current().spec.iter().flat_map(|spec| &spec.containers);
-        if let Some(seen) = first_seen.take_if(|_| containers().all(|c| has_started(&c.name))) {
+        if let Some(seen) = *first_seen
+            && self.have_all_containers_started()
+        {
             metrics.observe(KubeletMetric::PodStart, "", seen.elapsed());
+            *first_seen = None;
         }
+    }
+
+    fn have_all_containers_started(&self) -> bool {
+        let observed = self.observer.observed();
+        let mut containers = self.pod.current().spec.iter().flat_map(|spec| &spec.containers);
+        containers.all(|container| {
+            observed.latest(&container.name).is_some_and(|status| status.started_at.is_some())
+        })
     }
 
     fn input(&self, now: Timestamp) -> PodSyncInput<'_> {

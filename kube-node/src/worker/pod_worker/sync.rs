@@ -11,12 +11,12 @@ use crate::{
     pod::{
         plan::{DesiredPodState, PodAction, PodSyncInput, SyncKind, desired_state, plan},
         resize::{is_resize_in_progress, with_actual_resources},
-        spec::pod_ref,
         status::{self, NewerStatusFields},
         termination::{PodTermination, TerminationReason},
+        uid::PodUid,
         worker_state::{PodOperationKey, StopCause},
     },
-    seam::ContainerState,
+    seam::{ContainerId, ContainerState},
     state::termination_stages::PodTerminationStage,
     worker::{
         events,
@@ -48,6 +48,7 @@ impl PodWorker {
         self.span.open(&self.context.tracer, &self.pod, kind);
         self.track_resize(now);
 
+        // The plan comes before the status, which is held back while the plan still has work to do.
         let planned = plan(&self.input(now), desired);
         let held_until = self.status.held_until(&self.input(now), desired, &planned.actions);
         let is_reported = match held_until {
@@ -55,9 +56,11 @@ impl PodWorker {
             None => self.report_status(&snapshot, desired, kind, now),
         };
 
+        // Volumes stay up to date for as long as containers may read them, even while those are stopping.
         if kind != SyncKind::Terminated && self.state.suspension.is_none() {
             self.remount(&snapshot, now);
         }
+        // A start may be in a long image pull or postStart hook, which must not delay the pod's termination.
         if kind != SyncKind::Running || self.state.suspension.is_some() {
             self.tasks.abort_starts();
         }
@@ -69,9 +72,14 @@ impl PodWorker {
         if self.state.operations.is_idle() {
             self.span.close();
         }
-        (!is_removed).then(|| self.next_sync([planned.wake, held_until], now))
+
+        if is_removed {
+            return None;
+        }
+        Some(self.next_sync(planned.wake, held_until, now))
     }
 
+    /// Ends all retry delays after the wall clock has jumped, since they were computed from the old time.
     fn handle_clock_step(&mut self) {
         let clock = self.context.clock;
         if clock.has_stepped_since(self.clock_step) {
@@ -83,7 +91,8 @@ impl PodWorker {
 
     /// Reports the fields that the API server dropped again once its version has changed.
     fn handle_version_change(&mut self) {
-        if self.status.set_server_minor(*self.context.emulated_minor.borrow()) {
+        let has_changed = self.status.set_server_minor(*self.context.emulated_minor.borrow());
+        if has_changed {
             self.state.details.dropped_fields = NewerStatusFields::default();
         }
     }
@@ -95,6 +104,7 @@ impl PodWorker {
         }
     }
 
+    /// Lets a suspended pod run again after the node shutdown was cancelled, once it has stopped completely.
     fn end_cancelled_suspension(&mut self, now: Timestamp) {
         let is_cancelled = self.state.suspension.is_some_and(|suspension| suspension.is_cancelled);
         if is_cancelled && self.input(now).is_shut_down() {
@@ -219,12 +229,11 @@ impl PodWorker {
 
     /// Tells the part that an action concerns that it has begun.
     fn record_begin(&mut self, action: &PodAction, now: Timestamp) {
-        let deadline = |grace: &Duration| now + SignedDuration::try_from(*grace).unwrap_or_default();
         let pod = self.pod.current();
-
         match action {
             PodAction::Mount => {
                 self.state.volumes.begin_mount();
+                // The watches take the kubelet's memory, so a pod that is over its budget gets none.
                 if self.writes_files() && self.context.volumes.charge_spec(pod).is_ok() {
                     self.volumes.watch_sources(&self.context.objects, pod);
                 }
@@ -236,17 +245,25 @@ impl PodWorker {
                 self.state.containers.begin_start(name, self.observer.observed(), max_backoff, now);
                 self.state.resize.begin_start(pod, name);
             }
-            PodAction::PreStop { id, grace, .. } => self.state.containers.begin_pre_stop(id, deadline(grace)),
+            PodAction::PreStop { id, grace, .. } => {
+                self.state.containers.begin_pre_stop(id, grace_deadline(now, *grace));
+            }
             PodAction::Stop { id, grace, replaced, .. } => {
-                let cause = match self.state.probes.failure(id) {
-                    _ if *replaced => StopCause::Replacement,
-                    Some(_) => StopCause::FailedProbe,
-                    None if self.state.suspension.is_some() => StopCause::Shutdown,
-                    None => StopCause::Termination,
-                };
-                self.state.containers.begin_stop(id, cause, deadline(grace));
+                let cause = if *replaced { StopCause::Replacement } else { self.stop_cause(id) };
+                self.state.containers.begin_stop(id, cause, grace_deadline(now, *grace));
             }
             _ => {}
+        }
+    }
+
+    /// Returns why a container is stopped that no new instance replaces.
+    fn stop_cause(&self, id: &ContainerId) -> StopCause {
+        if self.state.probes.failure(id).is_some() {
+            StopCause::FailedProbe
+        } else if self.state.suspension.is_some() {
+            StopCause::Shutdown
+        } else {
+            StopCause::Termination
         }
     }
 
@@ -256,8 +273,9 @@ impl PodWorker {
 
     fn publish_stage(&mut self, desired: DesiredPodState, is_reported: bool, now: Timestamp) {
         let stage = termination_stage(&self.input(now), desired, is_reported);
-        if self.stage.replace(stage) != Some(stage) {
-            self.context.stages.set(&pod_ref(self.pod.current()).uid, stage);
+        if self.stage != Some(stage) {
+            self.stage = Some(stage);
+            self.context.stages.set(PodUid::of(self.pod.current()), stage);
         }
     }
 
@@ -268,34 +286,49 @@ impl PodWorker {
         }
     }
 
-    /// Returns the earliest of the `planned` times and those that the parts wait for, or else the periodic resync.
-    fn next_sync(&self, planned: [Option<Timestamp>; 2], now: Timestamp) -> Instant {
-        let awaited = [
+    /// Returns the earliest time that the plan or a part of the worker waits for, or else the periodic resync.
+    fn next_sync(
+        &self,
+        planned_wake: Option<Timestamp>,
+        status_held_until: Option<Timestamp>,
+        now: Timestamp,
+    ) -> Instant {
+        let deadlines = [
+            planned_wake,
+            status_held_until,
             self.status.retry_at(),
             self.volumes.mounted.resync_at,
             self.state.volumes.retry_at,
             self.active_deadline(),
         ];
-        let times = planned.into_iter().chain(awaited).flatten().chain(self.state.operations.retry_times());
+        let times = deadlines.into_iter().flatten().chain(self.state.operations.retry_times());
+        // A time that has passed would wake the worker in a loop.
         let earliest = times.filter(|at| *at > now).min();
 
         let lacks_image = !self.state.containers.absent_images.is_empty();
-        let resync_at = Instant::now() + if lacks_image { IMAGE_RESYNC_INTERVAL } else { RESYNC_INTERVAL };
+        let interval = if lacks_image { IMAGE_RESYNC_INTERVAL } else { RESYNC_INTERVAL };
+        let resync_at = Instant::now() + interval;
         earliest.map_or(resync_at, |at| self.context.clock.instant(at).min(resync_at))
     }
 }
 
-/// Returns whether a container is being started or is about to be replaced by a new instance.
-fn is_restarting_any(input: &PodSyncInput<'_>) -> bool {
-    let history = &input.state.containers;
-    input.containers.iter().map(|container| container.name()).any(|name| {
-        let is_replaced = input.observed.latest(name).is_some_and(|c| history.replaced.contains(&c.id));
-        input.state.operations.is_starting(name)
-            || (is_replaced && !history.start_failures.contains_key(name))
-    })
+fn grace_deadline(now: Timestamp, grace: Duration) -> Timestamp {
+    now + SignedDuration::try_from(grace).unwrap_or_default()
 }
 
-/// `is_reported` is whether the API server has the pod's current status.
+fn is_restarting_any(input: &PodSyncInput<'_>) -> bool {
+    input.containers.iter().any(|container| is_restarting(input, container.name()))
+}
+
+/// Returns whether a container is being started or is about to be replaced by a new instance.
+fn is_restarting(input: &PodSyncInput<'_>, name: &str) -> bool {
+    let history = &input.state.containers;
+    let is_replaced = input.observed.latest(name).is_some_and(|latest| history.replaced.contains(&latest.id));
+    input.state.operations.is_starting(name) || (is_replaced && !history.start_failures.contains_key(name))
+}
+
+/// Returns how far the pod's termination has progressed. `is_reported` is whether the API server has the pod's
+/// current status.
 fn termination_stage(
     input: &PodSyncInput<'_>,
     desired: DesiredPodState,

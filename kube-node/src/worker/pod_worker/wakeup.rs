@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::ResourceRequirements;
 use tokio::task::JoinError;
 
 use super::PodWorker;
@@ -18,13 +17,16 @@ use crate::{
     state::events::Level,
     storage::volumes::{MountError, MountedVolumes},
     worker::{
-        ApiPodState, PodUpdate, RETRY_DELAY, events, operations::PodOperationResult,
-        tasks::FinishedOperation, tracked_pod::PodChange,
+        ApiPodState, PodUpdate, RETRY_DELAY, events,
+        operations::{AppliedResources, PodOperationResult},
+        tasks::FinishedOperation,
+        tracked_pod::PodChange,
     },
 };
 
 const RESIZE_RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
 const SANDBOX_RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
+/// The delay before mounting again after the pod's volumes were too large for the kubelet's memory.
 const TOO_LARGE_RETRY_DELAY: SignedDuration = SignedDuration::from_secs(60);
 /// The number of a pod's volumes that delay the retry of a mount by another second, since it repeats all of them.
 const VOLUMES_PER_RETRY_SECOND: usize = 16;
@@ -32,9 +34,6 @@ const VOLUMES_PER_RETRY_SECOND: usize = 16;
 const CONTAINERS_PER_RETRY_SECOND: usize = 256;
 /// How long the pod watch has to report a deletion, before the delete request is sent again.
 const DELETION_TIMEOUT: SignedDuration = SignedDuration::from_secs(10);
-
-/// A container and the resources that were applied to it.
-type AppliedResources = (ContainerId, ResourceRequirements);
 
 /// The event that wakes a pod worker.
 pub(super) enum Wakeup {
@@ -63,7 +62,10 @@ impl Wakeup {
         use PodOperationResult::{Mounted, Reported};
 
         match self {
-            Self::Update(_) | Self::Probe(_) | Self::Operation(Ok((_, Reported(Ok(_)) | Mounted(Ok(_))))) => {
+            // None of these changes anything in the runtime, so the last observation is still good.
+            Self::Update(_)
+            | Self::Probe(_)
+            | Self::Operation(Ok(FinishedOperation { result: Reported(Ok(_)) | Mounted(Ok(_)), .. })) => {
                 NextStep::Sync
             }
             Self::RuntimeEvent => NextStep::Observe,
@@ -78,8 +80,10 @@ impl PodWorker {
         match wakeup {
             Wakeup::Update(update) => self.apply_update(update),
             Wakeup::RuntimeEvent | Wakeup::Timer => {}
-            Wakeup::Operation(Ok((key, result))) => {
-                key.inspect(|key| self.state.operations.end(key));
+            Wakeup::Operation(Ok(FinishedOperation { key, result })) => {
+                if let Some(key) = &key {
+                    self.state.operations.end(key);
+                }
                 self.apply_result(result);
             }
             // A panicked operation leaves unknown state, so propagate the panic and let a new worker observe
@@ -87,8 +91,11 @@ impl PodWorker {
             Wakeup::Operation(Err(error)) if error.is_panic() => {
                 std::panic::resume_unwind(error.into_panic())
             }
+            // Only container starts are ever aborted.
             Wakeup::Operation(Err(_)) => {
-                self.tasks.take_ended_starts().for_each(|key| self.state.operations.end(&key))
+                for key in self.tasks.take_ended_starts() {
+                    self.state.operations.end(&key);
+                }
             }
             Wakeup::Probe(result) => self.apply_probe_result(&result),
             Wakeup::VolumeSourceChanged => self.state.volumes.record_source_change(),
@@ -141,10 +148,12 @@ impl PodWorker {
         }
     }
 
-    fn apply_probe_result(&mut self, ProbeResult { id, kind, success }: &ProbeResult) {
-        let Some(status) = self.observer.observed().containers().iter().find(|c| c.id == *id) else { return };
-        let Some(container) = self.pod.containers().iter().find(|c| c.name() == status.name) else { return };
-        self.state.probes.record(container, id, *kind, *success);
+    fn apply_probe_result(&mut self, result: &ProbeResult) {
+        // The container may have been removed while the result was in the channel.
+        let observed = self.observer.observed().containers();
+        let Some(status) = observed.iter().find(|status| status.id == result.id) else { return };
+        let Some(container) = self.pod.container(&status.name) else { return };
+        self.state.probes.record(container, &result.id, result.kind, result.success);
     }
 
     fn apply_result(&mut self, result: PodOperationResult) {
@@ -188,9 +197,11 @@ impl PodWorker {
     }
 
     fn on_volumes_failed(&mut self, error: &dyn std::error::Error, now: Timestamp) {
-        tracing::debug!(pod = %pod_ref(self.pod.current()), %error, "volumes");
-        let volumes = self.pod.current().spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).count();
-        let extra_delay = SignedDuration::from_secs((volumes / VOLUMES_PER_RETRY_SECOND) as i64);
+        tracing::debug!(pod = %pod_ref(self.pod.current()), %error, "failed to mount or unmount the pod's volumes, retrying");
+
+        let volumes = self.pod.current().spec.as_ref().and_then(|spec| spec.volumes.as_ref());
+        let extra_seconds = volumes.map_or(0, Vec::len) / VOLUMES_PER_RETRY_SECOND;
+        let extra_delay = SignedDuration::from_secs(extra_seconds as i64);
         self.state.volumes.record_failure(now + RETRY_DELAY + extra_delay);
     }
 
@@ -199,16 +210,20 @@ impl PodWorker {
     /// missing network plugin clear without any change to the pod, which should then start promptly.
     fn on_sandbox_failed(&mut self, error: &Error, now: Timestamp) {
         let pod = pod_ref(self.pod.current());
-        tracing::warn!(%pod, %error, "sandbox");
+        tracing::warn!(%pod, %error, "failed to create the pod's sandbox, retrying");
 
-        let delay =
-            if matches!(error, Error::Unavailable { .. }) { RETRY_DELAY } else { SANDBOX_RETRY_DELAY };
-        let delay = self.context.claims.backoff(&pod.uid).unwrap_or(delay);
+        // A failure to prepare the pod's ResourceClaims has its own backoff.
+        let delay = match self.context.claims.backoff(&pod.uid) {
+            Some(backoff) => backoff,
+            None if matches!(error, Error::Unavailable { .. }) => RETRY_DELAY,
+            None => SANDBOX_RETRY_DELAY,
+        };
         self.state.sandbox.record_failure(now + delay);
     }
 
     fn on_teardown_failed(&mut self, error: &Error, now: Timestamp) {
-        tracing::warn!(pod = %pod_ref(self.pod.current()), %error, "sandbox");
+        let pod = pod_ref(self.pod.current());
+        tracing::warn!(%pod, %error, "failed to stop or remove the pod's sandbox, retrying");
         self.warn_kill_failed(error);
         self.state.operations.delay(PodOperationKey::Sandbox, now + RETRY_DELAY);
     }
@@ -244,39 +259,44 @@ impl PodWorker {
     }
 
     fn on_stop_failed(&mut self, id: ContainerId, error: &Error, now: Timestamp) {
-        tracing::warn!(pod = %pod_ref(self.pod.current()), %id, %error, "cannot stop a container");
+        tracing::warn!(pod = %pod_ref(self.pod.current()), %id, %error, "failed to stop a container, retrying");
         self.warn_kill_failed(error);
         self.state.containers.record_stop_failure(&id);
         self.state.operations.delay(PodOperationKey::Stop(id), now + RETRY_DELAY);
     }
 
     fn on_remove_failed(&mut self, id: ContainerId, error: &Error, now: Timestamp) {
-        tracing::warn!(pod = %pod_ref(self.pod.current()), %id, %error, "failed to remove a container");
+        tracing::warn!(pod = %pod_ref(self.pod.current()), %id, %error, "failed to remove a container, retrying");
         self.state.operations.delay(PodOperationKey::Remove(id), now + RETRY_DELAY);
     }
 
     fn on_deleted(&mut self, result: Result<()>, now: Timestamp) {
-        let delay = if result.is_ok() { DELETION_TIMEOUT } else { RETRY_DELAY };
+        let delay = match result {
+            // The plan asks for the deletion until the watch reports it.
+            Ok(()) => DELETION_TIMEOUT,
+            Err(error) => {
+                tracing::warn!(pod = %pod_ref(self.pod.current()), %error, "failed to delete the pod, retrying");
+                RETRY_DELAY
+            }
+        };
         self.state.operations.delay(PodOperationKey::Delete, now + delay);
-        if let Err(error) = result {
-            tracing::warn!(pod = %pod_ref(self.pod.current()), %error, "cannot delete the pod");
-        }
     }
 
     fn on_status_reported(&mut self, response: Result<String>, now: Timestamp) {
-        let Err(error) = response.and_then(|response| self.apply_patch_response(&response, now)) else {
-            return;
-        };
+        let result = response.and_then(|response| self.apply_patch_response(&response, now));
+        let Err(error) = result else { return };
 
         let extra_seconds = self.pod.containers().len() / CONTAINERS_PER_RETRY_SECOND;
         self.status.record_failure(&error, now + SignedDuration::from_secs(extra_seconds as i64));
+
         // NotFound is not logged, because the watch will report the deletion.
         if !error.is_not_found() && !kube_ctrl_informer::outage::is_unavailable(&error) {
-            tracing::warn!(pod = %pod_ref(self.pod.current()), %error, "failed to update the pod status");
+            tracing::warn!(pod = %pod_ref(self.pod.current()), %error, "failed to update the pod status, retrying");
         }
     }
 
     fn apply_patch_response(&mut self, response: &str, now: Timestamp) -> Result<()> {
+        // Usually the watch has delivered this version already, which saves decoding it twice.
         if !self.pod.has_version_of(response) {
             let pod = decode_pod(response)
                 .map_err(|error| Error::Failed(format!("cannot read the pod: {error}")))?;

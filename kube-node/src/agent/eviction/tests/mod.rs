@@ -86,7 +86,7 @@ impl EvictionFixture {
         let root = tempfile::tempdir().unwrap();
         let evictor = EvictionManager {
             metrics: crate::state::metrics::KubeletMetrics::default(),
-            readings: Box::new(stats.clone()),
+            stats: Box::new(stats.clone()),
             runtime: Arc::new(FakeRuntime::new(clock, Vec::new())),
             stages: PodTerminationTracker::default(),
             config: Arc::new(Config { root_dir: root.path().to_owned(), ..Config::default() }),
@@ -97,7 +97,7 @@ impl EvictionFixture {
             table: PodTable::default(),
             images: ImageReclaimer::disconnected(),
             requests: evictions,
-            pressures: watch::channel([false; 3]).0,
+            pressures: watch::channel(NodePressure::NONE).0,
         };
         let disk = EvictionState { group: SignalGroup::Disk, ..EvictionState::default() };
         Self { root, stats, evictor, compute: EvictionState::default(), disk, requests: received, api }
@@ -112,7 +112,7 @@ impl EvictionFixture {
         let meta = json!({"name": name, "uid": name});
         let pod =
             from_value(json!({"metadata": meta, "spec": spec, "status": {"phase": "Running"}})).unwrap();
-        self.evictor.table.insert(name, Arc::new(pod));
+        self.evictor.table.insert(PodUid::from(name), Arc::new(pod));
         let written = FsStats { used_bytes: disk << 20, ..FsStats::default() };
         let used = CpuMemoryStats {
             memory: Some(summary::MemoryStats {
@@ -140,7 +140,7 @@ impl EvictionFixture {
     fn edit_pod(&self, name: &str, change: impl FnOnce(&mut Pod)) {
         let mut pod = Pod::clone(&self.evictor.table.get(name).unwrap());
         change(&mut pod);
-        self.evictor.table.insert(name, Arc::new(pod));
+        self.evictor.table.insert(PodUid::from(name), Arc::new(pod));
     }
 
     fn set_free_disk(&self, mebibytes: u64) {
@@ -163,7 +163,8 @@ impl EvictionFixture {
         tokio::time::advance(Duration::from_secs(61)).await;
         self.evictor.synchronize(&mut self.compute).await.unwrap();
         self.evictor.synchronize(&mut self.disk).await.unwrap();
-        std::iter::from_fn(|| self.requests.try_recv().ok()).collect()
+        let requests = std::iter::from_fn(|| self.requests.try_recv().ok());
+        requests.map(|request| (request.uid.to_string(), request.termination)).collect()
     }
 }
 
@@ -205,7 +206,7 @@ async fn disk_pressure_removes_only_the_logs_of_own_deleted_pods() {
     node.evictor.ownership = PodOwnershipRecords::open(&config, "fake").await.0;
 
     let own = ["deleted", "running", "unlisted"];
-    node.evictor.ownership.claim(own.map(String::from).into()).await.unwrap();
+    node.evictor.ownership.claim(own.map(PodUid::from).into()).await.unwrap();
     node.add_pod("running", json!({}), 0, 1);
     std::fs::create_dir_all(config.root_dir.join("pods/unlisted")).unwrap();
     let dirs = ["deleted", "running", "unlisted", "foreign"].map(|uid| log_dir.join(format!("a_b_{uid}")));
@@ -243,7 +244,7 @@ async fn memory_pressure_evicts_pods_one_at_a_time_by_rank() {
         node.evictor.table.remove(name);
     }
     assert_eq!(node.synchronize().await, [], "the critical one stays");
-    assert_eq!(*node.evictor.pressures.borrow(), [true, false, false]);
+    assert_eq!(*node.evictor.pressures.borrow(), NodePressure::MEMORY_ONLY);
     assert!(node.api.event_count("EvictionThresholdMet") > 0);
 }
 
@@ -253,7 +254,7 @@ async fn eviction_waits_for_previous_pod_to_terminate() {
     node.add_pod("a", json!({}), 50, 0);
     node.add_pod("b", json!({}), 40, 0);
     node.stats.0.lock().signals[0].available = 0;
-    node.evictor.stages.set("a", PodTerminationStage::Running);
+    node.evictor.stages.set(PodUid::from("a"), PodTerminationStage::Running);
     assert_eq!(node.synchronize().await.len(), 1);
     node.evictor.synchronize(&mut node.compute).await.unwrap();
     assert!(node.requests.try_recv().is_err(), "it is still ending");
@@ -320,7 +321,7 @@ async fn disk_eviction_waits_for_previous_pod_cleanup() {
     assert_eq!(node.evicted().await, [""; 0]);
     std::fs::remove_dir(volumes).unwrap();
     node.evictor.synchronize(&mut node.disk).await.unwrap();
-    assert_eq!(node.requests.try_recv().unwrap().0, "small");
+    assert_eq!(node.requests.try_recv().unwrap().uid.as_str(), "small");
 }
 
 #[tokio::test(start_paused = true)]

@@ -57,7 +57,7 @@ async fn hung_disk_measurement_does_not_delay_pid_eviction() {
 
     node.stats.0.lock().signals[5] = Availability { available: 0, capacity: 1000 };
     let request = tokio::time::timeout(Duration::from_secs(11), node.requests.recv()).await;
-    assert_eq!(request.unwrap().unwrap().0, "leaker");
+    assert_eq!(request.unwrap().unwrap().uid.as_str(), "leaker");
 }
 
 #[tokio::test(start_paused = true)]

@@ -50,7 +50,7 @@ impl EvictionFixture {
     }
 
     fn has_disk_pressure(&self) -> bool {
-        self.evictor.pressures.borrow()[1]
+        self.evictor.pressures.borrow().disk
     }
 }
 

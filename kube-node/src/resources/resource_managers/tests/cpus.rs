@@ -95,7 +95,7 @@ proptest! {
             let held = first | second;
             prop_assert_eq!([first.len(), second.len(), held.len()], [init, app, init.max(app)]);
             prop_assert!(held.is_subset(&free));
-            pods.insert(pods.len().to_string(), plan.assignments);
+            pods.insert(pods.len().to_string().into(), plan.assignments);
         }
     }
 }

@@ -102,7 +102,7 @@ fn place(layout: &Layout, pods: &mut Assignments, pod: &Pod, devices: DeviceInve
         text.trim_end_matches('@').to_owned()
     });
     let described = described.collect::<Vec<_>>().join(" ");
-    pods.insert(pods.len().to_string(), assignments);
+    pods.insert(pods.len().to_string().into(), assignments);
     described
 }
 

@@ -1,14 +1,12 @@
 //! Decides whether a pod may use an image that is already present without pulling it. See [`VerificationPolicy`].
 
-use std::collections::BTreeMap;
-
 use kube_node_seam::image_name::normalize;
 
 use super::credential;
 use crate::{
     config::image_verification::VerificationPolicy,
-    pod::{names, spec::pod_ref},
-    seam::{ContainerFilter, ImageStatus},
+    pod::uid::{container_filter, uid_of},
+    seam::ImageStatus,
     worker::operations::PodSnapshot,
 };
 
@@ -18,6 +16,7 @@ pub(super) async fn is_allowed(snapshot: &PodSnapshot, name: &str, image: &Image
     if *policy == VerificationPolicy::NeverVerify {
         return true;
     }
+
     let record = snapshot.context.pulls.record_of(image).await;
     if record.public
         || (record.preloaded && policy.exempts_preloaded(&normalize(name)))
@@ -25,34 +24,42 @@ pub(super) async fn is_allowed(snapshot: &PodSnapshot, name: &str, image: &Image
     {
         return true;
     }
+
+    // The pod needs a credential that has pulled the image before. Collecting its credentials takes requests,
+    // which are skipped if none could match.
     if record.fingerprints.is_empty() {
         return false;
     }
     let credentials = credential::for_image(snapshot, name).await.found;
     credentials
         .iter()
-        .flat_map(|found| &found.fingerprints)
+        .flat_map(|credential| &credential.fingerprints)
         .any(|fingerprint| record.fingerprints.contains(fingerprint))
 }
 
 /// Returns the name under which a registry knows an image. This is the pod's `reference`, unless that is an
 /// image ID, which names no registry.
 pub(super) fn registry_name<'a>(reference: &'a str, image: &'a ImageStatus) -> &'a str {
-    let digits = |id: &'a str| id.trim_start_matches("sha256:");
-    let mut names = image.repo_digests.iter().chain(&image.repo_tags);
-    let is_id =
-        digits(&image.id).starts_with(digits(reference)) && !image.repo_tags.contains(&normalize(reference));
-    names.next().filter(|_| is_id).map_or(reference, String::as_str)
+    // An ID may be abbreviated, and a name such as `cafe` may look like one.
+    let is_id = hex_digits(&image.id).starts_with(hex_digits(reference))
+        && !image.repo_tags.contains(&normalize(reference));
+    if !is_id {
+        return reference;
+    }
+    image.repo_digests.first().or(image.repo_tags.first()).map_or(reference, String::as_str)
+}
+
+fn hex_digits(id: &str) -> &str {
+    id.trim_start_matches("sha256:")
 }
 
 /// Returns whether the pod already has a container from this image. Its restarts then need neither the API
 /// server nor the registry.
 async fn has_container_from_image(snapshot: &PodSnapshot, image: &ImageStatus) -> bool {
-    let labels = BTreeMap::from([(names::POD_UID.to_owned(), pod_ref(&snapshot.pod).uid)]);
-    let pod_containers =
-        snapshot.context.runtime.containers(&ContainerFilter { labels, ..ContainerFilter::default() }).await;
-    pod_containers
+    let filter = container_filter(uid_of(&snapshot.pod));
+    // If the runtime does not respond, the pod's credentials decide.
+    let Ok(containers) = snapshot.context.runtime.containers(&filter).await else { return false };
+    containers
         .iter()
-        .flatten()
-        .any(|c| c.image_ref == image.id || image.repo_digests.contains(&c.image_ref))
+        .any(|container| container.image_ref == image.id || image.repo_digests.contains(&container.image_ref))
 }

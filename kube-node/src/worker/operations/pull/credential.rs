@@ -14,6 +14,7 @@ use crate::{
     worker::operations::PodSnapshot,
 };
 
+/// One credential with which an image can be pulled.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PullCredential {
     pub(super) auth: RegistryAuth,
@@ -31,22 +32,23 @@ impl PullCredential {
         let RegistryAuth { username, password, identity_token, registry_token } = &auth;
         let content = serde_json::json!([username, password, identity_token, registry_token]).to_string();
         let digest = hex::encode(Sha256::digest(content));
-        let object = secret.metadata.uid.as_ref().map(|uid| format!("secret:{uid}"));
-        Self {
-            fingerprints: object.into_iter().chain([format!("sha256:{digest}")]).collect(),
-            auth,
-            is_docker_login: false,
+
+        let mut fingerprints = Vec::new();
+        if let Some(uid) = &secret.metadata.uid {
+            fingerprints.push(format!("secret:{uid}"));
         }
+        fingerprints.push(format!("sha256:{digest}"));
+        Self { auth, fingerprints, is_docker_login: false }
     }
 
     /// Creates a credential from a provider plugin. `account` is the UID of the ServiceAccount whose token
     /// the plugin received, if any.
     pub(super) fn from_plugin(auth: RegistryAuth, account: Option<&str>) -> Self {
-        Self {
-            auth,
-            fingerprints: account.map(|uid| format!("serviceaccount:{uid}")).into_iter().collect(),
-            is_docker_login: false,
-        }
+        let fingerprints = match account {
+            Some(uid) => vec![format!("serviceaccount:{uid}")],
+            None => Vec::new(),
+        };
+        Self { auth, fingerprints, is_docker_login: false }
     }
 
     pub(super) fn from_docker_config(auth: RegistryAuth) -> Self {
@@ -69,8 +71,10 @@ pub(super) struct ImageCredentials {
 pub(super) async fn for_image(snapshot: &PodSnapshot, image: &str) -> ImageCredentials {
     let ImageCredentials { mut found, mut missing_secrets } = from_pull_secrets(snapshot, image).await;
     if snapshot.context.emulated_minor.borrow().is_some_and(|minor| minor < REPORTS_AFTER_FAILURE_SINCE) {
-        warn_of_missing_secrets(snapshot, &std::mem::take(&mut missing_secrets));
+        warn_of_missing_secrets(snapshot, &missing_secrets);
+        missing_secrets.clear();
     }
+
     found.extend(docker_config::credentials(&snapshot.context.config, image).await);
     found.extend(Box::pin(plugins::credentials(snapshot, image)).await);
     ImageCredentials { found, missing_secrets }
@@ -92,6 +96,8 @@ async fn from_pull_secrets(snapshot: &PodSnapshot, image: &str) -> ImageCredenti
         if !seen.insert(&reference.name) {
             continue;
         }
+
+        // A Secret that cannot be read does not fail the pull, which may succeed without it.
         if !budget.is_exceeded()
             && let Ok(Some(secret)) = context.objects.secret(&namespace, &reference.name).await
             && budget.take(entries_size(secret_entries(&secret))).is_ok()

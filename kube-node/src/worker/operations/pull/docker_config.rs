@@ -18,32 +18,48 @@ pub(super) async fn credentials(config: &Config, image: &str) -> Vec<PullCredent
     if config.files == PodFilesMode::Skip {
         return Vec::new();
     }
+
+    // Without a configuration the pull goes ahead, since it may not need these credentials.
     let files = search_path(&config.root_dir, config.credential_providers.home_dirs());
-    let entries = blocking(move || Ok(files.iter().find_map(|file| read_entries(file)))).await;
-    let entries = entries.ok().flatten().unwrap_or_default().into_iter().map(|entry| (entry, ()));
-    keyring::select(entries, image, |auth, ()| PullCredential::from_docker_config(auth))
+    let found = blocking(move || Ok(files.iter().find_map(|file| read_entries(file)))).await;
+    let Ok(Some(entries)) = found else { return Vec::new() };
+
+    keyring::matching_auths(entries, image).into_iter().map(PullCredential::from_docker_config).collect()
 }
 
 /// Returns the files to try, in upstream's order. Only the first valid one counts.
 fn search_path(root_dir: &Path, homes: &[PathBuf]) -> Vec<PathBuf> {
-    let current = homes.iter().map(|home| home.join(".docker/config.json"));
-    let legacy = homes.iter().map(|home| home.join(".dockercfg"));
-    [root_dir.join("config.json")]
-        .into_iter()
-        .chain(current)
-        .chain([root_dir.join(".dockercfg")])
-        .chain(legacy)
-        .collect()
+    let mut files = vec![root_dir.join("config.json")];
+    files.extend(homes.iter().map(|home| home.join(".docker/config.json")));
+    files.push(root_dir.join(".dockercfg"));
+    files.extend(homes.iter().map(|home| home.join(".dockercfg")));
+    files
 }
 
+/// Returns a file's entries by registry, or `None` if the file is missing or invalid.
 fn read_entries(file: &Path) -> Option<Map<String, Value>> {
-    file.metadata().ok().filter(|meta| meta.is_file() && meta.len() <= MAX_FILE_BYTES)?;
-    let parsed =
-        kube_shared_base::text::read(file).and_then(|text| Ok(serde_json::from_str::<Value>(&text)?));
-    let warn = |error: &std::io::Error| tracing::warn!(file = %file.display(), %error, "skipped a Docker configuration");
-    let json = parsed.inspect_err(warn).ok()?;
+    // Most of the files do not exist, which is no reason for a warning.
+    let metadata = file.metadata().ok()?;
+    if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
+        return None;
+    }
+
+    let json = match read_json(file) {
+        Ok(json) => json,
+        Err(error) => {
+            tracing::warn!(file = %file.display(), %error, "skipped a Docker configuration that cannot be read");
+            return None;
+        }
+    };
+
+    // The legacy `.dockercfg` has its entries at the top level.
     let entries = if file.ends_with("config.json") { &json["auths"] } else { &json };
     Some(entries.as_object().cloned().unwrap_or_default())
+}
+
+fn read_json(file: &Path) -> std::io::Result<Value> {
+    let text = kube_shared_base::text::read(file)?;
+    Ok(serde_json::from_str(&text)?)
 }
 
 #[cfg(test)]

@@ -27,10 +27,41 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
+/// One entry of a Docker configuration.
+struct KeyringEntry<S> {
+    /// The normalized registry pattern.
+    pattern: String,
+    /// The entry's `auth`, `username` and other fields.
+    fields: Value,
+    /// The origin of the entry, which is returned with its credentials.
+    source: S,
+}
+
+impl<S> KeyringEntry<S> {
+    fn new(pattern: &str, fields: Value, source: S) -> Self {
+        Self { pattern: normalize_pattern(pattern), fields, source }
+    }
+}
+
 /// Returns the credentials in `secrets` that match an image, in the order to try them.
 pub(super) fn matching(secrets: &[Secret], image: &str) -> Vec<PullCredential> {
-    let all = secrets.iter().flat_map(|secret| entries(secret).into_iter().map(move |entry| (entry, secret)));
-    select(all, image, PullCredential::from_secret)
+    let mut entries = Vec::new();
+    for secret in secrets {
+        for (pattern, fields) in secret_entries(secret) {
+            entries.push(KeyringEntry::new(&pattern, fields, secret));
+        }
+    }
+    select(entries, image)
+        .into_iter()
+        .map(|(auth, secret)| PullCredential::from_secret(auth, secret))
+        .collect()
+}
+
+/// Returns the credentials that match an image, in the order to try them. `entries` is keyed by registry pattern.
+pub(super) fn matching_auths(entries: Map<String, Value>, image: &str) -> Vec<RegistryAuth> {
+    let entries =
+        entries.into_iter().map(|(pattern, fields)| KeyringEntry::new(&pattern, fields, ())).collect();
+    select(entries, image).into_iter().map(|(auth, ())| auth).collect()
 }
 
 /// Returns whether a registry pattern, from a Secret or a plugin's `matchImages`, matches a normalized image name.
@@ -38,43 +69,42 @@ pub(super) fn matches_image(pattern: &str, image: &str) -> bool {
     pattern_matches(&normalize_pattern(pattern), image)
 }
 
-/// Selects the entries (registry pattern, credentials and source) that match an image, best match first.
-pub(super) fn select<S: Copy>(
-    entries: impl IntoIterator<Item = ((String, Value), S)>,
-    image: &str,
-    credential: impl Fn(RegistryAuth, S) -> PullCredential,
-) -> Vec<PullCredential> {
-    let mut patterns: Vec<(String, (Value, S))> = entries
-        .into_iter()
-        .map(|((pattern, entry), source)| (normalize_pattern(&pattern), (entry, source)))
-        .collect();
+/// Returns the credentials and source of each entry that matches an image, best match first.
+fn select<S: Copy>(mut entries: Vec<KeyringEntry<S>>, image: &str) -> Vec<(RegistryAuth, S)> {
     // Sort the registry patterns in reverse, which puts a longer path before its prefix, and a letter before
     // an asterisk. The sort is stable, so Secrets with the same pattern keep the pod's order.
-    patterns.sort_by(|(one, _), (other, _)| other.cmp(one));
+    entries.sort_by(|one, other| other.pattern.cmp(&one.pattern));
+
     let image = normalize(image);
-    let auths = |is_match: &dyn Fn(&str) -> bool| -> Vec<PullCredential> {
-        let matched = patterns.iter().filter(|(pattern, _)| is_match(pattern));
-        matched.filter_map(|(_, (entry, source))| Some(credential(parse_auth(entry)?, *source))).collect()
-    };
-    let found = auths(&|pattern| pattern_matches(pattern, &image));
-    match found.is_empty() && image.starts_with("docker.io/") {
-        true => auths(&|pattern| pattern == LEGACY_DOCKER_HUB),
-        false => found,
+    let found = auths_where(&entries, |pattern| pattern_matches(pattern, &image));
+    if found.is_empty() && image.starts_with("docker.io/") {
+        return auths_where(&entries, |pattern| pattern == LEGACY_DOCKER_HUB);
     }
+    found
 }
 
-/// Returns the registry entries of a `dockerconfigjson` or `dockercfg` Secret. A Secret of any other type has
-/// none, whatever its data.
-fn entries(secret: &Secret) -> Map<String, Value> {
-    let parse = |key: &str| {
-        let bytes = secret.data.as_ref()?.get(key)?;
-        serde_json::from_slice::<Value>(&bytes.0).ok()
-    };
-    let entries = match secret.type_.as_deref() {
-        Some("kubernetes.io/dockerconfigjson") => {
-            parse(".dockerconfigjson").and_then(|mut config| config.get_mut("auths").map(Value::take))
+fn auths_where<S: Copy>(
+    entries: &[KeyringEntry<S>],
+    is_match: impl Fn(&str) -> bool,
+) -> Vec<(RegistryAuth, S)> {
+    let mut auths = Vec::new();
+    for entry in entries {
+        if is_match(&entry.pattern)
+            && let Some(auth) = parse_auth(&entry.fields)
+        {
+            auths.push((auth, entry.source));
         }
-        Some("kubernetes.io/dockercfg") => parse(".dockercfg"),
+    }
+    auths
+}
+
+/// Returns the registry entries of a `dockerconfigjson` or `dockercfg` Secret. A Secret that is malformed or of
+/// any other type has none, whatever its data.
+fn secret_entries(secret: &Secret) -> Map<String, Value> {
+    let entries = match secret.type_.as_deref() {
+        Some("kubernetes.io/dockerconfigjson") => parse_data(secret, ".dockerconfigjson")
+            .and_then(|mut config| config.get_mut("auths").map(Value::take)),
+        Some("kubernetes.io/dockercfg") => parse_data(secret, ".dockercfg"),
         _ => None,
     };
     match entries {
@@ -83,25 +113,29 @@ fn entries(secret: &Secret) -> Map<String, Value> {
     }
 }
 
+fn parse_data(secret: &Secret, key: &str) -> Option<Value> {
+    let bytes = secret.data.as_ref()?.get(key)?;
+    serde_json::from_slice(&bytes.0).ok()
+}
+
 /// Normalizes a registry pattern by removing the scheme and the API version path that old clients add.
 fn normalize_pattern(pattern: &str) -> String {
     let pattern = pattern.strip_prefix("https://").or(pattern.strip_prefix("http://")).unwrap_or(pattern);
     let (host, path) = pattern.split_once('/').unwrap_or((pattern, ""));
-    let path =
-        ["v1", "v2"].iter().find_map(|version| path.strip_prefix(version)?.strip_prefix('/')).unwrap_or(path);
+    let path = path.strip_prefix("v1/").or(path.strip_prefix("v2/")).unwrap_or(path);
     format!("{host}/{path}").trim_end_matches('/').to_owned()
 }
 
 /// Returns whether a normalized registry pattern matches an image.
 fn pattern_matches(pattern: &str, image: &str) -> bool {
-    let (pattern, path) = pattern.split_once('/').unwrap_or((pattern, ""));
-    let (registry, repository) = image.split_once('/').unwrap_or((image, ""));
-    let (host, port) = host_and_port(pattern);
-    let (image_host, image_port) = host_and_port(registry);
-    let end = repository.strip_prefix(path);
-    port == image_port
-        && host_matches(host, image_host)
-        && end.is_some_and(|end| path.is_empty() || end.is_empty() || end.starts_with(['/', ':', '@']))
+    let (pattern_registry, pattern_path) = pattern.split_once('/').unwrap_or((pattern, ""));
+    let (image_registry, image_path) = image.split_once('/').unwrap_or((image, ""));
+    let (pattern_host, pattern_port) = host_and_port(pattern_registry);
+    let (image_host, image_port) = host_and_port(image_registry);
+
+    pattern_port == image_port
+        && host_matches(pattern_host, image_host)
+        && path_matches(pattern_path, image_path)
 }
 
 fn host_and_port(authority: &str) -> (&str, &str) {
@@ -112,29 +146,46 @@ fn host_and_port(authority: &str) -> (&str, &str) {
 }
 
 fn host_matches(pattern: &str, host: &str) -> bool {
-    // A bracketed IPv6 address is not a glob pattern.
-    if pattern.starts_with('[') || pattern == host {
-        return pattern == host;
+    if pattern == host {
+        return true;
     }
-    let patterns = pattern.split('.');
+    // A bracketed IPv6 address is not a glob pattern.
+    if pattern.starts_with('[') {
+        return false;
+    }
+
+    let globs = pattern.split('.');
     let labels = host.split('.');
-    let is_match = |(pattern, label): (&str, &str)| Pattern::new(pattern).is_ok_and(|p| p.matches(label));
-    patterns.clone().count() == labels.clone().count() && patterns.zip(labels).all(is_match)
+    globs.clone().count() == labels.clone().count()
+        && globs.zip(labels).all(|(glob, label)| Pattern::new(glob).is_ok_and(|glob| glob.matches(label)))
 }
 
-/// Parses a Docker config entry. The `auth` field, which encodes user and password together, takes
-/// precedence over `username` and `password`.
+/// Returns whether `path` starts with the whole segments of `prefix`. A tag or digest also ends a segment.
+fn path_matches(prefix: &str, path: &str) -> bool {
+    let Some(rest) = path.strip_prefix(prefix) else { return false };
+    prefix.is_empty() || rest.is_empty() || rest.starts_with(['/', ':', '@'])
+}
+
+/// Parses a Docker config entry. Returns `None` if it has neither a user nor an identity token.
 fn parse_auth(entry: &Value) -> Option<RegistryAuth> {
     let field = |key: &str| entry.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let encoded = field("auth").split_ascii_whitespace().collect::<String>();
-    let decoded = BASE64.decode(encoded).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    let (username, password) = match decoded.as_deref().and_then(|pair| pair.split_once(':')) {
-        Some((user, password)) => (user.to_owned(), password.to_owned()),
-        None => (field("username"), field("password")),
-    };
+
+    // The `auth` field takes precedence over `username` and `password`.
+    let (username, password) =
+        decode_auth(&field("auth")).unwrap_or_else(|| (field("username"), field("password")));
     let identity_token = field("identitytoken");
-    let auth = RegistryAuth { username, password, identity_token, ..RegistryAuth::default() };
-    (!auth.username.is_empty() || !auth.identity_token.is_empty()).then_some(auth)
+    if username.is_empty() && identity_token.is_empty() {
+        return None;
+    }
+    Some(RegistryAuth { username, password, identity_token, ..RegistryAuth::default() })
+}
+
+/// Decodes the `auth` field, which is `USER:PASSWORD` in base64. Returns `None` if it has another form.
+fn decode_auth(encoded: &str) -> Option<(String, String)> {
+    let encoded: String = encoded.split_ascii_whitespace().collect();
+    let decoded = String::from_utf8(BASE64.decode(encoded).ok()?).ok()?;
+    let (username, password) = decoded.split_once(':')?;
+    Some((username.to_owned(), password.to_owned()))
 }
 
 #[cfg(test)]

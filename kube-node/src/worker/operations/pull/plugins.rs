@@ -1,11 +1,13 @@
 //! Credentials from the node's credential provider plugins.
 
-use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
-use k8s_openapi::api::core::v1::ServiceAccount;
-use kube::Api;
+use k8s_openapi::api::{
+    authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec},
+    core::v1::ServiceAccount,
+};
+use kube::{Api, api::PostParams};
+use kube_ctrl_informer::Field;
 use kube_node_seam::image_name::{normalize, repository};
 
 use super::{credential::PullCredential, keyring};
@@ -13,53 +15,68 @@ use crate::{
     Error, Result,
     host::credential_provider::{CredentialProviderPlugin, ServiceAccountInfo, TokenAttributes},
     pod::spec::{pod_ref, spec_of},
+    seam::PodRef,
     worker::operations::PodSnapshot,
 };
 
 /// Returns the credentials from the provider plugins that match an image. As upstream, a failing plugin is
-/// skipped. The cause goes only to the kubelet's log, because the plugin's output must not be exposed to the
-/// pod's owner.
+/// skipped.
 pub(super) async fn credentials(snapshot: &PodSnapshot, image: &str) -> Vec<PullCredential> {
     let name = normalize(image);
-    let mut auths = Vec::new();
+    let mut credentials = Vec::new();
     for plugin in snapshot.context.config.credential_providers.plugins() {
         if !plugin.match_images().iter().any(|pattern| keyring::matches_image(pattern, &name)) {
             continue;
         }
+
         match query_plugin(snapshot, plugin, &name).await {
-            Ok(found) => auths.extend(found),
+            Ok(found) => credentials.extend(found),
             Err(error) => {
-                tracing::warn!(plugin = plugin.name(), image, %error, "credential provider plugin failed");
-                let text = format!(
-                    "Credential provider {} failed for image {image:?}; the node's log has the cause.",
-                    plugin.name()
+                // The cause goes only to the kubelet's log, because the plugin's output must not be exposed to
+                // the pod's owner.
+                let plugin = plugin.name();
+                tracing::warn!(plugin, image, %error, "credential provider plugin failed, pulling without it");
+                let message = format!(
+                    "Credential provider {plugin} failed for image {image:?}; the node's log has the cause."
                 );
-                snapshot.warn("FailedToRetrieveImagePullCredentials", text);
+                snapshot.warn("FailedToRetrieveImagePullCredentials", message);
             }
         }
     }
-    auths
+    credentials
 }
 
+/// Asks one plugin for credentials, unless the pod lacks the ServiceAccount that the plugin requires.
 async fn query_plugin(
     snapshot: &PodSnapshot,
     plugin: &CredentialProviderPlugin,
     image: &str,
 ) -> Result<Vec<PullCredential>> {
-    let name = spec_of(&snapshot.pod).service_account_name.clone().filter(|name| !name.is_empty());
-    let account = match (plugin.token_attributes(), name) {
-        (Some(attributes), Some(name)) => {
-            match service_account_with_token(snapshot, &name, attributes).await? {
-                None => return Ok(Vec::new()),
-                account => account,
+    let mut account = None;
+    if let Some(attributes) = plugin.token_attributes() {
+        let account_name = spec_of(&snapshot.pod).service_account_name.clone().unwrap_or_default();
+        if !account_name.is_empty() {
+            account = service_account_with_token(snapshot, &account_name, attributes).await?;
+            if account.is_none() {
+                tracing::debug!(
+                    plugin = plugin.name(),
+                    "skipping a credential provider plugin: the ServiceAccount lacks a required annotation"
+                );
+                return Ok(Vec::new());
             }
+        } else if attributes.require_service_account {
+            tracing::debug!(
+                plugin = plugin.name(),
+                "skipping a credential provider plugin: the pod has no ServiceAccount"
+            );
+            return Ok(Vec::new());
         }
-        (Some(attributes), None) if attributes.require_service_account => return Ok(Vec::new()),
-        _ => None,
-    };
+    }
+
     let entries = plugin.provide(repository(image), account.as_ref()).await.map_err(Error::Failed)?;
-    let account = account.as_ref().map(|account| account.uid.as_str());
-    Ok(keyring::select(entries.into_iter().map(|entry| (entry, account)), image, PullCredential::from_plugin))
+    let account_uid = account.as_ref().map(|account| account.uid.as_str());
+    let auths = keyring::matching_auths(entries, image);
+    Ok(auths.into_iter().map(|auth| PullCredential::from_plugin(auth, account_uid)).collect())
 }
 
 /// Returns the pod's ServiceAccount with a token bound to the pod, or `None` if it lacks a required annotation.
@@ -74,6 +91,22 @@ async fn service_account_with_token(
     let Some(annotations) = select_annotations(metadata.annotations.unwrap_or_default(), attributes) else {
         return Ok(None);
     };
+
+    let request = token_request(pod, attributes);
+    let response: TokenRequest =
+        api.create_subresource("token", name, &PostParams::default(), &request).await?;
+    let Some(status) = response.status else {
+        return Err(Error::Failed("the API server returned no token".to_owned()));
+    };
+    Ok(Some(ServiceAccountInfo {
+        uid: metadata.uid.unwrap_or_default(),
+        token: status.token.value(),
+        annotations,
+    }))
+}
+
+/// Builds the request for a token with the plugin's audience, which is valid only while the pod exists.
+fn token_request(pod: PodRef, attributes: &TokenAttributes) -> TokenRequest {
     let bound = BoundObjectReference {
         api_version: Some("v1".to_owned()),
         kind: Some("Pod".to_owned()),
@@ -86,23 +119,20 @@ async fn service_account_with_token(
         bound_object_ref: Some(bound),
         ..Default::default()
     };
-    let request = TokenRequest { spec: Field::of(spec), ..TokenRequest::default() };
-    let response: TokenRequest = api.create_subresource("token", name, &Default::default(), &request).await?;
-    let status =
-        response.status.ok_or_else(|| Error::Failed("the API server returned no token".to_owned()))?;
-    Ok(Some(ServiceAccountInfo {
-        uid: metadata.uid.unwrap_or_default(),
-        token: status.token.value(),
-        annotations,
-    }))
+    TokenRequest { spec: Field::of(spec), ..TokenRequest::default() }
 }
 
+/// Returns the annotations that the plugin asks for, or `None` if a required one is missing.
 fn select_annotations(
     mut annotations: BTreeMap<String, String>,
     attributes: &TokenAttributes,
 ) -> Option<BTreeMap<String, String>> {
     let required = &attributes.required_service_account_annotation_keys;
     let optional = &attributes.optional_service_account_annotation_keys;
+    if !required.iter().all(|key| annotations.contains_key(key)) {
+        return None;
+    }
+
     annotations.retain(|key, _| required.contains(key) || optional.contains(key));
-    required.iter().all(|key| annotations.contains_key(key)).then_some(annotations)
+    Some(annotations)
 }

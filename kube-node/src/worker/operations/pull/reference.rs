@@ -3,14 +3,23 @@
 const MAX_TAG_LENGTH: usize = 128;
 const MIN_DIGEST_LENGTH: usize = 32;
 
-/// Returns why no registry can have an image of this name.
-pub(super) fn validate(image: &str) -> Result<(), &'static str> {
+/// The reason why no registry can have an image of some name.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum InvalidReference {
+    #[error("invalid reference format: repository name must be lowercase")]
+    Uppercase,
+    #[error("invalid reference format")]
+    Malformed,
+}
+
+/// Checks that `image` is a valid image reference.
+pub(super) fn validate(image: &str) -> Result<(), InvalidReference> {
     if is_reference(image) {
         Ok(())
     } else if is_reference(&image.to_lowercase()) {
-        Err("invalid reference format: repository name must be lowercase")
+        Err(InvalidReference::Uppercase)
     } else {
-        Err("invalid reference format")
+        Err(InvalidReference::Malformed)
     }
 }
 
@@ -54,11 +63,18 @@ fn is_registry(registry: &str) -> bool {
 
 /// Accepts lowercase words that are joined by `.`, `_`, `__` or dashes.
 fn is_path_segment(segment: &str) -> bool {
-    let is_letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let is_separator = |text: &str| matches!(text, "." | "_" | "__") || text.chars().all(|c| c == '-');
-    segment.starts_with(is_letter)
-        && segment.ends_with(is_letter)
-        && segment.split(is_letter).all(is_separator)
+    segment.starts_with(is_word_char)
+        && segment.ends_with(is_word_char)
+        && segment.split(is_word_char).all(is_separator)
+}
+
+fn is_word_char(c: char) -> bool {
+    c.is_ascii_lowercase() || c.is_ascii_digit()
+}
+
+/// Also accepts the empty text between two characters of one word.
+fn is_separator(text: &str) -> bool {
+    matches!(text, "." | "_" | "__") || text.chars().all(|c| c == '-')
 }
 
 fn is_tag(tag: &str) -> bool {

@@ -49,6 +49,7 @@ async fn image_pull_tries_credentials_until_one_is_accepted() {
         let auths =
             users.iter().map(|user| PullCredential::from_plugin(auth(user), None)).collect::<Vec<_>>();
         let found = pull_with_intent(&images, &ImagePullManager::default(), "example.com/app", &auths).await;
+        let found = found.map_err(|error| error.to_string());
         assert_eq!(found.as_ref().map(|status| &*status.id).map_err(|error| &**error), expected);
         assert_eq!(*images.0.lock(), attempted);
     }
