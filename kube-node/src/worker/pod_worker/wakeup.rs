@@ -197,7 +197,11 @@ impl PodWorker {
     }
 
     fn on_volumes_failed(&mut self, error: &dyn std::error::Error, now: Timestamp) {
-        tracing::debug!(pod = %pod_ref(self.pod.current()), %error, "failed to mount or unmount the pod's volumes, retrying");
+        tracing::debug!(
+            pod = %pod_ref(self.pod.current()),
+            %error,
+            "failed to mount or unmount the pod's volumes, retrying"
+        );
 
         let volumes = self.pod.current().spec.as_ref().and_then(|spec| spec.volumes.as_ref());
         let extra_seconds = volumes.map_or(0, Vec::len) / VOLUMES_PER_RETRY_SECOND;
