@@ -58,23 +58,43 @@ struct AddressUsers<'a> {
 impl AddressUsers<'_> {
     /// Returns the reason that `address` cannot be used in this way, if any.
     fn conflict(&self, address: &IpAddr, desired: &AddressUse) -> Option<String> {
-        let in_status = self.services.by_index(BY_INGRESS_IP, &address.to_string());
-        let in_status = in_status.iter().map(|service| (uid(service), Some(service)));
-        let users = self.assigned.holders(address).map(|uid| (uid, None)).chain(in_status);
-        users.filter(|(uid, _)| *uid != self.own_uid).find_map(|(uid, service)| {
-            match self.assigned.get(uid) {
-                Some(assignment) => desired.conflict_with(&assignment.granted),
-                None => desired.conflict_with(&AddressUse::of(service?)),
+        for holder in self.assigned.holders(address) {
+            if holder != self.own_uid
+                && let Some(assignment) = self.assigned.get(holder)
+                && let Some(reason) = desired.conflict_with(&assignment.granted)
+            {
+                return Some(reason);
             }
-        })
+        }
+
+        // After a restart, only the Services' statuses show who has an address.
+        for service in self.services.by_index(BY_INGRESS_IP, &address.to_string()) {
+            if uid(&service) == self.own_uid {
+                continue;
+            }
+            let conflict = match self.assigned.get(uid(&service)) {
+                Some(assignment) => desired.conflict_with(&assignment.granted),
+                None => desired.conflict_with(&AddressUse::of(&service)),
+            };
+            if conflict.is_some() {
+                return conflict;
+            }
+        }
+        None
     }
 
     /// Returns the IPs of the Services that have the same sharing key as this one, in ascending order.
     fn shared_with(&self, service: &Service) -> BTreeSet<IpAddr> {
-        let others =
-            sharing_key(service).map(|key| self.services.by_index(BY_SHARING_KEY, &key)).unwrap_or_default();
-        let assigned = others.iter().filter_map(|other| Some(self.assigned.get(uid(other))?.address));
-        others.iter().flat_map(|other| ingress_ips(other)).chain(assigned).collect()
+        let mut addresses = BTreeSet::new();
+        let Some(key) = sharing_key(service) else { return addresses };
+
+        for other in self.services.by_index(BY_SHARING_KEY, &key) {
+            addresses.extend(ingress_ips(&other));
+            if let Some(assignment) = self.assigned.get(uid(&other)) {
+                addresses.insert(assignment.address);
+            }
+        }
+        addresses
     }
 }
 
@@ -145,13 +165,14 @@ impl LocalBalancers {
         services.index(BY_INGRESS_IP, |service| ingress_ips(service).map(|ip| ip.to_string()).collect());
         services.index(BY_UID, |service| vec![uid(service).to_owned()]);
         services.index(BY_SHARING_KEY, |service| sharing_key(service).into_iter().collect());
+
         let assigned = Arc::<Mutex<Assignments>>::default();
         let released = assigned.clone();
         // A Service whose finalizer was removed by hand is deleted without a call to `remove`.
         services.on_change(move |change| {
-            let [old, new] = [&change.old, &change.new].map(|service| service.as_deref().map(uid));
-            if let Some(deleted) = old.filter(|_| old != new) {
-                released.lock().remove(deleted);
+            let Some(old) = &change.old else { return };
+            if change.new.as_deref().map(uid) != Some(uid(old)) {
+                released.lock().remove(uid(old));
             }
         });
         Self { services, range, assigned }
@@ -170,6 +191,7 @@ impl LocalBalancers {
         let previous = assigned.get(own_uid).map(|assignment| assignment.address);
         let desired = AddressUse::of(service);
         let current = previous.into_iter().chain(ingress_ips(service));
+
         match self.choose(service, current, &desired, &users) {
             Ok(address) => {
                 // Nothing would release the IP of a Service that has already left the cache.
@@ -194,6 +216,7 @@ impl LocalBalancers {
     }
 
     /// Chooses the IP that the Service requests, or else one that it has, one that it can share, or the first free one.
+    /// The error is the message of the Service's Event.
     fn choose(
         &self,
         service: &Service,
@@ -207,20 +230,24 @@ impl LocalBalancers {
         if families.is_some_and(|families| !families.iter().any(|known| known == family)) {
             return Err(format!("the addresses of {range} are {family}, and the service is not"));
         }
+
         if let Some(requested) = requested_ip(service)? {
             let address = requested.parse().ok().filter(|address| range.contains(address));
             let address = address.ok_or_else(|| format!("load balancer IP {requested} is not in {range}"))?;
-            let conflict = users.conflict(&address, desired);
-            return conflict.map_or(Ok(address), |reason| {
-                Err(format!("load balancer IP {requested} is in use: {reason}"))
-            });
+            if let Some(reason) = users.conflict(&address, desired) {
+                return Err(format!("load balancer IP {requested} is in use: {reason}"));
+            }
+            return Ok(address);
         }
-        let is_usable =
-            |address: &IpAddr| range.contains(address) && users.conflict(address, desired).is_none();
+
         let unassigned =
             range.hosts().take(MAX_SCANNED_IPS).filter(|ip| users.assigned.holders(ip).next().is_none());
-        let mut candidates = current.chain(users.shared_with(service)).chain(unassigned);
-        candidates.find(is_usable).ok_or_else(|| format!("no free load balancer IP in {range}"))
+        for address in current.chain(users.shared_with(service)).chain(unassigned) {
+            if range.contains(&address) && users.conflict(&address, desired).is_none() {
+                return Ok(address);
+            }
+        }
+        Err(format!("no free load balancer IP in {range}"))
     }
 }
 

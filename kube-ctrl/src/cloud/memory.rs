@@ -27,6 +27,16 @@ struct MemoryCloudState {
     failures: VecDeque<CloudError>,
 }
 
+impl MemoryCloudState {
+    /// Returns the last octet of a load balancer's IP, or a free one if it has none yet.
+    fn octet_for(&self, key: &str) -> Option<u8> {
+        if let Some(octet) = self.octets.get(key) {
+            return Some(*octet);
+        }
+        (1..=254).find(|octet| !self.octets.values().any(|taken| taken == octet))
+    }
+}
+
 impl MemoryCloud {
     /// Adds or replaces the instance of the named node.
     pub fn start(&self, node: &str, instance: Instance) {
@@ -98,8 +108,7 @@ impl LoadBalancers for MemoryCloud {
     async fn ensure(&self, service: &Service, nodes: &[Arc<Node>]) -> Result<LoadBalancerStatus, CloudError> {
         let names = nodes.iter().filter_map(|node| node.metadata.name.clone()).collect();
         let octet = self.run_or_fail(|state| {
-            let free = || (1..=254).find(|octet| !state.octets.values().any(|taken| taken == octet));
-            let octet = state.octets.get(&key(service)).copied().or_else(free)?;
+            let octet = state.octet_for(&key(service))?;
             state.octets.insert(key(service), octet);
             state.balancers.insert(key(service), names);
             Some(octet)
@@ -113,7 +122,8 @@ impl LoadBalancers for MemoryCloud {
 
     async fn remove(&self, service: &Service) -> Result<(), CloudError> {
         self.run_or_fail(|state| {
-            _ = (state.balancers.remove(&key(service)), state.octets.remove(&key(service)))
+            state.balancers.remove(&key(service));
+            state.octets.remove(&key(service));
         })
     }
 }
@@ -125,10 +135,14 @@ impl Routes for MemoryCloud {
     }
 
     async fn create(&self, route: &Route) -> Result<(), CloudError> {
-        self.run_or_fail(|state| _ = state.routes.insert(route.clone()))
+        self.run_or_fail(|state| {
+            state.routes.insert(route.clone());
+        })
     }
 
     async fn delete(&self, route: &Route) -> Result<(), CloudError> {
-        self.run_or_fail(|state| _ = state.routes.remove(route))
+        self.run_or_fail(|state| {
+            state.routes.remove(route);
+        })
     }
 }

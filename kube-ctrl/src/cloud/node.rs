@@ -10,7 +10,6 @@ use crate::runner::{
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Taint};
 use serde_json::{Map, Value, json};
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,10 +40,18 @@ impl CloudNodeController {
 
 /// Looks up a node's cloud instance. Returns `None` if the instance no longer exists.
 pub(super) async fn find_instance(cloud: &dyn CloudProvider, node: &Node) -> Result<Option<Instance>> {
-    let failed = |why: &dyn Display| Error::Pending(format!("cloud provider {}: {why}", cloud.name()));
     // A provider without instance support is an error, not evidence that the instance is gone.
-    let instances = cloud.instances().ok_or_else(|| failed(&"instances are not supported"))?;
-    instances.find(node).await.map_err(|error| failed(&error))
+    let Some(instances) = cloud.instances() else {
+        return Err(Error::Pending(format!("cloud provider {}: instances are not supported", cloud.name())));
+    };
+    instances
+        .find(node)
+        .await
+        .map_err(|error| Error::Pending(format!("cloud provider {}: {error}", cloud.name())))
+}
+
+fn is_uninitialized(node: &Node) -> bool {
+    taints(node).iter().any(|taint| taint.key == UNINITIALIZED_TAINT)
 }
 
 impl Reconcile for CloudNodeController {
@@ -55,11 +62,10 @@ impl Reconcile for CloudNodeController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        wiring.watch::<Node>(|change| {
-            let is_uninitialized =
-                |node: &&Arc<Node>| taints(node).iter().any(|taint| taint.key == UNINITIALIZED_TAINT);
-            let node = change.new.as_ref().filter(|node| change.old.is_none() || is_uninitialized(node));
-            node.map(|node| Key::of(node.as_ref())).into_iter().collect()
+        // Other changes, such as heartbeats, would cost a call to the cloud each. The period covers addresses.
+        wiring.watch::<Node>(|change| match &change.new {
+            Some(node) if change.old.is_none() || is_uninitialized(node) => vec![Key::of(node.as_ref())],
+            _ => Vec::new(),
         });
     }
 
@@ -85,25 +91,39 @@ fn instance_labels(instance: &Instance) -> Map<String, Value> {
         ([ZONE_LABEL, "failure-domain.beta.kubernetes.io/zone"], &instance.zone),
         ([REGION_LABEL, "failure-domain.beta.kubernetes.io/region"], &instance.region),
     ];
-    let well_known = well_known.into_iter().filter(|(_, value)| !value.is_empty());
-    let well_known = well_known.flat_map(|(names, value)| names.map(|name| (name.to_owned(), json!(value))));
-    well_known.chain(instance.labels.iter().map(|(name, value)| (name.clone(), json!(value)))).collect()
+
+    let mut labels = Map::new();
+    for (names, value) in well_known {
+        if value.is_empty() {
+            continue;
+        }
+        for name in names {
+            labels.insert(name.to_owned(), json!(value));
+        }
+    }
+    for (name, value) in &instance.labels {
+        labels.insert(name.clone(), json!(value));
+    }
+    labels
 }
 
 pub(super) fn plan_actions(view: &CloudNodeReconcileInput) -> Vec<Action> {
     let node = view.node.as_ref();
     let instance = &view.instance;
     let mut actions = Vec::new();
+
     let current = node.status.as_ref().and_then(|status| status.addresses.as_deref()).unwrap_or_default();
     if !instance.addresses.is_empty() && current != instance.addresses {
         let body = json!({"status": {"addresses": instance.addresses}});
         actions.push(Patch { target: Target::of(node), subresource: Some("status"), body }.into());
     }
-    let remaining: Vec<&Taint> =
-        taints(node).iter().filter(|taint| taint.key != UNINITIALIZED_TAINT).collect();
-    if remaining.len() == taints(node).len() {
+    if !is_uninitialized(node) {
         return actions;
     }
+
+    // One patch sets the labels and removes the taint, so that no pod is scheduled without them.
+    let remaining: Vec<&Taint> =
+        taints(node).iter().filter(|taint| taint.key != UNINITIALIZED_TAINT).collect();
     let mut spec = json!({"taints": remaining});
     if node.spec.as_ref().is_none_or(|spec| spec.provider_id.is_none()) && !instance.provider_id.is_empty() {
         spec["providerID"] = json!(instance.provider_id);
@@ -111,6 +131,7 @@ pub(super) fn plan_actions(view: &CloudNodeReconcileInput) -> Vec<Action> {
     let body =
         json!({"metadata": {"uid": node.metadata.uid, "labels": instance_labels(instance)}, "spec": spec});
     actions.push(Patch { target: Target::of(node), subresource: None, body }.into());
+
     let message = "Node synced successfully".to_owned();
     actions.push(
         EventToRecord { about: reference(node), severity: Severity::Normal, reason: "Synced", message }

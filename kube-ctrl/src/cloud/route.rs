@@ -1,6 +1,6 @@
 //! Maintains a cloud route to each node's pod CIDRs.
 
-use super::{CloudConfig, CloudError, CloudProvider, Route};
+use super::{CloudConfig, CloudProvider, Route};
 use crate::error::{Error, Result};
 use crate::runner::{
     Action, EventToRecord, Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring,
@@ -37,18 +37,24 @@ impl RouteController {
         cloud: Arc<dyn CloudProvider>,
         config: &CloudConfig,
     ) -> Self {
-        let cidrs = config.cluster_cidrs.clone();
-        let period = config.route_period;
-        Self { nodes: informers.get(), cloud, cidrs, period }
+        Self {
+            nodes: informers.get(),
+            cloud,
+            cidrs: config.cluster_cidrs.clone(),
+            period: config.route_period,
+        }
     }
+}
+
+fn pod_cidrs(node: &Node) -> Option<&Vec<String>> {
+    node.spec.as_ref()?.pod_cidrs.as_ref()
 }
 
 /// Returns the routes to a node's pod CIDRs.
 fn desired_routes(node: &Node) -> impl Iterator<Item = Route> {
-    let spec = node.spec.as_ref();
-    let all = spec.and_then(|spec| spec.pod_cidrs.as_ref()).into_iter().flatten();
-    let name = node.metadata.name.clone().unwrap_or_default();
-    all.filter_map(move |cidr| Some(Route::new(&name, cidr.parse().ok()?)))
+    let name = node.metadata.name.as_deref().unwrap_or_default();
+    let cidrs = pod_cidrs(node).into_iter().flatten();
+    cidrs.filter_map(move |cidr| Some(Route::new(name, cidr.parse().ok()?)))
 }
 
 /// Returns the routes to create and the routes to delete. Routes outside the cluster CIDRs are never deleted.
@@ -58,10 +64,16 @@ pub(super) fn diff_routes(
     cidrs: &[IpNet],
 ) -> (Vec<Route>, Vec<Route>) {
     let desired: BTreeSet<Route> = nodes.iter().flat_map(|node| desired_routes(node)).collect();
-    let is_managed = |route: &&Route| cidrs.iter().any(|cidr| cidr.contains(&route.destination));
-    let stale =
-        existing.iter().filter(is_managed).filter(|route| !desired.contains(route)).cloned().collect();
-    (desired.iter().filter(|route| !existing.contains(route)).cloned().collect(), stale)
+    let missing = desired.iter().filter(|route| !existing.contains(route)).cloned().collect();
+
+    let mut stale = Vec::new();
+    for route in existing {
+        let is_managed = cidrs.iter().any(|cidr| cidr.contains(&route.destination));
+        if is_managed && !desired.contains(route) {
+            stale.push(route.clone());
+        }
+    }
+    (missing, stale)
 }
 
 impl Reconcile for RouteController {
@@ -78,73 +90,85 @@ impl Reconcile for RouteController {
     fn wire(&self, wiring: &Wiring) {
         wiring.once(Key::cluster("routes"));
         wiring.watch::<Node>(|change| {
-            let cidrs = |node: &Option<Arc<Node>>| {
-                node.as_ref().and_then(|node| node.spec.as_ref()?.pod_cidrs.clone())
-            };
-            let same = cidrs(&change.old) == cidrs(&change.new);
-            if same { Vec::new() } else { vec![Key::cluster("routes")] }
+            let is_same =
+                change.old.as_deref().and_then(pod_cidrs) == change.new.as_deref().and_then(pod_cidrs);
+            if is_same { Vec::new() } else { vec![Key::cluster("routes")] }
         });
     }
 
     /// Lists the cloud routes, and also creates and deletes routes to match the nodes.
     async fn observe(&self, _: &Key) -> Result<Option<RoutesReconcileInput>> {
         let Some(routes) = self.cloud.routes() else { return Ok(None) };
-        let pending = |error: CloudError| {
+        let existing = routes.list().await.map_err(|error| {
             Error::Pending(format!("failed to list routes of cloud provider {}: {error}", self.cloud.name()))
-        };
-        let existing = routes.list().await.map_err(pending)?;
+        })?;
         let nodes = self.nodes.list();
-        let (new, stale) = diff_routes(&existing, &nodes, &self.cidrs);
-        let mut failures = BTreeMap::new();
+        let (missing, stale) = diff_routes(&existing, &nodes, &self.cidrs);
+
         // Delete stale routes first, because a destination can have only one route.
         for route in &stale {
             if let Err(error) = routes.delete(route).await {
-                tracing::warn!(node = route.node, destination = %route.destination, %error, "failed to delete cloud route");
+                tracing::warn!(
+                    node = route.node,
+                    destination = %route.destination,
+                    %error,
+                    "failed to delete a cloud route; the next sync tries again"
+                );
             }
         }
-        for route in &new {
+
+        let mut failures = BTreeMap::new();
+        for route in &missing {
             let started = tokio::time::Instant::now();
             if let Err(error) = routes.create(route).await {
                 let Route { node, destination } = route;
                 let elapsed = started.elapsed();
-                failures.insert(
-                    node.as_str(),
-                    format!(
-                        "Could not create route {destination} for node {node} after {elapsed:?}: {error}"
-                    ),
+                let message = format!(
+                    "Could not create route {destination} for node {node} after {elapsed:?}: {error}"
                 );
+                failures.insert(node.as_str(), message);
             }
         }
-        let state = |node: Arc<Node>| {
-            let name = node.metadata.name.as_deref().unwrap_or_default();
-            desired_routes(&node).next().map(|_| (node.clone(), failures.get(name).cloned()))
-        };
-        Ok(Some(RoutesReconcileInput(nodes.into_iter().filter_map(state).collect())))
+
+        let mut outcomes = Vec::new();
+        for node in nodes {
+            if desired_routes(&node).next().is_some() {
+                let failure = failures.get(node.metadata.name.as_deref().unwrap_or_default()).cloned();
+                outcomes.push((node, failure));
+            }
+        }
+        Ok(Some(RoutesReconcileInput(outcomes)))
     }
 
     fn plan(&self, view: &RoutesReconcileInput, now: Timestamp) -> Plan {
-        let actions = view.0.iter().flat_map(|(node, failure)| {
-            let events = failure
-                .iter()
-                .map(|why| EventToRecord::warning(node.as_ref(), "FailedToCreateRoute", why).into());
-            events.chain(network_condition_patch(node, failure.is_none(), now))
-        });
-        Plan::of(actions.collect()).again_after(self.period)
+        let mut actions = Vec::new();
+        for (node, failure) in &view.0 {
+            if let Some(message) = failure {
+                actions.push(EventToRecord::warning(node.as_ref(), "FailedToCreateRoute", message).into());
+            }
+            if let Some(patch) = network_condition_patch(node, failure.is_none(), now) {
+                actions.push(patch);
+            }
+        }
+        Plan::of(actions).again_after(self.period)
     }
 }
 
 /// Returns the patch that sets a node's `NetworkUnavailable` condition, or `None` if the condition is up
 /// to date.
 pub(super) fn network_condition_patch(node: &Node, has_route: bool, now: Timestamp) -> Option<Action> {
-    let (status, reason, message) = match has_route {
-        true => ("False", "RouteCreated", "RouteController created a route"),
-        false => ("True", "NoRouteCreated", "RouteController failed to create a route"),
+    let (status, reason, message) = if has_route {
+        ("False", "RouteCreated", "RouteController created a route")
+    } else {
+        ("True", "NoRouteCreated", "RouteController failed to create a route")
     };
+
     let mut conditions =
         node.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
     if conditions.iter().any(|existing| existing.type_ == NETWORK_UNAVAILABLE && existing.status == status) {
         return None;
     }
+
     conditions.retain(|existing| existing.type_ != NETWORK_UNAVAILABLE);
     conditions.push(NodeCondition {
         type_: NETWORK_UNAVAILABLE.to_owned(),
@@ -154,6 +178,8 @@ pub(super) fn network_condition_patch(node: &Node, has_route: bool, now: Timesta
         last_heartbeat_time: Some(Time(now)),
         last_transition_time: Some(Time(now)),
     });
+
+    // A merge patch replaces the whole list, so the resource version protects the kubelet's conditions.
     let meta = json!({"resourceVersion": node.metadata.resource_version});
     let body = json!({"metadata": meta, "status": {"conditions": conditions}});
     Some(Patch { target: Target::of(node), subresource: Some("status"), body }.into())

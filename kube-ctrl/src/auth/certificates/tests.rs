@@ -149,7 +149,7 @@ fn csr_approval_appends_condition() {
     let mut csr = csr("system:node:a", "system:nodes", &[], KUBELET_CLIENT, &CLIENT_USAGES);
     csr.status = serde_json::from_value(json!({"conditions": [{"type": "Mine", "status": "True"}]})).unwrap();
     let status = status_with_condition(&csr, "Approved", "AutoApproved", "yes", now());
-    let plan = patch_csr(&CsrUpdate { request: Arc::new(csr), subresource: "approval", status });
+    let plan = patch_csr(&csr, "approval", &status);
     let [crate::runner::Action::Amend(patch)] = &plan.actions[..] else { panic!("{plan:?}") };
     let all = patch.body["status"]["conditions"].as_array().unwrap();
     assert_eq!(

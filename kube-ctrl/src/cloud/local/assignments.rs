@@ -37,7 +37,10 @@ impl Assignments {
 
     pub(super) fn remove(&mut self, uid: &str) {
         let Some(Assignment { address, .. }) = self.by_uid.remove(uid) else { return };
-        if self.uids_by_address.get_mut(&address).is_some_and(|uids| uids.remove(uid) && uids.is_empty()) {
+        let Some(uids) = self.uids_by_address.get_mut(&address) else { return };
+
+        uids.remove(uid);
+        if uids.is_empty() {
             self.uids_by_address.remove(&address);
         }
     }

@@ -9,7 +9,7 @@ const PREFIXES: [&str; 2] = ["metallb.io", "metallb.universe.tf"];
 fn annotation<'a>(service: &'a Service, name: &str) -> Option<&'a str> {
     let annotations = service.metadata.annotations.as_ref()?;
     let value = PREFIXES.iter().find_map(|prefix| annotations.get(&format!("{prefix}/{name}")))?;
-    Some(value.as_str()).filter(|value| !value.is_empty())
+    if value.is_empty() { None } else { Some(value) }
 }
 
 /// Returns the key that Services must have in common to share an IP.
@@ -46,17 +46,16 @@ pub(super) struct AddressUse {
 impl AddressUse {
     pub(super) fn of(service: &Service) -> Self {
         let spec = service.spec.clone().unwrap_or_default();
-        let port =
-            |port: &ServicePort| format!("{}/{}", port.port, port.protocol.as_deref().unwrap_or("TCP"));
+        let pods = match (&service.metadata.namespace, spec.selector) {
+            (Some(namespace), Some(selector)) if !selector.is_empty() => Some((namespace.clone(), selector)),
+            _ => None,
+        };
+
         Self {
             sharing_key: sharing_key(service),
-            ports: spec.ports.iter().flatten().map(port).collect(),
+            ports: spec.ports.iter().flatten().map(port_name).collect(),
             is_local: spec.external_traffic_policy.as_deref() == Some("Local"),
-            pods: service
-                .metadata
-                .namespace
-                .clone()
-                .zip(spec.selector.filter(|selector| !selector.is_empty())),
+            pods,
         }
     }
 
@@ -72,10 +71,18 @@ impl AddressUse {
         if let Some(port) = self.ports.intersection(&other.ports).next() {
             return Some(format!("another Service has the port {port}"));
         }
+
         // One node receives the traffic for an IP, so it needs an endpoint of every Service with a local policy.
         let has_same_pods = self.pods.is_some() && self.pods == other.pods;
-        ((self.is_local || other.is_local) && !has_same_pods).then(|| {
-            "with externalTrafficPolicy Local, all its Services must select the same pods".to_owned()
-        })
+        if (self.is_local || other.is_local) && !has_same_pods {
+            return Some(
+                "with externalTrafficPolicy Local, all its Services must select the same pods".to_owned(),
+            );
+        }
+        None
     }
+}
+
+fn port_name(port: &ServicePort) -> String {
+    format!("{}/{}", port.port, port.protocol.as_deref().unwrap_or("TCP"))
 }

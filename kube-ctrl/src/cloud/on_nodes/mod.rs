@@ -11,8 +11,8 @@ mod tests;
 use super::service::wants_load_balancer;
 use crate::objects::pods::{self, Pod};
 use crate::runner::{Informer, Informers, Key, TypedResource, Wiring};
-use k8s_openapi::api::core::v1::{Node, Service};
-use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::core::v1::{Node, Service, ServiceSpec};
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use kube::ResourceExt;
 use kube_ctrl_informer::Field;
 use placement::{Candidate, PlacementInput, has_local_policy, port_name, service_ports};
@@ -26,10 +26,34 @@ pub(super) use plan::{plan_placement, plan_release, remove_condition};
 /// it serve load balancers at their own addresses.
 pub const HOST_PORTS_ANNOTATION: &str = "cluster.local/host-ports";
 
+/// The index of the Services that want a load balancer, all under the empty key.
 const LOAD_BALANCERS: &str = "load balancers";
 const BY_NODE_PORT: &str = "node port";
 const BY_HOST_PORT: &str = "host port";
 const BY_SERVICE: &str = "load balancer Service";
+
+/// The parts of a Service that can change where any load balancer is placed.
+#[derive(PartialEq)]
+struct PortClaims {
+    /// The spec, if the Service wants a load balancer.
+    balancer_spec: Option<ServiceSpec>,
+    holds_ports: bool,
+    node_ports: Vec<String>,
+}
+
+impl PortClaims {
+    fn of(service: &Service) -> Option<Self> {
+        let node_ports = node_ports(service);
+        if wants_load_balancer(service) {
+            let holds_ports = placement::holds_ports(service);
+            return Some(Self { balancer_spec: service.spec.clone(), holds_ports, node_ports });
+        }
+        if node_ports.is_empty() {
+            return None;
+        }
+        Some(Self { balancer_spec: None, holds_ports: false, node_ports })
+    }
+}
 
 /// The caches that placement reads.
 #[derive(Debug)]
@@ -49,8 +73,9 @@ impl NodeBalancers {
             slices: informers.get(),
         };
 
-        this.services
-            .index(LOAD_BALANCERS, |service| Vec::from_iter(wants_load_balancer(service).then(String::new)));
+        this.services.index(LOAD_BALANCERS, |service| {
+            if wants_load_balancer(service) { vec![String::new()] } else { Vec::new() }
+        });
         this.services.index(BY_NODE_PORT, node_ports);
         this.pods.index(BY_HOST_PORT, host_ports);
         this.slices.index(BY_SERVICE, |slice| service_of(slice).iter().map(Key::to_string).collect());
@@ -60,19 +85,17 @@ impl NodeBalancers {
     pub(super) fn wire(&self, wiring: &Wiring) {
         self.resync_on(wiring, Candidate::of);
         self.resync_on(wiring, |pod: &Pod| Some(host_ports(pod)).filter(|ports| !ports.is_empty()));
-        self.resync_on(wiring, |service: &Service| {
-            let balancer =
-                wants_load_balancer(service).then(|| (service.spec.clone(), placement::holds_ports(service)));
-            Some((balancer, node_ports(service)))
-                .filter(|(balancer, ports)| balancer.is_some() || !ports.is_empty())
-        });
+        self.resync_on(wiring, PortClaims::of);
 
+        // Endpoints matter only where traffic must stay on the node that receives it.
         let services = self.services.clone();
         wiring.watch::<EndpointSlice>(move |change| {
-            let key = change.latest().and_then(|slice| service_of(slice));
-            Vec::from_iter(
-                key.filter(|key| services.get(key).is_some_and(|service| has_local_policy(&service))),
-            )
+            let Some(key) = change.latest().and_then(|slice| service_of(slice)) else { return Vec::new() };
+            if services.get(&key).is_some_and(|service| has_local_policy(&service)) {
+                vec![key]
+            } else {
+                Vec::new()
+            }
         });
     }
 
@@ -94,12 +117,17 @@ impl NodeBalancers {
     /// Chooses the nodes of a Service. Returns `None` if it needs an address from the provider instead.
     pub(super) fn place(&self, service: &Service) -> Option<Placement> {
         let services = self.services.by_index(LOAD_BALANCERS, "");
-        let ports =
-            BTreeSet::from_iter(services.iter().map(AsRef::as_ref).chain([service]).flat_map(service_ports));
+        let mut ports: BTreeSet<String> = service_ports(service).collect();
+        for other in &services {
+            ports.extend(service_ports(other));
+        }
 
-        let nodes =
-            self.nodes.list().into_iter().filter_map(|node| Some((node.name_any(), Candidate::of(&node)?)));
-        let mut nodes = BTreeMap::from_iter(nodes);
+        let mut nodes = BTreeMap::new();
+        for node in self.nodes.list() {
+            if let Some(candidate) = Candidate::of(&node) {
+                nodes.insert(node.name_any(), candidate);
+            }
+        }
         for port in &ports {
             self.add_port_users(port, service, &mut nodes);
         }
@@ -116,7 +144,9 @@ impl NodeBalancers {
         }
 
         if self.services.by_index(BY_NODE_PORT, port).iter().any(|other| other.uid() != service.uid()) {
-            nodes.values_mut().for_each(|node| node.reserve(port, "another Service's nodePort"));
+            for node in nodes.values_mut() {
+                node.reserve(port, "another Service's nodePort");
+            }
         }
     }
 
@@ -125,15 +155,15 @@ impl NodeBalancers {
         slices
             .iter()
             .flat_map(|slice| slice.endpoints.items())
-            .filter(|endpoint| {
-                endpoint
-                    .conditions
-                    .as_ref()
-                    .is_none_or(|all| all.ready != Some(false) || all.serving == Some(true))
-            })
+            .filter(|endpoint| is_serving(endpoint))
             .filter_map(|endpoint| endpoint.node_name.clone())
             .collect()
     }
+}
+
+fn is_serving(endpoint: &Endpoint) -> bool {
+    let Some(conditions) = &endpoint.conditions else { return true };
+    conditions.ready != Some(false) || conditions.serving == Some(true)
 }
 
 fn service_of(slice: &EndpointSlice) -> Option<Key> {
@@ -147,10 +177,14 @@ fn node_ports(service: &Service) -> Vec<String> {
 
 /// Returns the host ports of a pod that is scheduled and has not ended.
 fn host_ports(pod: &Pod) -> Vec<String> {
-    pod.spec
+    let Some(spec) = &pod.spec else { return Vec::new() };
+    if spec.node_name.is_none() || pods::is_terminal(pod) {
+        return Vec::new();
+    }
+
+    spec.containers
         .iter()
-        .filter(|spec| spec.node_name.is_some() && !pods::is_terminal(pod))
-        .flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()))
+        .chain(spec.init_containers.iter().flatten())
         .flat_map(|container| container.ports.iter().flatten())
         .filter_map(|port| Some(port_name(port.host_port?, port.protocol.as_deref())))
         .collect()

@@ -6,7 +6,8 @@ use crate::cloud::local::sharing::requested_ip;
 use crate::cloud::service::is_backend_node;
 use crate::objects::services::is_on_nodes;
 use crate::runner::Key;
-use k8s_openapi::api::core::v1::{LoadBalancerIngress, Node, PortStatus, Service, ServicePort};
+use k8s_openapi::api::core::v1::{LoadBalancerIngress, Node, PortStatus, Service};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -45,6 +46,24 @@ pub(super) struct Candidate {
     ports: BTreeMap<String, &'static str>,
 }
 
+/// A Service's precedence for contested ports. The lowest wins.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    lacks_ports: bool,
+    created: Option<Time>,
+    key: Key,
+}
+
+impl Rank {
+    fn of(service: &Service) -> Self {
+        Self {
+            lacks_ports: !holds_ports(service),
+            created: service.creation_timestamp(),
+            key: Key::of(service),
+        }
+    }
+}
+
 impl PlacementInput {
     /// Returns `None` if the Service needs an address of its own.
     pub(super) fn place(mut self, service: &Service) -> Option<Placement> {
@@ -64,7 +83,7 @@ impl PlacementInput {
             .nodes
             .iter()
             .filter_map(|(name, node)| Some(format!("{} on node {name}", node.conflict(service)?)));
-        let mut problems = Vec::from_iter(conflicts.take(MAX_REPORTED_CONFLICTS));
+        let mut problems: Vec<String> = conflicts.take(MAX_REPORTED_CONFLICTS).collect();
         if self.nodes.is_empty() {
             problems.push("no node serves load balancers of this Service's IP family".to_owned());
         }
@@ -75,16 +94,15 @@ impl PlacementInput {
             return None;
         }
 
-        Some(Placement {
-            ingress: self.into_ingress(service),
-            problem: (!problems.is_empty()).then(|| problems.join("; ")),
-        })
+        let problem = if problems.is_empty() { None } else { Some(problems.join("; ")) };
+        Some(Placement { ingress: self.into_ingress(service), problem })
     }
 
     /// Nodes report their own addresses. One that reported a Service's would otherwise become its only node, and then
     /// get a serving certificate for that address.
     fn remove_provider_addresses(&mut self) {
-        let taken = BTreeSet::from_iter(self.services.iter().filter_map(|service| granted_request(service)));
+        let taken: BTreeSet<IpAddr> =
+            self.services.iter().filter_map(|service| granted_request(service)).collect();
         for node in self.nodes.values_mut() {
             node.addresses.retain(|ip| !taken.contains(ip));
         }
@@ -92,19 +110,21 @@ impl PlacementInput {
 
     /// Gives ports to the Services that already hold them, and then to the older ones.
     fn reserve_ports_ahead_of(&mut self, service: &Service) {
-        let rank =
-            |service: &Service| (!holds_ports(service), service.creation_timestamp(), Key::of(service));
-        let own_rank = rank(service);
+        let own_rank = Rank::of(service);
         self.services.retain(|other| {
-            is_on_nodes(other) && Key::of(other.as_ref()) != Key::of(service) && rank(other) < own_rank
+            is_on_nodes(other) && Key::of(other.as_ref()) != own_rank.key && Rank::of(other) < own_rank
         });
-        self.services.sort_by_cached_key(|other| rank(other));
+        self.services.sort_by_cached_key(|other| Rank::of(other));
 
         for other in &self.services {
-            let fits =
-                |node: &Candidate| !node.addresses_for(other).is_empty() && node.conflict(other).is_none();
-            for node in self.nodes.values_mut().filter(|node| fits(node)) {
-                service_ports(other).for_each(|port| node.reserve(&port, "another LoadBalancer Service"));
+            for node in self.nodes.values_mut() {
+                // A Service gets all of its ports on a node, or none.
+                if node.addresses_for(other).is_empty() || node.conflict(other).is_some() {
+                    continue;
+                }
+                for port in service_ports(other) {
+                    node.reserve(&port, "another LoadBalancer Service");
+                }
             }
         }
     }
@@ -118,20 +138,27 @@ impl PlacementInput {
             self.nodes.retain(|_, node| node.is_ready);
         }
 
-        let addresses = self.nodes.values().take(MAX_NODES).flat_map(|node| node.addresses_for(service));
-        let entry = |ip: IpAddr| LoadBalancerIngress {
-            hostname: None,
-            ip: Some(ip.to_string()),
-            ip_mode: Some("Proxy".to_owned()),
-            ports: Some(port_statuses(service).collect()),
-        };
-        BTreeSet::from_iter(addresses).into_iter().map(entry).collect()
+        let addresses: BTreeSet<IpAddr> =
+            self.nodes.values().take(MAX_NODES).flat_map(|node| node.addresses_for(service)).collect();
+        addresses
+            .into_iter()
+            .map(|ip| LoadBalancerIngress {
+                hostname: None,
+                ip: Some(ip.to_string()),
+                ip_mode: Some("Proxy".to_owned()),
+                ports: Some(port_statuses(service).collect()),
+            })
+            .collect()
     }
 }
 
 impl Candidate {
     pub(super) fn of(node: &Node) -> Option<Self> {
-        let ports = node.annotations().get(HOST_PORTS_ANNOTATION).filter(|_| is_backend_node(node))?;
+        let ports = node.annotations().get(HOST_PORTS_ANNOTATION)?;
+        if !is_backend_node(node) {
+            return None;
+        }
+
         let status = node.status.as_ref()?;
         let addresses = status.addresses.iter().flatten().filter(|address| address.type_.ends_with("IP"));
         let addresses = addresses.filter_map(|address| address.address.parse().ok()).filter(is_reachable);
@@ -156,12 +183,17 @@ impl Candidate {
     /// Returns the address that the Service requests, or else all those of its IP families.
     fn addresses_for(&self, service: &Service) -> Vec<IpAddr> {
         let Ok(requested) = requested_ip(service) else { return Vec::new() };
-        let allowed = || {
-            self.addresses.iter().copied().filter(|ip| requested.is_none_or(|text| text.parse() == Ok(*ip)))
-        };
 
-        let families = service.spec.iter().flat_map(|spec| spec.ip_families.iter().flatten());
-        families.flat_map(|family| allowed().filter(move |ip| ip.is_ipv4() == (family == "IPv4"))).collect()
+        let mut addresses = Vec::new();
+        for family in service.spec.iter().flat_map(|spec| spec.ip_families.iter().flatten()) {
+            for &ip in &self.addresses {
+                let has_family = ip.is_ipv4() == (family == "IPv4");
+                if has_family && requested.is_none_or(|text| text.parse() == Ok(ip)) {
+                    addresses.push(ip);
+                }
+            }
+        }
+        addresses
     }
 }
 
@@ -172,9 +204,14 @@ fn is_reachable(ip: &IpAddr) -> bool {
 
 /// Returns the address that a Service requests, if the provider has granted it.
 fn granted_request(service: &Service) -> Option<IpAddr> {
-    let requested: IpAddr = requested_ip(service).ok()??.parse().ok()?;
+    let Ok(Some(requested)) = requested_ip(service) else { return None };
+    let requested: IpAddr = requested.parse().ok()?;
+    if is_on_nodes(service) {
+        return None;
+    }
+
     let mut current = current_ingress(service).iter().filter_map(|entry| entry.ip.as_ref()?.parse().ok());
-    current.find(|ip: &IpAddr| *ip == requested && !is_on_nodes(service))
+    current.find(|ip: &IpAddr| *ip == requested)
 }
 
 /// Whether the status grants all of the Service's ports. An edit that adds one thus cannot displace its holder.
@@ -204,10 +241,10 @@ pub(super) fn port_name(port: i32, protocol: Option<&str>) -> String {
 }
 
 fn port_statuses(service: &Service) -> impl Iterator<Item = PortStatus> {
-    let status = |port: &ServicePort| PortStatus {
+    let ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+    ports.map(|port| PortStatus {
         error: None,
         port: port.port,
         protocol: port.protocol.as_deref().unwrap_or("TCP").to_owned(),
-    };
-    service.spec.iter().flat_map(|spec| spec.ports.iter().flatten()).map(status)
+    })
 }

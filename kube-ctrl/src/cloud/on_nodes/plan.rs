@@ -2,8 +2,7 @@
 
 use super::placement::{Placement, current_ingress};
 use crate::cloud::service::event;
-use crate::objects::services::ON_NODES_CONDITION;
-use crate::objects::services::is_on_nodes;
+use crate::objects::services::{ON_NODES_CONDITION, is_on_nodes};
 use crate::runner::{Action, Patch, Plan, Severity, Target};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
@@ -45,14 +44,22 @@ pub(in crate::cloud) fn plan_release(service: &Service) -> Plan {
 
 /// Marks the addresses as no longer those of nodes, and keeps them.
 pub(in crate::cloud) fn remove_condition(service: &Service) -> Option<Action> {
-    is_on_nodes(service).then(|| set_status(service, current_ingress(service), None))
+    if !is_on_nodes(service) {
+        return None;
+    }
+    Some(set_status(service, current_ingress(service), None))
 }
 
 fn set_status(service: &Service, ingress: &[LoadBalancerIngress], condition: Option<&Condition>) -> Action {
-    let others = conditions(service).filter(|other| other.type_ != ON_NODES_CONDITION);
-    let ingress = Some(ingress).filter(|ingress| !ingress.is_empty());
-    let status =
-        json!({"loadBalancer": {"ingress": ingress}, "conditions": Vec::from_iter(others.chain(condition))});
+    let mut conditions: Vec<&Condition> =
+        conditions(service).filter(|other| other.type_ != ON_NODES_CONDITION).collect();
+    if let Some(condition) = condition {
+        conditions.push(condition);
+    }
+
+    // In a merge patch, null removes the field.
+    let ingress = if ingress.is_empty() { None } else { Some(ingress) };
+    let status = json!({"loadBalancer": {"ingress": ingress}, "conditions": conditions});
 
     let body = json!({"metadata": {"resourceVersion": service.metadata.resource_version}, "status": status});
     Patch { target: Target::of(service), subresource: Some("status"), body }.into()

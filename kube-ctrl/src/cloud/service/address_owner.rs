@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client};
 use parking_lot::Mutex;
 
@@ -18,18 +18,27 @@ const OWN_MANAGERS: [&str; 4] = ["cluster", "unknown", "kube-controller-manager"
 /// [`ServiceController`](super::ServiceController). In a program of another name, its finalizer gives it away.
 pub fn foreign_address_manager(service: &ObjectMeta) -> Option<&str> {
     let finalizer = format!("v:{FINALIZER:?}");
-    let is_own = |name: &str| {
-        OWN_MANAGERS.contains(&name)
-            || managers_of(service, ["f:metadata", "f:finalizers", &finalizer]).any(|owner| owner == name)
-    };
-    managers_of(service, ["f:status", "f:loadBalancer", "f:ingress"]).find(|name| !is_own(name))
+    let finalizer_owners = managers_of(service, &["f:metadata", "f:finalizers", &finalizer]);
+    managers_of(service, &["f:status", "f:loadBalancer", "f:ingress"])
+        .into_iter()
+        .find(|name| !OWN_MANAGERS.contains(name) && !finalizer_owners.contains(name))
 }
 
-fn managers_of<'m>(object: &'m ObjectMeta, path: [&str; 3]) -> impl Iterator<Item = &'m str> {
-    let has_path = move |entry: &&ManagedFieldsEntry| {
-        entry.fields_v1.as_ref().is_some_and(|fields| !fields.0[path[0]][path[1]][path[2]].is_null())
-    };
-    object.managed_fields.iter().flatten().filter(has_path).filter_map(|entry| entry.manager.as_deref())
+/// Returns the field managers that own the field at `path`, which is in the notation of `fieldsV1`.
+fn managers_of<'m>(object: &'m ObjectMeta, path: &[&str]) -> Vec<&'m str> {
+    let mut managers = Vec::new();
+    for entry in object.managed_fields.iter().flatten() {
+        let (Some(manager), Some(fields)) = (&entry.manager, &entry.fields_v1) else { continue };
+
+        let mut field = &fields.0;
+        for segment in path {
+            field = &field[*segment];
+        }
+        if !field.is_null() {
+            managers.push(manager.as_str());
+        }
+    }
+    managers
 }
 
 /// Asks the API server once for each new address, because informers drop `managedFields`.
@@ -56,9 +65,10 @@ impl AddressOwners {
             return Ok(None);
         }
 
-        let is_current =
-            |known: &&KnownOwner| known.uid == service.metadata.uid && known.addresses == addresses(service);
-        if let Some(known) = self.known.lock().get(key).filter(is_current) {
+        if let Some(known) = self.known.lock().get(key)
+            && known.uid == service.metadata.uid
+            && known.addresses == addresses(service)
+        {
             return Ok(known.foreign.clone());
         }
 

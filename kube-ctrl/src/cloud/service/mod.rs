@@ -25,8 +25,9 @@ pub(super) const FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup"
 const EXCLUDE_LABEL: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 /// The taint on a node that the cluster autoscaler is about to delete.
 const TO_BE_DELETED_TAINT: &str = "ToBeDeletedByClusterAutoscaler";
-/// The initial and maximum delay of the exponential backoff after a cloud provider error.
-const RETRY_DELAY_BOUNDS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(300)];
+/// The bounds of the exponential backoff after a cloud provider error.
+const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(5);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 
 /// The controller `service-lb-controller`: provisions a cloud load balancer for each Service of type `LoadBalancer`
 /// that has no `loadBalancerClass`.
@@ -119,23 +120,31 @@ impl ServiceController {
     /// Creates the controller for a cloud provider's load balancers. [`attach`](super::attach) does this too; call it
     /// for a provider that is built from an informer, such as [`LocalBalancers`](super::LocalBalancers).
     pub fn new(informers: &Arc<Informers>, cloud: Arc<dyn CloudProvider>, config: &CloudConfig) -> Self {
-        Self {
+        let mut controller = Self {
             services: informers.get(),
             nodes: informers.get(),
             cloud,
-            on_nodes: config.load_balancers_on_nodes.then(|| NodeBalancers::new(informers)),
-            address_owners: config.yield_load_balancers.then(|| AddressOwners::new(informers.client())),
+            on_nodes: None,
+            address_owners: None,
             cache: Mutex::default(),
+        };
+        if config.load_balancers_on_nodes {
+            controller.on_nodes = Some(NodeBalancers::new(informers));
         }
+        if config.yield_load_balancers {
+            controller.address_owners = Some(AddressOwners::new(informers.client()));
+        }
+        controller
     }
 
     async fn foreign_manager(&self, key: &Key, service: &Service) -> Result<Option<String>> {
-        match self.address_owners.as_ref().filter(|_| wants_load_balancer(service)) {
-            Some(owners) => owners.foreign(key, service).await,
-            None => Ok(None),
+        match &self.address_owners {
+            Some(owners) if wants_load_balancer(service) => owners.foreign(key, service).await,
+            _ => Ok(None),
         }
     }
 
+    /// Removes our load balancer of a Service whose addresses another field manager has written.
     async fn yield_to(
         &self,
         manager: String,
@@ -158,15 +167,27 @@ impl ServiceController {
 
     /// Returns `None` for a Service that neither has nor gets the nodes' addresses.
     async fn observe_on_nodes(&self, key: &Key, service: Arc<Service>) -> Option<LoadBalancerReconcileInput> {
-        let nodes = self.on_nodes.as_ref().filter(|_| wants_load_balancer(&service));
-        let Some(placement) = nodes.and_then(|nodes| nodes.place(&service)) else {
-            return is_on_nodes(&service).then_some(LoadBalancerReconcileInput::LeavingNodes(service));
+        let placement = match &self.on_nodes {
+            Some(nodes) if wants_load_balancer(&service) => nodes.place(&service),
+            _ => None,
         };
-        if !has_finalizer(&service) {
-            return is_on_nodes(&service).then_some(LoadBalancerReconcileInput::Unprotected(service));
+
+        if is_on_nodes(&service) {
+            return Some(match placement {
+                None => LoadBalancerReconcileInput::LeavingNodes(service),
+                Some(_) if !has_finalizer(&service) => LoadBalancerReconcileInput::Unprotected(service),
+                Some(placement) => LoadBalancerReconcileInput::OnNodes(service, placement),
+            });
         }
 
-        if let Some(balancers) = self.cloud.load_balancers().filter(|_| !is_on_nodes(&service)) {
+        // A new Service gets its finalizer on the ordinary path, which also checks for another implementation.
+        let placement = placement?;
+        if !has_finalizer(&service) {
+            return None;
+        }
+
+        // The provider may have given the Service an address, which it no longer needs.
+        if let Some(balancers) = self.cloud.load_balancers() {
             let answer = balancers.remove(&service).await;
             let retry = self.record_result(key, None, &answer);
             if answer.as_ref().is_err_and(|error| *error != CloudError::ImplementedElsewhere) {
@@ -193,8 +214,9 @@ impl ServiceController {
             }
             _ => *cached = CachedLoadBalancer { applied: desired, failures: 0 },
         }
-        let [first, last] = RETRY_DELAY_BOUNDS;
-        first.saturating_mul(1 << cached.failures.saturating_sub(1).min(10)).min(last)
+
+        let doublings = cached.failures.saturating_sub(1).min(10);
+        INITIAL_RETRY_DELAY.saturating_mul(1 << doublings).min(MAX_RETRY_DELAY)
     }
 
     async fn ensure_load_balancer(
@@ -210,10 +232,13 @@ impl ServiceController {
             annotations: service.metadata.annotations.clone(),
             nodes: nodes.iter().filter_map(|node| node.metadata.name.clone()).collect(),
         };
+
         let applied = self.cache.lock().get(key).and_then(|cached| cached.applied.clone());
         if applied.as_ref() == Some(&desired) {
             return None;
         }
+
+        // A change of only the nodes has Events of its own.
         let is_update = applied
             .is_some_and(|applied| LoadBalancerInputs { nodes: desired.nodes.clone(), ..applied } == desired);
         let result = self.cloud.load_balancers()?.ensure(&service, &nodes).await;
@@ -225,6 +250,16 @@ impl ServiceController {
             is_update,
             retry,
         })
+    }
+
+    async fn remove_load_balancer(
+        &self,
+        key: &Key,
+        service: Arc<Service>,
+    ) -> Option<LoadBalancerReconcileInput> {
+        let answer = self.cloud.load_balancers()?.remove(&service).await;
+        let retry = self.record_result(key, None, &answer);
+        Some(LoadBalancerReconcileInput::Removed { service, answer, retry })
     }
 }
 
@@ -243,8 +278,9 @@ impl Reconcile for ServiceController {
 
         let services = self.services.clone();
         wiring.watch::<Node>(move |change| {
-            let target = |node: &Option<Arc<Node>>| node.as_ref().is_some_and(|node| is_backend_node(node));
-            if target(&change.old) == target(&change.new) {
+            let was_backend = change.old.as_deref().is_some_and(is_backend_node);
+            let is_backend = change.new.as_deref().is_some_and(is_backend_node);
+            if was_backend == is_backend {
                 return Vec::new();
             }
             let balanced = services.list().into_iter().filter(|service| wants_load_balancer(service));
@@ -257,7 +293,9 @@ impl Reconcile for ServiceController {
     async fn observe(&self, key: &Key) -> Result<Option<LoadBalancerReconcileInput>> {
         let Some(service) = self.services.get(key) else {
             self.cache.lock().remove(key);
-            self.address_owners.iter().for_each(|owners| owners.forget(key));
+            if let Some(owners) = &self.address_owners {
+                owners.forget(key);
+            }
             return Ok(None);
         };
         if let Some(manager) = self.foreign_manager(key, &service).await? {
@@ -276,14 +314,7 @@ impl Reconcile for ServiceController {
             }
             (true, false) => Some(LoadBalancerReconcileInput::Unprotected(service)),
             (true, true) => self.ensure_load_balancer(key, service).await,
-            (false, true) => match self.cloud.load_balancers() {
-                Some(balancers) => {
-                    let result = balancers.remove(&service).await;
-                    let retry = self.record_result(key, None, &result);
-                    Some(LoadBalancerReconcileInput::Removed { service, answer: result, retry })
-                }
-                None => None,
-            },
+            (false, true) => self.remove_load_balancer(key, service).await,
         })
     }
 

@@ -22,7 +22,10 @@ pub(in crate::cloud) fn event(
 fn set_finalizer(service: &Service, is_present: bool) -> Action {
     let mut finalizers = service.metadata.finalizers.clone().unwrap_or_default();
     finalizers.retain(|name| name != FINALIZER);
-    finalizers.extend(is_present.then(|| FINALIZER.to_owned()));
+    if is_present {
+        finalizers.push(FINALIZER.to_owned());
+    }
+
     let body = json!({"metadata": {"uid": service.metadata.uid, "finalizers": finalizers}});
     // Patch through the `status` subresource: the controller's RBAC role allows only that, and it accepts
     // finalizer changes.
@@ -43,18 +46,25 @@ fn deleting_event(service: &Service) -> Action {
     event(service, Severity::Normal, "DeletingLoadBalancer", "Deleting load balancer")
 }
 
-fn ensured_actions(
-    service: &Service,
-    status: &LoadBalancerStatus,
-    is_update: bool,
-) -> impl Iterator<Item = Action> {
+fn plan_ensured(service: &Service, status: &LoadBalancerStatus, has_nodes: bool, is_update: bool) -> Plan {
+    let mut actions = Vec::new();
+    if !has_nodes {
+        let message = "There are no available nodes for LoadBalancer";
+        actions.push(event(service, Severity::Warning, "UnAvailableLoadBalancer", message));
+    }
+
     let current = service.status.as_ref().and_then(|status| status.load_balancer.clone()).unwrap_or_default();
-    let (reason, message) = match is_update {
-        true => ("UpdatedLoadBalancer", "Updated load balancer with new hosts"),
-        false => ("EnsuredLoadBalancer", "Ensured load balancer"),
-    };
-    let written = (current != *status).then(|| set_status(service, json!(status)));
-    written.into_iter().chain([event(service, Severity::Normal, reason, message)])
+    if current != *status {
+        actions.push(set_status(service, json!(status)));
+    }
+
+    if is_update {
+        let message = "Updated load balancer with new hosts";
+        actions.push(event(service, Severity::Normal, "UpdatedLoadBalancer", message));
+    } else {
+        actions.push(event(service, Severity::Normal, "EnsuredLoadBalancer", "Ensured load balancer"));
+    }
+    Plan::of(actions)
 }
 
 fn plan_yield(service: &Service, manager: &str) -> Plan {
@@ -63,9 +73,13 @@ fn plan_yield(service: &Service, manager: &str) -> Plan {
          pass --disable load-balancer"
     );
 
-    let released =
-        [set_finalizer(service, false), event(service, Severity::Warning, "OtherLoadBalancer", &message)];
-    Plan::of(remove_condition(service).into_iter().chain(released).collect())
+    let mut actions = Vec::new();
+    if let Some(patch) = remove_condition(service) {
+        actions.push(patch);
+    }
+    actions.push(set_finalizer(service, false));
+    actions.push(event(service, Severity::Warning, "OtherLoadBalancer", &message));
+    Plan::of(actions)
 }
 
 pub(in crate::cloud) fn plan_service(view: &LoadBalancerReconcileInput, now: Timestamp) -> Plan {
@@ -102,12 +116,7 @@ pub(in crate::cloud) fn plan_service(view: &LoadBalancerReconcileInput, now: Tim
         }
         LoadBalancerReconcileInput::Balanced {
             service, answer: Ok(status), has_nodes, is_update, ..
-        } => {
-            let message = "There are no available nodes for LoadBalancer";
-            let empty =
-                (!has_nodes).then(|| event(service, Severity::Warning, "UnAvailableLoadBalancer", message));
-            Plan::of(empty.into_iter().chain(ensured_actions(service, status, *is_update)).collect())
-        }
+        } => plan_ensured(service, status, *has_nodes, *is_update),
         LoadBalancerReconcileInput::Removed { service, answer: Err(error), retry }
             if *error != CloudError::ImplementedElsewhere =>
         {

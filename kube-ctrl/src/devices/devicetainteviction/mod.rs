@@ -14,6 +14,7 @@ use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceSlice};
 use plan::{DeviceTaintEviction, allocated_devices};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +38,10 @@ pub(crate) struct TaintRuleStatusController(DeviceTaintEvictionController);
 
 fn slice_pool_key(slice: &ResourceSlice) -> String {
     format!("{}/{}", slice.spec.driver, slice.spec.pool.name)
+}
+
+fn keys_of(claims: &[Arc<ResourceClaim>]) -> Vec<Key> {
+    claims.iter().map(|claim| Key::of(claim.as_ref())).collect()
 }
 
 fn claim_pool_keys(claim: &ResourceClaim) -> Vec<String> {
@@ -65,13 +70,16 @@ impl DeviceTaintEvictionController {
     /// Returns the active, scheduled pods that a ResourceClaim is reserved for.
     fn consuming_pods(&self, claim: &ResourceClaim) -> Vec<Arc<Pod>> {
         let namespace = claim.metadata.namespace.as_deref().unwrap_or_default();
-        let reserved = claim.status.iter().flat_map(|status| status.reserved_for.iter().flatten());
-        let found = reserved.filter_map(|user| {
-            self.pods
-                .get(&Key::new(namespace, &user.name))
-                .filter(|pod| pod.metadata.uid.as_ref() == Some(&user.uid))
-        });
-        found.filter(|pod| pods::is_active(pod) && !pods::node_name(pod).is_empty()).collect()
+
+        let mut consumers = Vec::new();
+        for user in claim.status.iter().flat_map(|status| status.reserved_for.iter().flatten()) {
+            let Some(pod) = self.pods.get(&Key::new(namespace, &user.name)) else { continue };
+            let is_same_pod = pod.metadata.uid.as_ref() == Some(&user.uid);
+            if is_same_pod && pods::is_active(&pod) && !pods::node_name(&pod).is_empty() {
+                consumers.push(pod);
+            }
+        }
+        consumers
     }
 }
 
@@ -83,22 +91,21 @@ impl Reconcile for DeviceTaintEvictionController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        let keys =
-            |claims: Vec<Arc<ResourceClaim>>| claims.iter().map(|claim| Key::of(claim.as_ref())).collect();
         wiring.primary::<ResourceClaim>();
         wiring.watch::<Pod>(|change| change.new.as_deref().map(claim_keys).unwrap_or_default());
+
         let claims = self.claims.clone();
-        wiring.watch::<ResourceSlice>(move |change| {
-            keys(
-                change
-                    .latest()
-                    .map(|slice| claims.by_index(BY_POOL, &slice_pool_key(slice)))
-                    .unwrap_or_default(),
-            )
+        wiring.watch::<ResourceSlice>(move |change| match change.latest() {
+            Some(slice) => keys_of(&claims.by_index(BY_POOL, &slice_pool_key(slice))),
+            None => Vec::new(),
         });
+
+        // A rule can select any device. Deleting one causes no eviction.
         let claims = self.claims.clone();
         wiring.watch::<DeviceTaintRule>(move |change| match (&change.old, &change.new) {
-            (old, Some(new)) if old.as_ref().is_none_or(|old| old.spec != new.spec) => keys(claims.list()),
+            (old, Some(new)) if old.as_ref().is_none_or(|old| old.spec != new.spec) => {
+                keys_of(&claims.list())
+            }
             _ => Vec::new(),
         });
     }
@@ -107,8 +114,8 @@ impl Reconcile for DeviceTaintEvictionController {
         let Some(claim) = self.claims.get(key) else { return Ok(None) };
         let slices: Vec<_> =
             claim_pool_keys(&claim).iter().flat_map(|pool| self.slices.by_index(BY_POOL, pool)).collect();
-        Ok(plan::eviction_time(&claim, &slices, &self.rules.list())
-            .map(|due| DeviceTaintEviction { due, pods: self.consuming_pods(&claim) }))
+        let Some(due) = plan::eviction_time(&claim, &slices, &self.rules.list()) else { return Ok(None) };
+        Ok(Some(DeviceTaintEviction { due, pods: self.consuming_pods(&claim) }))
     }
 
     fn plan(&self, eviction: &DeviceTaintEviction, now: Timestamp) -> Plan {
@@ -144,13 +151,19 @@ impl Reconcile for TaintRuleStatusController {
 
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
         let Some(rule) = self.0.rules.get(key) else { return Ok(None) };
+
+        // A rule with another effect reports what it would evict, so it is evaluated as `NoExecute`.
         let mut evicting = DeviceTaintRule::clone(&rule);
         plan::NO_EXECUTE.clone_into(&mut evicting.spec.taint.effect);
         let evicting = [Arc::new(evicting)];
-        let mut claims = self.0.claims.list();
-        claims.retain(|claim| plan::eviction_time(claim, &[], &evicting).is_some());
-        let users = claims.iter().flat_map(|claim| self.0.consuming_pods(claim));
-        let users: std::collections::HashSet<_> = users.map(|pod| Key::of(pod.as_ref())).collect();
+
+        // A pod with several affected claims counts once.
+        let mut users = HashSet::new();
+        for claim in self.0.claims.list() {
+            if plan::eviction_time(&claim, &[], &evicting).is_some() {
+                users.extend(self.0.consuming_pods(&claim).iter().map(|pod| Key::of(pod.as_ref())));
+            }
+        }
         Ok(Some((rule, users.len())))
     }
 
