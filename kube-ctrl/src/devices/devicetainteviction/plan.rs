@@ -33,16 +33,22 @@ pub(super) fn eviction_time(
     slices: &[Arc<ResourceSlice>],
     rules: &[Arc<DeviceTaintRule>],
 ) -> Option<Timestamp> {
-    let of_device = |device: &Allocated| {
-        let rule_taints =
-            rules.iter().filter(|rule| rule_selects_device(rule, device)).map(|rule| &rule.spec.taint);
-        let evicting =
-            slice_taints(slices, device).chain(rule_taints).filter(|taint| taint.effect == NO_EXECUTE);
-        evicting
-            .filter_map(|taint| toleration_expiry(taint, device.tolerations.as_deref().unwrap_or_default()))
-            .min()
-    };
-    allocated_devices(claim).filter_map(of_device).min()
+    allocated_devices(claim).filter_map(|device| device_eviction_time(device, slices, rules)).min()
+}
+
+fn device_eviction_time(
+    device: &Allocated,
+    slices: &[Arc<ResourceSlice>],
+    rules: &[Arc<DeviceTaintRule>],
+) -> Option<Timestamp> {
+    let tolerations = device.tolerations.as_deref().unwrap_or_default();
+    let rule_taints =
+        rules.iter().filter(|rule| rule_selects_device(rule, device)).map(|rule| &rule.spec.taint);
+    slice_taints(slices, device)
+        .chain(rule_taints)
+        .filter(|taint| taint.effect == NO_EXECUTE)
+        .filter_map(|taint| toleration_expiry(taint, tolerations))
+        .min()
 }
 
 /// Returns a device's taints from the ResourceSlices of its pool's newest generation.
@@ -62,27 +68,26 @@ fn slice_taints<'a>(
 }
 
 fn rule_selects_device(rule: &DeviceTaintRule, device: &Allocated) -> bool {
-    rule.spec.device_selector.as_ref().is_some_and(|selector| {
-        let expected = [
-            (&selector.driver, &device.driver),
-            (&selector.pool, &device.pool),
-            (&selector.device, &device.device),
-        ];
-        expected.iter().all(|(expected, name)| expected.as_ref().is_none_or(|expected| expected == *name))
-    })
+    let Some(selector) = &rule.spec.device_selector else { return false };
+    selector.driver.as_ref().is_none_or(|driver| *driver == device.driver)
+        && selector.pool.as_ref().is_none_or(|pool| *pool == device.pool)
+        && selector.device.as_ref().is_none_or(|name| *name == device.device)
+}
+
+fn tolerates(toleration: &DeviceToleration, taint: &DeviceTaint) -> bool {
+    let tolerated = [toleration.key.as_deref(), toleration.value.as_deref(), toleration.effect.as_deref()];
+    let actual = [Some(taint.key.as_str()), taint.value.as_deref(), Some(taint.effect.as_str())];
+    kube_api_values::taint::tolerates(toleration.operator.as_deref(), tolerated, actual)
 }
 
 /// Returns when the toleration of a taint expires, or `None` if the taint is tolerated forever.
 fn toleration_expiry(taint: &DeviceTaint, tolerations: &[DeviceToleration]) -> Option<Timestamp> {
-    let tolerates = |toleration: &&DeviceToleration| {
-        let own = [&toleration.key, &toleration.value, &toleration.effect].map(Option::as_deref);
-        let taint = [Some(&*taint.key), taint.value.as_deref(), Some(&taint.effect)];
-        kube_api_values::taint::tolerates(toleration.operator.as_deref(), own, taint)
-    };
-    let mut matching = tolerations.iter().filter(tolerates).peekable();
+    let mut matching = tolerations.iter().filter(|toleration| tolerates(toleration, taint)).peekable();
     if matching.peek().is_none() {
+        // A taint that is not tolerated evicts at once.
         return Some(Timestamp::MIN);
     }
+
     let seconds = matching.filter_map(|toleration| toleration.toleration_seconds).min()?;
     let since = taint.time_added.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
     since.checked_add(SignedDuration::from_secs(seconds.max(0))).ok()
@@ -92,17 +97,20 @@ pub(super) fn evict(DeviceTaintEviction { due, pods }: &DeviceTaintEviction, now
     if *due > now {
         return Plan::nothing().again_at(Some(*due), now);
     }
-    let evict = |pod: &Arc<Pod>| {
-        let message = "Device Taint manager: deleting due to NoExecute taint";
-        let condition = pods::disruption_target_condition("DeletionByDeviceTaintManager", message, now);
-        let event = EventToRecord::normal(pod.as_ref(), "DeviceTaintManagerEviction", "Marking for deletion");
-        Action::InOrder(vec![
-            event.into(),
-            patch_pod_status(pod, Some(condition), None),
-            Delete::of(Target::of(pod.as_ref())).into(),
-        ])
-    };
-    Plan::of(vec![Action::Together(pods.iter().map(evict).collect())])
+    Plan::of(vec![Action::Together(pods.iter().map(|pod| evict_pod(pod, now)).collect())])
+}
+
+fn evict_pod(pod: &Pod, now: Timestamp) -> Action {
+    let message = "Device Taint manager: deleting due to NoExecute taint";
+    let condition = pods::disruption_target_condition("DeletionByDeviceTaintManager", message, now);
+    let event = EventToRecord::normal(pod, "DeviceTaintManagerEviction", "Marking for deletion");
+
+    // The condition comes first, so that the pod's controller sees why it was deleted.
+    Action::InOrder(vec![
+        event.into(),
+        patch_pod_status(pod, Some(condition), None),
+        Delete::of(Target::of(pod)).into(),
+    ])
 }
 
 /// Updates a DeviceTaintRule's `EvictionInProgress` condition. A rule without `NoExecute` reports once per
@@ -116,19 +124,29 @@ pub(super) fn rule_status_patch(rule: &DeviceTaintRule, pods: usize, now: Timest
             ("False", "NoEffect", format!("Pods that would be evicted if the effect was NoExecute: {pods}."))
         }
     };
-    let (existing, others): (Vec<_>, Vec<_>) =
+
+    let (existing, mut conditions): (Vec<_>, Vec<_>) =
         rule.status.conditions.iter().cloned().partition(|one| one.type_ == IN_PROGRESS);
     let observed_generation = rule.metadata.generation;
-    if existing.iter().any(|existing| {
+    let is_current = existing.iter().any(|existing| {
         existing.observed_generation == observed_generation && (!evicts || existing.message == message)
-    }) {
+    });
+    if is_current {
         return None;
     }
-    let same = existing.into_iter().find(|existing| existing.status == status);
-    let last_transition_time = same.map_or(Time(now), |same| same.last_transition_time);
-    let [type_, status, reason] = [IN_PROGRESS, status, reason].map(str::to_owned);
-    let condition = Condition { type_, status, reason, message, last_transition_time, observed_generation };
-    let conditions = [others, vec![condition]].concat();
-    let body = json!({"metadata": {"resourceVersion": rule.metadata.resource_version}, "status": {"conditions": conditions}});
+
+    let same_status = existing.into_iter().find(|existing| existing.status == status);
+    conditions.push(Condition {
+        type_: IN_PROGRESS.to_owned(),
+        status: status.to_owned(),
+        reason: reason.to_owned(),
+        message,
+        last_transition_time: same_status.map_or(Time(now), |same| same.last_transition_time),
+        observed_generation,
+    });
+    let body = json!({
+        "metadata": {"resourceVersion": rule.metadata.resource_version},
+        "status": {"conditions": conditions},
+    });
     Some(Patch { target: Target::of(rule), subresource: Some("status"), body }.into())
 }

@@ -2,6 +2,7 @@
 
 use super::PodView;
 use super::references::{self, POD_CLAIM_NAME_ANNOTATION, ResolvedClaim};
+use crate::objects::metadata::annotation;
 use crate::objects::pods::{self, Pod};
 use crate::runner::{
     Action, EventToRecord, Patch, Plan, Severity, SuccessFailureEvents, Target, burst_size,
@@ -32,7 +33,9 @@ pub(super) fn plan(view: &PodView) -> Plan {
         }
         let Some(name) = &entry.resource_claim_template_name else { continue };
         match (find_generated_claim(view, entry), view.templates.get(name)) {
-            (Some(claim), _) => _ = found.insert(entry.name.as_str(), claim),
+            (Some(claim), _) => {
+                found.insert(entry.name.as_str(), claim);
+            }
             (None, Some(template)) => {
                 // Thousands of entries can name one large template. Those left out follow in the next reconcile.
                 created += 1;
@@ -44,6 +47,7 @@ pub(super) fn plan(view: &PodView) -> Plan {
             (None, None) => actions.push(missing_template_event(pod, entry, name)),
         }
     }
+
     if !found.is_empty() {
         actions.push(patch_claim_statuses(pod, &found));
     }
@@ -65,14 +69,13 @@ fn is_settled(view: &PodView, entry: &PodResourceClaim) -> bool {
 /// Finds the ResourceClaim generated for an entry of a pod's `spec.resourceClaims`, even if the pod's status
 /// does not list it yet.
 fn find_generated_claim<'a>(view: &'a PodView, entry: &PodResourceClaim) -> Option<&'a str> {
-    let is_match = |claim: &&ResourceClaim| {
-        let annotations = claim.metadata.annotations.as_ref();
-        let entry_name = annotations.and_then(|annotations| annotations.get(POD_CLAIM_NAME_ANNOTATION));
-        references::is_owned_by_pod(&view.pod, claim) && entry_name == Some(&entry.name)
-    };
     // If several ResourceClaims match, pick the first by name so that the choice is stable.
-    let claims = view.claims.values().map(AsRef::as_ref).filter(is_match);
-    claims.filter_map(|claim| claim.metadata.name.as_deref()).min()
+    view.claims
+        .values()
+        .filter(|claim| references::is_owned_by_pod(&view.pod, claim))
+        .filter(|claim| annotation(&claim.metadata, POD_CLAIM_NAME_ANNOTATION) == Some(entry.name.as_str()))
+        .filter_map(|claim| claim.metadata.name.as_deref())
+        .min()
 }
 
 fn create_claim(pod: &Pod, entry: &PodResourceClaim, template: &ResourceClaimTemplate) -> Action {
@@ -91,6 +94,7 @@ fn create_claim(pod: &Pod, entry: &PodResourceClaim, template: &ResourceClaimTem
         ..ObjectMeta::default()
     };
     let claim = ResourceClaim { metadata, spec: template.spec.clone().value().spec, status: None };
+
     let announce = SuccessFailureEvents {
         about: reference(pod),
         done: None,
@@ -109,10 +113,11 @@ fn generate_name_prefix(pod: &str, entry: &str) -> String {
     if prefix.len() <= MAX_GENERATE_NAME_LEN {
         return prefix;
     }
+
     // Object names are ASCII, so byte and character counts are equal.
-    let shorten =
-        |name: &str| name.chars().take(name.len() * MAX_GENERATE_NAME_LEN / prefix.len()).collect::<String>();
-    format!("{}-{}", shorten(pod), shorten(entry))
+    let pod: String = pod.chars().take(pod.len() * MAX_GENERATE_NAME_LEN / prefix.len()).collect();
+    let entry: String = entry.chars().take(entry.len() * MAX_GENERATE_NAME_LEN / prefix.len()).collect();
+    format!("{pod}-{entry}")
 }
 
 fn missing_template_event(pod: &Pod, entry: &PodResourceClaim, template: &str) -> Action {
@@ -131,13 +136,19 @@ fn missing_template_event(pod: &Pod, entry: &PodResourceClaim, template: &str) -
 
 /// Adds ResourceClaim names to the pod's `resourceClaimStatuses`, keeping the existing entries.
 fn patch_claim_statuses(pod: &Pod, found: &BTreeMap<&str, &str>) -> Action {
-    let statuses = pod.status.iter().flat_map(|status| status.resource_claim_statuses.iter().flatten());
-    let kept = statuses.filter(|status| !found.contains_key(status.name.as_str()));
-    let kept = kept.map(|status| json!(status));
-    let new = found.iter().map(|(name, claim)| json!({"name": name, "resourceClaimName": claim}));
+    let mut statuses = Vec::new();
+    for status in pod.status.iter().flat_map(|status| status.resource_claim_statuses.iter().flatten()) {
+        if !found.contains_key(status.name.as_str()) {
+            statuses.push(json!(status));
+        }
+    }
+    for (name, claim) in found {
+        statuses.push(json!({"name": name, "resourceClaimName": claim}));
+    }
+
     let body = json!({
         "metadata": {"uid": pod.metadata.uid, "resourceVersion": pod.metadata.resource_version},
-        "status": {"resourceClaimStatuses": kept.chain(new).collect::<Vec<_>>()},
+        "status": {"resourceClaimStatuses": statuses},
     });
     Patch { target: Target::of(pod), subresource: Some("status"), body }.into()
 }
@@ -148,23 +159,27 @@ fn reserve(view: &PodView) -> Vec<Action> {
     if pods::node_name(pod).is_empty() {
         return Vec::new();
     }
-    let claims = references::pod_claim_entries(pod).filter_map(|entry| references::resolve_claim(pod, entry));
-    let claims = claims.filter_map(|named| Some((named.generated, view.claims.get(named.name)?)));
-    let reservable = claims.filter(|(generated, claim)| {
-        (!generated || references::is_owned_by_pod(pod, claim)) && references::can_be_reserved(pod, claim)
-    });
+
     let consumer = ResourceClaimConsumerReference {
         resource: "pods".to_owned(),
         name: pod.metadata.name.clone().unwrap_or_default(),
         uid: pod.metadata.uid.clone().unwrap_or_default(),
         ..ResourceClaimConsumerReference::default()
     };
-    reservable
-        .map(|(_, claim)| {
+
+    let mut actions = Vec::new();
+    for entry in references::pod_claim_entries(pod) {
+        let Some(resolved) = references::resolve_claim(pod, entry) else { continue };
+        let Some(claim) = view.claims.get(resolved.name) else { continue };
+
+        // A generated claim with the right name may still be another pod's.
+        let may_use = !resolved.generated || references::is_owned_by_pod(pod, claim);
+        if may_use && references::can_be_reserved(pod, claim) {
             let mut claim = claim.as_ref().clone();
             let status = claim.status.get_or_insert_default();
             status.reserved_for.get_or_insert_default().push(consumer.clone());
-            Action::UpdateStatus(claim.into())
-        })
-        .collect()
+            actions.push(Action::UpdateStatus(claim.into()));
+        }
+    }
+    actions
 }

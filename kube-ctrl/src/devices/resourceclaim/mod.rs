@@ -89,15 +89,15 @@ impl ClaimReleaseController {
         namespace: &str,
         consumer: &ResourceClaimConsumerReference,
     ) -> Result<bool> {
-        let same = |pod: &Pod| pod.metadata.uid.as_deref() == Some(consumer.uid.as_str());
-        if let Some(pod) = self.pods.get(&Key::new(namespace, &consumer.name)).filter(|pod| same(pod)) {
+        if let Some(pod) = self.pods.get(&Key::new(namespace, &consumer.name))
+            && pod.metadata.uid.as_ref() == Some(&consumer.uid)
+        {
             return Ok(!references::is_pod_done(&pod));
         }
+
         let pods: Api<Pod> = Api::namespaced(self.informers.client(), namespace);
-        Ok(pods
-            .get_opt(&consumer.name)
-            .await?
-            .is_some_and(|pod| same(&pod) && !references::is_pod_done(&pod)))
+        let Some(pod) = pods.get_opt(&consumer.name).await? else { return Ok(false) };
+        Ok(pod.metadata.uid.as_ref() == Some(&consumer.uid) && !references::is_pod_done(&pod))
     }
 
     /// Whether a ResourceClaim's owning pod is done, or was replaced by a pod with the same name. The claims
@@ -115,8 +115,10 @@ fn affected_pods(pods: &Informer<Pod>, change: &Change<ResourceClaim>) -> Vec<Ke
     let mut keys = Vec::new();
     for claim in change.versions() {
         let namespace = claim.metadata.namespace.as_deref().unwrap_or_default();
-        let owner = references::owning_pod(claim);
-        keys.extend(owner.map(|owner| Key::new(namespace, &owner.name)));
+        if let Some(owner) = references::owning_pod(claim) {
+            keys.push(Key::new(namespace, &owner.name));
+        }
+
         let named = pods.by_index(BY_REFERENCE, &references::claim_index_key(&Key::of(claim.as_ref())));
         keys.extend(named.iter().map(|pod| Key::of(pod.as_ref())));
     }
@@ -131,34 +133,46 @@ impl Reconcile for PodClaimsController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        wiring.watch::<Pod>(|change| {
-            let pod = change.new.as_ref().filter(|pod| references::pod_claim_entries(pod).next().is_some());
-            pod.map(|pod| Key::of(pod.as_ref())).into_iter().collect()
+        wiring.watch::<Pod>(|change| match &change.new {
+            Some(pod) if references::pod_claim_entries(pod).next().is_some() => vec![Key::of(pod.as_ref())],
+            _ => Vec::new(),
         });
+
         let pods = self.pods.clone();
         wiring.watch::<ResourceClaim>(move |change| affected_pods(&pods, change));
+
+        // Pods may be waiting for a template that did not exist.
         let pods = self.pods.clone();
         wiring.watch::<ResourceClaimTemplate>(move |change| {
-            let index_keys =
-                change.latest().map(|template| references::template_index_key(&Key::of(template.as_ref())));
-            let waiting = index_keys.iter().flat_map(|index_key| pods.by_index(BY_REFERENCE, index_key));
-            waiting.map(|pod| Key::of(pod.as_ref())).collect()
+            let Some(template) = change.latest() else { return Vec::new() };
+            let waiting =
+                pods.by_index(BY_REFERENCE, &references::template_index_key(&Key::of(template.as_ref())));
+            waiting.iter().map(|pod| Key::of(pod.as_ref())).collect()
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<PodView>> {
         let Some(pod) = self.pods.get(key).filter(|pod| pods::is_active(pod)) else { return Ok(None) };
-        let named =
-            references::pod_claim_entries(&pod).filter_map(|entry| references::resolve_claim(&pod, entry));
-        let named = named.filter_map(|claim| self.claims.get(&Key::new(&key.namespace, claim.name)));
-        let owned = self.claims.by_index(BY_OWNER, pod.metadata.uid.as_deref().unwrap_or_default());
-        let by_name = |claim: Arc<ResourceClaim>| (claim.metadata.name.clone().unwrap_or_default(), claim);
-        let claims = named.chain(owned).map(by_name).collect();
-        let template =
-            |name: &String| Some((name.clone(), self.templates.get(&Key::new(&key.namespace, name))?));
-        let named = references::pod_claim_entries(&pod)
-            .filter_map(|entry| entry.resource_claim_template_name.as_ref());
-        let templates = named.filter_map(template).collect();
+
+        let mut claims = HashMap::new();
+        let mut templates = HashMap::new();
+        for entry in references::pod_claim_entries(&pod) {
+            if let Some(resolved) = references::resolve_claim(&pod, entry)
+                && let Some(claim) = self.claims.get(&Key::new(&key.namespace, resolved.name))
+            {
+                claims.insert(resolved.name.to_owned(), claim);
+            }
+            if let Some(name) = &entry.resource_claim_template_name
+                && let Some(template) = self.templates.get(&Key::new(&key.namespace, name))
+            {
+                templates.insert(name.clone(), template);
+            }
+        }
+
+        // A claim that was just created is not in the pod's status yet.
+        for claim in self.claims.by_index(BY_OWNER, pod.metadata.uid.as_deref().unwrap_or_default()) {
+            claims.insert(claim.metadata.name.clone().unwrap_or_default(), claim);
+        }
         Ok(Some(PodView { pod, claims, templates }))
     }
 
@@ -167,6 +181,10 @@ impl Reconcile for PodClaimsController {
     }
 
     fn count(&self, view: &PodView, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+        if reconciliation.steps.created == 0 {
+            return Vec::new();
+        }
+
         let status = if reconciliation.outcome.is_ok() { "success" } else { "failure" };
         let is_admin = view
             .templates
@@ -174,9 +192,11 @@ impl Reconcile for PodClaimsController {
             .filter_map(|template| template.spec.given()?.spec.given())
             .any(references::has_admin_access);
         let labels = [("status", status), ("admin_access", if is_admin { "true" } else { "false" })];
-        let creates =
-            MetricSample::of("resourceclaim_controller_creates", labels, reconciliation.steps.created as f64);
-        if reconciliation.steps.created > 0 { vec![creates] } else { Vec::new() }
+        vec![MetricSample::of(
+            "resourceclaim_controller_creates",
+            labels,
+            reconciliation.steps.created as f64,
+        )]
     }
 }
 

@@ -59,11 +59,14 @@ fn claim_name_from_status<'a>(pod: &'a Pod, entry: &PodResourceClaim) -> Option<
 pub(crate) fn claim_keys(pod: &Pod) -> Vec<Key> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let named = pod_claim_entries(pod).filter_map(|entry| resolve_claim(pod, entry));
-    let extended = pod.status.iter().filter_map(|status| status.extended_resource_claim_status.as_ref());
-    let names = named
-        .map(|claim| claim.name)
-        .chain(extended.map(|extended_claim| extended_claim.resource_claim_name.as_str()));
-    names.map(|name| Key::new(namespace, name)).collect()
+    let mut keys: Vec<Key> = named.map(|claim| Key::new(namespace, claim.name)).collect();
+
+    if let Some(status) = &pod.status
+        && let Some(extended) = &status.extended_resource_claim_status
+    {
+        keys.push(Key::new(namespace, &extended.resource_claim_name));
+    }
+    keys
 }
 
 pub(super) fn claim_index_key(key: &Key) -> String {

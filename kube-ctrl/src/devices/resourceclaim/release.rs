@@ -16,14 +16,17 @@ pub(super) fn plan(view: &ClaimView) -> Plan {
     let unused = view.consumers.is_empty();
     let is_deleting = claim.metadata.deletion_timestamp.is_some();
     let allocated = claim.status.as_ref().is_some_and(|status| status.allocation.is_some());
+    let has_finished_consumers = view.consumers.len() < references::reserved_for(claim).len();
+    let can_deallocate = unused && has_finalizer;
+
+    // The finalizer goes in a later reconcile than the allocation.
     let mut actions = Vec::new();
-    if view.consumers.len() < references::reserved_for(claim).len()
-        || (unused && has_finalizer && is_deleting && allocated)
-    {
-        actions.push(release(view, unused && has_finalizer));
-    } else if unused && has_finalizer && is_deleting {
+    if has_finished_consumers || (can_deallocate && is_deleting && allocated) {
+        actions.push(release(view, can_deallocate));
+    } else if can_deallocate && is_deleting {
         actions.push(remove_finalizer(claim));
     }
+
     if unused && view.orphaned && !is_deleting {
         actions.push(Delete::of(Target::of(claim)).into());
     }
@@ -34,14 +37,16 @@ pub(super) fn plan(view: &ClaimView) -> Plan {
 /// for a while.
 fn remove_finalizer(claim: &ResourceClaim) -> Action {
     let mut claim = claim.clone();
-    claim.metadata.finalizers.iter_mut().for_each(|list| list.retain(|finalizer| finalizer != FINALIZER));
+    if let Some(finalizers) = &mut claim.metadata.finalizers {
+        finalizers.retain(|finalizer| finalizer != FINALIZER);
+    }
     Action::Update(claim.into())
 }
 
 fn release(view: &ClaimView, deallocate: bool) -> Action {
     let mut claim = view.claim.as_ref().clone();
     let status = claim.status.get_or_insert_default();
-    status.reserved_for = Some(view.consumers.clone()).filter(|consumers| !consumers.is_empty());
+    status.reserved_for = if view.consumers.is_empty() { None } else { Some(view.consumers.clone()) };
     if deallocate {
         status.allocation = None;
         status.devices = None;

@@ -14,34 +14,47 @@ fn csi_driver(volume: &PersistentVolume) -> Option<String> {
     Some(volume.spec.as_ref()?.csi.as_ref()?.driver.clone())
 }
 
+fn plugin_name(driver: &str) -> String {
+    format!("kubernetes.io/csi:{driver}")
+}
+
 impl AttachDetachController {
     /// Returns gauges for the volumes in use by pods, the desired attachments and the actual attachments.
     pub(super) fn volume_gauges(&self) -> Vec<MetricSample> {
-        let mut counts = BTreeMap::<_, usize>::new();
-        let mut count = |metric, label, label_value: &str, driver: String| {
-            *counts.entry((metric, label, label_value.to_owned(), driver)).or_default() += 1;
-        };
-        for pod in self.pods.list().iter().filter(|pod| !pods::node_name(pod).is_empty()) {
-            self.pod_volume_drivers(pod)
-                .for_each(|driver| count(VOLUMES_IN_USE_METRIC, "node", pods::node_name(pod), driver));
+        let mut in_use = BTreeMap::<(String, String), usize>::new();
+        for pod in self.pods.list() {
+            let node = pods::node_name(&pod);
+            if node.is_empty() {
+                continue;
+            }
+            for driver in self.pod_volume_drivers(&pod) {
+                *in_use.entry((node.to_owned(), driver)).or_default() += 1;
+            }
         }
+
+        let mut totals = BTreeMap::<(&str, String), usize>::new();
         for node in self.nodes.list() {
             let desired = self.desired_attachments(&node, node.metadata.name.as_deref().unwrap_or_default());
-            let drivers = desired.values().filter_map(|desired| csi_driver(&desired.volume));
-            drivers.for_each(|driver| count(TOTAL_VOLUMES_METRIC, "state", "desired_state_of_world", driver));
+            for driver in desired.values().filter_map(|desired| csi_driver(&desired.volume)) {
+                *totals.entry(("desired_state_of_world", driver)).or_default() += 1;
+            }
         }
-        for attachment in self.attachments.list().iter().filter(|attachment| plan::is_attached(attachment)) {
-            count(TOTAL_VOLUMES_METRIC, "state", "actual_state_of_world", attachment.spec.attacher.clone());
+        for attachment in self.attachments.list() {
+            if plan::is_attached(&attachment) {
+                *totals.entry(("actual_state_of_world", attachment.spec.attacher.clone())).or_default() += 1;
+            }
         }
-        let tally = |((metric, label, label_value, driver), count): (
-            (&'static str, &'static str, String, String),
-            usize,
-        )| {
-            let plugin = if metric == VOLUMES_IN_USE_METRIC { "volume_plugin" } else { "plugin_name" };
-            let driver = format!("kubernetes.io/csi:{driver}");
-            MetricSample::of(metric, [(label, label_value.as_str()), (plugin, &driver)], count as f64)
-        };
-        counts.into_iter().map(tally).collect()
+
+        let mut samples = Vec::new();
+        for ((state, driver), count) in totals {
+            let labels = [("state", state), ("plugin_name", &plugin_name(&driver))];
+            samples.push(MetricSample::of(TOTAL_VOLUMES_METRIC, labels, count as f64));
+        }
+        for ((node, driver), count) in in_use {
+            let labels = [("node", node.as_str()), ("volume_plugin", &plugin_name(&driver))];
+            samples.push(MetricSample::of(VOLUMES_IN_USE_METRIC, labels, count as f64));
+        }
+        samples
     }
 
     /// Returns the CSI driver name of each volume of a pod, once per volume.

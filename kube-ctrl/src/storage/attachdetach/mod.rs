@@ -17,8 +17,7 @@ use crate::config::Config;
 use crate::error::Result;
 use crate::metrics::MetricSample;
 use crate::objects::metadata::annotation;
-use crate::objects::pods::Pod;
-use crate::objects::pods::{self, BY_NODE};
+use crate::objects::pods::{self, BY_NODE, Pod};
 use crate::objects::storage::{self, BY_CLAIM};
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
 use jiff::Timestamp;
@@ -124,8 +123,10 @@ impl AttachDetachController {
     fn bound_volume(&self, claim: &Key) -> Option<Arc<PersistentVolume>> {
         let claim = self.claims.get(claim)?;
         let volume = self.volumes.get(&Key::cluster(claim.spec.as_ref()?.volume_name.as_deref()?))?;
+
+        // The binding is complete only once the PV refers back to this very PVC.
         let is_bound = storage::claim_of(&volume).is_some_and(|owner| owner.uid == claim.metadata.uid);
-        is_bound.then_some(volume)
+        if is_bound { Some(volume) } else { None }
     }
 
     /// Returns the PV bound to a PVC, if its CSI driver requires an attach.
@@ -148,9 +149,11 @@ impl AttachDetachController {
     ) {
         if !state.users.is_empty() {
             let pods = self.pods.by_index(BY_NODE, node);
-            let live =
-                pods.iter().filter(|pod| !plan::is_pod_terminated(pod)).map(|pod| pod.metadata.uid.clone());
-            let live = BTreeSet::from_iter(live);
+            let live: BTreeSet<_> = pods
+                .iter()
+                .filter(|pod| !plan::is_pod_terminated(pod))
+                .map(|pod| pod.metadata.uid.clone())
+                .collect();
             state.users.retain(|_, users| !users.is_disjoint(&live));
         }
 
@@ -165,14 +168,14 @@ impl AttachDetachController {
         if annotation(&node.metadata, CONTROLLER_MANAGED_ANNOTATION) != Some("true") {
             return desired;
         }
+
         let keeps_terminated = annotation(&node.metadata, KEEP_TERMINATED_ANNOTATION) == Some("true");
-        for pod in self
-            .pods
-            .by_index(BY_NODE, name)
-            .iter()
-            .filter(|pod| keeps_terminated || !plan::is_pod_terminated(pod))
-        {
-            for volume in storage::claims_of(pod).filter_map(|(claim, _)| self.attachable_volume(&claim)) {
+        for pod in self.pods.by_index(BY_NODE, name) {
+            if plan::is_pod_terminated(&pod) && !keeps_terminated {
+                continue;
+            }
+
+            for volume in storage::claims_of(&pod).filter_map(|(claim, _)| self.attachable_volume(&claim)) {
                 let Some(attachment) = plan::attachment_name(&volume, name) else { continue };
                 let multi_attach_conflict = self.find_multi_attach_conflict(&volume, name);
                 let entry = desired.entry(attachment).or_insert(DesiredAttachment {
@@ -193,11 +196,14 @@ impl AttachDetachController {
             return None;
         }
         let attachments = self.attachments.by_index(VOLUME_INDEX, volume.metadata.name.as_deref()?);
-        attachments.iter().find(|attachment| attachment.spec.node_name != node)?;
-        let users = storage::claim_of(volume).map(storage::key_of).map(|claim| claim.to_string());
-        let users = users.map(|claim| self.pods.by_index(BY_CLAIM, &claim)).unwrap_or_default();
-        let elsewhere = |pod: &Arc<Pod>| !pods::node_name(pod).is_empty() && pods::node_name(pod) != node;
-        Some(users.into_iter().filter(elsewhere).collect())
+        if attachments.iter().all(|attachment| attachment.spec.node_name == node) {
+            return None;
+        }
+
+        let Some(claim) = storage::claim_of(volume).map(storage::key_of) else { return Some(Vec::new()) };
+        let mut users = self.pods.by_index(BY_CLAIM, &claim.to_string());
+        users.retain(|pod| !pods::node_name(pod).is_empty() && pods::node_name(pod) != node);
+        Some(users)
     }
 
     /// Returns the node's `VolumeAttachment`s, and records since when no pod has needed each of them.
@@ -207,24 +213,46 @@ impl AttachDetachController {
         desired: &BTreeMap<String, DesiredAttachment>,
         state: &mut NodeAttachState,
     ) -> Vec<ActualAttachment> {
+        // Force detach is timed on the steady clock, so that a step of the wall clock does not cause one.
         let now = self.clock.steady();
         let before = std::mem::take(&mut state.detach_requested_at);
-        let actual = self.attachments.by_index(NODE_INDEX, node).into_iter().map(|attachment| {
+
+        let mut actual = Vec::new();
+        for attachment in self.attachments.by_index(NODE_INDEX, node) {
             let name = attachment.metadata.name.clone().unwrap_or_default();
-            let volume = attachment.spec.source.persistent_volume_name.as_ref();
-            let volume = volume.and_then(|volume| self.volumes.get(&Key::cluster(volume)));
+            let volume = attached_volume(&self.volumes, &attachment);
 
             let is_attachable = volume.as_ref().is_none_or(|volume| self.requires_attach(volume));
             let is_needed = desired.contains_key(&name) || (is_attachable && state.users.contains_key(&name));
-            let detach_requested_at = (!is_needed).then(|| before.get(&name).copied().unwrap_or(now));
-            state.detach_requested_at.extend(detach_requested_at.map(|since| (name, since)));
-            ActualAttachment {
-                attachment,
-                volume,
-                detach_requested_at: detach_requested_at.map(|since| self.clock.wall(since)),
+            let mut detach_requested_at = None;
+            if !is_needed {
+                let since = before.get(&name).copied().unwrap_or(now);
+                state.detach_requested_at.insert(name, since);
+                detach_requested_at = Some(self.clock.wall(since));
             }
-        });
-        actual.collect()
+            actual.push(ActualAttachment { attachment, volume, detach_requested_at });
+        }
+        actual
+    }
+}
+
+fn attached_volume(
+    volumes: &Informer<PersistentVolume>,
+    attachment: &VolumeAttachment,
+) -> Option<Arc<PersistentVolume>> {
+    volumes.get(&Key::cluster(attachment.spec.source.persistent_volume_name.as_ref()?))
+}
+
+/// Returns the keys of the nodes on which a pod uses a PVC.
+fn nodes_using_claim(pods: &Informer<Pod>, claim: &Key) -> Vec<Key> {
+    let users = pods.by_index(BY_CLAIM, &claim.to_string());
+    users.iter().map(|pod| pods::node_name(pod)).filter(|node| !node.is_empty()).map(Key::cluster).collect()
+}
+
+fn nodes_using_volume(pods: &Informer<Pod>, volume: &PersistentVolume) -> Vec<Key> {
+    match storage::claim_of(volume) {
+        Some(claim) => nodes_using_claim(pods, &storage::key_of(claim)),
+        None => Vec::new(),
     }
 }
 
@@ -249,33 +277,29 @@ impl Reconcile for AttachDetachController {
                 .map(|pod| Key::cluster(pods::node_name(pod)))
                 .collect()
         });
+
         let pods = self.pods.clone();
-        let nodes_using = move |claim: Key| {
-            let nodes_using = pods.by_index(BY_CLAIM, &claim.to_string()).into_iter();
-            nodes_using
-                .filter(|pod| !pods::node_name(pod).is_empty())
-                .map(|pod| Key::cluster(pods::node_name(&pod)))
-                .collect()
-        };
-        let of_claim = nodes_using.clone();
         wiring.watch::<PersistentVolumeClaim>(move |change| {
-            change.latest().map(|claim| of_claim(Key::of(claim.as_ref()))).unwrap_or_default()
+            change.latest().map_or_default(|claim| nodes_using_claim(&pods, &Key::of(claim.as_ref())))
         });
-        let of_volume = nodes_using.clone();
+
+        let pods = self.pods.clone();
         wiring.watch::<PersistentVolume>(move |change| {
-            let claim = change.latest().and_then(|volume| storage::claim_of(volume).map(storage::key_of));
-            claim.map(&of_volume).unwrap_or_default()
+            change.latest().map_or_default(|volume| nodes_using_volume(&pods, volume))
         });
+
+        let pods = self.pods.clone();
         let volumes = self.volumes.clone();
         wiring.watch::<VolumeAttachment>(move |change| {
             let Some(attachment) = change.latest() else { return Vec::new() };
-            let volume = attachment.spec.source.persistent_volume_name.as_ref();
-            let volume = volume.and_then(|volume| volumes.get(&Key::cluster(volume)));
-            let claim = volume.and_then(|volume| storage::claim_of(&volume).map(storage::key_of));
+
             // Pods on other nodes may be waiting for the volume to be detached.
-            let waiting: Vec<Key> = claim.map(&nodes_using).unwrap_or_default();
-            waiting.into_iter().chain([Key::cluster(&attachment.spec.node_name)]).collect()
+            let mut nodes = attached_volume(&volumes, attachment)
+                .map_or_default(|volume| nodes_using_volume(&pods, &volume));
+            nodes.push(Key::cluster(&attachment.spec.node_name));
+            nodes
         });
+
         let nodes = self.nodes.clone();
         wiring.watch::<CSIDriver>(move |_| nodes.list().iter().map(|node| Key::of(node.as_ref())).collect());
     }
@@ -284,6 +308,7 @@ impl Reconcile for AttachDetachController {
         let name = key.name.clone();
         let node = self.nodes.get(key);
         let desired = node.as_ref().map(|node| self.desired_attachments(node, &name)).unwrap_or_default();
+
         let mut state = self.node_states.lock().remove(&name).unwrap_or_default();
         if node.is_none() {
             state.users.clear();
@@ -291,10 +316,13 @@ impl Reconcile for AttachDetachController {
         self.update_users(&name, &desired, &mut state);
 
         let actual = self.actual_attachments(&name, &desired, &mut state);
+
+        // Each failure gets one Event for as long as it lasts.
         let mut new_failures = plan::attach_failures(&desired, &actual);
         let messages: BTreeSet<String> = new_failures.iter().map(|failure| failure.message.clone()).collect();
         new_failures.retain(|failure| !state.reported.contains(&failure.message));
         state.reported = messages;
+
         if !actual.is_empty() || !state.reported.is_empty() {
             self.node_states.lock().insert(name.clone(), state);
         }
@@ -317,11 +345,11 @@ impl Reconcile for AttachDetachController {
         view: &AttachDetachReconcileInput,
         reconciliation: &ReconcileSummary<'_>,
     ) -> Vec<MetricSample> {
-        let reasons = if reconciliation.outcome.is_ok() {
-            plan::force_detach_reasons(view, reconciliation.now)
-        } else {
-            Vec::new()
-        };
+        if reconciliation.outcome.is_err() {
+            return Vec::new();
+        }
+
+        let reasons = plan::force_detach_reasons(view, reconciliation.now);
         let name = "attach_detach_controller_attachdetach_controller_forced_detaches";
         reasons.into_iter().map(|reason| MetricSample::one(name, [("reason", reason)])).collect()
     }

@@ -23,6 +23,14 @@ pub(super) struct AttachFailure {
     pub(super) message: String,
 }
 
+/// When an unneeded attachment may be detached.
+#[derive(Clone, Copy)]
+struct DetachTime {
+    at: Timestamp,
+    /// The metric label of a force detach, if the volume may still be mounted.
+    force_reason: Option<&'static str>,
+}
+
 /// Returns the `VolumeAttachment` name that external attachers and kubelets expect for a PV on a node, or
 /// `None` for a non-CSI volume.
 pub(super) fn attachment_name(volume: &PersistentVolume, node: &str) -> Option<String> {
@@ -52,12 +60,14 @@ fn attached_name(view: &AttachDetachReconcileInput, actual: &ActualAttachment) -
     let status = view.node.as_ref()?.status.as_ref()?;
     let attached = status.volumes_attached.iter().flatten().map(|volume| &volume.name);
     let prefix = format!("kubernetes.io/csi/{}^", spec.attacher);
-    let is_own = |unique: &&String| {
-        unique
-            .strip_prefix(&prefix)
-            .is_some_and(|handle| hashed_name(handle, &spec.attacher, &view.name) == name)
-    };
-    Some(attached.chain(status.volumes_in_use.iter().flatten()).find(is_own).cloned().unwrap_or_default())
+    for unique in attached.chain(status.volumes_in_use.iter().flatten()) {
+        if let Some(handle) = unique.strip_prefix(&prefix)
+            && hashed_name(handle, &spec.attacher, &view.name) == name
+        {
+            return Some(unique.clone());
+        }
+    }
+    Some(String::new())
 }
 
 /// Returns the unique volume name used in `volumesAttached` and `volumesInUse` of a node's status.
@@ -68,16 +78,15 @@ fn unique_name(volume: &PersistentVolume) -> Option<String> {
 
 /// Whether a PV's access modes allow attaching it to several nodes at once.
 pub(super) fn is_multi_attach_allowed(volume: &PersistentVolume) -> bool {
-    let modes = volume.spec.iter().flat_map(|spec| spec.access_modes.iter().flatten());
-    modes.into_iter().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany")
+    let mut modes = volume.spec.iter().flat_map(|spec| spec.access_modes.iter().flatten());
+    modes.any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany")
 }
 
 /// Whether a pod is terminal, or is terminating and has no running container.
 pub(super) fn is_pod_terminated(pod: &Pod) -> bool {
-    let containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-    let runs = containers
-        .into_iter()
-        .any(|container| container.state.as_ref().is_some_and(|state| state.running.is_some()));
+    let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let runs =
+        containers.any(|container| container.state.as_ref().is_some_and(|state| state.running.is_some()));
     pods::is_terminal(pod) || (pods::is_terminating(pod) && !runs)
 }
 
@@ -90,26 +99,36 @@ pub(super) fn attach_failures(
     desired: &BTreeMap<String, DesiredAttachment>,
     actual: &[ActualAttachment],
 ) -> Vec<AttachFailure> {
-    let find_actual = |name: &str| {
-        let named = |actual: &&ActualAttachment| actual.attachment.metadata.name.as_deref() == Some(name);
-        actual.iter().find(named)
+    let mut failures = Vec::new();
+    for (name, desired) in desired {
+        if let Some(message) = attach_error(desired, find_attachment(actual, name)) {
+            failures.push(AttachFailure { pods: desired.pods.clone(), message });
+        }
+    }
+    failures
+}
+
+fn find_attachment<'a>(actual: &'a [ActualAttachment], name: &str) -> Option<&'a VolumeAttachment> {
+    actual
+        .iter()
+        .map(|actual| &*actual.attachment)
+        .find(|attachment| attachment.metadata.name.as_deref() == Some(name))
+}
+
+/// Returns the message of the Event that says why a volume is not attached, if something prevents it.
+fn attach_error(desired: &DesiredAttachment, attachment: Option<&VolumeAttachment>) -> Option<String> {
+    let volume = volume_name(&desired.volume);
+    let Some(attachment) = attachment else {
+        let users = desired.multi_attach_conflict.as_ref()?;
+        return Some(format!(
+            "Multi-Attach error for volume {volume:?} {}",
+            multi_attach_message(desired, users)
+        ));
     };
-    let failure = |(name, desired): (&String, &DesiredAttachment)| {
-        let volume = volume_name(&desired.volume);
-        let message = match (find_actual(name), &desired.multi_attach_conflict) {
-            (None, Some(users)) => {
-                format!("Multi-Attach error for volume {volume:?} {}", multi_attach_message(desired, users))
-            }
-            (None, None) => return None,
-            (Some(actual), _) => {
-                let error = actual.attachment.status.as_ref()?.attach_error.as_ref()?;
-                let why = error.message.as_deref().unwrap_or_default();
-                format!("AttachVolume.Attach failed for volume {volume:?} : {why}")
-            }
-        };
-        Some(AttachFailure { pods: desired.pods.clone(), message })
-    };
-    desired.iter().filter_map(failure).collect()
+
+    let error = attachment.status.as_ref()?.attach_error.as_ref()?;
+    let cause = error.message.as_deref().unwrap_or_default();
+    Some(format!("AttachVolume.Attach failed for volume {volume:?} : {cause}"))
 }
 
 /// Describes the pods that cause a multi-attach conflict. Pods in other namespaces are only counted, so that
@@ -134,35 +153,39 @@ fn multi_attach_message(desired: &DesiredAttachment, users: &[Arc<Pod>]) -> Stri
     }
 }
 
-/// Returns when an unneeded attachment may be detached, with the force-detach reason if it may still be
-/// mounted. Returns `None` if the kubelet must unmount it first, or if the volume has no unique name to
-/// look up in `volumesInUse`.
+/// Returns when an unneeded attachment may be detached. Returns `None` if the kubelet must unmount it first, or if
+/// the volume has no unique name to look up in `volumesInUse`.
 fn detach_time(
     view: &AttachDetachReconcileInput,
     actual: &ActualAttachment,
     now: Timestamp,
-) -> Option<(Timestamp, Option<&'static str>)> {
+) -> Option<DetachTime> {
     let since = actual.detach_requested_at?;
-    let after_timeout =
-        view.force_detach_timeout.and_then(|wait| Some((since.checked_add(wait).ok()?, Some("timeout"))));
-    let Some(node) = view.node.as_deref() else { return after_timeout };
-    let used = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
-    let name = attached_name(view, actual)?;
-    let is_mounted = used.into_iter().any(|used| *used == name);
-    let is_out_of_service = nodes::taints(node).iter().any(|taint| taint.key == OUT_OF_SERVICE_TAINT);
-    match is_mounted {
-        false => Some((now, None)),
-        true if is_out_of_service => Some((now, Some("out-of-service"))),
-        true if nodes::is_ready(node) => None,
-        true => after_timeout,
+
+    if let Some(node) = view.node.as_deref() {
+        let name = attached_name(view, actual)?;
+        let mut in_use = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
+        if !in_use.any(|used| *used == name) {
+            return Some(DetachTime { at: now, force_reason: None });
+        }
+        if nodes::taints(node).iter().any(|taint| taint.key == OUT_OF_SERVICE_TAINT) {
+            return Some(DetachTime { at: now, force_reason: Some("out-of-service") });
+        }
+        if nodes::is_ready(node) {
+            return None;
+        }
     }
+
+    // The node is deleted or not ready, so its kubelet may never report the unmount.
+    let at = since.checked_add(view.force_detach_timeout?).ok()?;
+    Some(DetachTime { at, force_reason: Some("timeout") })
 }
 
 /// Returns the reason for each force detach that is due.
 pub(super) fn force_detach_reasons(view: &AttachDetachReconcileInput, now: Timestamp) -> Vec<&'static str> {
     let actual = view.actual.iter().filter(|actual| !is_detaching(actual));
     let detaches = actual.filter_map(|actual| detach_time(view, actual, now));
-    detaches.filter(|(at, _)| *at <= now).filter_map(|(_, reason)| reason).collect()
+    detaches.filter(|detach| detach.at <= now).filter_map(|detach| detach.force_reason).collect()
 }
 
 fn is_detaching(actual: &ActualAttachment) -> bool {
@@ -180,36 +203,38 @@ pub(super) fn plan(view: &AttachDetachReconcileInput, now: Timestamp) -> Plan {
     let mut detaches = Vec::new();
     let mut attached = Vec::new();
     for actual in &view.actual {
-        let due = detach_time(view, actual, now).map(|(at, _)| at);
-        match due {
-            _ if is_detaching(actual) => {}
-            Some(at) if at <= now => {
-                detaches.push(Delete::of(Target::of(actual.attachment.as_ref())).into());
-            }
-            _ => {
-                plan = plan.again_at(due, now);
-                let name = attached_name(view, actual);
-                attached.extend(name.filter(|_| is_attached(&actual.attachment)));
-            }
+        if is_detaching(actual) {
+            continue;
+        }
+
+        let due = detach_time(view, actual, now).map(|detach| detach.at);
+        if due.is_some_and(|at| at <= now) {
+            detaches.push(Delete::of(Target::of(actual.attachment.as_ref())).into());
+            continue;
+        }
+
+        plan = plan.again_at(due, now);
+        if is_attached(&actual.attachment)
+            && let Some(name) = attached_name(view, actual)
+        {
+            attached.push(name);
         }
     }
     plan.actions.extend(update_node_status(view, attached));
-    plan.actions.extend(detaches);
-    let exists = |name: &String| {
-        view.actual.iter().any(|actual| actual.attachment.metadata.name.as_ref() == Some(name))
-    };
-    let missing = view
-        .desired
-        .iter()
-        .filter(|(name, desired)| desired.multi_attach_conflict.is_none() && !exists(name));
-    plan.actions.extend(missing.map(|(name, desired)| create_attachment(name, &desired.volume, &view.name)));
-    let failures = view
-        .new_failures
-        .iter()
-        .flat_map(|failure| failure.pods.iter().map(move |pod| (pod, &failure.message)));
-    let events = failures
-        .map(|(pod, message)| EventToRecord::warning(pod.as_ref(), "FailedAttachVolume", message).into());
-    plan.actions.extend(events);
+    plan.actions.append(&mut detaches);
+
+    for (name, desired) in &view.desired {
+        if desired.multi_attach_conflict.is_none() && find_attachment(&view.actual, name).is_none() {
+            plan.actions.push(create_attachment(name, &desired.volume, &view.name));
+        }
+    }
+
+    for failure in &view.new_failures {
+        for pod in &failure.pods {
+            plan.actions
+                .push(EventToRecord::warning(pod.as_ref(), "FailedAttachVolume", &failure.message).into());
+        }
+    }
     plan
 }
 
@@ -237,33 +262,36 @@ fn update_node_status(view: &AttachDetachReconcileInput, mut attached: Vec<Strin
     if reported.iter().map(|volume| &volume.name).eq(&attached) {
         return Vec::new();
     }
-    let path = |name: &String| {
-        let same = reported.iter().find(|volume| volume.name == *name);
-        same.map_or("", |volume| volume.device_path.as_str())
-    };
-    let list = attached.iter().map(|name| json!({"name": name, "devicePath": path(name)}));
-    let list: Vec<_> = list.collect();
+
+    let mut list = Vec::new();
+    for name in &attached {
+        let previous = reported.iter().find(|volume| volume.name == *name);
+        list.push(
+            json!({"name": name, "devicePath": previous.map_or("", |volume| volume.device_path.as_str())}),
+        );
+    }
     let mut body = json!({"metadata": {"uid": node.metadata.uid}, "status": {"volumesAttached": list}});
     if reported.iter().any(|volume| !attached.contains(&volume.name)) {
         // The resourceVersion precondition makes the removal from `volumesAttached` fail if the kubelet has
         // started to use the volume meanwhile.
         body["metadata"]["resourceVersion"] = json!(node.metadata.resource_version);
     }
-    let patch = Patch { target: Target::of(node), subresource: Some("status"), body };
-    let is_new = |desired: &&DesiredAttachment| {
-        let name = unique_name(&desired.volume);
-        name.is_some_and(|name| {
-            attached.contains(&name) && !reported.iter().any(|volume| volume.name == name)
-        })
-    };
-    let events = view.desired.values().filter(is_new).flat_map(|desired| {
+    let mut actions = vec![Patch { target: Target::of(node), subresource: Some("status"), body }.into()];
+
+    for desired in view.desired.values() {
+        let Some(name) = unique_name(&desired.volume) else { continue };
+        let was_attached = reported.iter().any(|volume| volume.name == name);
+        if was_attached || !attached.contains(&name) {
+            continue;
+        }
+
         let message = format!("AttachVolume.Attach succeeded for volume {:?} ", volume_name(&desired.volume));
-        let event = move |pod: &Arc<Pod>| {
-            EventToRecord::normal(pod.as_ref(), "SuccessfulAttachVolume", message.as_str()).into()
-        };
-        desired.pods.iter().map(event)
-    });
-    std::iter::once(patch.into()).chain(events).collect()
+        for pod in &desired.pods {
+            actions
+                .push(EventToRecord::normal(pod.as_ref(), "SuccessfulAttachVolume", message.as_str()).into());
+        }
+    }
+    actions
 }
 
 fn create_attachment(name: &str, volume: &PersistentVolume, node: &str) -> Action {

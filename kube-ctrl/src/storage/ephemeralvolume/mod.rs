@@ -7,10 +7,9 @@ use crate::error::Result;
 use crate::metrics::MetricSample;
 use crate::objects::pods::Pod;
 use crate::objects::storage::{self, BY_CLAIM};
-use crate::runner::is_live;
 use crate::runner::{
-    Action, EventToRecord, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Severity,
-    SuccessFailureEvents, Wiring, controller_of, controller_reference, reference,
+    Action, EventToRecord, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, SuccessFailureEvents,
+    Wiring, controller_of, controller_reference, is_live, reference,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Volume};
@@ -49,31 +48,35 @@ impl Reconcile for EphemeralVolumeController {
     }
 
     fn wire(&self, wiring: &Wiring) {
-        let has_ephemeral_volume = |pod: &Pod| storage::claims_of(pod).any(|(_, ephemeral)| ephemeral);
-        wiring.watch::<Pod>(move |change| {
-            // Only new pods matter, because a pod's volumes are immutable.
-            let added = change.new.as_ref().filter(|pod| change.old.is_none() && has_ephemeral_volume(pod));
-            added.map(|pod| Key::of(pod.as_ref())).into_iter().collect()
+        // Only new pods matter, because a pod's volumes are immutable.
+        wiring.watch::<Pod>(|change| match (&change.old, &change.new) {
+            (None, Some(pod)) if has_ephemeral_volume(pod) => vec![Key::of(pod.as_ref())],
+            _ => Vec::new(),
         });
+
+        // A deleted PVC is created again.
         let pods = self.pods.clone();
         wiring.watch::<PersistentVolumeClaim>(move |change| {
-            let deleted = change.old.as_ref().filter(|_| change.new.is_none());
-            let deleted = deleted.map(|claim| Key::of(claim.as_ref()).to_string());
-            let users = deleted.iter().flat_map(|claim| pods.by_index(BY_CLAIM, claim));
-            users.map(|pod| Key::of(pod.as_ref())).collect()
+            let (Some(deleted), None) = (&change.old, &change.new) else { return Vec::new() };
+            let users = pods.by_index(BY_CLAIM, &Key::of(deleted.as_ref()).to_string());
+            users.iter().map(|pod| Key::of(pod.as_ref())).collect()
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<EphemeralVolumeReconcileInput>> {
-        let alive = |pod: &Arc<Pod>| pod.metadata.deletion_timestamp.is_none();
-        let Some(pod) = self.pods.get(key).filter(alive) else { return Ok(None) };
-        let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-        let ephemeral = volumes.filter(|volume| volume.ephemeral.is_some());
-        let claims = ephemeral.map(|volume| {
-            let name = claim_name(&pod, volume);
-            (volume.clone(), self.claims.get(&Key::new(&key.namespace, name)))
-        });
-        let claims: Vec<_> = claims.collect();
+        let Some(pod) = self.pods.get(key) else { return Ok(None) };
+        if pod.metadata.deletion_timestamp.is_some() {
+            return Ok(None);
+        }
+
+        let mut claims = Vec::new();
+        for volume in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
+            if volume.ephemeral.is_some() {
+                let claim = self.claims.get(&Key::new(&key.namespace, claim_name(&pod, volume)));
+                claims.push((volume.clone(), claim));
+            }
+        }
+
         // The garbage collector deletes a PVC whose pod is gone, so a stale cache would have it recreated in a loop.
         if claims.iter().any(|(_, claim)| claim.is_none()) && !is_live(&self.informers, pod.as_ref()).await? {
             return Ok(None);
@@ -92,12 +95,21 @@ impl Reconcile for EphemeralVolumeController {
         _: &EphemeralVolumeReconcileInput,
         reconciliation: &ReconcileSummary<'_>,
     ) -> Vec<MetricSample> {
-        let created =
-            MetricSample::of("ephemeral_volume_controller_create", [], reconciliation.steps.created as f64);
-        let failed = MetricSample::one("ephemeral_volume_controller_create_failures", []);
-        let tallies = [Some(created), reconciliation.outcome.is_err().then_some(failed)];
-        tallies.into_iter().flatten().filter(|_| reconciliation.steps.created > 0).collect()
+        let created = reconciliation.steps.created;
+        if created == 0 {
+            return Vec::new();
+        }
+
+        let mut samples = vec![MetricSample::of("ephemeral_volume_controller_create", [], created as f64)];
+        if reconciliation.outcome.is_err() {
+            samples.push(MetricSample::one("ephemeral_volume_controller_create_failures", []));
+        }
+        samples
     }
+}
+
+fn has_ephemeral_volume(pod: &Pod) -> bool {
+    storage::claims_of(pod).any(|(_, is_ephemeral)| is_ephemeral)
 }
 
 fn claim_name(pod: &Pod, volume: &Volume) -> String {
@@ -106,21 +118,20 @@ fn claim_name(pod: &Pod, volume: &Volume) -> String {
 
 /// Creates a volume's missing PVC, or records a warning Event if the existing PVC is not owned by the pod.
 fn plan_volume(pod: &Pod, volume: &Volume, claim: &Option<Arc<PersistentVolumeClaim>>) -> Option<Action> {
-    let (name, prefix) = (claim_name(pod, volume), format!("ephemeral volume {}: ", volume.name));
+    let name = claim_name(pod, volume);
+    let prefix = format!("ephemeral volume {}: ", volume.name);
+
     if let Some(claim) = claim {
-        let is_owned =
-            controller_of(claim.as_ref()).is_some_and(|owner| Some(&owner.uid) == pod.metadata.uid.as_ref());
+        if controller_of(claim.as_ref()).is_some_and(|owner| Some(&owner.uid) == pod.metadata.uid.as_ref()) {
+            return None;
+        }
+
         let key = Key::of(pod);
         let message =
             format!("{prefix}PVC {}/{name} was not created for pod {key} (pod is not owner)", key.namespace);
-        let event = EventToRecord {
-            about: reference(pod),
-            severity: Severity::Warning,
-            reason: "FailedBinding",
-            message,
-        };
-        return (!is_owned).then(|| event.into());
+        return Some(EventToRecord::warning(pod, "FailedBinding", message).into());
     }
+
     let template = volume.ephemeral.as_ref()?.volume_claim_template.clone()?;
     let template_meta = template.metadata.unwrap_or_default();
     let metadata = ObjectMeta {

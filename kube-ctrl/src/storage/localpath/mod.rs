@@ -31,7 +31,9 @@ pub use directories::{MemoryFolders, ProvisionRequest, VolumeDirectories};
 
 use crate::error::{Error, Result};
 use crate::objects::metadata::annotation;
-use crate::objects::storage::{self, PROVISIONED_BY, PROVISIONER as ASKED, SELECTED_NODE, claim_of};
+use crate::objects::storage::{
+    self, PROVISIONED_BY, PROVISIONER as PROVISIONER_ANNOTATIONS, SELECTED_NODE, claim_of,
+};
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
@@ -89,46 +91,52 @@ impl LocalPathProvisioner {
     }
 
     fn serves(&self, node: &str) -> bool {
-        let has_label = |label: &String| {
-            let cached = self.nodes.get(&Key::cluster(node));
-            cached.is_none_or(|node| node.metadata.labels.as_ref().is_some_and(|all| all.contains_key(label)))
-        };
-        self.served.contains(node) || self.label.as_ref().is_some_and(has_label)
+        if self.served.contains(node) {
+            return true;
+        }
+
+        // A Node that is gone counts, so that its released PVs are deleted.
+        let Some(label) = &self.label else { return false };
+        let Some(node) = self.nodes.get(&Key::cluster(node)) else { return true };
+        node.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(label))
     }
 
     async fn observe_claim(
         &self,
         claim: Arc<PersistentVolumeClaim>,
     ) -> Result<Option<LocalPathReconcileInput>> {
+        // A bound PVC can only grow.
         let volume_name = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref());
-        if let Some(volume) = volume_name.filter(|name| !name.is_empty()) {
-            let volume =
-                self.volumes.get(&Key::cluster(volume)).filter(|volume| self.is_provisioned_here(volume));
-            return Ok(volume
-                .filter(|volume| plan::needs_expansion(&claim, volume))
-                .map(|v| LocalPathReconcileInput::Grown(claim, v)));
+        if let Some(name) = volume_name
+            && !name.is_empty()
+        {
+            return Ok(match self.volumes.get(&Key::cluster(name)) {
+                Some(volume)
+                    if self.is_provisioned_here(&volume) && plan::needs_expansion(&claim, &volume) =>
+                {
+                    Some(LocalPathReconcileInput::Grown(claim, volume))
+                }
+                _ => None,
+            });
         }
-        let is_requested = ASKED.iter().any(|key| annotation(&claim.metadata, key) == Some(PROVISIONER));
-        let node =
-            annotation(&claim.metadata, SELECTED_NODE).filter(|node| is_requested && self.serves(node));
-        let Some(node) = node.filter(|_| claim.metadata.deletion_timestamp.is_none()) else {
-            return Ok(None);
-        };
-        let name = plan::volume_name(&claim);
-        if self.volumes.get(&Key::cluster(&name)).is_some() {
+
+        // The volume is a directory on one node, so it waits for the scheduler's choice.
+        let Some(node) = annotation(&claim.metadata, SELECTED_NODE) else { return Ok(None) };
+        let is_requested =
+            PROVISIONER_ANNOTATIONS.iter().any(|key| annotation(&claim.metadata, key) == Some(PROVISIONER));
+        if !is_requested || !self.serves(node) || claim.metadata.deletion_timestamp.is_some() {
             return Ok(None);
         }
-        let missing = |what: &str, name: &str| {
-            Error::Pending(format!("{what} {name} is not in the informer cache yet"))
-        };
-        let host = self.nodes.get(&Key::cluster(node)).ok_or_else(|| missing("node", node))?;
-        let labels = host.metadata.labels.as_ref();
-        let host = labels
-            .and_then(|labels| labels.get(plan::HOSTNAME_LABEL))
-            .cloned()
-            .unwrap_or_else(|| node.to_owned());
+        if self.volumes.get(&Key::cluster(plan::volume_name(&claim))).is_some() {
+            return Ok(None);
+        }
+
+        let selected = self.nodes.get(&Key::cluster(node)).ok_or_else(|| not_cached("node", node))?;
+        let hostname = selected.metadata.labels.as_ref().and_then(|labels| labels.get(plan::HOSTNAME_LABEL));
+        let host = hostname.map_or(node, String::as_str).to_owned();
+
         let class = storage::requested_class(&claim).unwrap_or_default();
-        let class = self.classes.get(&Key::cluster(class)).ok_or_else(|| missing("class", class))?;
+        let class = self.classes.get(&Key::cluster(class)).ok_or_else(|| not_cached("class", class))?;
         let folder = match plan::provision_request(&claim, &class, node) {
             Ok(request) => self.directories.provision(&request).await,
             Err(why) => Err(why),
@@ -146,13 +154,16 @@ impl LocalPathProvisioner {
         else {
             return Ok(None);
         };
+
         let Some(claim_key) = claim_of(&volume).map(storage::key_of) else { return Ok(None) };
         let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &claim_key.namespace);
         let volume_name = claims.get_opt(&claim_key.name).await?.and_then(|claim| claim.spec?.volume_name);
         let node = annotation(&volume.metadata, plan::NODE_ANNOTATION).unwrap_or_default();
+
         let removed = if volume_name.as_deref() == Some(name) {
             Err(format!("PVC {claim_key} still references the volume"))
         } else if !self.served.contains(node) && Api::<Node>::all(client).get_opt(node).await?.is_none() {
+            // The data cannot be reached without its node, so only the PV goes.
             Ok(())
         } else {
             self.directories.remove_from(node, name).await
@@ -168,11 +179,18 @@ impl LocalPathProvisioner {
     }
 }
 
+fn not_cached(kind: &str, name: &str) -> Error {
+    Error::Pending(format!("{kind} {name} is not in the informer cache yet"))
+}
+
 /// Returns the keys to enqueue for a PV change: the PV and its PVC.
 fn volume_and_claim_keys(change: &Change<PersistentVolume>) -> Vec<Key> {
-    let volume = change.latest();
-    let claim = volume.and_then(|volume| claim_of(volume)).map(storage::key_of);
-    volume.map(|volume| Key::of(volume.as_ref())).into_iter().chain(claim).collect()
+    let Some(volume) = change.latest() else { return Vec::new() };
+    let mut keys = vec![Key::of(volume.as_ref())];
+    if let Some(claim) = claim_of(volume) {
+        keys.push(storage::key_of(claim));
+    }
+    keys
 }
 
 impl Reconcile for LocalPathProvisioner {
@@ -190,6 +208,7 @@ impl Reconcile for LocalPathProvisioner {
     /// Reads a PVC or PV, and creates or removes its directory, which is idempotent. A PV is created after
     /// its directory exists, and deleted after its directory is removed.
     async fn observe(&self, key: &Key) -> Result<Option<LocalPathReconcileInput>> {
+        // The queue has both kinds, and only a PVC's key has a namespace.
         if !key.namespace.is_empty() {
             return match self.claims.get(key) {
                 Some(claim) => self.observe_claim(claim).await,
@@ -199,7 +218,7 @@ impl Reconcile for LocalPathProvisioner {
         match self.volumes.get(key).filter(|volume| self.is_provisioned_here(volume)) {
             Some(volume) if plan::is_released(&volume) => self.remove_released_volume(&key.name).await,
             Some(volume) if plan::is_deleted_with_retained_data(&volume) => {
-                Ok(Some(LocalPathReconcileInput::Parted(volume)))
+                Ok(Some(LocalPathReconcileInput::Retained(volume)))
             }
             _ => Ok(None),
         }

@@ -8,7 +8,7 @@ use crate::objects::storage::{
 use crate::runner::{Action, Delete, EventToRecord, Patch, Plan, Severity, Target, TypedResource, reference};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::time::Duration;
 
 /// The PV annotation that names the node holding the volume's directory.
@@ -33,7 +33,7 @@ fn is_sized(class: &StorageClass) -> bool {
     parameter(class, "sized").is_some_and(|sized| sized == "true")
 }
 
-/// Builds the provisioning request for a PVC, or returns why the PVC is unsupported.
+/// Builds the provisioning request for a PVC. The error is the Event's message that says why the PVC is unsupported.
 pub(super) fn provision_request(
     claim: &PersistentVolumeClaim,
     class: &StorageClass,
@@ -41,24 +41,39 @@ pub(super) fn provision_request(
 ) -> Result<ProvisionRequest, String> {
     let spec = claim.spec.clone().unwrap_or_default();
     let block = spec.volume_mode.as_deref() == Some("Block");
-    let is_known = |(key, value): &(&String, &String)| match key.as_str() {
-        "sized" => ["true", "false"].contains(&value.as_str()),
-        key => key == "fsType" && is_sized(class),
-    };
-    if let Some((key, value)) = class.parameters.iter().flatten().find(|parameter| !is_known(parameter)) {
-        return Err(format!("local-path does not support the parameter {key}: {value:?}"));
+
+    for (key, value) in class.parameters.iter().flatten() {
+        let is_supported = match key.as_str() {
+            "sized" => value == "true" || value == "false",
+            "fsType" => is_sized(class),
+            _ => false,
+        };
+        if !is_supported {
+            return Err(format!("local-path does not support the parameter {key}: {value:?}"));
+        }
     }
-    let unsupported = [
-        (block && !is_sized(class), "block volumes, except in a StorageClass with the parameter sized"),
-        (spec.data_source.is_some() || spec.data_source_ref.is_some(), "data sources"),
-        (spec.selector.is_some(), "selectors"),
-    ];
-    if let Some((_, what)) = unsupported.iter().find(|(is_used, _)| *is_used) {
-        return Err(format!("local-path does not support {what}"));
+    if block && !is_sized(class) {
+        return Err(
+            "local-path does not support block volumes, except in a StorageClass with the parameter sized"
+                .to_owned(),
+        );
     }
-    let bytes = is_sized(class).then(|| u64::try_from(requested_size(claim).value()).unwrap_or(u64::MAX));
-    let fs_type = parameter(class, "fsType").filter(|_| !block).cloned().unwrap_or_default();
-    Ok(ProvisionRequest { volume: volume_name(claim), node: node.to_owned(), bytes, block, fs_type })
+    if spec.data_source.is_some() || spec.data_source_ref.is_some() {
+        return Err("local-path does not support data sources".to_owned());
+    }
+    if spec.selector.is_some() {
+        return Err("local-path does not support selectors".to_owned());
+    }
+
+    let mut request = ProvisionRequest::new(node, volume_name(claim));
+    request.block = block;
+    if is_sized(class) {
+        request.bytes = Some(u64::try_from(requested_size(claim).value()).unwrap_or(u64::MAX));
+    }
+    if !block {
+        request.fs_type = parameter(class, "fsType").cloned().unwrap_or_default();
+    }
+    Ok(request)
 }
 
 fn phase(volume: &PersistentVolume) -> Option<&str> {
@@ -87,15 +102,20 @@ fn is_csi_volume(volume: &PersistentVolume) -> bool {
 }
 
 pub(super) fn needs_expansion(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> bool {
+    let Some(status) = &claim.status else { return false };
+    if status.phase.as_deref() != Some("Bound") {
+        return false;
+    }
+
     let requested = requested_size(claim);
     let volume_capacity = size(volume.spec.as_ref().and_then(|spec| spec.capacity.as_ref()));
-    let claim_capacity = size(claim.status.as_ref().and_then(|status| status.capacity.as_ref()));
-    let bound = claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Bound"));
+    if volume_capacity.is_some_and(|capacity| capacity < requested) {
+        return true;
+    }
+
     // For a volume with an enforced size, the PVC's capacity is updated only once the kubelet has expanded
     // the volume.
-    let claim_capacity = claim_capacity.filter(|_| !is_csi_volume(volume));
-    bound
-        && [volume_capacity, claim_capacity].into_iter().any(|size| size.is_some_and(|size| size < requested))
+    !is_csi_volume(volume) && size(status.capacity.as_ref()).is_some_and(|capacity| capacity < requested)
 }
 
 fn event<K: TypedResource>(about: &K, severity: Severity, reason: &'static str, message: String) -> Action {
@@ -136,7 +156,7 @@ fn plan_actions(view: &LocalPathReconcileInput) -> Vec<Action> {
         LocalPathReconcileInput::Released(volume, Ok(())) => {
             vec![remove_finalizer(volume), Delete::of(Target::of(volume.as_ref())).into()]
         }
-        LocalPathReconcileInput::Parted(volume) => vec![remove_finalizer(volume)],
+        LocalPathReconcileInput::Retained(volume) => vec![remove_finalizer(volume)],
         LocalPathReconcileInput::Released(volume, Err(why)) => {
             vec![event(volume.as_ref(), Severity::Warning, "VolumeFailedDelete", why.clone())]
         }
@@ -171,12 +191,12 @@ fn build_volume(
             "nodeAffinity": {"required": {"nodeSelectorTerms": [on_host]}},
         },
     });
-    match is_sized(class) {
-        true => {
-            volume["metadata"]["annotations"][FILE_ANNOTATION] = path.into();
-            volume["spec"]["csi"] = json!({"driver": DRIVER, "volumeHandle": volume_name(claim), "fsType": parameter(class, "fsType")})
-        }
-        false => volume["spec"]["local"] = json!({"path": path}),
+
+    if is_sized(class) {
+        volume["metadata"]["annotations"][FILE_ANNOTATION] = path.into();
+        volume["spec"]["csi"] = json!({"driver": DRIVER, "volumeHandle": volume_name(claim), "fsType": parameter(class, "fsType")});
+    } else {
+        volume["spec"]["local"] = json!({"path": path});
     }
     kube_ctrl_json::from_value(&volume).unwrap_or_default()
 }
@@ -185,24 +205,29 @@ fn build_volume(
 /// with an enforced size is marked for expansion by the kubelet.
 fn expand(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<Action> {
     let size = json!({"storage": requested_size(claim).to_string()});
-    let waiting = json!({"type": "FileSystemResizePending", "status": "True", "message": "Waiting for a pod on the node to finish the file system resize."});
-    let status = match is_csi_volume(volume) {
-        true => {
-            json!({"allocatedResources": size, "allocatedResourceStatuses": {"storage": "NodeResizePending"}, "conditions": [waiting]})
-        }
-        false => json!({"allocatedResources": size, "capacity": size}),
-    };
-    // For a volume with an enforced size, patch the PVC before the PV, because the expansion is not retried
-    // once the PV has grown.
-    let claim_patch =
-        Patch { target: Target::of(claim), subresource: Some("status"), body: json!({"status": status}) };
     let volume_patch =
         Patch { target: Target::of(volume), subresource: None, body: json!({"spec": {"capacity": size}}) };
-    if is_csi_volume(volume) {
-        vec![claim_patch.into(), volume_patch.into()]
-    } else {
-        vec![volume_patch.into(), claim_patch.into()]
+
+    if !is_csi_volume(volume) {
+        let status = json!({"allocatedResources": size, "capacity": size});
+        return vec![volume_patch.into(), patch_claim_status(claim, &status)];
     }
+
+    let status = json!({
+        "allocatedResources": size,
+        "allocatedResourceStatuses": {"storage": "NodeResizePending"},
+        "conditions": [{
+            "type": "FileSystemResizePending",
+            "status": "True",
+            "message": "Waiting for a pod on the node to finish the file system resize.",
+        }],
+    });
+    // The PVC goes first, because the expansion is not retried once the PV has grown.
+    vec![patch_claim_status(claim, &status), volume_patch.into()]
+}
+
+fn patch_claim_status(claim: &PersistentVolumeClaim, status: &Value) -> Action {
+    Patch { target: Target::of(claim), subresource: Some("status"), body: json!({"status": status}) }.into()
 }
 
 fn remove_finalizer(volume: &PersistentVolume) -> Action {

@@ -23,5 +23,5 @@ pub enum LocalPathReconcileInput {
     /// A volume was released; its directory has been removed, or removing it failed.
     Released(Arc<PersistentVolume>, Result<(), String>),
     /// A PV was deleted, and its directory is retained.
-    Parted(Arc<PersistentVolume>),
+    Retained(Arc<PersistentVolume>),
 }
