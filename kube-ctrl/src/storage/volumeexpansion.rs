@@ -45,7 +45,7 @@ impl Reconcile for VolumeExpansionController {
         let Some(claim) = self.claims.get(key) else { return Ok(None) };
         let name = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref());
         let volume = name.and_then(|name| self.volumes.get(&Key::cluster(name))).unwrap_or_default();
-        Ok(needs_expansion(&claim, &volume).then_some(claim))
+        if needs_expansion(&claim, &volume) { Ok(Some(claim)) } else { Ok(None) }
     }
 
     fn plan(&self, claim: &Self::View, _: Timestamp) -> Plan {

@@ -100,7 +100,7 @@ fn local_path_deleted_pv_with_retained_data_loses_finalizer() {
         is_deleted_with_retained_data(&retained)
             && is_deleted_with_retained_data(&deleted("Available", "Delete"))
     );
-    let plan = plan(&LocalPathReconcileInput::Parted(Arc::new(retained)));
+    let plan = plan(&LocalPathReconcileInput::Retained(Arc::new(retained)));
     let [Action::Patch(patch)] = &plan.actions[..] else { panic!("{plan:?}") };
     assert_eq!(patch.body["metadata"]["finalizers"], json!([]));
 }

@@ -20,15 +20,20 @@ pub(super) fn set_status<K: TypedResource>(object: &K, status: Value) -> Action 
 
 /// Returns the writes still needed to bind a PV and a PVC.
 pub(super) fn bind(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Vec<Action> {
-    let mut actions: Vec<Action> = volume_with_claim_ref(volume, claim)
-        .map(|volume| Action::Update(volume.into()))
-        .into_iter()
-        .collect();
+    let mut actions = Vec::new();
+    if let Some(reserved) = volume_with_claim_ref(volume, claim) {
+        actions.push(Action::Update(reserved.into()));
+    }
     if phase(volume) != "Bound" {
         actions.push(set_status(volume, json!({"phase": "Bound", "message": null})));
     }
-    actions.extend(claim_with_volume_name(claim, volume).map(|claim| Action::Update(claim.into())));
-    actions.extend(claim_status(claim, volume).map(|status| set_status(claim, status)));
+
+    if let Some(bound) = claim_with_volume_name(claim, volume) {
+        actions.push(Action::Update(bound.into()));
+    }
+    if let Some(status) = claim_status(claim, volume) {
+        actions.push(set_status(claim, status));
+    }
     actions
 }
 
@@ -43,6 +48,8 @@ fn volume_with_claim_ref(
     {
         return None;
     }
+
+    // The annotation tells our binding from a user's pre-binding, which `unbind` keeps.
     let mut reserved = volume.clone();
     if !is_bound_to_claim(volume, claim) {
         let annotations = reserved.metadata.annotations.get_or_insert_default();
@@ -65,7 +72,7 @@ fn claim_with_volume_name(
         name.clone_from(&volume.metadata.name);
         annotations.entry(BOUND_BY_CONTROLLER.to_owned()).or_insert_with(|| "yes".to_owned());
     }
-    (bound != *claim).then_some(bound)
+    if bound == *claim { None } else { Some(bound) }
 }
 
 /// Returns the status patch for a bound PVC. Capacity is copied from the PV only when binding, because on
@@ -77,6 +84,7 @@ fn claim_status(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Opt
     if !becomes_bound && status.access_modes == spec.access_modes {
         return None;
     }
+
     let mut new = json!({"phase": "Bound", "accessModes": spec.access_modes});
     if becomes_bound {
         let before_resize = annotation(&volume.metadata, PRE_RESIZE_CAPACITY);

@@ -8,7 +8,7 @@ use crate::objects::storage::{PROVISIONER, SELECTED_NODE, claim_of, requested_cl
 use crate::runner::{Action, EventToRecord, Plan, Severity, reference};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::storage::v1::StorageClass;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::time::Duration;
 
 /// The interval at which a pending PVC's Event is repeated, so that it does not expire.
@@ -16,13 +16,13 @@ const EVENT_REFRESH_PERIOD: Duration = Duration::from_secs(600);
 
 pub(super) fn plan(view: &ClaimView) -> Plan {
     let claim = view.claim.as_ref();
-    let named =
-        claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref()).filter(|name| !name.is_empty());
-    let actions = match (is_bound(claim), named) {
-        (true, named) => return Plan::of(sync_bound_claim(view, named.is_some())),
-        (false, Some(_)) => sync_prebound_claim(view),
-        (false, None) => sync_unbound_claim(view),
-    };
+    let volume_name = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
+    let names_volume = volume_name.is_some_and(|name| !name.is_empty());
+    if is_bound(claim) {
+        return Plan::of(sync_bound_claim(view, names_volume));
+    }
+
+    let actions = if names_volume { sync_prebound_claim(view) } else { sync_unbound_claim(view) };
     Plan::of(actions).again_after(EVENT_REFRESH_PERIOD)
 }
 
@@ -30,46 +30,57 @@ fn event(claim: &PersistentVolumeClaim, severity: Severity, reason: &'static str
     EventToRecord { about: reference(claim), severity, reason, message }.into()
 }
 
-/// Sets a PVC's phase and clears the volume details from its status. Returns `None` if the status is up to date.
-fn set_unbound_phase(claim: &PersistentVolumeClaim, phase: &str) -> Option<Action> {
+/// Sets a PVC's phase and clears the volume details from its status. Returns no action if the status is up to date.
+fn set_unbound_phase(claim: &PersistentVolumeClaim, phase: &str) -> Vec<Action> {
     let status = claim.status.clone().unwrap_or_default();
     let is_up_to_date = status.phase.as_deref() == Some(phase)
         && status.access_modes.is_none()
         && status.capacity.is_none_or(|capacity| capacity.is_empty());
-    let none = Value::Null;
-    let new = json!({"phase": phase, "accessModes": none, "capacity": none, "currentVolumeAttributesClassName": none});
-    (!is_up_to_date).then(|| set_status(claim, new))
+    if is_up_to_date {
+        return Vec::new();
+    }
+
+    let cleared = json!({
+        "phase": phase,
+        "accessModes": null,
+        "capacity": null,
+        "currentVolumeAttributesClassName": null,
+    });
+    vec![set_status(claim, cleared)]
 }
 
 /// Syncs a bound PVC: it stays bound to its PV, or becomes `Lost` and is never bound to another.
-fn sync_bound_claim(view: &ClaimView, named: bool) -> Vec<Action> {
+fn sync_bound_claim(view: &ClaimView, names_volume: bool) -> Vec<Action> {
     let claim = view.claim.as_ref();
-    let lost = match view.volumes.first() {
+    let (reason, message) = match view.volumes.first() {
         Some(volume) if claim_of(volume).is_none() || is_bound_to_claim(volume, claim) => {
             return bind(volume, claim);
         }
         Some(_) => {
             ("ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly")
         }
-        None if named => {
+        None if names_volume => {
             ("ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!")
         }
         None => {
             ("ClaimLost", "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!")
         }
     };
+
+    // The Event is recorded once, when the PVC becomes lost.
     if claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Lost")) {
         return Vec::new();
     }
-    let warning = event(claim, Severity::Warning, lost.0, lost.1.to_owned());
-    set_unbound_phase(claim, "Lost").into_iter().chain([warning]).collect()
+    let mut actions = set_unbound_phase(claim, "Lost");
+    actions.push(event(claim, Severity::Warning, reason, message.to_owned()));
+    actions
 }
 
 /// Syncs an unbound PVC that sets `volumeName`, which can bind only to that PV.
 fn sync_prebound_claim(view: &ClaimView) -> Vec<Action> {
     let claim = view.claim.as_ref();
     let Some(volume) = view.volumes.first() else {
-        return set_unbound_phase(claim, "Pending").into_iter().collect();
+        return set_unbound_phase(claim, "Pending");
     };
     let name = volume.metadata.name.as_deref().unwrap_or_default();
     let (reason, message) = match claim_of(volume) {
@@ -80,8 +91,10 @@ fn sync_prebound_claim(view: &ClaimView) -> Vec<Action> {
             Some(why) => ("VolumeMismatch", format!("Cannot bind to requested volume {name:?}: {why}")),
         },
     };
-    let warning = event(claim, Severity::Warning, reason, message);
-    [warning].into_iter().chain(set_unbound_phase(claim, "Pending")).collect()
+
+    let mut actions = vec![event(claim, Severity::Warning, reason, message)];
+    actions.extend(set_unbound_phase(claim, "Pending"));
+    actions
 }
 
 /// Syncs an unbound PVC without `volumeName`: binds the best matching PV, or requests dynamic provisioning.
@@ -92,20 +105,24 @@ fn sync_unbound_claim(view: &ClaimView) -> Vec<Action> {
     if let Some(volume) = find_best_match(claim, &view.volumes, delays_binding) {
         return bind(volume, claim);
     }
-    if let Some(class) = view.default_class.as_ref().filter(|_| requested_class(claim).is_none()) {
+
+    // A PVC that was created before there was a default class gets it retroactively.
+    if requested_class(claim).is_none()
+        && let Some(class) = &view.default_class
+    {
         let mut claim = claim.clone();
         claim.spec.get_or_insert_default().storage_class_name = Some(class.clone());
         return vec![Action::Update(claim.into())];
     }
-    let mut actions = match requested_class(claim).filter(|class| !class.is_empty()) {
-        _ if delays_binding && annotation(&claim.metadata, SELECTED_NODE).is_none() => {
-            vec![wait_for_consumer_event(claim, &view.unscheduled_pods)]
-        }
-        Some(name) => provision(claim, name, view.class.as_deref()),
-        None => {
-            let message = "no persistent volumes available for this claim and no storage class is set";
-            vec![event(claim, Severity::Normal, "FailedBinding", message.to_owned())]
-        }
+
+    let class_name = requested_class(claim).unwrap_or_default();
+    let mut actions = if delays_binding && annotation(&claim.metadata, SELECTED_NODE).is_none() {
+        vec![wait_for_consumer_event(claim, &view.unscheduled_pods)]
+    } else if class_name.is_empty() {
+        let message = "no persistent volumes available for this claim and no storage class is set";
+        vec![event(claim, Severity::Normal, "FailedBinding", message.to_owned())]
+    } else {
+        provision(claim, class_name, view.class.as_deref())
     };
     actions.extend(set_unbound_phase(claim, "Pending"));
     actions
@@ -123,33 +140,44 @@ fn wait_for_consumer_event(claim: &PersistentVolumeClaim, pods: &[String]) -> Ac
 /// Annotates a PVC with its StorageClass's provisioner, which responds by creating a PV that is pre-bound to
 /// the PVC.
 fn provision(claim: &PersistentVolumeClaim, name: &str, class: Option<&StorageClass>) -> Vec<Action> {
-    let failed = |message: String| vec![event(claim, Severity::Warning, "ProvisioningFailed", message)];
     let Some(class) = class else {
-        return failed(format!("storageclass.storage.k8s.io {name:?} not found"));
+        return vec![provisioning_failed(claim, format!("storageclass.storage.k8s.io {name:?} not found"))];
     };
+
+    // In-tree provisioners are not implemented, and `kubernetes.io/no-provisioner` never provisions.
     let provisioner = class.provisioner.as_str();
     if provisioner.starts_with("kubernetes.io/") {
-        // In-tree provisioners are not implemented, and `kubernetes.io/no-provisioner` never provisions.
-        return failed(format!("no volume plugin matched name: {provisioner}"));
+        return vec![provisioning_failed(claim, format!("no volume plugin matched name: {provisioner}"))];
     }
+
     let mut actions = Vec::new();
     let mut annotated = claim.clone();
     let annotations = annotated.metadata.annotations.get_or_insert_default();
-    PROVISIONER.iter().for_each(|key| _ = annotations.insert((*key).to_owned(), provisioner.to_owned()));
+    for key in PROVISIONER {
+        annotations.insert(key.to_owned(), provisioner.to_owned());
+    }
     if annotated != *claim {
         actions.push(Action::Update(annotated.into()));
     }
-    if provisioner == crate::storage::localpath::PROVISIONER
-        && annotation(&claim.metadata, SELECTED_NODE).is_none()
-    {
-        actions.extend(failed(format!(
-            "{provisioner} creates a volume on the node of the claim's first pod, so StorageClass {name:?} needs volumeBindingMode: WaitForFirstConsumer"
-        )));
-        return actions;
+
+    let has_node = annotation(&claim.metadata, SELECTED_NODE).is_some();
+    if provisioner == crate::storage::localpath::PROVISIONER && !has_node {
+        let message = format!(
+            "{provisioner} creates a volume on the node of the claim's first pod, so StorageClass {name:?} needs \
+             volumeBindingMode: WaitForFirstConsumer"
+        );
+        actions.push(provisioning_failed(claim, message));
+    } else {
+        let message = format!(
+            "Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by \
+             the system administrator. If volume creation is delayed, please verify that the provisioner is \
+             running and correctly registered."
+        );
+        actions.push(event(claim, Severity::Normal, "ExternalProvisioning", message));
     }
-    let message = format!(
-        "Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the system administrator. If volume creation is delayed, please verify that the provisioner is running and correctly registered."
-    );
-    actions.push(event(claim, Severity::Normal, "ExternalProvisioning", message));
     actions
+}
+
+fn provisioning_failed(claim: &PersistentVolumeClaim, message: String) -> Action {
+    event(claim, Severity::Warning, "ProvisioningFailed", message)
 }

@@ -30,7 +30,7 @@ use std::time::Duration;
 
 /// The name of the index of PVs by `claimRef` and of PVCs by `volumeName`. PVCs without that field are
 /// indexed by StorageClass.
-const BY_BINDING: &str = "purpose";
+const BY_BINDING: &str = "binding";
 /// The name of the index of available PVs by their StorageClass, size and modes.
 const BY_OFFER: &str = "offer";
 /// The longest delay before pending PVCs are matched against a new PV, in milliseconds. It is upstream's sync period.
@@ -115,12 +115,26 @@ fn has_bound_claim(claims: &Informer<PersistentVolumeClaim>, volume: &Persistent
 
 /// Whether a PVC must leave a PV without a `claimRef` to one of the `others` that name it, whose data it holds.
 fn must_yield(claim: &PersistentVolumeClaim, others: &[Arc<PersistentVolumeClaim>]) -> bool {
-    let rank = |claim: &PersistentVolumeClaim| {
-        let phase = claim.status.as_ref().and_then(|status| status.phase.as_deref());
-        is_bound(claim).then_some(phase != Some("Lost"))
-    };
+    let own = Precedence::of(claim);
+    others.iter().any(|other| other.metadata.uid != claim.metadata.uid && Precedence::of(other) > own)
+}
 
-    others.iter().any(|other| other.metadata.uid != claim.metadata.uid && rank(other) > rank(claim))
+/// How strong a PVC's right to the PV that it names is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Precedence {
+    Pending,
+    Lost,
+    Bound,
+}
+
+impl Precedence {
+    fn of(claim: &PersistentVolumeClaim) -> Self {
+        if !is_bound(claim) {
+            return Self::Pending;
+        }
+        let phase = claim.status.as_ref().and_then(|status| status.phase.as_deref());
+        if phase == Some("Lost") { Self::Lost } else { Self::Bound }
+    }
 }
 
 impl ClaimBinder {
@@ -139,11 +153,13 @@ impl ClaimBinder {
     fn candidate_volumes(&self, claim: &PersistentVolumeClaim, key: &Key) -> Vec<Arc<PersistentVolume>> {
         let named = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()).unwrap_or_default();
         if is_bound(claim) || !named.is_empty() {
-            let may_use = |volume: &Arc<PersistentVolume>| {
-                claim_of(volume).is_some() || !must_yield(claim, &self.claims.by_index(BY_BINDING, named))
-            };
-            return self.volumes.get(&Key::cluster(named)).filter(may_use).into_iter().collect();
+            let Some(volume) = self.volumes.get(&Key::cluster(named)) else { return Vec::new() };
+            if claim_of(&volume).is_none() && must_yield(claim, &self.claims.by_index(BY_BINDING, named)) {
+                return Vec::new();
+            }
+            return vec![volume];
         }
+
         let mut candidates = self.volumes.by_index(BY_BINDING, &key.to_string());
         candidates.extend(self.available_matches(claim));
         candidates
@@ -152,14 +168,15 @@ impl ClaimBinder {
     /// Returns available PVs that match a PVC, one for each combination of size and modes.
     fn available_matches(&self, claim: &PersistentVolumeClaim) -> Vec<Arc<PersistentVolume>> {
         let Some(is_selected) = find::volume_selector(claim) else { return Vec::new() };
-        let fits = |volume: &PersistentVolume| find::mismatch(volume, claim).is_none();
-        // A manually bound PV may lack a `claimRef`, so check that no bound PVC names it.
-        let is_free = |volume: &PersistentVolume| !has_bound_claim(&self.claims, volume);
-        // If one PV does not fit, no other with its index key does, so the search ends there too.
-        let ends_search =
-            |volume: &PersistentVolume| !fits(volume) || (is_selected(volume) && is_free(volume));
-        let mut found = self.volumes.first_per_index_key(BY_OFFER, ends_search);
-        found.retain(|volume| fits(volume));
+        let mut found = self.volumes.first_per_index_key(BY_OFFER, |volume: &PersistentVolume| {
+            // If one PV does not fit, no other with its index key does, so the search ends there too.
+            if find::mismatch(volume, claim).is_some() {
+                return true;
+            }
+            // A manually bound PV may lack a `claimRef`, so check that no bound PVC names it.
+            is_selected(volume) && !has_bound_claim(&self.claims, volume)
+        });
+        found.retain(|volume| find::mismatch(volume, claim).is_none());
         found
     }
 
@@ -172,7 +189,7 @@ impl ClaimBinder {
 fn affected_claims(claims: &Informer<PersistentVolumeClaim>, change: &Change<PersistentVolume>) -> Vec<Key> {
     let name = change.latest().and_then(|volume| volume.metadata.name.as_deref()).unwrap_or_default();
     let referenced = change.versions().filter_map(|volume| claim_of(volume)).map(storage::key_of);
-    referenced.chain(claims.by_index(BY_BINDING, name).iter().map(|claim| Key::of(claim.as_ref()))).collect()
+    referenced.chain(claim_keys(claims, name)).collect()
 }
 
 /// Returns the PVCs that name the same PV as a deleted PVC, and may have yielded to it.
@@ -180,10 +197,16 @@ fn competing_claims(
     claims: &Informer<PersistentVolumeClaim>,
     change: &Change<PersistentVolumeClaim>,
 ) -> Vec<Key> {
-    let deleted = change.old.as_ref().filter(|_| change.new.is_none());
-    let volume = deleted.and_then(|claim| claim.spec.as_ref()?.volume_name.as_deref());
-    let others = volume.into_iter().flat_map(|name| claims.by_index(BY_BINDING, name));
-    others.map(|claim| Key::of(claim.as_ref())).collect()
+    let (Some(deleted), None) = (&change.old, &change.new) else { return Vec::new() };
+    let Some(volume) = deleted.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()) else {
+        return Vec::new();
+    };
+    claim_keys(claims, volume)
+}
+
+/// Returns the keys of the PVCs under one key of the binding index.
+fn claim_keys(claims: &Informer<PersistentVolumeClaim>, index_key: &str) -> Vec<Key> {
+    claims.by_index(BY_BINDING, index_key).iter().map(|claim| Key::of(claim.as_ref())).collect()
 }
 
 /// Returns the pending PVCs of an available PV's class, with a delay of 1 ms for each but the first. Only one of
@@ -192,11 +215,14 @@ fn waiting_claims(
     claims: &Informer<PersistentVolumeClaim>,
     change: &Change<PersistentVolume>,
 ) -> (Duration, Vec<Key>) {
-    let available = change.new.iter().filter(|volume| find::is_available(volume));
-    let waiting =
-        available.flat_map(|volume| claims.by_index(BY_BINDING, &class_index_key(storage::class_of(volume))));
-    let keys: Vec<_> = waiting.map(|claim| Key::of(claim.as_ref())).collect();
-    (Duration::from_millis(keys.len().saturating_sub(1).min(MAX_MATCH_DELAY_MILLIS) as u64), keys)
+    let keys = match &change.new {
+        Some(volume) if find::is_available(volume) => {
+            claim_keys(claims, &class_index_key(storage::class_of(volume)))
+        }
+        _ => Vec::new(),
+    };
+    let delay_millis = keys.len().saturating_sub(1).min(MAX_MATCH_DELAY_MILLIS);
+    (Duration::from_millis(delay_millis as u64), keys)
 }
 
 impl Reconcile for ClaimBinder {
@@ -214,22 +240,29 @@ impl Reconcile for ClaimBinder {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<PersistentVolumeClaim>();
         wiring.watch_with_delay::<Pod>(|change| {
-            let unscheduled = change.latest().filter(|pod| pods::node_name(pod).is_empty());
-            let claims = unscheduled.into_iter().flat_map(|pod| storage::claims_of(pod));
-            (SCHEDULING_DELAY, claims.map(|(claim, _)| claim).collect())
+            let claims = match change.latest() {
+                Some(pod) if pods::node_name(pod).is_empty() => {
+                    storage::claims_of(pod).map(|(claim, _)| claim).collect()
+                }
+                _ => Vec::new(),
+            };
+            (SCHEDULING_DELAY, claims)
         });
+
         let claims = self.claims.clone();
         wiring.watch::<PersistentVolumeClaim>(move |change| competing_claims(&claims, change));
         let claims = self.claims.clone();
         wiring.watch::<PersistentVolume>(move |change| affected_claims(&claims, change));
         let claims = self.claims.clone();
         wiring.watch_with_delay::<PersistentVolume>(move |change| waiting_claims(&claims, change));
+
         let claims = self.claims.clone();
-        // Also enqueue PVCs without a class, since this StorageClass may be the default.
         wiring.watch::<StorageClass>(move |change| {
-            let name = change.latest().and_then(|class| class.metadata.name.clone()).unwrap_or_default();
-            let waiting = [name.as_str(), ""].map(|name| claims.by_index(BY_BINDING, &class_index_key(name)));
-            waiting.iter().flatten().map(|claim| Key::of(claim.as_ref())).collect()
+            let name = change.latest().and_then(|class| class.metadata.name.as_deref()).unwrap_or_default();
+            let mut waiting = claim_keys(&claims, &class_index_key(name));
+            // Also enqueue PVCs without a class, since this StorageClass may be the default.
+            waiting.extend(claim_keys(&claims, &class_index_key("")));
+            waiting
         });
     }
 
@@ -239,6 +272,7 @@ impl Reconcile for ClaimBinder {
         let class = class.and_then(|class| self.classes.get(&Key::cluster(class)));
         let default_class = if requested_class(&claim).is_none() { self.default_class() } else { None };
         let volumes = self.candidate_volumes(&claim, key);
+
         let users = self.pods.by_index(BY_CLAIM, &key.to_string()).into_iter();
         let unscheduled_pods = users.filter(|pod| pods::node_name(pod).is_empty());
         let unscheduled_pods = unscheduled_pods.filter_map(|pod| pod.metadata.name.clone()).collect();
@@ -266,13 +300,20 @@ impl VolumeBinder {
             return Ok(ClaimRefState::Unbound);
         };
         let key = storage::key_of(reference);
-        let same = |claim: &PersistentVolumeClaim| claim.metadata.uid.as_ref() == Some(uid);
-        if let Some(claim) = self.claims.get(&key).filter(|claim| same(claim)) {
+
+        if let Some(claim) = self.claims.get(&key)
+            && claim.metadata.uid.as_ref() == Some(uid)
+        {
             return Ok(ClaimRefState::Exists(claim));
         }
+
         let claims: Api<PersistentVolumeClaim> = Api::namespaced(self.informers.client(), &key.namespace);
-        let found = claims.get_opt(&key.name).await?.filter(same);
-        Ok(found.map_or(ClaimRefState::Deleted, |claim| ClaimRefState::Exists(Arc::new(claim))))
+        match claims.get_opt(&key.name).await? {
+            Some(claim) if claim.metadata.uid.as_ref() == Some(uid) => {
+                Ok(ClaimRefState::Exists(Arc::new(claim)))
+            }
+            _ => Ok(ClaimRefState::Deleted),
+        }
     }
 }
 
@@ -287,10 +328,13 @@ impl Reconcile for VolumeBinder {
         wiring.primary::<PersistentVolume>();
         let volumes = self.volumes.clone();
         wiring.watch::<PersistentVolumeClaim>(move |change| {
-            let claim = change.latest().map(|claim| Key::of(claim.as_ref()).to_string());
-            let reserved = claim.iter().flat_map(|claim| volumes.by_index(BY_BINDING, claim));
-            let named = change.latest().and_then(|claim| claim.spec.as_ref()?.volume_name.as_deref());
-            reserved.map(|volume| Key::of(volume.as_ref())).chain(named.map(Key::cluster)).collect()
+            let Some(claim) = change.latest() else { return Vec::new() };
+            let reserved = volumes.by_index(BY_BINDING, &Key::of(claim.as_ref()).to_string());
+            let mut keys: Vec<Key> = reserved.iter().map(|volume| Key::of(volume.as_ref())).collect();
+            if let Some(named) = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()) {
+                keys.push(Key::cluster(named));
+            }
+            keys
         });
     }
 

@@ -7,18 +7,16 @@ use crate::objects::metadata::annotation;
 use crate::objects::storage::PROVISIONED_BY;
 use crate::runner::{Action, EventToRecord, Plan, Severity, TypedResource, reference};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
-use serde_json::{Value, json};
+use serde_json::json;
 
 pub(super) fn plan(view: &VolumeView) -> Plan {
     let volume = view.volume.as_ref();
     Plan::of(match &view.claim {
-        ClaimRefState::Unbound => set_phase(volume, "Available").into_iter().collect(),
+        ClaimRefState::Unbound => set_phase(volume, "Available"),
         ClaimRefState::Deleted => release(volume),
         ClaimRefState::Exists(claim) => {
             match claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref()) {
-                Some(name) if Some(name) == volume.metadata.name.as_ref() => {
-                    set_phase(volume, "Bound").into_iter().collect()
-                }
+                Some(name) if Some(name) == volume.metadata.name.as_ref() => set_phase(volume, "Bound"),
                 Some(name) if !name.is_empty() => bound_elsewhere(volume),
                 // Nothing to do for the PV: the binding is completed when the PVC is reconciled.
                 _ if has_same_volume_mode(volume, claim) => Vec::new(),
@@ -33,8 +31,11 @@ pub(super) fn reclaim_policy(volume: &PersistentVolume) -> &str {
     policy.unwrap_or("Retain")
 }
 
-fn set_phase(volume: &PersistentVolume, next: &str) -> Option<Action> {
-    (phase(volume) != next).then(|| set_status(volume, json!({"phase": next, "message": Value::Null})))
+fn set_phase(volume: &PersistentVolume, next: &str) -> Vec<Action> {
+    if phase(volume) == next {
+        return Vec::new();
+    }
+    vec![set_status(volume, json!({"phase": next, "message": null}))]
 }
 
 /// Handles a PV whose PVC is bound to another PV: releases it if it was dynamically provisioned with the
@@ -47,15 +48,15 @@ fn bound_elsewhere(volume: &PersistentVolume) -> Vec<Action> {
 /// Marks a PV `Released`, for an administrator or its provisioner to reclaim, or `Failed` if nothing can
 /// reclaim it. A `Failed` phase is kept.
 fn release(volume: &PersistentVolume) -> Vec<Action> {
-    let needs_release = !matches!(phase(volume), "Released" | "Failed");
-    let mut actions: Vec<Action> =
-        set_phase(volume, "Released").filter(|_| needs_release).into_iter().collect();
-    actions.extend(reclaim_failure(volume).filter(|_| phase(volume) != "Failed").into_iter().flat_map(
-        |(reason, message)| {
-            let failed = set_status(volume, json!({"phase": "Failed", "message": message}));
-            [failed, warning_event(volume, reason, message)]
-        },
-    ));
+    if phase(volume) == "Failed" {
+        return Vec::new();
+    }
+
+    let mut actions = set_phase(volume, "Released");
+    if let Some((reason, message)) = reclaim_failure(volume) {
+        actions.push(set_status(volume, json!({"phase": "Failed", "message": message})));
+        actions.push(warning_event(volume, reason, message));
+    }
     actions
 }
 
@@ -96,9 +97,8 @@ fn warning_event<K: TypedResource>(about: &K, reason: &'static str, message: Str
 
 /// Records `VolumeMismatch` Events for a pre-bound PV and PVC whose `volumeMode` differs, which can never be bound.
 fn volume_mode_mismatch_events(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Vec<Action> {
-    let name = |name: Option<&String>| name.cloned().unwrap_or_default();
-    let volume_name = name(volume.metadata.name.as_ref());
-    let claim_name = name(claim.metadata.name.as_ref());
+    let volume_name = volume.metadata.name.as_deref().unwrap_or_default();
+    let claim_name = claim.metadata.name.as_deref().unwrap_or_default();
     let to_volume = format!(
         "Cannot bind PersistentVolume to requested PersistentVolumeClaim {claim_name:?} due to incompatible volumeMode."
     );

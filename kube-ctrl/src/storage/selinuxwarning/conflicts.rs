@@ -10,6 +10,8 @@ const MAX_CONFLICTS: usize = 1000;
 
 /// The user, role, type and level of an SELinux label. The node fills in those that are empty.
 type Label = [String; 4];
+/// The position of the level in a [`Label`].
+const LEVEL: usize = 3;
 
 /// How one pod uses a volume.
 #[derive(Debug)]
@@ -26,19 +28,35 @@ impl VolumeUser {
     /// Returns `None` if no container mounts the volume. `is_supported` is the CSIDriver's `seLinuxMount`.
     pub(super) fn new(pod: &Pod, volume: &str, is_supported: bool) -> Option<Self> {
         let spec = pod.spec.as_ref()?;
-        let of_pod = spec.security_context.as_ref();
-        let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-        let mut mounting =
-            containers.filter(|it| it.volume_mounts.iter().flatten().any(|it| it.name == volume)).peekable();
-        mounting.peek()?;
-        let options = mounting.filter_map(|container| {
-            let own = container.security_context.as_ref().and_then(|it| it.se_linux_options.as_ref());
-            own.or_else(|| of_pod?.se_linux_options.as_ref())
-        });
-        let mut labels: BTreeSet<Label> = options.map(label_of).collect();
-        let is_recursive = of_pod.and_then(|it| it.se_linux_change_policy.as_deref()) == Some("Recursive");
-        let label = (labels.len() < 2)
-            .then(|| labels.pop_first().filter(|_| is_supported && !is_recursive).unwrap_or_default());
+        let pod_context = spec.security_context.as_ref();
+        let pod_options = pod_context.and_then(|context| context.se_linux_options.as_ref());
+
+        let mut is_mounted = false;
+        let mut labels = BTreeSet::new();
+        for container in spec.containers.iter().chain(spec.init_containers.iter().flatten()) {
+            if !container.volume_mounts.iter().flatten().any(|mount| mount.name == volume) {
+                continue;
+            }
+            is_mounted = true;
+
+            let own_options =
+                container.security_context.as_ref().and_then(|context| context.se_linux_options.as_ref());
+            if let Some(options) = own_options.or(pod_options) {
+                labels.insert(label_of(options));
+            }
+        }
+        if !is_mounted {
+            return None;
+        }
+
+        let change_policy = pod_context.and_then(|context| context.se_linux_change_policy.as_deref());
+        let label = if labels.len() > 1 {
+            None
+        } else if is_supported && change_policy != Some("Recursive") {
+            Some(labels.pop_first().unwrap_or_default())
+        } else {
+            Some(Label::default())
+        };
         Some(Self { pod: Key::of(pod), volume: volume.to_owned(), label })
     }
 }
@@ -56,10 +74,17 @@ pub(crate) enum Property {
 }
 
 impl Property {
-    fn name_and_reason(self) -> (&'static str, &'static str) {
+    fn name(self) -> &'static str {
         match self {
-            Self::ChangePolicy => ("SELinuxChangePolicy", "SELinuxChangePolicyConflict"),
-            Self::Label => ("SELinuxLabel", "SELinuxLabelConflict"),
+            Self::ChangePolicy => "SELinuxChangePolicy",
+            Self::Label => "SELinuxLabel",
+        }
+    }
+
+    fn event_reason(self) -> &'static str {
+        match self {
+            Self::ChangePolicy => "SELinuxChangePolicyConflict",
+            Self::Label => "SELinuxLabelConflict",
         }
     }
 
@@ -77,7 +102,7 @@ impl Property {
             Self::ChangePolicy => self.value(a) != self.value(b),
             // A part that is not set may default to the other's, except for the level, which is random.
             Self::Label => {
-                a[3] != b[3] || a.iter().zip(b).any(|(a, b)| a != b && !a.is_empty() && !b.is_empty())
+                a[LEVEL] != b[LEVEL] || a.iter().zip(b).any(|(a, b)| a != b && !a.is_empty() && !b.is_empty())
             }
         }
     }
@@ -107,16 +132,18 @@ impl Finding {
                 EventToRecord::warning(about, "MultipleSELinuxLabels", message)
             }
             Self::Conflict(property, [(pod, value), (other, other_value)]) => {
-                let (name, reason) = property.name_and_reason();
                 // Nothing is revealed about a pod in another namespace.
-                let (other, its_value) = match pod.namespace == other.namespace {
-                    true => (format!("pod {}", other.name), format!("{name} {other_value:?}")),
-                    false => ("another pod".to_owned(), format!("a different {name}")),
+                let name = property.name();
+                let (other, its_value) = if pod.namespace == other.namespace {
+                    (format!("pod {}", other.name), format!("{name} {other_value:?}"))
+                } else {
+                    ("another pod".to_owned(), format!("a different {name}"))
                 };
                 let message = format!(
-                    "{name} {value:?} conflicts with {other} that uses the same volume as this pod with {its_value}. If both pods land on the same node, only one of them may access the volume."
+                    "{name} {value:?} conflicts with {other} that uses the same volume as this pod with \
+                     {its_value}. If both pods land on the same node, only one of them may access the volume."
                 );
-                EventToRecord::normal(about, reason, message)
+                EventToRecord::normal(about, property.event_reason(), message)
             }
         }
     }
@@ -124,7 +151,7 @@ impl Finding {
     pub(super) fn sample(&self) -> Option<MetricSample> {
         let Self::Conflict(property, [(pod, value), (other, other_value)]) = self else { return None };
         let labels = [
-            ("property", property.name_and_reason().0),
+            ("property", property.name()),
             ("pod1_namespace", pod.namespace.as_str()),
             ("pod1_name", pod.name.as_str()),
             ("pod1_value", value.as_str()),
@@ -146,18 +173,22 @@ pub(super) fn find(users: &[VolumeUser]) -> BTreeSet<Finding> {
             None => findings.insert(Finding::MultipleLabels { pod: pod.clone(), volume: volume.clone() }),
         };
     }
-    let groups = by_label.iter().flat_map(|a| by_label.iter().map(move |b| (a, b)));
-    for ((label, pods), (other_label, others)) in groups {
-        for property in [Property::ChangePolicy, Property::Label]
-            .into_iter()
-            .filter(|it| it.conflicts(label, other_label))
-        {
-            let side = |pod: &Key, label: &Label| (pod.clone(), property.value(label));
-            let pairs = pods.iter().flat_map(|pod| others.iter().map(move |other| (*pod, *other)));
-            let pairs = pairs.take(MAX_CONFLICTS.saturating_sub(findings.len()));
-            findings.extend(pairs.map(|(pod, other)| {
-                Finding::Conflict(property, [side(pod, label), side(other, other_label)])
-            }));
+
+    // Pods with the same label have the same conflicts, so only the groups are compared.
+    for (label, pods) in &by_label {
+        for (other_label, others) in &by_label {
+            for property in [Property::ChangePolicy, Property::Label] {
+                if !property.conflicts(label, other_label) {
+                    continue;
+                }
+
+                let pairs = pods.iter().flat_map(|pod| others.iter().map(move |other| (*pod, *other)));
+                for (pod, other) in pairs.take(MAX_CONFLICTS.saturating_sub(findings.len())) {
+                    let sides =
+                        [(pod.clone(), property.value(label)), (other.clone(), property.value(other_label))];
+                    findings.insert(Finding::Conflict(property, sides));
+                }
+            }
         }
     }
     findings

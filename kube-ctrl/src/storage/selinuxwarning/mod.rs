@@ -36,8 +36,8 @@ impl SeLinuxWarningController {
     pub(crate) fn new(informers: &Informers) -> Self {
         let pods = informers.get::<Pod>();
         let volumes = informers.get::<PersistentVolume>();
-        pods.index(BY_CLAIM, |pod| claims_of(pod).map(|(_, claim)| claim.to_string()).collect());
-        volumes.index(BY_HANDLE, |volume| Vec::from_iter(volume_key(volume).map(|key| key.to_string())));
+        pods.index(BY_CLAIM, |pod| claims_of(pod).iter().map(|(_, claim)| claim.to_string()).collect());
+        volumes.index(BY_HANDLE, |volume| volume_key(volume).iter().map(Key::to_string).collect());
         Self { pods, volumes, claims: informers.get(), drivers: informers.get(), findings: Mutex::default() }
     }
 
@@ -52,8 +52,13 @@ impl SeLinuxWarningController {
                 continue;
             }
             for pod in self.pods.by_index(BY_CLAIM, &claim.to_string()) {
-                let names = claims_of(&pod).filter(|(_, used)| *used == claim);
-                users.extend(names.filter_map(|(name, _)| VolumeUser::new(&pod, name, is_supported)));
+                for (name, used) in claims_of(&pod) {
+                    if used == claim
+                        && let Some(user) = VolumeUser::new(&pod, name, is_supported)
+                    {
+                        users.push(user);
+                    }
+                }
             }
         }
         users
@@ -61,16 +66,23 @@ impl SeLinuxWarningController {
 }
 
 /// Returns the name and the PVC of each persistent volume of a pod that has not finished.
-fn claims_of(pod: &Pod) -> impl Iterator<Item = (&str, Key)> {
+fn claims_of(pod: &Pod) -> Vec<(&str, Key)> {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    let spec = pod.spec.as_ref().filter(|_| !matches!(phase, Some("Succeeded" | "Failed")));
+    if matches!(phase, Some("Succeeded" | "Failed")) {
+        return Vec::new();
+    }
+
     let key = Key::of(pod);
-    spec.into_iter().flat_map(|spec| spec.volumes.iter().flatten()).filter_map(move |volume| {
-        let named = volume.persistent_volume_claim.as_ref().map(|claim| claim.claim_name.clone());
-        let claim =
-            named.or_else(|| volume.ephemeral.as_ref().map(|_| format!("{}-{}", key.name, volume.name)))?;
-        Some((volume.name.as_str(), Key::new(&key.namespace, claim)))
-    })
+    let mut claims = Vec::new();
+    for volume in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
+        let claim_name = match &volume.persistent_volume_claim {
+            Some(claim) => claim.claim_name.clone(),
+            None if volume.ephemeral.is_some() => format!("{}-{}", key.name, volume.name),
+            None => continue,
+        };
+        claims.push((volume.name.as_str(), Key::new(&key.namespace, claim_name)));
+    }
+    claims
 }
 
 fn volume_key(volume: &PersistentVolume) -> Option<Key> {

@@ -27,7 +27,10 @@ impl LiveUsage {
         claims.index(TERMINATING, |claim| {
             let is_waiting = claim.metadata.deletion_timestamp.is_some()
                 && claim.finalizers().iter().any(|name| name == PVC_FINALIZER);
-            claim.metadata.namespace.iter().filter(|_| is_waiting).cloned().collect()
+            match &claim.metadata.namespace {
+                Some(namespace) if is_waiting => vec![namespace.clone()],
+                _ => Vec::new(),
+            }
         });
         Self { claims, unused: Mutex::default() }
     }

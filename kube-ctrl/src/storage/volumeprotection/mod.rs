@@ -123,8 +123,10 @@ fn claims_of(pod: &Pod) -> Vec<Key> {
     if pods::node_name(pod).is_empty() {
         return Vec::new();
     }
-    let used = |(claim, is_ephemeral): (Key, bool)| (!is_ephemeral || !is_shut_down(pod)).then_some(claim);
-    storage::claims_of(pod).filter_map(used).collect()
+
+    let is_shut_down = is_shut_down(pod);
+    let used = storage::claims_of(pod).filter(|(_, is_ephemeral)| !(*is_ephemeral && is_shut_down));
+    used.map(|(claim, _)| claim).collect()
 }
 
 fn is_terminating<K: TypedResource>(object: &K) -> bool {
@@ -183,10 +185,14 @@ impl Reconcile for ClaimProtectionController {
         let Some(object) = filter_needing_finalizer_change(self.claims.get(key), PVC_FINALIZER) else {
             return Ok(None);
         };
-        // The pod cache may be stale, so a miss is confirmed with a live list.
-        let used = is_terminating(object.as_ref())
-            && (self.pods.count_by_index(BY_CLAIM, &key.to_string()) > 0
-                || (!is_known_unused && self.live_usage.is_used(self.informers.client(), key).await?));
+        let used = if !is_terminating(object.as_ref()) {
+            false
+        } else if self.pods.count_by_index(BY_CLAIM, &key.to_string()) > 0 {
+            true
+        } else {
+            // The pod cache may be stale, so a miss is confirmed with a live list.
+            !is_known_unused && self.live_usage.is_used(self.informers.client(), key).await?
+        };
         Ok(Some(ProtectedObject { object, used }))
     }
 
@@ -229,12 +235,13 @@ impl Reconcile for ClassProtectionController {
 
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<VolumeAttributesClass>();
-        let keys = |classes: Vec<String>| classes.into_iter().map(Key::cluster).collect();
-        wiring.watch::<PersistentVolume>(move |change| {
-            keys(change.old.as_deref().map(classes_of_volume).unwrap_or_default())
+
+        // Only the classes that an object had before can have become unused.
+        wiring.watch::<PersistentVolume>(|change| {
+            change.old.as_deref().map_or_default(classes_of_volume).into_iter().map(Key::cluster).collect()
         });
-        wiring.watch::<PersistentVolumeClaim>(move |change| {
-            keys(change.old.as_deref().map(classes_of_claim).unwrap_or_default())
+        wiring.watch::<PersistentVolumeClaim>(|change| {
+            change.old.as_deref().map_or_default(classes_of_claim).into_iter().map(Key::cluster).collect()
         });
     }
 
@@ -242,11 +249,9 @@ impl Reconcile for ClassProtectionController {
         let Some(object) = filter_needing_finalizer_change(self.classes.get(key), VAC_FINALIZER) else {
             return Ok(None);
         };
-        let is_used = || {
-            !self.volumes.by_index(BY_CLASS, &key.name).is_empty()
-                || !self.claims.by_index(BY_CLASS, &key.name).is_empty()
-        };
-        let used = is_terminating(object.as_ref()) && is_used();
+        let users = self.volumes.count_by_index(BY_CLASS, &key.name)
+            + self.claims.count_by_index(BY_CLASS, &key.name);
+        let used = is_terminating(object.as_ref()) && users > 0;
         Ok(Some(ProtectedObject { object, used }))
     }
 

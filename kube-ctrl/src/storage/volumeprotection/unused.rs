@@ -38,10 +38,12 @@ impl Reconcile for PvcUnusedConditionController {
     fn wire(&self, wiring: &Wiring) {
         wiring.primary::<PersistentVolumeClaim>();
         wiring.watch::<Pod>(|change| {
-            let [old, new] =
-                [&change.old, &change.new].map(|pod| pod.as_deref().map(storage::claim_index_values));
-            let pods = change.versions().filter(|_| old != new);
-            pods.flat_map(|pod| storage::claims_of(pod)).map(|(claim, _)| claim).collect()
+            let old_claims = change.old.as_deref().map(storage::claim_index_values);
+            let new_claims = change.new.as_deref().map(storage::claim_index_values);
+            if old_claims == new_claims {
+                return Vec::new();
+            }
+            change.versions().flat_map(|pod| storage::claims_of(pod)).map(|(claim, _)| claim).collect()
         });
     }
 
@@ -52,7 +54,10 @@ impl Reconcile for PvcUnusedConditionController {
             if self.pods.by_index(storage::BY_CLAIM, &key.to_string()).is_empty() { "True" } else { "False" };
         let mut conditions = claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
         let is_up_to_date = conditions.any(|existing| existing.type_ == UNUSED && existing.status == desired);
-        Ok((!is_up_to_date && self.informers.is_at_least(37).await?).then_some((claim, desired)))
+        if is_up_to_date || !self.informers.is_at_least(37).await? {
+            return Ok(None);
+        }
+        Ok(Some((claim, desired)))
     }
 
     fn plan(&self, (claim, status): &Self::View, now: Timestamp) -> Plan {

@@ -84,11 +84,12 @@ impl Reconcile for Recycler {
         wiring.primary::<PersistentVolume>();
         let namespaces = self.templates.namespaces();
         wiring.watch::<Pod>(move |change| {
-            let pod = change
-                .latest()
-                .filter(|pod| pod.metadata.namespace.as_ref().is_some_and(|it| namespaces.contains(it)));
-            let volume = pod.and_then(|pod| pod.metadata.name.as_deref()?.strip_prefix(RECYCLER_POD_PREFIX));
-            volume.map(Key::cluster).into_iter().collect()
+            let Some(pod) = change.latest() else { return Vec::new() };
+            let pod = Key::of(pod.as_ref());
+            match pod.name.strip_prefix(RECYCLER_POD_PREFIX) {
+                Some(volume) if namespaces.contains(&pod.namespace) => vec![Key::cluster(volume)],
+                _ => Vec::new(),
+            }
         });
     }
 
@@ -103,6 +104,7 @@ impl Reconcile for Recycler {
         {
             return Ok(None);
         }
+
         let client = self.informers.client();
         let volume =
             Api::<PersistentVolume>::all(client.clone()).get_opt(&key.name).await?.filter(needs_recycling);

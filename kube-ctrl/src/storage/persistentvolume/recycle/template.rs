@@ -14,13 +14,10 @@ pub(super) struct DefaultedRecyclerTemplates {
 
 impl DefaultedRecyclerTemplates {
     pub(super) fn new(custom: &RecyclerTemplates, image: &str) -> Self {
-        let complete = |custom: &Option<Pod>| {
-            let mut pod = custom.clone().unwrap_or_else(|| default_template(image));
-            pod.metadata.namespace.get_or_insert_with(|| "default".into());
-            pod.spec.get_or_insert_default().restart_policy.get_or_insert_with(|| "Never".into());
-            pod
-        };
-        Self { host_path: complete(&custom.host_path), nfs: complete(&custom.nfs) }
+        Self {
+            host_path: with_defaults(custom.host_path.as_ref(), image),
+            nfs: with_defaults(custom.nfs.as_ref(), image),
+        }
     }
 
     pub(super) fn for_volume(&self, volume: &PersistentVolume) -> &Pod {
@@ -31,6 +28,13 @@ impl DefaultedRecyclerTemplates {
     pub(super) fn namespaces(&self) -> [String; 2] {
         [&self.host_path, &self.nfs].map(|pod| pod.metadata.namespace.clone().unwrap_or_default())
     }
+}
+
+fn with_defaults(custom: Option<&Pod>, image: &str) -> Pod {
+    let mut pod = custom.cloned().unwrap_or_else(|| default_template(image));
+    pod.metadata.namespace.get_or_insert_with(|| "default".into());
+    pod.spec.get_or_insert_default().restart_policy.get_or_insert_with(|| "Never".into());
+    pod
 }
 
 /// Builds the default recycler pod, which deletes the volume's content with `find`.
