@@ -24,7 +24,13 @@ pub fn decode<K: DeserializeOwned>(text: &RawValue) -> Result<K, ReadError> {
 }
 
 pub(crate) fn decode_text<K: DeserializeOwned>(text: &str) -> Result<K, ReadError> {
-    from_str(text).or_else(|error| from_str(&with_transition_times(text)?).map_err(|_| error.into()))
+    let error = match from_str(text) {
+        Ok(object) => return Ok(object),
+        Err(error) => error,
+    };
+
+    // The repair is rare and slow, so it is tried only after a failure. The first error names the real position.
+    from_str(&with_transition_times(text)?).map_err(|_| error.into())
 }
 
 fn with_transition_times(text: &str) -> Result<String, ReadError> {
@@ -44,7 +50,11 @@ fn fill_null_transition_times(value: &mut Value) {
                 }
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(fill_null_transition_times),
+        Value::Array(items) => {
+            for item in items {
+                fill_null_transition_times(item);
+            }
+        }
         _ => {}
     }
 }

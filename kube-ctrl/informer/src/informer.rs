@@ -157,8 +157,8 @@ impl<K: Cached> Informer<K> {
     /// Returns one object for each key of an index: the first by namespace and name that satisfies `predicate`,
     /// if any. The keys are in no particular order. `predicate` must not use this informer, which is locked.
     pub fn first_per_index_key(&self, index: &str, predicate: impl Fn(&K) -> bool) -> Vec<Arc<K>> {
-        let predicate = |object: &dyn CachedObject| downcast_ref::<K>(object).is_some_and(&predicate);
-        Self::all(self.cache.state.read().first_per_key(index, &predicate))
+        let state = self.cache.state.read();
+        Self::all(state.first_per_key(index, &|object| downcast_ref::<K>(object).is_some_and(&predicate)))
     }
 
     /// Lists the existing objects whose latest version could not be decoded, ordered by key.
@@ -177,9 +177,10 @@ impl<K: Cached> Informer<K> {
     /// If it panics, it misses that change only.
     #[doc(alias = "add_event_handler")]
     pub fn on_change(&self, handler: impl Fn(&Change<K>) + Send + Sync + 'static) {
-        let version = |object: &Option<Arc<dyn CachedObject>>| object.clone().and_then(downcast);
         self.cache.handlers.write().push(Box::new(move |change| {
-            handler(&Change { old: version(&change.old), new: version(&change.new) })
+            let old = change.old.clone().and_then(downcast);
+            let new = change.new.clone().and_then(downcast);
+            handler(&Change { old, new });
         }));
     }
 

@@ -76,12 +76,14 @@ impl EventCorrelator {
         let group = hash_of(&(source, &event.reason));
         let combined =
             self.similar.get_or_default(group).should_aggregate(hash_of(&event.message) as u32, now);
-        let key = match combined {
-            true => group,
-            false => hash_of(&(group, &event.about.field_path, &event.message)),
-        };
+
+        // Combined events share one Event object, whatever their messages are.
+        let key = if combined { group } else { hash_of(&(group, &event.about.field_path, &event.message)) };
         let entry = CorrelatedEvent { combined, ..self.observe(key, event, now, SignedDuration::MAX) };
-        self.rate_limits.get_or_default(source).try_acquire(now).then_some(entry)
+
+        // A dropped event has been counted, so the next one that is written includes it.
+        let is_allowed = self.rate_limits.get_or_default(source).try_acquire(now);
+        if is_allowed { Some(entry) } else { None }
     }
 
     /// Counts an occurrence of an `events.k8s.io` event in its series.
@@ -109,7 +111,9 @@ impl EventCorrelator {
             *seen =
                 EventOccurrences { count: 0, name_nanos: self.last_name_nanos, first: nanos, last: nanos };
         }
-        *seen = EventOccurrences { count: seen.count.saturating_add(1), last: nanos, ..*seen };
+        seen.count = seen.count.saturating_add(1);
+        seen.last = nanos;
+
         let name = format!("{}.{:x}", event.about.name.as_deref().unwrap_or_default(), seen.name_nanos);
         let first = Timestamp::from_nanosecond(seen.first.into()).unwrap_or(now);
         CorrelatedEvent { name, count: seen.count, first, last: now, combined: false }
@@ -152,7 +156,8 @@ fn object_hash(event: &EventRecord, include_details: bool) -> u64 {
     let about = &event.about;
     let object = (&about.kind, &about.api_version, &about.namespace, &about.name, &about.uid);
     let related = event.related.as_ref().map(|related| &related.uid);
-    hash_of(&(object, event.severity, include_details.then_some((&about.field_path, related))))
+    let details = if include_details { Some((&about.field_path, related)) } else { None };
+    hash_of(&(object, event.severity, details))
 }
 
 fn hash_of(value: &impl Hash) -> u64 {

@@ -8,23 +8,30 @@ const CAPACITY: usize = 4096;
 /// A map keyed by hash. When it is full, the least recently used quarter of the entries is evicted.
 #[derive(Debug, Default)]
 pub(super) struct LruMap<V> {
-    /// The values, each with the value of the access counter at its last use.
-    values: HashMap<u64, (u64, V)>,
+    values: HashMap<u64, LruEntry<V>>,
     tick: u64,
+}
+
+#[derive(Debug, Default)]
+struct LruEntry<V> {
+    /// The value of the map's access counter at the last use.
+    last_used: u64,
+    value: V,
 }
 
 impl<V: Default> LruMap<V> {
     /// Returns the value for a key, inserting the default if it is absent.
     pub(super) fn get_or_default(&mut self, key: u64) -> &mut V {
         if self.values.len() >= CAPACITY && !self.values.contains_key(&key) {
-            let mut ticks: Vec<u64> = self.values.values().map(|(last_used, _)| *last_used).collect();
-            let threshold = *ticks.select_nth_unstable(CAPACITY / 4).1;
-            self.values.retain(|_, (last_used, _)| *last_used >= threshold);
+            let mut ticks: Vec<u64> = self.values.values().map(|entry| entry.last_used).collect();
+            let (_, &mut threshold, _) = ticks.select_nth_unstable(CAPACITY / 4);
+            self.values.retain(|_, entry| entry.last_used >= threshold);
         }
+
         self.tick += 1;
-        let (last_used, value) = self.values.entry(key).or_default();
-        *last_used = self.tick;
-        value
+        let entry = self.values.entry(key).or_default();
+        entry.last_used = self.tick;
+        &mut entry.value
     }
 }
 

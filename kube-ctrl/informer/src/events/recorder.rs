@@ -106,8 +106,9 @@ impl EventWriter {
             let Some(first) = next else { return };
 
             let batch = self.take_batch(first);
-            let write = |writes| self.write_in_order(writes, shutdown);
-            stream::iter(batch).for_each_concurrent(CONCURRENCY, write).await;
+            stream::iter(batch)
+                .for_each_concurrent(CONCURRENCY, |writes| self.write_in_order(writes, shutdown))
+                .await;
         }
     }
 

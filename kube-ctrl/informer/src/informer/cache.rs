@@ -63,9 +63,12 @@ impl SharedInformerCache {
     }
 
     pub(super) fn resync(&self) {
-        let same =
-            |object: Arc<dyn CachedObject>| ErasedChange { old: Some(object.clone()), new: Some(object) };
-        self.publish(&Vec::from_iter(self.list().into_iter().map(same)));
+        let changes: Vec<_> = self
+            .list()
+            .into_iter()
+            .map(|object| ErasedChange { old: Some(object.clone()), new: Some(object) })
+            .collect();
+        self.publish(&changes);
     }
 
     pub(super) fn publish(&self, changes: &[ErasedChange]) {

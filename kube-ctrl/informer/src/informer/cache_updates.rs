@@ -5,7 +5,6 @@ use super::object::{CachedObject, ErasedChange};
 use super::state::{CacheState, is_at_least, revision, store_key, store_key_of};
 use crate::{Key, ObjectIdentity, UndecodableObject};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -20,16 +19,29 @@ impl SharedInformerCache {
         state.revision = revision;
         state.deleted = HashSet::new();
         let by_key = unreadable.iter().map(|object| (object.key(), object.clone())).collect();
-        let mut removed = std::mem::replace(&mut state.unreadable, by_key);
+        let previously_unreadable = std::mem::replace(&mut state.unreadable, by_key);
+
         let mut changes = remove_unlisted(&mut state, &items);
-        changes.extend(items.into_iter().filter_map(|item| state.insert(item)));
-        removed.retain(|key, previous| {
-            !state.unreadable.contains_key(key) && state.get(&store_key_of(&previous.metadata)).is_none()
-        });
+        for item in items {
+            if let Some(change) = state.insert(item) {
+                changes.push(change);
+            }
+        }
+
+        // An undecodable object that the list has in neither form has been deleted.
+        let mut deleted_unreadable = Vec::new();
+        for (key, previous) in previously_unreadable {
+            if !state.unreadable.contains_key(&key) && state.get(&store_key_of(&previous.metadata)).is_none()
+            {
+                deleted_unreadable.push(previous);
+            }
+        }
+
+        // The handlers may read the cache.
         drop(state);
         self.publish(&changes);
         self.publish_unreadable(unreadable, false);
-        self.publish_unreadable(&Vec::from_iter(removed.into_values()), true);
+        self.publish_unreadable(&deleted_unreadable, true);
         self.progress.send_replace(CacheSyncStatus::Synced);
     }
 
@@ -37,6 +49,7 @@ impl SharedInformerCache {
         self.update_and_publish(|state| {
             state.revision = state.revision.max(object.revision());
             state.forget_unreadable(|| object.key());
+            // The watch lags behind this client's own deletion, and must not bring the object back.
             if state.deleted.contains(object.uid()) { None } else { state.insert(object) }
         });
     }
@@ -54,10 +67,12 @@ impl SharedInformerCache {
     }
 
     pub(super) fn remove(&self, meta: &ObjectMeta) {
-        let fields = [&meta.namespace, &meta.name, &meta.uid, &meta.resource_version];
-        let [namespace, name, uid, version] =
-            fields.map(|field| Cow::from(field.as_deref().unwrap_or_default()));
-        self.apply_deletion(&ObjectIdentity { namespace, name, uid, version });
+        self.apply_deletion(&ObjectIdentity {
+            namespace: meta.namespace.as_deref().unwrap_or_default().into(),
+            name: meta.name.as_deref().unwrap_or_default().into(),
+            uid: meta.uid.as_deref().unwrap_or_default().into(),
+            version: meta.resource_version.as_deref().unwrap_or_default().into(),
+        });
     }
 
     pub(super) fn apply_deletion(&self, head: &ObjectIdentity<'_>) {
@@ -107,15 +122,20 @@ impl SharedInformerCache {
 /// Removes the cached objects that are missing from a list response. Objects that this client wrote after the
 /// list's resourceVersion are kept, since the watch will confirm them.
 fn remove_unlisted(state: &mut CacheState, items: &[Arc<dyn CachedObject>]) -> Vec<ErasedChange> {
-    let is_unreadable = |cached: &dyn CachedObject| {
-        state
-            .unreadable
-            .get(&cached.key())
-            .is_some_and(|unreadable| unreadable.metadata.uid == cached.metadata().uid)
-    };
-    let candidates =
-        state.all().filter(|cached| cached.revision() <= state.revision && !is_unreadable(&**cached));
-    let mut gone: Vec<String> = candidates.map(|cached| store_key_of(cached.metadata())).collect();
+    let mut gone = Vec::new();
+    for cached in state.all() {
+        if cached.revision() > state.revision {
+            continue;
+        }
+
+        // An object whose listed version cannot be decoded still exists.
+        let unreadable = state.unreadable.get(&cached.key());
+        if !unreadable.is_some_and(|unreadable| unreadable.metadata.uid == cached.metadata().uid) {
+            gone.push(store_key_of(cached.metadata()));
+        }
+    }
+
+    // The first list meets an empty cache, and needs no set of keys.
     if !gone.is_empty() {
         let listed: HashSet<String> = items.iter().map(|item| store_key_of(item.metadata())).collect();
         gone.retain(|name| !listed.contains(name));

@@ -39,13 +39,17 @@ impl SecondaryIndex {
         &self,
         predicate: &dyn Fn(&dyn CachedObject) -> bool,
     ) -> Vec<Arc<dyn CachedObject>> {
-        let matching =
-            |slot: &SharedObjectCell| Some(slot.read().clone()).filter(|object| predicate(&**object));
-        let first = |bucket: &IndexBucket| match bucket {
-            IndexBucket::One(_, slot) => matching(slot),
-            IndexBucket::Many(all) => all.values().find_map(matching),
-        };
-        self.entries.values().filter_map(first).collect()
+        let mut found = Vec::new();
+        for bucket in self.entries.values() {
+            let first = match bucket {
+                IndexBucket::One(_, slot) => object_if(slot, predicate),
+                IndexBucket::Many(all) => all.values().find_map(|slot| object_if(slot, predicate)),
+            };
+            if let Some(object) = first {
+                found.push(object);
+            }
+        }
+        found
     }
 
     pub(super) fn count(&self, key: &str) -> usize {
@@ -61,26 +65,39 @@ impl SecondaryIndex {
         &mut self,
         name: &StoreKey,
         slot: &SharedObjectCell,
-        versions: [Option<&dyn CachedObject>; 2],
+        old: Option<&dyn CachedObject>,
+        new: Option<&dyn CachedObject>,
     ) {
-        let [before, after] =
-            versions.map(|object| catch_in_callback(|| object.map_or_default(&self.index_fn)));
-        if before != after {
-            before.into_iter().for_each(|key| self.remove(name, key));
-            after.into_iter().for_each(|key| self.insert(name.clone(), slot.clone(), key));
+        let old_keys = catch_in_callback(|| old.map_or_default(&self.index_fn));
+        let new_keys = catch_in_callback(|| new.map_or_default(&self.index_fn));
+        if old_keys == new_keys {
+            return;
+        }
+
+        for key in old_keys {
+            self.remove(name, key);
+        }
+        for key in new_keys {
+            self.insert(name.clone(), slot.clone(), key);
         }
     }
 
     fn insert(&mut self, name: StoreKey, slot: SharedObjectCell, key: String) {
-        match self.entries.entry(key) {
-            Entry::Vacant(entry) => _ = entry.insert(IndexBucket::One(name, slot)),
-            Entry::Occupied(mut entry) => match entry.get_mut() {
-                IndexBucket::One(only, existing_slot) => {
-                    *entry.get_mut() =
-                        IndexBucket::Many([(only.clone(), existing_slot.clone()), (name, slot)].into())
-                }
-                IndexBucket::Many(all) => _ = all.insert(name, slot),
-            },
+        let bucket = match self.entries.entry(key) {
+            Entry::Vacant(entry) => {
+                entry.insert(IndexBucket::One(name, slot));
+                return;
+            }
+            Entry::Occupied(entry) => entry.into_mut(),
+        };
+
+        match bucket {
+            IndexBucket::One(only, only_slot) => {
+                *bucket = IndexBucket::Many([(only.clone(), only_slot.clone()), (name, slot)].into());
+            }
+            IndexBucket::Many(all) => {
+                all.insert(name, slot);
+            }
         }
     }
 
@@ -93,8 +110,18 @@ impl SecondaryIndex {
         if was_last {
             entry.remove();
         }
+
+        // A map never shrinks by itself, and would keep the memory of a mass deletion.
         if self.entries.len() < self.entries.capacity() / 16 {
             self.entries.shrink_to_fit();
         }
     }
+}
+
+fn object_if(
+    slot: &SharedObjectCell,
+    predicate: &dyn Fn(&dyn CachedObject) -> bool,
+) -> Option<Arc<dyn CachedObject>> {
+    let object = slot.read().clone();
+    if predicate(&*object) { Some(object) } else { None }
 }

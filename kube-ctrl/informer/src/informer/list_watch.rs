@@ -44,16 +44,19 @@ impl SharedInformerCache {
     }
 
     async fn finish_list(self: &Arc<Self>, list: PendingList, revision: u64) {
-        let cache = Arc::clone(self);
         let PendingList { items, unreadable, .. } = list;
+
         // A current-thread runtime stays deterministic.
         let is_blocking = items.len() >= MIN_BLOCKING_LIST_LEN
             && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
-        let apply = move || cache.apply_list(items, &unreadable, revision);
         if !is_blocking {
-            return apply();
+            self.apply_list(items, &unreadable, revision);
+            return;
         }
-        if let Err(error) = tokio::task::spawn_blocking(apply).await
+
+        let cache = Arc::clone(self);
+        if let Err(error) =
+            tokio::task::spawn_blocking(move || cache.apply_list(items, &unreadable, revision)).await
             && error.is_panic()
         {
             std::panic::resume_unwind(error.into_panic());
@@ -65,8 +68,10 @@ impl SharedInformerCache {
         let head = reflector.advance_past(at);
         if self.get_if_current(&head).is_some() {
             self.state.write().forget_unreadable(|| head.key());
-            return self.progress(revision(Some(&head.version)));
+            self.progress(revision(Some(&head.version)));
+            return;
         }
+
         match catch_in_decoder(|| read(reflector.text(at))) {
             Ok(object) => self.apply(object),
             Err(error) => self.mark_unreadable(Arc::new(reflector.unreadable(at, &*error))),

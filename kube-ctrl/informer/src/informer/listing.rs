@@ -89,8 +89,14 @@ async fn decode_page(
         // Decoding a page takes long, so yield to other tasks.
         tokio::task::coop::consume_budget().await;
         let object = text.get(at.clone()).unwrap_or_default();
-        let cached = cache.is_synced().then(|| cache.get_if_current(&ObjectIdentity::of(object))).flatten();
-        match cached.map_or_else(|| catch_in_decoder(|| read(object)), Ok) {
+        if cache.is_synced()
+            && let Some(cached) = cache.get_if_current(&ObjectIdentity::of(object))
+        {
+            items.push(cached);
+            continue;
+        }
+
+        match catch_in_decoder(|| read(object)) {
             Ok(object) => items.push(object),
             Err(error) => unreadable.push((at, error)),
         }

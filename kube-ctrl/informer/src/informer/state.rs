@@ -6,7 +6,7 @@ use crate::{Key, UndecodableObject};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use parking_lot::RwLock;
-use std::collections::btree_map::Entry;
+use std::collections::btree_map::{self, Entry};
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -58,33 +58,34 @@ impl CacheState {
 
     pub(super) fn in_namespace(&self, namespace: &str) -> impl Iterator<Item = Arc<dyn CachedObject>> {
         // Fast path: most kinds have no objects, yet are queried on every pod change.
-        let found = (!self.objects.is_empty()).then(|| {
+        let mut found = btree_map::Range::default();
+        if !self.objects.is_empty() {
+            // The separator in a store key is NUL, so the next character ends the namespace.
             let first = store_key(namespace, "");
             let end = [namespace, "\u{1}"].concat();
-            self.objects.range::<str, _>((Bound::Included(&*first), Bound::Excluded(&*end)))
-        });
-        found.unwrap_or_default().map(|(_, slot)| slot.read().clone())
+            found = self.objects.range::<str, _>((Bound::Included(&*first), Bound::Excluded(&*end)));
+        }
+        found.map(|(_, slot)| slot.read().clone())
+    }
+
+    fn find_index(&self, name: &str) -> Option<&SecondaryIndex> {
+        self.indexes.iter().find(|index| index.name == name)
     }
 
     /// Returns the objects under an index key.
     pub(super) fn indexed(&self, index: &str, key: &str) -> Vec<Arc<dyn CachedObject>> {
-        self.indexes
-            .iter()
-            .find(|existing| existing.name == index)
-            .map(|index| index.get(key))
-            .unwrap_or_default()
+        self.find_index(index).map_or_default(|index| index.get(key))
     }
 
     pub(super) fn count(&self, index: &str, key: &str) -> usize {
-        self.indexes.iter().find(|existing| existing.name == index).map_or(0, |index| index.count(key))
+        self.find_index(index).map_or(0, |index| index.count(key))
     }
 
     /// Returns the objects of the most selective of `keys`: the index key with the fewest objects.
     pub(super) fn rarest(&self, index: &str, keys: &[String]) -> Vec<Arc<dyn CachedObject>> {
-        let index = self.indexes.iter().find(|existing| existing.name == index);
-        let rarest =
-            |index: &SecondaryIndex| Some(index.get(keys.iter().min_by_key(|key| index.count(key))?));
-        index.and_then(rarest).unwrap_or_default()
+        let Some(index) = self.find_index(index) else { return Vec::new() };
+        let rarest = keys.iter().min_by_key(|key| index.count(key));
+        rarest.map_or_default(|key| index.get(key))
     }
 
     pub(super) fn first_per_key(
@@ -92,19 +93,20 @@ impl CacheState {
         index: &str,
         predicate: &dyn Fn(&dyn CachedObject) -> bool,
     ) -> Vec<Arc<dyn CachedObject>> {
-        let index = self.indexes.iter().find(|existing| existing.name == index);
-        index.map(|index| index.first_per_key(predicate)).unwrap_or_default()
+        self.find_index(index).map_or_default(|index| index.first_per_key(predicate))
     }
 
     /// Adds an index, unless an index with this name exists.
     pub(super) fn index(&mut self, name: &'static str, index_fn: DynIndexFn) {
-        if self.indexes.iter().all(|index| index.name != name) {
-            let mut index = SecondaryIndex::new(name, index_fn);
-            self.objects
-                .iter()
-                .for_each(|(name, slot)| index.replace(name, slot, [None, Some(&**slot.read())]));
-            self.indexes.push(index);
+        if self.find_index(name).is_some() {
+            return;
         }
+
+        let mut index = SecondaryIndex::new(name, index_fn);
+        for (name, slot) in &self.objects {
+            index.replace(name, slot, None, Some(&**slot.read()));
+        }
+        self.indexes.push(index);
     }
 
     /// Inserts or updates an object, unless the cached version is at least as new.
@@ -119,21 +121,27 @@ impl CacheState {
                 (entry.key().clone(), entry.into_mut(), Some(old))
             }
         };
-        let versions = [old.as_deref(), Some(&*new)];
-        self.indexes.iter_mut().for_each(|index| index.replace(&name, slot, versions));
+
+        for index in &mut self.indexes {
+            index.replace(&name, slot, old.as_deref(), Some(&*new));
+        }
         self.forget_unreadable(|| new.key());
         Some(ErasedChange { old, new: Some(new) })
     }
 
     /// Removes the object with this name if its UID satisfies `uid_matches`.
     pub(super) fn remove(&mut self, name: &str, uid_matches: impl Fn(&str) -> bool) -> Option<ErasedChange> {
+        // The UID nearly always matches, so removing first saves a second lookup.
         let (name, slot) = self.objects.remove_entry(name)?;
         let old = slot.read().clone();
         if !uid_matches(old.uid()) {
             self.objects.insert(name, slot);
             return None;
         }
-        self.indexes.iter_mut().for_each(|index| index.replace(&name, &slot, [Some(&*old), None]));
+
+        for index in &mut self.indexes {
+            index.replace(&name, &slot, Some(&*old), None);
+        }
         Some(ErasedChange { old: Some(old), new: None })
     }
 

@@ -131,17 +131,24 @@ where
         () = elector.acquire() => {}
     }
     tracing::info!(lease = %elector.candidate.name, identity = %elector.candidate.identity, "leader election won");
+
     let token = shutdown.child_token();
     let mut work = std::pin::pin!(lead(token.clone()));
-    let (ended, working) = tokio::select! {
+    let mut has_returned = false;
+    let ended = tokio::select! {
         biased;
-        () = &mut work => (if shutdown.is_cancelled() { LeadershipEnd::Shutdown } else { LeadershipEnd::Finished }, false),
-        () = shutdown.cancelled() => (LeadershipEnd::Shutdown, true),
-        () = elector.renew() => (LeadershipEnd::Lost, true),
+        () = &mut work => {
+            has_returned = true;
+            if shutdown.is_cancelled() { LeadershipEnd::Shutdown } else { LeadershipEnd::Finished }
+        }
+        () = shutdown.cancelled() => LeadershipEnd::Shutdown,
+        () = elector.renew() => LeadershipEnd::Lost,
     };
     token.cancel();
     tracing::info!(lease = %elector.candidate.name, reason = ?ended, "stopped leading");
-    if working {
+
+    if !has_returned {
+        // Work that does not stop in time is dropped, so that it cannot act beside the next leader.
         let _ = tokio::time::timeout(elector.candidate.retry_period, &mut work).await;
     }
     if ended != LeadershipEnd::Lost {
@@ -198,24 +205,21 @@ impl Elector {
     async fn try_once(&mut self) -> kube::Result<bool> {
         let lease = self.api.get_opt(&self.candidate.name).await?;
         self.observed = plan::observe(self.observed.take(), lease.as_ref(), Instant::now());
+
         let now = self.candidate.clock.now();
+        let params = PostParams::default();
         let written =
             match plan::next_action(&self.candidate, lease, self.observed.as_ref(), Instant::now(), now) {
                 LeaseAction::Wait => return Ok(false),
-                LeaseAction::Create(lease) => self.api.create(&PostParams::default(), &lease).await,
-                LeaseAction::Replace(lease) => {
-                    self.api.replace(&lease.name_any(), &PostParams::default(), &lease).await
-                }
+                LeaseAction::Create(lease) => self.api.create(&params, &lease).await?,
+                // The resource version lets only one of several candidates win.
+                LeaseAction::Replace(lease) => self.api.replace(&lease.name_any(), &params, &lease).await?,
             };
-        match written {
-            Ok(lease) => {
-                self.observed = plan::observe(self.observed.take(), Some(&lease), Instant::now());
-                Ok(true)
-            }
-            Err(error) => Err(error),
-        }
+        self.observed = plan::observe(self.observed.take(), Some(&written), Instant::now());
+        Ok(true)
     }
 
+    /// Releases the Lease if possible. After a failure it expires by itself.
     async fn release(&self) {
         let Ok(Some(lease)) = self.api.get_opt(&self.candidate.name).await else { return };
         if let Some(lease) = plan::released(&self.candidate, lease, self.candidate.clock.now()) {
