@@ -58,8 +58,12 @@ fn complete_items(bytes: &[u8]) -> Vec<Range<usize>> {
     };
 
     let mut items = Vec::new();
+    // The scan fails where the bytes end, after the last complete item.
     JsonScanner::new(text).members(|scan, name| match name {
-        "items" => scan.items(|scan| scan.skip_value().map(|at| items.push(at))),
+        "items" => scan.items(|scan| {
+            items.push(scan.skip_value()?);
+            Some(())
+        }),
         _ => scan.skip_value().map(drop),
     });
     items

@@ -33,15 +33,24 @@ pub fn is_unavailable(error: &(dyn Error + 'static)) -> bool {
 }
 
 fn shared_action(error: &(dyn Error + 'static)) -> Option<&'static str> {
-    let client_error = std::iter::successors(Some(error), |cause| (*cause).source()).find_map(|cause| {
-        let boxed = cause.downcast_ref::<Box<kube::Error>>().map(|error| &**error);
-        boxed.or_else(|| cause.downcast_ref::<kube::Error>())
-    });
-    match client_error? {
+    match client_error(error)? {
         kube::Error::Service(_) | kube::Error::HyperError(_) | kube::Error::ReadEvents(_) => Some(REACH),
         kube::Error::Api(status) if matches!(status.code, 429 | 502..=504) => Some(BE_SERVED),
         _ => None,
     }
+}
+
+/// Finds the client's error among an error's causes.
+fn client_error<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e kube::Error> {
+    for cause in std::iter::successors(Some(error), |cause| (*cause).source()) {
+        if let Some(boxed) = cause.downcast_ref::<Box<kube::Error>>() {
+            return Some(boxed);
+        }
+        if let Some(error) = cause.downcast_ref::<kube::Error>() {
+            return Some(error);
+        }
+    }
+    None
 }
 
 #[cfg(test)]

@@ -43,7 +43,9 @@ impl ReflectorState {
     /// Advances the watch's resourceVersion. Ignored during a list, whose items do not determine where the
     /// watch starts.
     fn advance_version(&mut self, version: &str, backoff: &mut WatchBackoff) {
-        if let (Self::Watching(at), false) = (self, version.is_empty()) {
+        if let Self::Watching(at) = self
+            && !version.is_empty()
+        {
             version.clone_into(at);
             backoff.reset();
         }
@@ -98,6 +100,7 @@ impl Reflector {
                 tokio::task::coop::consume_budget().await;
                 return RawEvent::Applied(object);
             }
+            // This frees the list of ranges, which an idle watch would otherwise keep.
             self.page = Default::default();
             let buffer = std::mem::take(&mut self.text);
             match self.advance(buffer).await {
@@ -130,7 +133,8 @@ impl Reflector {
             }
             ReflectorState::Listing(token) => {
                 let token = token.clone();
-                self.fetch_page(token, spare.into_bytes()).await.map(|()| None)
+                self.fetch_page(token, spare.into_bytes()).await?;
+                Ok(None)
             }
             ReflectorState::Listed(version) => {
                 let version = std::mem::take(version);
@@ -199,6 +203,7 @@ impl Reflector {
         self.state = match metadata.r#continue.filter(|token| !token.is_empty()) {
             Some(token) => {
                 buffer.clear();
+                // Pages are of similar size, so an eighth more usually saves growing the buffer.
                 if buffer.capacity() < self.text.len() {
                     buffer = Vec::with_capacity(self.text.len() + self.text.len() / 8);
                 }
@@ -217,7 +222,10 @@ impl Reflector {
             (WatchEventType::Deleted, at) => Ok(Some(RawEvent::Deleted(at))),
             (WatchEventType::Bookmark, at) => {
                 let version = self.advance_past(&at).version;
-                Ok((!version.is_empty()).then(|| RawEvent::Bookmark(version.into())))
+                if version.is_empty() {
+                    return Ok(None);
+                }
+                Ok(Some(RawEvent::Bookmark(version.into())))
             }
             (WatchEventType::Error, at) => {
                 Err(ListWatchStopReason::from_status(serde_json::from_str(self.text(&at))?))
@@ -283,12 +291,17 @@ impl Reflector {
                 tracing::debug!(path = self.source.path(), "list or watch timed out")
             }
             ListWatchStopReason::Expired => {
+                // A list that was too slow for its continue token would be too slow again.
                 self.unpaginated = matches!(self.state, ReflectorState::Listing(Some(_)));
                 self.state = ReflectorState::NeedsList;
                 self.backoff.on_relist();
             }
             ListWatchStopReason::Absent if matches!(self.state, ReflectorState::Listing(None)) => {
-                return (!std::mem::replace(&mut self.absent, true)).then_some(RawEvent::Absent);
+                if self.absent {
+                    return None;
+                }
+                self.absent = true;
+                return Some(RawEvent::Absent);
             }
             ListWatchStopReason::Absent => self.state = ReflectorState::NeedsList,
             ListWatchStopReason::Rejected(error) => {

@@ -10,14 +10,20 @@ use tokio::time::Instant;
 /// How long the version is cached. The API server may be upgraded while its client runs.
 const CACHE_TTL: Duration = Duration::from_secs(600);
 
-/// Caches the API server's minor version, with the time it was fetched.
+/// Caches the API server's minor version.
 #[derive(Debug, Default)]
-pub struct ServerVersionCache(Mutex<Option<(u32, Instant)>>);
+pub struct ServerVersionCache(Mutex<Option<CachedVersion>>);
+
+#[derive(Debug)]
+struct CachedVersion {
+    minor: u32,
+    fetched_at: Instant,
+}
 
 impl ServerVersionCache {
     /// Creates a cache that starts out with this minor version.
     pub fn with_minor(minor: u32) -> Self {
-        Self(Mutex::new(Some((minor, Instant::now()))))
+        Self(Mutex::new(Some(CachedVersion { minor, fetched_at: Instant::now() })))
     }
 
     /// Returns the API server's minor version, or 0 if the server does not report it.
@@ -25,22 +31,31 @@ impl ServerVersionCache {
     /// # Errors
     /// Fails if the request for `/version` does.
     pub async fn minor(&self, client: &Client) -> kube::Result<u32> {
+        // The lock is held during the request, so that concurrent callers share one.
         let mut cached = self.0.lock().await;
-        if let Some((minor, _)) = cached.filter(|(_, at)| at.elapsed() < CACHE_TTL) {
-            return Ok(minor);
+        if let Some(version) = &*cached
+            && version.fetched_at.elapsed() < CACHE_TTL
+        {
+            return Ok(version.minor);
         }
+
         let request = http::Request::get("/version").body(Vec::new()).map_err(kube::Error::HttpError)?;
         let minor = match client.request(request).await {
             Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => 0,
             response => parse_minor_version(&response?).unwrap_or(0),
         };
-        Ok(cached.insert((minor, Instant::now())).0)
+        *cached = Some(CachedVersion { minor, fetched_at: Instant::now() });
+        Ok(minor)
     }
 }
 
 fn parse_minor_version(version: &Value) -> Option<u32> {
-    let parse_field = |field: &str| version[field].as_str()?.trim_end_matches('+').parse().ok();
-    parse_field("emulationMinor").or_else(|| parse_field("minor"))
+    parse_number(&version["emulationMinor"]).or_else(|| parse_number(&version["minor"]))
+}
+
+/// Parses a part of a version, to which some distributions append a plus sign.
+fn parse_number(field: &Value) -> Option<u32> {
+    field.as_str()?.trim_end_matches('+').parse().ok()
 }
 
 #[cfg(test)]

@@ -150,7 +150,7 @@ impl Source {
         let params = ListParams {
             label_selector: self.labels.clone(),
             field_selector: self.fields.clone(),
-            limit: (!unpaginated).then_some(PAGE_SIZE),
+            limit: if unpaginated { None } else { Some(PAGE_SIZE) },
             continue_token: token,
             ..ListParams::default()
         };

@@ -44,7 +44,10 @@ pub(crate) fn lenient_metadata(text: &str) -> ObjectMeta {
     struct MetadataOnly {
         metadata: ObjectMeta,
     }
-    serde_json::from_str(text).map_or_else(|_| part(text, "metadata"), |whole: MetadataOnly| whole.metadata)
+    match serde_json::from_str::<MetadataOnly>(text) {
+        Ok(object) => object.metadata,
+        Err(_) => part(text, "metadata"),
+    }
 }
 
 fn part<T: DeserializeOwned + Default>(text: &str, field: &str) -> T {
@@ -54,14 +57,18 @@ fn part<T: DeserializeOwned + Default>(text: &str, field: &str) -> T {
 
 /// Returns the JSON object in `field` with only those members that are valid in an object by themselves.
 fn valid_members(text: &str, field: &str, is_valid: fn(&str) -> bool) -> Option<String> {
-    // Raw values have no depth limit, so that one field that is nested too deeply does not hide the others.
-    let members = |text| serde_json::from_str::<BTreeMap<String, &RawValue>>(text).unwrap_or_default();
-    let valid: Vec<String> = members(members(text).remove(field)?.get())
+    let object = raw_members(text).remove(field)?;
+    let valid: Vec<String> = raw_members(object.get())
         .into_iter()
         .map(|(name, value)| format!("{}:{value}", Value::String(name)))
         .filter(|member| is_valid(&format!("{{{member}}}")))
         .collect();
     Some(format!("{{{}}}", valid.join(",")))
+}
+
+fn raw_members(text: &str) -> BTreeMap<String, &RawValue> {
+    // Raw values have no depth limit, so that one field that is nested too deeply does not hide the others.
+    serde_json::from_str(text).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -41,7 +41,9 @@ impl WarningLog {
             kind.clone_into(&mut self.kind);
         }
         if first {
-            self.logged.values_mut().for_each(|entry| entry.listed = false);
+            for entry in self.logged.values_mut() {
+                entry.listed = false;
+            }
         }
     }
 

@@ -42,19 +42,16 @@ impl<K: Resource + DeserializeOwned + Send + 'static, V: PartialEq> WatchedMap<K
     /// Creates the map, which is empty until [`WatchedMap::changed`] is awaited. Objects for which `read` returns `None` are
     /// omitted.
     pub fn of(source: Source, read: fn(&K) -> Option<V>) -> Self {
-        let events = source.events(decode::<K>);
-        let values = BTreeMap::new();
-        let pacer = Pacer::new(Duration::ZERO);
-        let paused_until = Instant::now();
         Self {
-            events,
+            events: source.events(decode::<K>),
             read,
-            values,
+            values: BTreeMap::new(),
             listed: None,
             is_synced: false,
             has_changed: false,
-            pacer,
+            pacer: Pacer::new(Duration::ZERO),
             returned_at: None,
+            paused_until: Instant::now(),
             paused_until,
         }
     }
@@ -72,9 +69,16 @@ impl<K: Resource + DeserializeOwned + Send + 'static, V: PartialEq> WatchedMap<K
         if let Some(returned_at) = self.returned_at.take() {
             self.paused_until = began + self.pacer.pause_after(began - returned_at);
         }
+
+        let deadline = timeout.map(|timeout| began + timeout);
         loop {
-            let changed_at = self.has_changed.then_some(self.paused_until.max(began));
-            let due = changed_at.into_iter().chain(timeout.map(|after| began + after)).min();
+            let mut due = deadline;
+            if self.has_changed {
+                let report_at = self.paused_until.max(began);
+                due = Some(deadline.map_or(report_at, |deadline| deadline.min(report_at)));
+            }
+
+            // Events come first, so that those which are ready join the batch.
             tokio::select! {
                 biased;
                 Some(event) = self.events.next() => self.has_changed |= self.apply(event),
@@ -89,36 +93,48 @@ impl<K: Resource + DeserializeOwned + Send + 'static, V: PartialEq> WatchedMap<K
     /// Applies an event and returns whether the map has changed.
     fn apply(&mut self, event: Event<K>) -> bool {
         match event {
-            Event::Begun => self.listed = Some(BTreeSet::new()),
+            Event::Begun => {
+                self.listed = Some(BTreeSet::new());
+                false
+            }
             Event::Applied(object) => {
-                let name = self.mark_seen(Key::of(&object));
+                let name = self.mark_seen(&Key::of(&object));
                 let value = (self.read)(&object);
-                let changed = self.values.get(&name) != value.as_ref();
+                let has_changed = self.values.get(&name) != value.as_ref();
                 match value {
-                    Some(value) => _ = self.values.insert(name, value),
-                    None => _ = self.values.remove(&name),
-                }
-                return changed;
+                    Some(value) => self.values.insert(name, value),
+                    None => self.values.remove(&name),
+                };
+                has_changed
             }
-            Event::Unreadable(object) => _ = self.mark_seen(object.key()),
-            Event::Deleted(metadata) => {
-                return self.values.remove(&Key::from(&*metadata).to_string()).is_some();
+            Event::Unreadable(object) => {
+                self.mark_seen(&object.key());
+                false
             }
-            Event::Listed(_) => {
-                let listed = self.listed.take().unwrap_or_default();
-                let before = self.values.len();
-                self.values.retain(|name, _| listed.contains(name));
-                return !std::mem::replace(&mut self.is_synced, true) || self.values.len() != before;
-            }
-            Event::Bookmark(_) | Event::Absent => {}
+            Event::Deleted(metadata) => self.values.remove(&Key::from(&*metadata).to_string()).is_some(),
+            Event::Listed(_) => self.finish_list(),
+            Event::Bookmark(_) | Event::Absent => false,
         }
-        false
+    }
+
+    /// Removes the objects that the list has omitted, and returns whether the map has changed.
+    fn finish_list(&mut self) -> bool {
+        let listed = self.listed.take().unwrap_or_default();
+        let before = self.values.len();
+        self.values.retain(|name, _| listed.contains(name));
+
+        // The first list is reported even if it is empty.
+        let is_first = !self.is_synced;
+        self.is_synced = true;
+        is_first || self.values.len() != before
     }
 
     /// Marks an object as seen in the list in progress, and returns its map key.
-    fn mark_seen(&mut self, key: Key) -> String {
+    fn mark_seen(&mut self, key: &Key) -> String {
         let name = key.to_string();
-        self.listed.iter_mut().for_each(|listed| _ = listed.insert(name.clone()));
+        if let Some(listed) = &mut self.listed {
+            listed.insert(name.clone());
+        }
         name
     }
 }

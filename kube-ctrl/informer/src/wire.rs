@@ -26,14 +26,20 @@ impl ListPage {
     pub(crate) fn parse(text: &str) -> Result<Self, ListWatchStopReason> {
         let mut page = Self::default();
         let mut metadata = "";
-        let read = JsonScanner::new(text).members(|scan, name| match name {
-            "kind" => scan.string().map(|kind| page.kind = kind.into()),
-            "metadata" => scan.value().map(|text| metadata = text),
-            // API servers may write `null` for an empty list.
-            "items" if scan.peek()? != b'n' => {
-                scan.items(|scan| scan.skip_value().map(|at| page.items.push(at)))
+        let read = JsonScanner::new(text).members(|scan, name| {
+            match name {
+                "kind" => page.kind = scan.string()?.into(),
+                "metadata" => metadata = scan.value()?,
+                // API servers may write `null` for an empty list.
+                "items" if scan.peek()? != b'n' => scan.items(|scan| {
+                    page.items.push(scan.skip_value()?);
+                    Some(())
+                })?,
+                _ => {
+                    scan.skip_value()?;
+                }
             }
-            _ => scan.skip_value().map(drop),
+            Some(())
         });
         read.ok_or_else(|| malformed("a list"))?;
         Ok(Self { metadata: serde_json::from_str(metadata)?, ..page })
@@ -51,12 +57,18 @@ pub(crate) struct ListPageMeta {
 pub(crate) fn parse_watch_event(line: &str) -> Result<(WatchEventType, Range<usize>), ListWatchStopReason> {
     let mut kind = "";
     let mut object = None;
-    let read = JsonScanner::new(line).members(|scan, name| match name {
-        "type" => scan.value().map(|text| kind = text),
-        "object" => scan.skip_value().map(|at| object = Some(at)),
-        _ => scan.skip_value().map(drop),
+    let read = JsonScanner::new(line).members(|scan, name| {
+        match name {
+            "type" => kind = scan.value()?,
+            "object" => object = Some(scan.skip_value()?),
+            _ => {
+                scan.skip_value()?;
+            }
+        }
+        Some(())
     });
-    let object = read.and(object).ok_or_else(|| malformed("an event"))?;
+
+    let (Some(()), Some(object)) = (read, object) else { return Err(malformed("an event")) };
     Ok((serde_json::from_str(kind)?, object))
 }
 
@@ -105,10 +117,9 @@ impl ListWatchStopReason {
     /// Treats a 403 for an alpha or beta `path` as an unserved kind, since RBAC roles cover such kinds only
     /// where they are enabled.
     pub(crate) fn for_path(self, path: &str) -> Self {
-        let is_optional = path
-            .split('/')
-            .nth(3)
-            .is_some_and(|version| version.contains("alpha") || version.contains("beta"));
+        // The path is `/apis/GROUP/VERSION/…`.
+        let version = path.split('/').nth(3).unwrap_or_default();
+        let is_optional = version.contains("alpha") || version.contains("beta");
         match self {
             Self::Rejected(kube::Error::Api(status)) if is_optional && status.code == 403 => Self::Absent,
             other => other,

@@ -1,3 +1,5 @@
+//! Content negotiation.
+
 use http::HeaderMap;
 use http::header::ACCEPT;
 
@@ -29,9 +31,18 @@ impl ResponseFormat {
         if !matches!(parts.next()?, "application/json" | "application/*" | "*/*") {
             return None;
         }
-        let parameters: Vec<(&str, &str)> = parts.filter_map(|part| part.split_once('=')).collect();
-        let find = |name| parameters.iter().find(|(key, _)| *key == name).map(|(_, value)| *value);
-        match (find("as"), find("v")) {
+
+        let mut kind = None;
+        let mut version = None;
+        for part in parts {
+            match part.split_once('=') {
+                Some(("as", value)) if kind.is_none() => kind = Some(value),
+                Some(("v", value)) if version.is_none() => version = Some(value),
+                _ => {}
+            }
+        }
+
+        match (kind, version) {
             (None, _) => Some(Self::Full),
             (Some("Table"), Some("v1")) => Some(Self::Table),
             (Some("PartialObjectMetadata" | "PartialObjectMetadataList"), Some("v1")) => Some(Self::Metadata),

@@ -15,6 +15,15 @@ use crate::text::{MetricsBatch, parse};
 /// The delay before a new node's second scrape. It is short because CPU usage needs two samples.
 const SECOND_SCRAPE_DELAY: Duration = Duration::from_secs(2);
 
+/// The reason why a node has no metrics in a round.
+#[derive(Debug, thiserror::Error)]
+enum ScrapeError {
+    #[error(transparent)]
+    Request(Box<dyn std::error::Error + Send + Sync>),
+    #[error("request timed out")]
+    Timeout,
+}
+
 impl MetricsServer {
     /// Scrapes all nodes periodically. Never returns.
     pub(crate) async fn collect(&self, client: &Client) {
@@ -27,8 +36,8 @@ impl MetricsServer {
                 store.update(batches, i64::try_from(resolution.as_millis()).unwrap_or(i64::MAX));
                 store.has_new_node()
             };
-            tokio::time::sleep(if has_new_node { SECOND_SCRAPE_DELAY.min(resolution) } else { resolution })
-                .await;
+            let delay = if has_new_node { SECOND_SCRAPE_DELAY.min(resolution) } else { resolution };
+            tokio::time::sleep(delay).await;
         }
     }
 
@@ -48,13 +57,17 @@ impl MetricsServer {
         outages.record(scrapes.buffer_unordered(self.config().parallel.max(1)).collect().await)
     }
 
-    async fn scrape_node(&self, client: &Client, node: NodeOrPod) -> (String, Result<MetricsBatch, String>) {
+    async fn scrape_node(
+        &self,
+        client: &Client,
+        node: NodeOrPod,
+    ) -> (String, Result<MetricsBatch, ScrapeError>) {
         let name = node.metadata.name;
         let scraped =
             match tokio::time::timeout(self.config().timeout, source::scrape_kubelet(client, &name)).await {
                 Ok(Ok(text)) => Ok(parse(&text)),
-                Ok(Err(error)) => Err(error.to_string()),
-                Err(_) => Err("request timed out".to_owned()),
+                Ok(Err(error)) => Err(ScrapeError::Request(error.into())),
+                Err(_) => Err(ScrapeError::Timeout),
             };
         (name, scraped)
     }
@@ -71,15 +84,18 @@ impl ScrapeOutages {
     /// Logs the outcomes of one round, and returns the successful ones.
     fn record(
         &mut self,
-        scrapes: Vec<(String, Result<MetricsBatch, String>)>,
+        scrapes: Vec<(String, Result<MetricsBatch, ScrapeError>)>,
     ) -> Vec<(String, MetricsBatch)> {
         let mut earlier = std::mem::take(&mut self.nodes);
         let mut batches = Vec::new();
         for (name, scraped) in scrapes {
-            let known = earlier.remove(&name).or_else(|| scraped.is_ok().then(Outage::default));
-            let Some(mut outage) = known else {
-                tracing::debug!(node = name, error = scraped.err(), "node has never had metrics");
-                continue;
+            let mut outage = match (earlier.remove(&name), &scraped) {
+                (Some(outage), _) => outage,
+                (None, Ok(_)) => Outage::default(),
+                (None, Err(error)) => {
+                    tracing::debug!(node = name, %error, "node has never had metrics");
+                    continue;
+                }
             };
             match scraped {
                 Ok(batch) => {

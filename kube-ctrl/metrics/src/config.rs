@@ -1,3 +1,5 @@
+//! The settings of the scrape loop and the served versions.
+
 use std::time::Duration;
 
 /// The configuration of a [`MetricsServer`](crate::MetricsServer). Start from the default.

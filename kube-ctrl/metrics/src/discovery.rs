@@ -4,13 +4,24 @@ use serde_json::{Value, json};
 
 use crate::route::GROUP;
 
-/// The served resources, as (plural, kind, namespaced).
-const RESOURCES: [(&str, &str, bool); 2] = [("nodes", "NodeMetrics", false), ("pods", "PodMetrics", true)];
+/// A served resource.
+struct Resource {
+    plural: &'static str,
+    kind: &'static str,
+    is_namespaced: bool,
+}
+
+const RESOURCES: [Resource; 2] = [
+    Resource { plural: "nodes", kind: "NodeMetrics", is_namespaced: false },
+    Resource { plural: "pods", kind: "PodMetrics", is_namespaced: true },
+];
 const VERBS: [&str; 2] = ["get", "list"];
 
 fn group(versions: &[&str]) -> Value {
-    let entry = |version: &&str| json!({"groupVersion": format!("{GROUP}/{version}"), "version": version});
-    let versions: Vec<Value> = versions.iter().map(entry).collect();
+    let versions: Vec<Value> = versions
+        .iter()
+        .map(|version| json!({"groupVersion": format!("{GROUP}/{version}"), "version": version}))
+        .collect();
     json!({"name": GROUP, "versions": versions, "preferredVersion": versions.first()})
 }
 
@@ -29,18 +40,28 @@ pub(crate) fn api_group(versions: &[&str]) -> Value {
 
 /// Returns the `APIResourceList` for `/apis/GROUP/VERSION`.
 pub(crate) fn resources(version: &str) -> Value {
-    let resources = RESOURCES.map(|(name, kind, namespaced)| {
-        json!({"name": name, "singularName": "", "namespaced": namespaced, "kind": kind, "verbs": VERBS})
+    let resources = RESOURCES.map(|resource| {
+        json!({
+            "name": resource.plural,
+            "singularName": "",
+            "namespaced": resource.is_namespaced,
+            "kind": resource.kind,
+            "verbs": VERBS,
+        })
     });
     let version = format!("{GROUP}/{version}");
     json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version, "resources": resources})
 }
 
 fn aggregated_version(version: &str) -> Value {
-    let resources = RESOURCES.map(|(name, kind, namespaced)| {
-        let scope = if namespaced { "Namespaced" } else { "Cluster" };
-        let kind = json!({"group": GROUP, "version": version, "kind": kind});
-        json!({"resource": name, "responseKind": kind, "scope": scope, "singularResource": "", "verbs": VERBS})
+    let resources = RESOURCES.map(|resource| {
+        json!({
+            "resource": resource.plural,
+            "responseKind": {"group": GROUP, "version": version, "kind": resource.kind},
+            "scope": if resource.is_namespaced { "Namespaced" } else { "Cluster" },
+            "singularResource": "",
+            "verbs": VERBS,
+        })
     });
     json!({"version": version, "resources": resources, "freshness": "Current"})
 }
@@ -48,6 +69,10 @@ fn aggregated_version(version: &str) -> Value {
 /// Returns the aggregated discovery document for `/apis`.
 pub(crate) fn aggregated(versions: &[&str]) -> Value {
     let versions: Value = versions.iter().copied().map(aggregated_version).collect();
-    let group = json!({"metadata": {"name": GROUP}, "versions": versions});
-    json!({"kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2", "metadata": {}, "items": [group]})
+    json!({
+        "kind": "APIGroupDiscoveryList",
+        "apiVersion": "apidiscovery.k8s.io/v2",
+        "metadata": {},
+        "items": [{"metadata": {"name": GROUP}, "versions": versions}],
+    })
 }

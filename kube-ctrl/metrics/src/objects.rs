@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use kube_api_values::quantity::Quantity;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::route::{GROUP, MetricsKind};
 use crate::source::NodeOrPod;
@@ -17,22 +17,18 @@ pub(crate) struct ObjectUsage {
     pub(crate) usage: Vec<(Option<String>, ResourceUsage)>,
 }
 
-fn quantities(cpu: u64, memory: u64) -> [(&'static str, String); 2] {
+fn format_cpu(nanocores: u64) -> String {
+    Quantity::from(0).with_nanos(nanocores.into()).to_string()
+}
+
+fn format_memory(bytes: u64) -> String {
     // Parse a quantity with a binary suffix, since parsing is the only way to get the `BinarySI` format.
     let binary: Quantity = "1Ki".parse().unwrap_or(Quantity::from(0));
-    [
-        ("cpu", Quantity::from(0).with_nanos(cpu.into()).to_string()),
-        ("memory", binary.with_nanos(i128::from(memory) * 1_000_000_000).to_string()),
-    ]
+    binary.with_nanos(i128::from(bytes) * 1_000_000_000).to_string()
 }
 
 fn resources(usage: &ResourceUsage) -> Value {
-    Value::Object(
-        quantities(usage.cpu, usage.memory)
-            .map(|(name, value)| (name.to_owned(), value.into()))
-            .into_iter()
-            .collect(),
-    )
+    json!({"cpu": format_cpu(usage.cpu), "memory": format_memory(usage.memory)})
 }
 
 /// Formats milliseconds since the Unix epoch as an RFC 3339 time with whole seconds.
@@ -63,16 +59,17 @@ impl ObjectUsage {
     }
 
     fn metadata(&self) -> Value {
-        let of = &self.object.metadata;
-        let mut metadata = Map::from_iter([("name".to_owned(), of.name.clone().into())]);
-        if let Some(namespace) = &of.namespace {
-            metadata.insert("namespace".into(), namespace.clone().into());
+        let source = &self.object.metadata;
+        let (at, _) = self.timestamp_and_window();
+
+        let mut metadata = json!({"name": source.name, "creationTimestamp": format_time(at)});
+        if let Some(namespace) = &source.namespace {
+            metadata["namespace"] = json!(namespace);
         }
-        metadata.insert("creationTimestamp".into(), format_time(self.timestamp_and_window().0).into());
-        if !of.labels.is_empty() {
-            metadata.insert("labels".into(), json!(of.labels));
+        if !source.labels.is_empty() {
+            metadata["labels"] = json!(source.labels);
         }
-        metadata.into()
+        metadata
     }
 
     fn to_json(&self) -> Value {
@@ -109,46 +106,50 @@ pub(crate) fn list(version: &str, kind: MetricsKind, measured: &[ObjectUsage]) -
     )
 }
 
-fn partial(measured: &ObjectUsage) -> Value {
+pub(crate) fn one_metadata(measured: &ObjectUsage) -> Value {
     with_type_meta(json!({"metadata": measured.metadata()}), "PartialObjectMetadata", "meta.k8s.io/v1")
 }
 
-pub(crate) fn one_metadata(measured: &ObjectUsage) -> Value {
-    partial(measured)
-}
-
 pub(crate) fn list_metadata(measured: &[ObjectUsage]) -> Value {
-    let items: Vec<Value> = measured.iter().map(partial).collect();
+    let items: Vec<Value> = measured.iter().map(one_metadata).collect();
     with_type_meta(json!({"metadata": {}, "items": items}), "PartialObjectMetadataList", "meta.k8s.io/v1")
 }
 
 /// Renders a `Table`. `include` is the `includeObject` parameter, which selects how much of each object its
 /// row carries.
 pub(crate) fn table(version: &str, measured: &[ObjectUsage], include: &str) -> Value {
-    let row = |one: &ObjectUsage| {
-        let sum = |of: fn(&ResourceUsage) -> u64| one.usage.iter().map(|(_, usage)| of(usage)).sum();
-        let [cpu, memory] = quantities(sum(|usage| usage.cpu), sum(|usage| usage.memory));
-        let mut row = json!({"cells": [one.object.metadata.name, cpu.1, memory.1, format_duration(one.timestamp_and_window().1)]});
-        match include {
-            "None" => {}
-            "Object" => row["object"] = self::one(version, one),
-            _ => row["object"] = partial(one),
-        }
-        row
-    };
-    let column = |name: &str, format: &str, description: &str| json!({"name": name, "type": "string", "format": format, "description": description, "priority": 0});
     let columns = [
         column("Name", "name", "Name of the resource"),
         column("cpu", "quantity", ""),
         column("memory", "quantity", ""),
         column("Window", "duration", ""),
     ];
-    let rows: Vec<Value> = measured.iter().map(row).collect();
+    let rows: Vec<Value> = measured.iter().map(|object| row(version, object, include)).collect();
     with_type_meta(
         json!({"metadata": {}, "columnDefinitions": columns, "rows": rows}),
         "Table",
         "meta.k8s.io/v1",
     )
+}
+
+fn column(name: &str, format: &str, description: &str) -> Value {
+    json!({"name": name, "type": "string", "format": format, "description": description, "priority": 0})
+}
+
+/// Renders one row. A pod's usage is the sum over its containers.
+fn row(version: &str, measured: &ObjectUsage, include: &str) -> Value {
+    let cpu = measured.usage.iter().map(|(_, usage)| usage.cpu).sum();
+    let memory = measured.usage.iter().map(|(_, usage)| usage.memory).sum();
+    let (_, window) = measured.timestamp_and_window();
+
+    let name = &measured.object.metadata.name;
+    let mut row = json!({"cells": [name, format_cpu(cpu), format_memory(memory), format_duration(window)]});
+    match include {
+        "None" => {}
+        "Object" => row["object"] = one(version, measured),
+        _ => row["object"] = one_metadata(measured),
+    }
+    row
 }
 
 #[cfg(test)]

@@ -7,9 +7,21 @@ use crate::route::GROUP;
 /// The prefix of the schema definition names, the same as upstream's.
 const PACKAGE: &str = "io.k8s.metrics.pkg.apis.metrics";
 
-/// The served resources, as (plural, kind, collection paths).
-const RESOURCES: [(&str, &str, &[&str]); 2] =
-    [("nodes", "NodeMetrics", &["nodes"]), ("pods", "PodMetrics", &["pods", "namespaces/{namespace}/pods"])];
+/// The endpoints, each with its Kubernetes action and the kind of its objects.
+const ENDPOINTS: [Endpoint; 5] = [
+    Endpoint { path: "nodes", action: "list", kind: "NodeMetrics" },
+    Endpoint { path: "nodes/{name}", action: "get", kind: "NodeMetrics" },
+    Endpoint { path: "pods", action: "list", kind: "PodMetrics" },
+    Endpoint { path: "namespaces/{namespace}/pods", action: "list", kind: "PodMetrics" },
+    Endpoint { path: "namespaces/{namespace}/pods/{name}", action: "get", kind: "PodMetrics" },
+];
+
+struct Endpoint {
+    /// The path below the group version.
+    path: &'static str,
+    action: &'static str,
+    kind: &'static str,
+}
 
 /// The OpenAPI version of a document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,15 +48,23 @@ pub(crate) fn v2(versions: &[&str]) -> Value {
 
 /// Returns the index of group versions for `/openapi/v3`.
 pub(crate) fn index(versions: &[&str]) -> Value {
-    let paths = versions.iter().map(|version| format!("apis/{GROUP}/{version}"));
-    let paths = paths.map(|path| (path.clone(), json!({"serverRelativeURL": format!("/openapi/v3/{path}")})));
-    json!({"paths": paths.collect::<Map<_, _>>()})
+    let mut paths = Map::new();
+    for version in versions {
+        let path = format!("apis/{GROUP}/{version}");
+        let url = format!("/openapi/v3/{path}");
+        paths.insert(path, json!({"serverRelativeURL": url}));
+    }
+    json!({"paths": paths})
 }
 
 /// Returns the document for `/openapi/v3/apis/GROUP/VERSION`.
 pub(crate) fn v3(version: &str) -> Value {
-    let components = json!({"schemas": schemas(OpenApiVersion::V3, version)});
-    json!({"openapi": "3.0.0", "info": info(version), "paths": paths(OpenApiVersion::V3, version), "components": components})
+    json!({
+        "openapi": "3.0.0",
+        "info": info(version),
+        "paths": paths(OpenApiVersion::V3, version),
+        "components": {"schemas": schemas(OpenApiVersion::V3, version)},
+    })
 }
 
 fn info(version: &str) -> Value {
@@ -57,26 +77,22 @@ fn kind(version: &str, name: &str) -> Value {
 
 fn paths(flavor: OpenApiVersion, version: &str) -> Map<String, Value> {
     let mut paths = Map::new();
-    for (_, name, collection_paths) in RESOURCES {
-        for subpath in collection_paths {
-            let mut path = |subpath: String, action: &str, response: &str| {
-                let schema = flavor.reference(version, response);
-                let response = match flavor {
-                    OpenApiVersion::V2 => json!({"description": "OK", "schema": schema}),
-                    OpenApiVersion::V3 => {
-                        json!({"description": "OK", "content": {"application/json": {"schema": schema}}})
-                    }
-                };
-                let get = json!({
-                    "responses": {"200": response}, "x-kubernetes-action": action, "x-kubernetes-group-version-kind": kind(version, name),
-                });
-                paths.insert(format!("/apis/{GROUP}/{version}/{subpath}"), json!({"get": get}));
-            };
-            path((*subpath).to_owned(), "list", &format!("{name}List"));
-            if *subpath != "pods" {
-                path(format!("{subpath}/{{name}}"), "get", name);
+    for endpoint in ENDPOINTS {
+        let suffix = if endpoint.action == "list" { "List" } else { "" };
+        let schema = flavor.reference(version, &format!("{}{suffix}", endpoint.kind));
+        let response = match flavor {
+            OpenApiVersion::V2 => json!({"description": "OK", "schema": schema}),
+            OpenApiVersion::V3 => {
+                json!({"description": "OK", "content": {"application/json": {"schema": schema}}})
             }
-        }
+        };
+
+        let get = json!({
+            "responses": {"200": response},
+            "x-kubernetes-action": endpoint.action,
+            "x-kubernetes-group-version-kind": kind(version, endpoint.kind),
+        });
+        paths.insert(format!("/apis/{GROUP}/{version}/{}", endpoint.path), json!({"get": get}));
     }
     paths
 }
@@ -89,50 +105,57 @@ fn string_schema(description: &str) -> Value {
 }
 
 fn usage() -> SchemaProperty {
-    let quantity = json!({"type": "string", "description": "A quantity, as `250m` or `64Mi`."});
-    (
-        "usage",
-        json!({"type": "object", "additionalProperties": quantity, "description": "What is used of CPU and memory."}),
-    )
+    let schema = json!({
+        "type": "object",
+        "additionalProperties": string_schema("A quantity, as `250m` or `64Mi`."),
+        "description": "What is used of CPU and memory.",
+    });
+    ("usage", schema)
 }
 
-fn window_properties() -> [SchemaProperty; 2] {
-    let moment = json!({"type": "string", "format": "date-time", "description": "When it was measured."});
-    [
-        ("timestamp", moment),
-        ("window", string_schema("The time before that over which the use of CPU is a mean.")),
-    ]
+fn timestamp() -> SchemaProperty {
+    ("timestamp", json!({"type": "string", "format": "date-time", "description": "When it was measured."}))
+}
+
+fn window() -> SchemaProperty {
+    ("window", string_schema("The time before that over which the use of CPU is a mean."))
+}
+
+fn array_schema(items: &Value, description: &str) -> Value {
+    json!({"type": "array", "items": items, "description": description})
 }
 
 fn schemas(flavor: OpenApiVersion, version: &str) -> Map<String, Value> {
-    let containers = json!({
-        "type": "array", "items": flavor.reference(version, "ContainerMetrics"), "description": "What each container uses.",
-    });
-    let of_node: Vec<SchemaProperty> = window_properties().into_iter().chain([usage()]).collect();
-    let of_pod: Vec<SchemaProperty> =
-        window_properties().into_iter().chain([("containers", containers)]).collect();
-    let container = [("name", string_schema("The container's name.")), usage()];
-    let mut all = Map::new();
-    let mut add = |name: &str, schema: Value| all.insert(format!("{PACKAGE}.{version}.{name}"), schema);
-    add("ContainerMetrics", object("What a container uses.", container));
-    for (name, description, fields) in
-        [("NodeMetrics", "What a node uses.", of_node), ("PodMetrics", "What a pod uses.", of_pod)]
-    {
-        add(name, top_level_schema(kind(version, name), description, fields));
-        let items =
-            json!({"type": "array", "items": flavor.reference(version, name), "description": "The objects."});
-        add(
-            &format!("{name}List"),
-            top_level_schema(kind(version, &format!("{name}List")), "A list of them.", [("items", items)]),
-        );
-    }
-    all
+    let container =
+        object("What a container uses.", [("name", string_schema("The container's name.")), usage()]);
+    let node =
+        top_level_schema(kind(version, "NodeMetrics"), "What a node uses.", [timestamp(), window(), usage()]);
+
+    let containers =
+        array_schema(&flavor.reference(version, "ContainerMetrics"), "What each container uses.");
+    let pod_fields = [timestamp(), window(), ("containers", containers)];
+    let pod = top_level_schema(kind(version, "PodMetrics"), "What a pod uses.", pod_fields);
+
+    let named = [
+        ("ContainerMetrics", container),
+        ("NodeMetrics", node),
+        ("NodeMetricsList", list_schema(flavor, version, "NodeMetrics")),
+        ("PodMetrics", pod),
+        ("PodMetricsList", list_schema(flavor, version, "PodMetrics")),
+    ];
+    named.into_iter().map(|(name, schema)| (format!("{PACKAGE}.{version}.{name}"), schema)).collect()
+}
+
+fn list_schema(flavor: OpenApiVersion, version: &str, item_kind: &str) -> Value {
+    let items = array_schema(&flavor.reference(version, item_kind), "The objects.");
+    top_level_schema(kind(version, &format!("{item_kind}List")), "A list of them.", [("items", items)])
 }
 
 fn object(description: &str, fields: impl IntoIterator<Item = SchemaProperty>) -> Value {
     let fields: Map<String, Value> =
         fields.into_iter().map(|(name, field)| (name.to_owned(), field)).collect();
-    json!({"type": "object", "description": description, "required": fields.keys().collect::<Vec<_>>(), "properties": fields})
+    let required: Vec<&String> = fields.keys().collect();
+    json!({"type": "object", "description": description, "required": required, "properties": fields})
 }
 
 /// Builds the schema of a top-level object, with `kind`, `apiVersion` and `metadata`.

@@ -1,3 +1,5 @@
+//! Routes request paths.
+
 /// The name of the metrics API group.
 pub(crate) const GROUP: &str = "metrics.k8s.io";
 /// The versions of the group, in order of preference. They have the same fields.
@@ -58,18 +60,20 @@ impl<'a> MetricsApiRoute<'a> {
     }
 
     fn in_version(version: &'a str, parts: &[&'a str]) -> Option<Self> {
-        let objects =
-            |kind, namespace, name| Some(Self::Objects(MetricsTarget { version, kind, namespace, name }));
-        match *parts {
-            _ if !parts.iter().all(|part| is_name(part)) => None,
-            [] => Some(Self::Resources(version)),
-            ["nodes"] => objects(MetricsKind::Node, None, None),
-            ["nodes", name] => objects(MetricsKind::Node, None, Some(name)),
-            ["pods"] => objects(MetricsKind::Pod, None, None),
-            ["namespaces", namespace, "pods"] => objects(MetricsKind::Pod, Some(namespace), None),
-            ["namespaces", namespace, "pods", name] => objects(MetricsKind::Pod, Some(namespace), Some(name)),
-            _ => None,
+        if !parts.iter().all(|part| is_name(part)) {
+            return None;
         }
+
+        let (kind, namespace, name) = match *parts {
+            [] => return Some(Self::Resources(version)),
+            ["nodes"] => (MetricsKind::Node, None, None),
+            ["nodes", name] => (MetricsKind::Node, None, Some(name)),
+            ["pods"] => (MetricsKind::Pod, None, None),
+            ["namespaces", namespace, "pods"] => (MetricsKind::Pod, Some(namespace), None),
+            ["namespaces", namespace, "pods", name] => (MetricsKind::Pod, Some(namespace), Some(name)),
+            _ => return None,
+        };
+        Some(Self::Objects(MetricsTarget { version, kind, namespace, name }))
     }
 }
 

@@ -17,13 +17,16 @@ struct BracketScanState {
 pub(super) fn length(text: &[u8]) -> Option<usize> {
     let (blocks, rest) = text.as_chunks::<BLOCK_SIZE>();
     let mut carry = BracketScanState::default();
-    let within =
-        blocks.iter().enumerate().find_map(|(at, block)| Some(at * BLOCK_SIZE + carry.find_end(block)?));
-    within.or_else(|| {
-        let mut last = [b' '; BLOCK_SIZE];
-        last[..rest.len()].copy_from_slice(rest);
-        Some(blocks.len() * BLOCK_SIZE + carry.find_end(&last)?)
-    })
+    for (index, block) in blocks.iter().enumerate() {
+        if let Some(end) = carry.find_end(block) {
+            return Some(index * BLOCK_SIZE + end);
+        }
+    }
+
+    // Spaces pad the last block without changing its meaning.
+    let mut last = [b' '; BLOCK_SIZE];
+    last[..rest.len()].copy_from_slice(rest);
+    Some(blocks.len() * BLOCK_SIZE + carry.find_end(&last)?)
 }
 
 impl BracketScanState {
@@ -35,6 +38,7 @@ impl BracketScanState {
         let mut brackets = opening | (bitmask(block, |byte| byte | 0x20 == b'}') & outside);
         while brackets != 0 {
             let at = brackets.trailing_zeros();
+            // An opening bracket adds one level and a closing one removes one, without a branch to mispredict.
             self.depth = (self.depth + 2 * u32::from((opening >> at) & 1 == 1)).saturating_sub(1);
             if self.depth == 0 {
                 return Some(at as usize + 1);
@@ -54,8 +58,15 @@ impl BracketScanState {
             self.escaped = first >> 63;
             backslashes &= !(first | (first << 1));
         }
-        let quotes = bitmask(block, |byte| byte == b'"') & !escaped;
-        let inside = [1, 2, 4, 8, 16, 32].iter().fold(quotes, |odd, by| odd ^ (odd << by)) ^ self.quoted;
+
+        // A prefix XOR: each bit becomes the parity of the quotes up to it.
+        let mut parity = bitmask(block, |byte| byte == b'"') & !escaped;
+        for shift in [1, 2, 4, 8, 16, 32] {
+            parity ^= parity << shift;
+        }
+
+        // The last bit is spread over the whole mask for the next block.
+        let inside = parity ^ self.quoted;
         self.quoted = (inside >> 63).wrapping_neg();
         inside
     }

@@ -25,7 +25,11 @@ impl<'a> ObjectIdentity<'a> {
     pub fn of(text: &'a str) -> Self {
         let mut head = Self::default();
         JsonScanner::new(text).members(|scan, name| match name {
-            "metadata" => scan.members(|scan, name| head.read_field(scan, name)).and(None),
+            "metadata" => {
+                scan.members(|scan, name| head.read_field(scan, name));
+                // Nothing after the metadata matters.
+                None
+            }
             _ => scan.skip_value().map(drop),
         });
         head
@@ -47,9 +51,11 @@ impl<'a> ObjectIdentity<'a> {
             _ => return scan.skip_value().map(drop),
         };
         *field = scan.string().unwrap_or_default();
-        [&self.namespace, &self.name, &self.uid, &self.version]
-            .iter()
-            .any(|value| value.is_empty())
-            .then_some(())
+
+        let is_incomplete = self.namespace.is_empty()
+            || self.name.is_empty()
+            || self.uid.is_empty()
+            || self.version.is_empty();
+        if is_incomplete { Some(()) } else { None }
     }
 }

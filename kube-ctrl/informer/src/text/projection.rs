@@ -48,7 +48,12 @@ impl JsonProjection {
             return self.copy_one(scan, output);
         }
         output.push('[');
-        scan.items(|scan| self.copy_one(scan, output).map(|is_kept| output.extend(is_kept.then_some(','))))?;
+        scan.items(|scan| {
+            if self.copy_one(scan, output)? {
+                output.push(',');
+            }
+            Some(())
+        })?;
         close(output, ']');
         Some(true)
     }
@@ -60,13 +65,17 @@ impl JsonProjection {
             close(output, '}');
             return Some(true);
         }
-        let kept = Some(scan.value()?).filter(|value| match self {
+
+        let value = scan.value()?;
+        let is_kept = match self {
             Self::Nothing => false,
             Self::Within(_) => true,
             Self::Mentioning(needles) => needles.iter().any(|needle| value.contains(needle)),
-        });
-        output.extend(kept);
-        Some(kept.is_some())
+        };
+        if is_kept {
+            output.push_str(value);
+        }
+        Some(is_kept)
     }
 }
 
@@ -87,9 +96,10 @@ fn copy_member(
             true
         }
     };
-    match is_kept {
-        true => output.push(','),
-        false => output.truncate(before),
+    if is_kept {
+        output.push(',');
+    } else {
+        output.truncate(before);
     }
     Some(())
 }

@@ -30,7 +30,7 @@ impl<'a> JsonScanner<'a> {
 
     /// Iterates over an object's members. `each` receives each name without unescaping, and must consume the value.
     pub(crate) fn members(&mut self, mut each: impl FnMut(&mut Self, &'a str) -> Option<()>) -> Option<()> {
-        self.delimited(*b"{}", |scan| {
+        self.delimited(b'{', b'}', |scan| {
             let name = unquoted(scan.value()?)?;
             scan.consume(b':')?;
             each(scan, name)
@@ -39,7 +39,7 @@ impl<'a> JsonScanner<'a> {
 
     /// Iterates over an array's items. `each` must consume each value.
     pub(crate) fn items(&mut self, each: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
-        self.delimited(*b"[]", each)
+        self.delimited(b'[', b']', each)
     }
 
     /// Skips a value and returns its byte range.
@@ -52,7 +52,7 @@ impl<'a> JsonScanner<'a> {
             b'"' => string_length(rest)?,
             _ => rest.iter().take_while(|byte| !matches!(byte, b',' | b'}' | b']' | ..=b' ')).count(),
         };
-        (self.at > begin).then_some(begin..self.at)
+        if self.at == begin { None } else { Some(begin..self.at) }
     }
 
     /// Consumes a value and returns its raw JSON.
@@ -71,7 +71,8 @@ impl<'a> JsonScanner<'a> {
 
     fn delimited(
         &mut self,
-        [open, close]: [u8; 2],
+        open: u8,
+        close: u8,
         mut each: impl FnMut(&mut Self) -> Option<()>,
     ) -> Option<()> {
         self.consume(open)?;
@@ -85,13 +86,20 @@ impl<'a> JsonScanner<'a> {
 
     #[inline]
     fn consume(&mut self, byte: u8) -> Option<()> {
-        (self.peek()? == byte).then(|| self.at += 1)
+        if self.peek()? != byte {
+            return None;
+        }
+        self.at += 1;
+        Some(())
     }
 }
 
 #[inline]
 fn unquoted(text: &str) -> Option<&str> {
-    matches!(text.as_bytes(), [b'"', .., b'"']).then(|| &text[1..text.len() - 1])
+    match text.as_bytes() {
+        [b'"', .., b'"'] => Some(&text[1..text.len() - 1]),
+        _ => None,
+    }
 }
 
 /// Returns the length of the JSON string at the start of `text`, including its quotes.
@@ -109,11 +117,16 @@ fn string_length(text: &[u8]) -> Option<usize> {
 
 /// Returns the number of bytes before the first quote or backslash.
 fn plain_prefix_len(bytes: &[u8; 16]) -> usize {
+    let word = u128::from_le_bytes(*bytes);
+    (find_byte(word, b'"') | find_byte(word, b'\\')).trailing_zeros() as usize / 8
+}
+
+/// Returns a mask whose lowest set bit is in the first byte of `word` that equals `byte`.
+#[inline(always)]
+fn find_byte(word: u128, byte: u8) -> u128 {
     const ONES: u128 = u128::MAX / 0xff;
-    let equal = |byte: u8| {
-        let rest = u128::from_le_bytes(*bytes) ^ (ONES * u128::from(byte));
-        // Detect zero bytes: subtracting one from each byte sets a previously clear high bit only in a zero byte.
-        rest.wrapping_sub(ONES) & !rest & (ONES << 7)
-    };
-    (equal(b'"') | equal(b'\\')).trailing_zeros() as usize / 8
+
+    // Equal bytes become zero. Subtracting one from each byte sets a previously clear high bit only in a zero byte.
+    let difference = word ^ (ONES * u128::from(byte));
+    difference.wrapping_sub(ONES) & !difference & (ONES << 7)
 }
