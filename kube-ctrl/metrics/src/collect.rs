@@ -19,7 +19,7 @@ const SECOND_SCRAPE_DELAY: Duration = Duration::from_secs(2);
 #[derive(Debug, thiserror::Error)]
 enum ScrapeError {
     #[error(transparent)]
-    Request(Box<dyn std::error::Error + Send + Sync>),
+    Request(kube::Error),
     #[error("request timed out")]
     Timeout,
 }
@@ -66,7 +66,7 @@ impl MetricsServer {
         let scraped =
             match tokio::time::timeout(self.config().timeout, source::scrape_kubelet(client, &name)).await {
                 Ok(Ok(text)) => Ok(parse(&text)),
-                Ok(Err(error)) => Err(ScrapeError::Request(error.into())),
+                Ok(Err(error)) => Err(ScrapeError::Request(error)),
                 Err(_) => Err(ScrapeError::Timeout),
             };
         (name, scraped)

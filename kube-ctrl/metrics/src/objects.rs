@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn usage_is_formatted_as_quantities() {
-        let text = |cpu, memory| quantities(cpu, memory).map(|(_, text)| text);
+        let text = |cpu, memory| [format_cpu(cpu), format_memory(memory)];
         assert_eq!(text(250_000_000, 10 << 20), ["250m", "10Mi"]);
         assert_eq!(text(1_234_567, 1025), ["1234567n", "1025"]);
         assert_eq!(text(0, 2048), ["0", "2Ki"]);

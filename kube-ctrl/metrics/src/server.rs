@@ -1,3 +1,5 @@
+//! The HTTP service that answers requests from the stored samples.
+
 use std::convert::Infallible;
 use std::mem::DropGuard;
 use std::sync::Arc;
@@ -87,16 +89,18 @@ impl MetricsServer {
 
     async fn dispatch(&self, parts: &Parts) -> JsonResponseResult {
         let versions = if self.0.config.serves_v1 { &VERSIONS[..] } else { &VERSIONS[1..] };
-        let unknown = || error_status(404, "NotFound", "the server could not find the requested resource");
-        let route = MetricsApiRoute::parse(parts.uri.path(), versions).ok_or_else(unknown)?;
+        let Some(route) = MetricsApiRoute::parse(parts.uri.path(), versions) else {
+            return Err(error_status(404, "NotFound", "the server could not find the requested resource"));
+        };
         if parts.method != Method::GET {
             let message = "the server does not allow this method on the requested resource";
             return Err(error_status(405, "MethodNotAllowed", message));
         }
-        let format = ResponseFormat::negotiate(&parts.headers).ok_or_else(|| {
+        let Some(format) = ResponseFormat::negotiate(&parts.headers) else {
             let message = "only the following media types are accepted: application/json";
-            error_status(406, "NotAcceptable", message)
-        })?;
+            return Err(error_status(406, "NotAcceptable", message));
+        };
+
         match route {
             MetricsApiRoute::Groups if format == ResponseFormat::Discovery => {
                 Ok(discovery::aggregated(versions))
@@ -119,20 +123,24 @@ impl MetricsServer {
         format: ResponseFormat,
         query: &str,
     ) -> JsonResponseResult {
-        let (kind, resource) = match target.kind {
-            MetricsKind::Node => (MetricsKind::Node, "nodemetrics"),
-            MetricsKind::Pod => (MetricsKind::Pod, "podmetrics"),
+        let kind = target.kind;
+        let resource = match kind {
+            MetricsKind::Node => "nodemetrics",
+            MetricsKind::Pod => "podmetrics",
         };
         if source::parameter(query, "watch").parse::<bool>().unwrap_or(false) {
             let message = format!("watch is not supported on resources of kind \"{resource}.{GROUP}\"");
             return Err(error_status(405, "MethodNotAllowed", &message));
         }
-        let client = self.0.client.read().clone();
-        let client = client
-            .ok_or_else(|| error_status(503, "ServiceUnavailable", "node metrics are not available yet"))?;
+        let Some(client) = self.0.client.read().clone() else {
+            return Err(error_status(503, "ServiceUnavailable", "node metrics are not available yet"));
+        };
+
+        // The API server evaluates the selectors, and knows the labels that the response needs.
         let found = source::find(&client, target, query).await.map_err(status_from_error)?;
         let measured: Vec<ObjectUsage> =
             found.into_iter().filter_map(|object| self.usage_of(kind, object)).collect();
+
         let include = source::parameter(query, "includeObject");
         let Some(name) = target.name else {
             return Ok(match format {
@@ -158,9 +166,13 @@ impl MetricsServer {
         let usage = match kind {
             MetricsKind::Node => vec![(None, store.node(&object.metadata.name)?)],
             MetricsKind::Pod => {
+                if object.status.phase != "Running" {
+                    return None;
+                }
+
+                // Only the pod's own node is believed.
                 let name: text::PodKey = (object.metadata.namespace.clone()?, object.metadata.name.clone());
-                let is_running = object.status.phase == "Running";
-                let containers = store.pod(&object.spec.node_name, &name).filter(|_| is_running)?;
+                let containers = store.pod(&object.spec.node_name, &name)?;
                 containers.into_iter().map(|(name, usage)| (Some(name.to_owned()), usage)).collect()
             }
         };
@@ -201,8 +213,8 @@ impl<B> Service<Request<B>> for MetricsServer {
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         // Drop the request body, since the metrics API has no requests with a body.
+        let (parts, _) = request.into_parts();
         let server = self.clone();
-        let parts = request.into_parts().0;
         Box::pin(async move { Ok(server.respond(parts).await) })
     }
 }

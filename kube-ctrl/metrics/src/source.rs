@@ -102,9 +102,9 @@ fn selectors(kind: MetricsKind, query: &str) -> String {
 
 fn path(target: &MetricsTarget<'_>) -> String {
     let plural = if target.kind == MetricsKind::Node { "nodes" } else { "pods" };
-    let of = target.namespace.map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
-    let name = target.name.map(|name| format!("/{name}")).unwrap_or_default();
-    format!("/api/v1{of}/{plural}{name}")
+    let namespace = target.namespace.map_or_default(|namespace| format!("/namespaces/{namespace}"));
+    let name = target.name.map_or_default(|name| format!("/{name}"));
+    format!("/api/v1{namespace}/{plural}{name}")
 }
 
 fn get<B: From<Vec<u8>>>(uri: String) -> kube::Result<Request<B>> {
@@ -148,8 +148,13 @@ pub(crate) async fn scrape_kubelet(client: &Client, node: &str) -> kube::Result<
     if status == StatusCode::OK {
         return Ok(text);
     }
-    let fallback = || Status::failure(text.trim(), "").with_code(status.as_u16());
-    Err(kube::Error::Api(serde_json::from_str::<Status>(&text).unwrap_or_else(|_| fallback()).boxed()))
+
+    // An error comes as a Status from the API server, and as plain text from the kubelet.
+    let failure = match serde_json::from_str::<Status>(&text) {
+        Ok(failure) => failure,
+        Err(_) => Status::failure(text.trim(), "").with_code(status.as_u16()),
+    };
+    Err(kube::Error::Api(failure.boxed()))
 }
 
 #[cfg(test)]

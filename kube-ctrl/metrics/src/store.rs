@@ -30,10 +30,13 @@ pub(crate) struct ResourceUsage {
 impl SamplePair {
     /// Pairs a new sample with the most recent stored sample that is older.
     fn with_sample(stored: Option<&Self>, last: MetricsPoint) -> Self {
-        let earlier = stored.and_then(|stored| {
-            [Some(stored.last), stored.previous].into_iter().flatten().find(|p| p.at < last.at)
-        });
-        Self { last, previous: earlier }
+        // A kubelet may report the same sample twice.
+        let previous = match stored {
+            Some(stored) if stored.last.at < last.at => Some(stored.last),
+            Some(stored) => stored.previous.filter(|previous| previous.at < last.at),
+            None => None,
+        };
+        Self { last, previous }
     }
 
     /// Pairs a container's new sample, discarding samples from before a restart. A newly started container is
@@ -50,9 +53,15 @@ impl SamplePair {
     fn usage(&self) -> Option<ResourceUsage> {
         let last = self.last;
         let before = self.previous?;
+
+        // The counter starts again at a restart.
         let window = last.at - before.at;
-        let used = last.cpu_nanos.checked_sub(before.cpu_nanos).filter(|_| last.start >= before.start)?;
-        let cpu = u128::from(used) * 1000 / u128::try_from(window).ok().filter(|window| *window > 0)?;
+        if window <= 0 || last.start < before.start {
+            return None;
+        }
+        let used = last.cpu_nanos.checked_sub(before.cpu_nanos)?;
+
+        let cpu = u128::from(used) * 1000 / u128::from(window.unsigned_abs());
         Some(ResourceUsage { at: last.at, window, cpu: u64::try_from(cpu).ok()?, memory: last.memory })
     }
 }
@@ -66,18 +75,21 @@ struct NodeSamples {
 
 impl NodeSamples {
     fn with_batch(stored: Option<&Self>, batch: MetricsBatch, resolution: i64) -> Self {
-        let own = batch
-            .node
-            .map(|last| SamplePair::with_sample(stored.and_then(|stored| stored.node.as_ref()), last));
-        let pods = batch.pods.into_iter().map(|(name, containers)| {
-            let before = stored.and_then(|stored| stored.pods.get(&name)).map_or(&[][..], Vec::as_slice);
-            let containers = containers.into_iter().map(|(container, last)| {
-                let before = before.iter().find(|(name, _)| **name == *container).map(|(_, pair)| pair);
-                (container.into(), SamplePair::with_container_sample(before, last, resolution))
-            });
-            (name, containers.collect())
-        });
-        Self { node: own, pods: pods.collect() }
+        let stored_node = stored.and_then(|stored| stored.node.as_ref());
+        let node = batch.node.map(|last| SamplePair::with_sample(stored_node, last));
+
+        let mut pods = HashMap::with_capacity(batch.pods.len());
+        for (pod, containers) in batch.pods {
+            let stored_pairs = stored.and_then(|stored| stored.pods.get(&pod)).map_or(&[][..], Vec::as_slice);
+
+            let mut pairs = Vec::with_capacity(containers.len());
+            for (container, last) in containers {
+                let before = stored_pairs.iter().find(|(name, _)| **name == *container).map(|(_, pair)| pair);
+                pairs.push((container.into(), SamplePair::with_container_sample(before, last, resolution)));
+            }
+            pods.insert(pod, pairs);
+        }
+        Self { node, pods }
     }
 }
 
@@ -110,8 +122,10 @@ impl MetricsStore {
         if containers.iter().any(|(_, pair)| pair.previous.is_none()) {
             return None;
         }
-        let usage = containers.iter().filter_map(|(name, pair)| Some((&**name, pair.usage()?)));
-        Some(usage.collect::<Vec<_>>()).filter(|usage| !usage.is_empty())
+
+        let usage: Vec<_> =
+            containers.iter().filter_map(|(name, pair)| Some((&**name, pair.usage()?))).collect();
+        if usage.is_empty() { None } else { Some(usage) }
     }
 }
 

@@ -28,13 +28,15 @@ impl MetricsPoint {
         self.at > 0 && self.cpu_nanos > 0 && self.memory > 0
     }
 
-    fn set(&mut self, metric: &str, value: f64, at: Option<i64>) {
+    /// Takes over a sample, whose name is `metric` after its prefix.
+    fn set(&mut self, metric: &str, sample: &PrometheusSample<'_>) {
         match metric {
             "cpu_usage_seconds_total" => {
-                (self.cpu_nanos, self.at) = ((value * 1e9).round() as u64, at.unwrap_or(0))
+                self.cpu_nanos = (sample.value * 1e9).round() as u64;
+                self.at = sample.at.unwrap_or(0);
             }
-            "memory_working_set_bytes" => self.memory = value as u64,
-            "start_time_seconds" => self.start = (value * 1e3).round() as i64,
+            "memory_working_set_bytes" => self.memory = sample.value as u64,
+            "start_time_seconds" => self.start = (sample.value * 1e3).round() as i64,
             _ => {}
         }
     }
@@ -45,39 +47,53 @@ impl MetricsPoint {
 pub(crate) fn parse(text: &str) -> MetricsBatch {
     let mut node = MetricsPoint::default();
     let mut pods: HashMap<PodKey, BTreeMap<String, MetricsPoint>> = HashMap::new();
-    for line in text.lines() {
-        let Some((name, labels, value, at)) = parse_sample(line) else { continue };
-        if let Some(metric) = name.strip_prefix("node_") {
-            node.set(metric, value, at);
-        } else if let Some(metric) = name.strip_prefix("container_") {
-            let label =
-                |name: &str| labels.iter().find(|(label, _)| *label == name).map(|(_, text)| text.clone());
-            let Some(((container, pod), namespace)) =
-                label("container").zip(label("pod")).zip(label("namespace"))
-            else {
-                continue;
-            };
-            pods.entry((namespace, pod)).or_default().entry(container).or_default().set(metric, value, at);
+    for sample in text.lines().filter_map(parse_sample) {
+        if let Some(metric) = sample.name.strip_prefix("node_") {
+            node.set(metric, &sample);
+        } else if let Some(metric) = sample.name.strip_prefix("container_")
+            && let Some(container) = sample.label("container")
+            && let Some(pod) = sample.label("pod")
+            && let Some(namespace) = sample.label("namespace")
+        {
+            let containers = pods.entry((namespace, pod)).or_default();
+            containers.entry(container).or_default().set(metric, &sample);
         }
     }
+
     pods.retain(|_, containers| containers.values().all(MetricsPoint::is_complete));
-    MetricsBatch { node: Some(node).filter(MetricsPoint::is_complete), pods }
+    let node = if node.is_complete() { Some(node) } else { None };
+    MetricsBatch { node, pods }
 }
 
-/// A Prometheus sample: its metric name, labels, value and timestamp.
-type PrometheusSample<'a> = (&'a str, Vec<(&'a str, String)>, f64, Option<i64>);
+struct PrometheusSample<'a> {
+    name: &'a str,
+    labels: Vec<(&'a str, String)>,
+    value: f64,
+    /// Milliseconds since the Unix epoch.
+    at: Option<i64>,
+}
+
+impl PrometheusSample<'_> {
+    fn label(&self, name: &str) -> Option<String> {
+        self.labels.iter().find(|(label, _)| *label == name).map(|(_, text)| text.clone())
+    }
+}
 
 /// Parses a line of the form `NAME{LABEL="TEXT",…} VALUE TIME`, where the labels and the time are optional.
 fn parse_sample(line: &str) -> Option<PrometheusSample<'_>> {
-    let end = line.find(['{', ' ']).filter(|end| *end > 0 && !line.starts_with('#'))?;
-    let (name, rest) = line.split_at(end);
+    let (name, rest) = line.split_at(line.find(['{', ' '])?);
+    if name.is_empty() || name.starts_with('#') {
+        return None;
+    }
+
     let (labels, rest) = match rest.strip_prefix('{') {
         Some(rest) => parse_labels(rest)?,
         None => (Vec::new(), rest),
     };
     let mut fields = rest.split_whitespace();
     let value = fields.next()?.parse().ok()?;
-    Some((name, labels, value, fields.next().and_then(|at| at.parse().ok())))
+    let at = fields.next().and_then(|at| at.parse().ok());
+    Some(PrometheusSample { name, labels, value, at })
 }
 
 /// Parses labels up to the closing brace, and returns them with the rest of the line.
@@ -94,10 +110,10 @@ fn parse_labels(mut rest: &str) -> Option<(Vec<(&str, String)>, &str)> {
         rest = loop {
             match chars.next()? {
                 (end, '"') => break quoted.get(end + 1..)?,
-                (_, '\\') => text.push(match chars.next()?.1 {
-                    'n' => '\n',
-                    other => other,
-                }),
+                (_, '\\') => {
+                    let (_, escaped) = chars.next()?;
+                    text.push(if escaped == 'n' { '\n' } else { escaped });
+                }
                 (_, other) => text.push(other),
             }
         };

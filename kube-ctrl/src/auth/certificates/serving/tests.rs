@@ -2,6 +2,7 @@ use super::*;
 use k8s_openapi::ByteString;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 use serde_json::from_value;
+use serde_json::json;
 
 const USAGES: [&str; 2] = ["digital signature", "server auth"];
 
