@@ -17,9 +17,12 @@ pub(crate) fn subtract_cidrs(ranges: impl Iterator<Item = IpNet>, excluded: &[Ip
         if excluded.iter().any(|network| network.contains(&range)) {
             continue;
         }
-        match excluded.iter().any(|network| range.contains(network)) {
-            true => pending.extend(range.subnets(range.prefix_len() + 1).into_iter().flatten()),
-            false => _ = remaining.insert(range),
+
+        // A range that is partly excluded is halved until each part is in or out.
+        if !excluded.iter().any(|network| range.contains(network)) {
+            remaining.insert(range);
+        } else if let Ok(halves) = range.subnets(range.prefix_len() + 1) {
+            pending.extend(halves);
         }
     }
     remaining.into_iter().collect()

@@ -151,7 +151,8 @@ scrape_error 0
 
     #[test]
     fn label_values_may_contain_escapes_and_delimiters() {
-        let (name, labels, value, at) = parse_sample(r#"m{a="x,} \"y\"\\\n", b=""} 1 2"#).unwrap();
+        let PrometheusSample { name, labels, value, at } =
+            parse_sample(r#"m{a="x,} \"y\"\\\n", b=""} 1 2"#).unwrap();
         assert_eq!((name, value, at), ("m", 1.0, Some(2)));
         assert_eq!(labels, [("a", "x,} \"y\"\\\n".to_owned()), ("b", String::new())]);
     }

@@ -2,7 +2,10 @@
 
 use std::net::IpAddr;
 
+/// The flag in an attribute's type that marks nested attributes (`NLA_F_NESTED`).
 const NESTED: u16 = 1 << 15;
+/// The bits of an attribute's type that are not flags (`NLA_TYPE_MASK`).
+const TYPE_MASK: u16 = 0x3fff;
 
 /// Appends netlink attributes to a message.
 #[derive(Debug)]
@@ -79,7 +82,7 @@ pub fn find_attribute(mut attributes: &[u8], attribute_type: u16) -> Option<(&[u
     loop {
         let header = attributes.first_chunk::<4>()?;
         let length = usize::from(u16::from_ne_bytes([header[0], header[1]]));
-        let kind = u16::from_ne_bytes([header[2], header[3]]) & 0x3fff;
+        let kind = u16::from_ne_bytes([header[2], header[3]]) & TYPE_MASK;
         let value = attributes.get(4..length)?;
         let padded = length.next_multiple_of(4).min(attributes.len());
         if kind == attribute_type {
@@ -100,6 +103,8 @@ pub fn list_items(mut list: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// Parses the 4 or 16 bytes of an IP address.
 pub fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
-    let ipv4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-    ipv4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+    if let Ok(ipv4) = <[u8; 4]>::try_from(bytes) {
+        return Some(IpAddr::from(ipv4));
+    }
+    <[u8; 16]>::try_from(bytes).ok().map(IpAddr::from)
 }

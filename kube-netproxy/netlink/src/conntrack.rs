@@ -11,7 +11,23 @@ use crate::socket::{NetlinkError, NetlinkSocket};
 const SUBSYSTEM: u16 = 1;
 const GET: u16 = 1;
 pub const DELETE: u16 = 2;
+
+// Attribute types (`CTA_*`).
+const TUPLE_ORIG: u16 = 1;
 const TUPLE_REPLY: u16 = 2;
+const TUPLE_IP: u16 = 1;
+const TUPLE_PROTO: u16 = 2;
+const PROTO_NUM: u16 = 1;
+
+/// The attribute types of one end of a tuple.
+struct TupleEnd {
+    ipv4: u16,
+    ipv6: u16,
+    port: u16,
+}
+
+const SOURCE: TupleEnd = TupleEnd { ipv4: 1, ipv6: 3, port: 2 };
+const DESTINATION: TupleEnd = TupleEnd { ipv4: 2, ipv6: 4, port: 3 };
 
 /// A tracked connection of a protocol that has ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,11 +50,16 @@ pub fn delete_flows(
     family: ProtocolFamily,
     mut is_stale: impl FnMut(&Flow) -> bool,
 ) -> Result<(), NetlinkError> {
+    // Requests on a socket must not overlap, so the deletions follow the dump.
     let mut tuples = Vec::new();
     socket.request(dump(family), |entry| {
-        let stale = parse_entry(entry.attributes()).filter(|(_, flow)| is_stale(flow));
-        tuples.extend(stale.map(|(tuple, _)| tuple.to_vec()));
+        if let Some((tuple, flow)) = parse_entry(entry.attributes())
+            && is_stale(&flow)
+        {
+            tuples.push(tuple.to_vec());
+        }
     })?;
+
     let mut result = Ok(());
     for tuple in tuples {
         result = result.and(delete(socket, family, &tuple));
@@ -70,14 +91,14 @@ fn write_tuple(
     source: SocketAddrV4,
     destination: SocketAddrV4,
 ) {
-    tuple.nested(1, |ips| {
-        ips.bytes(1, &source.ip().octets());
-        ips.bytes(2, &destination.ip().octets());
+    tuple.nested(TUPLE_IP, |ips| {
+        ips.bytes(SOURCE.ipv4, &source.ip().octets());
+        ips.bytes(DESTINATION.ipv4, &destination.ip().octets());
     });
-    tuple.nested(2, |ports| {
-        ports.bytes(1, &[protocol]);
-        ports.bytes(2, &source.port().to_be_bytes());
-        ports.bytes(3, &destination.port().to_be_bytes());
+    tuple.nested(TUPLE_PROTO, |ports| {
+        ports.bytes(PROTO_NUM, &[protocol]);
+        ports.bytes(SOURCE.port, &source.port().to_be_bytes());
+        ports.bytes(DESTINATION.port, &destination.port().to_be_bytes());
     });
 }
 
@@ -99,19 +120,20 @@ fn delete(socket: &NetlinkSocket, family: ProtocolFamily, tuple: &[u8]) -> Resul
 
 /// Returns an entry's encoded `CTA_TUPLE_ORIG`, which identifies it, and its flow.
 fn parse_entry(entry: &[u8]) -> Option<(&[u8], Flow)> {
-    let (encoded, original) = find_attribute(entry, 1)?;
+    let (encoded, original) = find_attribute(entry, TUPLE_ORIG)?;
     let (_, reply) = find_attribute(entry, TUPLE_REPLY)?;
-    let protocol = *find_attribute(find_attribute(original, 2)?.1, 1)?.1.first()?;
-    let destination = parse_end(original, [2, 4, 3])?;
-    let backend = parse_end(reply, [1, 3, 2])?;
-    Some((encoded, Flow { protocol, destination, backend }))
+    let (_, transport) = find_attribute(original, TUPLE_PROTO)?;
+    let (_, protocol) = find_attribute(transport, PROTO_NUM)?;
+
+    let destination = parse_end(original, &DESTINATION)?;
+    let backend = parse_end(reply, &SOURCE)?;
+    Some((encoded, Flow { protocol: *protocol.first()?, destination, backend }))
 }
 
-/// Parses one end of a tuple, given the attribute types of its IPv4 address, IPv6 address and port.
-fn parse_end(tuple: &[u8], [ipv4, ipv6, port]: [u16; 3]) -> Option<SocketAddr> {
-    let (_, ip) = find_attribute(tuple, 1)?;
-    let (_, protocol) = find_attribute(tuple, 2)?;
-    let (_, address) = find_attribute(ip, ipv4).or_else(|| find_attribute(ip, ipv6))?;
-    let port = find_attribute(protocol, port)?.1.first_chunk()?;
-    Some(SocketAddr::new(parse_address(address)?, u16::from_be_bytes(*port)))
+fn parse_end(tuple: &[u8], end: &TupleEnd) -> Option<SocketAddr> {
+    let (_, ip) = find_attribute(tuple, TUPLE_IP)?;
+    let (_, transport) = find_attribute(tuple, TUPLE_PROTO)?;
+    let (_, address) = find_attribute(ip, end.ipv4).or_else(|| find_attribute(ip, end.ipv6))?;
+    let (_, port) = find_attribute(transport, end.port)?;
+    Some(SocketAddr::new(parse_address(address)?, u16::from_be_bytes(*port.first_chunk()?)))
 }

@@ -16,9 +16,24 @@ pub const CT_DIRECTION: u32 = 1;
 pub const CT_STATUS: u32 = 2;
 
 // Attribute types (`NFTA_*`).
+const BITWISE_SREG: u16 = 1;
+const BITWISE_DREG: u16 = 2;
+const BITWISE_LEN: u16 = 3;
+const BITWISE_MASK: u16 = 4;
+const BITWISE_XOR: u16 = 5;
+const CMP_SREG: u16 = 1;
+const CMP_OP: u16 = 2;
+const CMP_DATA: u16 = 3;
+const DATA_VALUE: u16 = 1;
+const DATA_VERDICT: u16 = 2;
+const EXPR_NAME: u16 = 1;
+const EXPR_DATA: u16 = 2;
 const FIB_DREG: u16 = 1;
 const FIB_RESULT: u16 = 2;
 const FIB_FLAGS: u16 = 3;
+const IMMEDIATE_DREG: u16 = 1;
+const IMMEDIATE_DATA: u16 = 2;
+const LIST_ELEM: u16 = 1;
 const LOOKUP_SET: u16 = 1;
 const LOOKUP_SREG: u16 = 2;
 const LOOKUP_DREG: u16 = 3;
@@ -34,6 +49,8 @@ const PAYLOAD_LEN: u16 = 4;
 const PAYLOAD_SREG: u16 = 5;
 const PAYLOAD_CSUM_TYPE: u16 = 6;
 const PAYLOAD_CSUM_OFFSET: u16 = 7;
+const VERDICT_CODE: u16 = 1;
+const VERDICT_CHAIN: u16 = 2;
 
 // Attribute values (`NFT_*`).
 const FIB_F_SADDR: u32 = 1;
@@ -45,6 +62,10 @@ const NAT_DNAT: u32 = 1;
 const NETWORK_HEADER: u32 = 1;
 const TRANSPORT_HEADER: u32 = 2;
 const PAYLOAD_CSUM_INET: u32 = 1;
+const VERDICT_DROP: i32 = 0;
+const VERDICT_ACCEPT: i32 = 1;
+const VERDICT_JUMP: i32 = -3;
+const VERDICT_GOTO: i32 = -4;
 
 // Offsets in the network header.
 const IPV4_TTL: u32 = 8;
@@ -89,9 +110,9 @@ pub enum LookupMode {
 
 /// Encodes an expression whose attributes `fill` writes.
 pub fn expression(out: &mut AttributeWriter<'_>, name: &str, fill: impl FnOnce(&mut AttributeWriter<'_>)) {
-    out.nested(1, |element| {
-        element.string(1, name);
-        element.nested(2, fill);
+    out.nested(LIST_ELEM, |element| {
+        element.string(EXPR_NAME, name);
+        element.nested(EXPR_DATA, fill);
     });
 }
 
@@ -103,16 +124,16 @@ pub fn numeric(out: &mut AttributeWriter<'_>, name: &str, attributes: &[(u16, u3
 /// Loads a constant.
 pub fn immediate(out: &mut AttributeWriter<'_>, to: u32, value: &[u8]) {
     expression(out, "immediate", |out| {
-        out.put_u32(1, to);
-        encode_data(out, 2, value);
+        out.put_u32(IMMEDIATE_DREG, to);
+        encode_data(out, IMMEDIATE_DATA, value);
     });
 }
 
 /// Ends the rule with a verdict.
 pub fn verdict(out: &mut AttributeWriter<'_>, verdict: &Verdict<impl AsRef<str>>) {
     expression(out, "immediate", |out| {
-        out.put_u32(1, VERDICT_REGISTER);
-        encode_verdict(out, 2, verdict);
+        out.put_u32(IMMEDIATE_DREG, VERDICT_REGISTER);
+        encode_verdict(out, IMMEDIATE_DATA, verdict);
     });
 }
 
@@ -190,17 +211,17 @@ pub fn address_type(out: &mut AttributeWriter<'_>, to: u32, field: AddressField)
 pub fn bitwise(out: &mut AttributeWriter<'_>, register: u32, mask: &[u8], xor: &[u8]) {
     let length = u32::try_from(mask.len()).unwrap_or_default();
     expression(out, "bitwise", |out| {
-        encode_u32s(out, &[(1, register), (2, register), (3, length)]);
-        encode_data(out, 4, mask);
-        encode_data(out, 5, xor);
+        encode_u32s(out, &[(BITWISE_SREG, register), (BITWISE_DREG, register), (BITWISE_LEN, length)]);
+        encode_data(out, BITWISE_MASK, mask);
+        encode_data(out, BITWISE_XOR, xor);
     });
 }
 
 /// Compares a register with a constant.
 pub fn compare(out: &mut AttributeWriter<'_>, from: u32, operator: Comparison, value: &[u8]) {
     expression(out, "cmp", |out| {
-        encode_u32s(out, &[(1, from), (2, operator as u32)]);
-        encode_data(out, 3, value);
+        encode_u32s(out, &[(CMP_SREG, from), (CMP_OP, operator as u32)]);
+        encode_data(out, CMP_DATA, value);
     });
 }
 
@@ -246,22 +267,22 @@ pub fn encode_u32s(out: &mut AttributeWriter<'_>, attributes: &[(u16, u32)]) {
 /// Encodes a data value nested in an attribute of type `kind`.
 #[inline]
 pub fn encode_data(out: &mut AttributeWriter<'_>, kind: u16, value: &[u8]) {
-    out.nested(kind, |data| data.bytes(1, value));
+    out.nested(kind, |data| data.bytes(DATA_VALUE, value));
 }
 
 /// Encodes a verdict nested in an attribute of type `kind`.
 pub fn encode_verdict(out: &mut AttributeWriter<'_>, kind: u16, verdict: &Verdict<impl AsRef<str>>) {
     let (code, chain) = match verdict {
-        Verdict::Accept => (1, None),
-        Verdict::Drop => (0, None),
-        Verdict::Jump(chain) => (-3_i32, Some(chain)),
-        Verdict::Goto(chain) => (-4, Some(chain)),
+        Verdict::Accept => (VERDICT_ACCEPT, None),
+        Verdict::Drop => (VERDICT_DROP, None),
+        Verdict::Jump(chain) => (VERDICT_JUMP, Some(chain)),
+        Verdict::Goto(chain) => (VERDICT_GOTO, Some(chain)),
     };
     out.nested(kind, |data| {
-        data.nested(2, |verdict| {
-            verdict.put_u32(1, code.cast_unsigned());
+        data.nested(DATA_VERDICT, |verdict| {
+            verdict.put_u32(VERDICT_CODE, code.cast_unsigned());
             if let Some(chain) = chain {
-                verdict.string(2, chain.as_ref());
+                verdict.string(VERDICT_CHAIN, chain.as_ref());
             }
         });
     });

@@ -15,6 +15,13 @@ pub mod flags {
 
 /// Length of `nlmsghdr`, in bytes.
 const HEADER_LEN: usize = 16;
+// The offsets of its fields.
+const LENGTH_OFFSET: usize = 0;
+const TYPE_OFFSET: usize = 4;
+const FLAGS_OFFSET: usize = 6;
+const SEQUENCE_OFFSET: usize = 8;
+const PORT_ID_OFFSET: usize = 12;
+
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
 
@@ -92,7 +99,8 @@ impl NetlinkBatch {
     /// Returns the bytes to send and the sequence number of the last message, which requests an ACK.
     pub fn finish(mut self) -> (Vec<u8>, u32) {
         let sequence = self.sequence();
-        if let Some(field) = self.buffer.get_mut(self.last + 6..self.last + 8) {
+        let flags_at = self.last + FLAGS_OFFSET;
+        if let Some(field) = self.buffer.get_mut(flags_at..flags_at + 2) {
             field.copy_from_slice(&(flags::ACK | u16::from_ne_bytes([field[0], field[1]])).to_ne_bytes());
         }
         if let Some(subsystem) = self.subsystem {
@@ -116,6 +124,8 @@ impl NetlinkBatch {
         self.count += 1;
         let ack = if self.ack == Ack::Each { flags::ACK } else { 0 };
         let sequence = self.sequence();
+
+        // `close` fills in the length, and the kernel needs no port ID.
         self.buffer.extend_from_slice(&[0; 4]);
         self.buffer.extend_from_slice(&kind.to_ne_bytes());
         self.buffer.extend_from_slice(&(flags::REQUEST | ack | extra_flags).to_ne_bytes());
@@ -158,13 +168,20 @@ impl<'a> NetlinkMessage<'a> {
 pub fn messages(mut datagram: &[u8]) -> impl Iterator<Item = NetlinkMessage<'_>> {
     std::iter::from_fn(move || {
         let header = datagram.first_chunk::<HEADER_LEN>()?;
-        let word =
-            |at: usize| u32::from_ne_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
-        let length = (word(0) as usize).max(HEADER_LEN);
+        let length = (read_u32(header, LENGTH_OFFSET) as usize).max(HEADER_LEN);
+
         // A message truncated at the end of the buffer still has a readable header.
         let bytes = datagram.get(..length).unwrap_or(datagram);
         datagram = datagram.get(length.next_multiple_of(4)..).unwrap_or_default();
-        let kind = u16::from_ne_bytes([header[4], header[5]]);
-        Some(NetlinkMessage { kind, sequence: word(8), sender: word(12), bytes })
+        Some(NetlinkMessage {
+            kind: u16::from_ne_bytes([header[TYPE_OFFSET], header[TYPE_OFFSET + 1]]),
+            sequence: read_u32(header, SEQUENCE_OFFSET),
+            sender: read_u32(header, PORT_ID_OFFSET),
+            bytes,
+        })
     })
+}
+
+fn read_u32(header: &[u8; HEADER_LEN], at: usize) -> u32 {
+    u32::from_ne_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]])
 }

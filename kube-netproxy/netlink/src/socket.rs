@@ -14,6 +14,10 @@ const ERROR: u16 = 2;
 const DONE: u16 = 3;
 /// The datagram size that fits into the smallest send buffer that the kernel allows, in bytes.
 const MIN_SEND_BUFFER: usize = 4096;
+/// The size to which the send buffer is enlarged at least, in bytes.
+const LARGE_SEND_BUFFER: usize = 256 * 1024;
+/// The size of the buffer for one received datagram, in bytes.
+const MAX_DATAGRAM: usize = 128 * 1024;
 
 /// The kernel subsystem that a netlink socket talks to.
 #[derive(Clone, Copy, Debug)]
@@ -92,26 +96,36 @@ impl NetlinkSocket {
         batch: NetlinkBatch,
         mut on_reply: impl FnMut(NetlinkMessage<'_>),
     ) -> Result<(), NetlinkError> {
-        // Zeroing the buffer would take longer than most requests.
         let (bytes, last) = batch.finish();
-        let mut buffer = Vec::with_capacity(128 * 1024);
-        let mut receive = |on_message: &mut dyn FnMut(NetlinkMessage<'_>)| {
-            drain(|| {
-                buffer.clear();
-                net::recv(&self.0, spare_capacity(&mut buffer), RecvFlags::DONTWAIT)?;
-                messages(&buffer).for_each(&mut *on_message);
-                Ok(())
-            })
-        };
+        let mut buffer = Vec::with_capacity(MAX_DATAGRAM);
+
         // Discard the replies to an earlier request that failed before it had read them.
-        receive(&mut |_| {})?;
+        self.receive_replies(&mut buffer, &mut |_| {})?;
         self.send(&bytes)?;
+
         let mut status = RequestStatus { last, ..RequestStatus::default() };
-        let overflowed = receive(&mut |message| match message.kind {
+        let overflowed = self.receive_replies(&mut buffer, &mut |message| match message.kind {
             ERROR | DONE => status.record(message),
             _ => on_reply(message),
         })?;
         status.into_result(overflowed)
+    }
+
+    /// Like [`receive`](Self::receive), but into the spare capacity of `buffer`. Zeroing a buffer would take longer
+    /// than most requests.
+    fn receive_replies(
+        &self,
+        buffer: &mut Vec<u8>,
+        on_message: &mut dyn FnMut(NetlinkMessage<'_>),
+    ) -> Result<bool, NetlinkError> {
+        drain(|| {
+            buffer.clear();
+            net::recv(&self.0, spare_capacity(buffer), RecvFlags::DONTWAIT)?;
+            for message in messages(buffer) {
+                on_message(message);
+            }
+            Ok(())
+        })
     }
 
     /// Passes all queued messages to `on_message`. Returns whether any were lost because the queue overflowed.
@@ -122,21 +136,24 @@ impl NetlinkSocket {
     ) -> Result<bool, NetlinkError> {
         drain(|| {
             let (length, _) = net::recv(&self.0, &mut *buffer, RecvFlags::DONTWAIT)?;
-            messages(buffer.get(..length).unwrap_or_default()).for_each(&mut on_message);
+            for message in messages(buffer.get(..length).unwrap_or_default()) {
+                on_message(message);
+            }
             Ok(())
         })
     }
 
     fn send(&self, bytes: &[u8]) -> Result<(), NetlinkError> {
+        // A batch must be one datagram. Only a privileged process may exceed the system's limit for the buffer.
         if bytes.len() > MIN_SEND_BUFFER {
-            let size = bytes.len().max(256 * 1024);
+            let size = bytes.len().max(LARGE_SEND_BUFFER);
             sockopt::set_socket_send_buffer_size_force(&self.0, size)
                 .or_else(|_| sockopt::set_socket_send_buffer_size(&self.0, size))
                 .map_err(NetlinkError::io("enlarge a netlink buffer"))?;
         }
-        net::send(&self.0, bytes, SendFlags::empty())
-            .map(drop)
-            .map_err(NetlinkError::io("send a netlink message"))
+
+        net::send(&self.0, bytes, SendFlags::empty()).map_err(NetlinkError::io("send a netlink message"))?;
+        Ok(())
     }
 }
 

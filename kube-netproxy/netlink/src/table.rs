@@ -6,6 +6,23 @@ use crate::message::{MessageHeader, NetlinkBatch, ProtocolFamily, flags};
 /// The nftables netlink subsystem (`NFNL_SUBSYS_NFTABLES`).
 pub const SUBSYSTEM: u16 = 10;
 
+// Attribute types (`NFTA_*`). The table's name has the same type in every message.
+const TABLE_NAME: u16 = 1;
+const CHAIN_NAME: u16 = 3;
+const CHAIN_HOOK: u16 = 4;
+const CHAIN_TYPE: u16 = 7;
+const HOOK_NUMBER: u16 = 1;
+const HOOK_PRIORITY: u16 = 2;
+const RULE_CHAIN: u16 = 2;
+const RULE_EXPRESSIONS: u16 = 4;
+const RULE_USERDATA: u16 = 7;
+const ELEMENT_LIST_SET: u16 = 2;
+const ELEMENT_LIST_ELEMENTS: u16 = 3;
+
+/// The type of a comment in a rule's user data, as `nft` reads it.
+const USERDATA_COMMENT: u8 = 0;
+const MAX_COMMENT_LEN: usize = 126;
+
 /// nftables message types (`NFT_MSG_*`).
 #[derive(Debug, Clone, Copy)]
 pub enum NftMessageType {
@@ -57,7 +74,7 @@ impl TableMessages<'_> {
     ) {
         let table = self.table;
         self.batch.message(operation.header(self.family as u8, extra_flags), |out| {
-            out.string(1, table);
+            out.string(TABLE_NAME, table);
             fill(out);
         });
     }
@@ -69,13 +86,13 @@ impl TableMessages<'_> {
 
     pub fn chain(&mut self, name: &str, hook: Option<BaseChainHook>) {
         self.message(NftMessageType::NewChain, flags::CREATE, |out| {
-            out.string(3, name);
+            out.string(CHAIN_NAME, name);
             if let Some(hook) = hook {
-                out.nested(4, |out| {
-                    out.put_u32(1, hook.number);
-                    out.put_u32(2, hook.priority.cast_unsigned());
+                out.nested(CHAIN_HOOK, |out| {
+                    out.put_u32(HOOK_NUMBER, hook.number);
+                    out.put_u32(HOOK_PRIORITY, hook.priority.cast_unsigned());
                 });
-                out.string(7, hook.kind);
+                out.string(CHAIN_TYPE, hook.kind);
             }
         });
     }
@@ -84,13 +101,15 @@ impl TableMessages<'_> {
     /// characters that `nft` could parse as syntax.
     pub fn rule(&mut self, chain: &str, comment: &str, expressions: impl FnOnce(&mut AttributeWriter<'_>)) {
         self.message(NftMessageType::NewRule, flags::CREATE | flags::APPEND, |out| {
-            out.string(2, chain);
-            out.nested(4, expressions);
-            let is_safe = |byte: u8| byte.is_ascii_alphanumeric() || b"-./".contains(&byte);
-            if !comment.is_empty() && comment.bytes().all(is_safe) {
-                let comment = comment.get(..comment.len().min(126)).unwrap_or_default();
+            out.string(RULE_CHAIN, chain);
+            out.nested(RULE_EXPRESSIONS, expressions);
+
+            let is_safe = comment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-./".contains(&byte));
+            if is_safe && !comment.is_empty() {
+                // User data is a type, a length and a NUL-terminated value.
+                let comment = comment.get(..comment.len().min(MAX_COMMENT_LEN)).unwrap_or_default();
                 let length = u8::try_from(comment.len() + 1).unwrap_or_default();
-                out.bytes(7, &[&[0, length], comment.as_bytes(), &[0]].concat());
+                out.bytes(RULE_USERDATA, &[&[USERDATA_COMMENT, length], comment.as_bytes(), &[0]].concat());
             }
         });
     }
@@ -102,8 +121,8 @@ impl TableMessages<'_> {
             _ => 0,
         };
         self.message(operation, extra_flags, |out| {
-            out.string(2, map);
-            out.nested(3, |out| out.raw(encoded));
+            out.string(ELEMENT_LIST_SET, map);
+            out.nested(ELEMENT_LIST_ELEMENTS, |out| out.raw(encoded));
         });
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::election::ElectionState;
-use super::frame::{self, MAX_ADDRESSES_PER_CLAIM, MacAddress};
+use super::frame::{self, MAX_ADDRESSES_PER_CLAIM, MAX_FRAME_LEN, MacAddress};
 use super::link::VirtualIpSockets;
 use crate::netlink::{EthernetSubnet, ethernet_subnets};
 use crate::{Error, Result};
@@ -44,24 +44,34 @@ pub async fn run(
     let mut links_refreshed = None::<Instant>;
     let mut claimed = Instant::now();
     let mut last_error = None;
+
     while shutdown.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
         if links_refreshed.is_none_or(|at| at.elapsed() >= LINK_REFRESH_INTERVAL) {
+            // If the list fails, the last one is better than giving up all addresses.
             interfaces = ethernet_subnets().unwrap_or(interfaces);
             links_refreshed = Some(Instant::now());
         }
         announcer.offer(&offered.borrow(), &interfaces);
-        if announcer.elect(Instant::now()) || claimed.elapsed() >= CLAIM_INTERVAL {
+
+        // A new holder claims its address at once, before another machine's timeout passes.
+        let has_won = announcer.elect(Instant::now());
+        if has_won || claimed.elapsed() >= CLAIM_INTERVAL {
             claimed = Instant::now();
-            let failed = announcer.claim(claimed).err().map(|error| error.to_string());
-            if let Some(error) = failed.as_ref().filter(|_| failed != last_error) {
-                tracing::warn!(error, "failed to announce a virtual IP");
+            let failure = announcer.claim(claimed).err().map(|error| error.to_string());
+            if let Some(error) = &failure
+                && failure != last_error
+            {
+                tracing::warn!(error, "failed to announce a virtual IP, retrying");
             }
-            last_error = failed;
+            last_error = failure;
         }
+
         if *settled.borrow() != announcer.settled {
             settled.send_replace(announcer.settled.clone());
         }
     }
+
+    // Offering nothing releases the held addresses.
     announcer.offer(&BTreeSet::new(), &interfaces);
     Ok(())
 }
@@ -87,26 +97,31 @@ impl VirtualIpAnnouncer {
                 before.remove(address).map_or(ElectionState::Standby(Instant::now()), |(_, state)| state);
             self.addresses.insert(*address, (*link, state));
         }
-        for (address, (link, _)) in before.into_iter().filter(|(_, (_, state))| state.is_holding()) {
-            release(&self.sockets, &link, address);
+
+        for (address, (link, state)) in before {
+            if state.is_holding() {
+                release(&self.sockets, &link, address);
+            }
         }
     }
 
     /// Processes other machines' virtual IP claims and the takeover timeouts. Returns whether this machine
     /// has acquired a virtual IP.
     fn elect(&mut self, now: Instant) -> bool {
-        let mut buffer = [0; 1514];
+        let mut buffer = [0; MAX_FRAME_LEN];
         for _ in 0..MAX_FRAMES_PER_TICK {
             let Some(frame) = self.sockets.packets.receive(&mut buffer) else { break };
-            if let Some((other, claimed)) = frame::parse_claim(frame) {
-                claimed.for_each(|address| self.on_claim(other, address, now));
+            let Some((other, claimed)) = frame::parse_claim(frame) else { continue };
+            for address in claimed {
+                self.on_claim(other, address, now);
             }
         }
+
         let mut has_won = false;
         for (address, (link, state)) in &mut self.addresses {
-            if !std::mem::replace(state, state.on_tick(link.mac, *address, now)).is_holding()
-                && state.is_holding()
-            {
+            let was_holding = state.is_holding();
+            *state = state.on_tick(link.mac, *address, now);
+            if !was_holding && state.is_holding() {
                 tracing::info!(%address, "acquired virtual IP");
                 has_won = true;
             }
@@ -115,16 +130,17 @@ impl VirtualIpAnnouncer {
     }
 
     fn on_claim(&mut self, other: MacAddress, address: IpAddr, now: Instant) {
-        let Some((link, state)) = self.addresses.get_mut(&address).filter(|(link, _)| link.mac != other)
-        else {
+        let Some((link, state)) = self.addresses.get_mut(&address) else { return };
+        if link.mac == other {
             return;
-        };
+        }
+
         self.settled.insert(address);
-        if std::mem::replace(state, state.on_claim(link.mac, other, address, now)).is_holding()
-            && !state.is_holding()
-        {
+        let was_holding = state.is_holding();
+        *state = state.on_claim(link.mac, other, address, now);
+        if was_holding && !state.is_holding() {
             // Send one last claim before yielding the virtual IP: the winner may not have noticed the
-            // conflict, and must advertise the address again.
+            // conflict, and must advertise the address again. Like any frame, it may be lost.
             let _ = self.sockets.packets.send(link, &frame::claim(link.mac, &[address]));
             release(&self.sockets, link, address);
         }
@@ -135,18 +151,24 @@ impl VirtualIpAnnouncer {
     fn claim(&mut self, now: Instant) -> io::Result<()> {
         let mut result = Ok(());
         let mut by_link = BTreeMap::<MacAddress, (&EthernetSubnet, Vec<IpAddr>)>::new();
-        for (address, (link, state)) in self.addresses.iter().filter(|(_, (_, state))| state.is_holding()) {
+        for (address, (link, state)) in &self.addresses {
+            if !state.is_holding() {
+                continue;
+            }
             if let Err(error) = self.sockets.add(link, *address) {
                 result = Err(error);
                 continue;
             }
+
             self.settled.insert(*address);
-            by_link.entry(link.mac).or_insert((link, Vec::new())).1.push(*address);
+            let (_, claimed) = by_link.entry(link.mac).or_insert((link, Vec::new()));
+            claimed.push(*address);
             if state.should_advertise(now) {
                 result =
                     result.and(self.sockets.packets.send(link, &frame::advertisement(link.mac, *address)));
             }
         }
+
         for (link, addresses) in by_link.values() {
             for chunk in addresses.chunks(MAX_ADDRESSES_PER_CLAIM) {
                 result = result.and(self.sockets.packets.send(link, &frame::claim(link.mac, chunk)));

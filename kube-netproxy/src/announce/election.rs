@@ -15,6 +15,8 @@ const TAKEOVER_SPREAD: Duration = Duration::from_secs(1);
 /// The time for which a new holder advertises a virtual IP by ARP or NDP. It is longer than the address can
 /// stay on the interface of a previous holder that was killed.
 const ADVERTISE_PERIOD: Duration = Duration::from_secs(5);
+const FNV_OFFSET_BASIS: u32 = 0x811c_9dc5;
+const FNV_PRIME: u32 = 0x0100_0193;
 
 /// This machine's state in the election for one virtual IP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,9 +30,14 @@ pub(super) enum ElectionState {
 /// Returns a machine's rank for an address. It varies by address, to spread addresses over machines. The hash
 /// is FNV-1a, and must be the same in every release.
 fn rank(machine: MacAddress, address: IpAddr) -> (u8, MacAddress) {
-    let bytes = machine.into_iter().chain(octets(address));
-    let hash = bytes.fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    (hash.to_le_bytes().into_iter().fold(0, |all, byte| all ^ byte), machine)
+    let mut hash = FNV_OFFSET_BASIS;
+    for byte in machine.into_iter().chain(octets(address)) {
+        hash = (hash ^ u32::from(byte)).wrapping_mul(FNV_PRIME);
+    }
+
+    // The MAC address breaks a tie.
+    let [a, b, c, d] = hash.to_le_bytes();
+    (a ^ b ^ c ^ d, machine)
 }
 
 impl ElectionState {
@@ -44,7 +51,9 @@ impl ElectionState {
 
     /// Returns the state at `now`, taking over the address if the takeover timeout has passed.
     pub(super) fn on_tick(self, own: MacAddress, address: IpAddr, now: Instant) -> Self {
-        let timeout = TAKEOVER_TIMEOUT + TAKEOVER_SPREAD * u32::from(u8::MAX - rank(own, address).0) / 255;
+        // Machines wait for different times, so that usually only one takes over.
+        let (score, _) = rank(own, address);
+        let timeout = TAKEOVER_TIMEOUT + TAKEOVER_SPREAD * u32::from(u8::MAX - score) / u32::from(u8::MAX);
         match self {
             Self::Standby(since) if now >= since + timeout => Self::Holding(now),
             same => same,

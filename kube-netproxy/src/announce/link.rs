@@ -17,6 +17,12 @@ use crate::netlink::EthernetSubnet;
 const ADDRESS_LIFETIME_SECONDS: u32 = 3;
 const NEW_ADDRESS: u16 = 20;
 const DELETE_ADDRESS: u16 = 21;
+const AF_INET: u8 = 2;
+const AF_INET6: u8 = 10;
+// Attribute types (`IFA_*`).
+const ADDRESS: u16 = 1;
+const LOCAL: u16 = 2;
+const CACHE_INFO: u16 = 6;
 
 /// A non-blocking socket for the Ethernet frames of one type.
 #[derive(Debug)]
@@ -30,7 +36,8 @@ impl PacketSocket {
     }
 
     pub(super) fn send(&self, link: &EthernetSubnet, frame: &[u8]) -> io::Result<()> {
-        Ok(sendto(self.0.as_raw_fd(), frame, &link.address, MsgFlags::empty()).map(drop)?)
+        sendto(self.0.as_raw_fd(), frame, &link.address, MsgFlags::empty())?;
+        Ok(())
     }
 
     /// Returns the next received frame, if any.
@@ -74,17 +81,17 @@ impl VirtualIpSockets {
 fn address_message(kind: u16, flags: u16, link: &EthernetSubnet, address: IpAddr) -> NetlinkBatch {
     const NO_DAD: u8 = 2;
     let (family, prefix, octets) = match address {
-        IpAddr::V4(address) => (2, 32, address.octets().to_vec()),
-        IpAddr::V6(address) => (10, 128, address.octets().to_vec()),
+        IpAddr::V4(address) => (AF_INET, 32, address.octets().to_vec()),
+        IpAddr::V6(address) => (AF_INET6, 128, address.octets().to_vec()),
     };
     let mut batch = NetlinkBatch::non_atomic(Ack::Last);
     batch.raw_message(kind, flags, |out| {
         out.raw(&[family, prefix, NO_DAD, 0]);
         out.raw(&(link.address.ifindex() as u32).to_ne_bytes());
-        // `IFA_LOCAL`, `IFA_ADDRESS` and `IFA_CACHEINFO`.
-        out.bytes(2, &octets);
-        out.bytes(1, &octets);
-        out.bytes(6, &[0, ADDRESS_LIFETIME_SECONDS, 0, 0].map(u32::to_ne_bytes).concat());
+        out.bytes(LOCAL, &octets);
+        out.bytes(ADDRESS, &octets);
+        // The preferred lifetime, the valid lifetime, and two timestamps that the kernel sets.
+        out.bytes(CACHE_INFO, &[0, ADDRESS_LIFETIME_SECONDS, 0, 0].map(u32::to_ne_bytes).concat());
     });
     batch
 }

@@ -7,7 +7,7 @@ use std::{fmt, io};
 
 use tokio::time::sleep;
 
-use super::frame::{self, ARP_ETHER_TYPE, CLAIM_ETHER_TYPE, IPV6_ETHER_TYPE, MacAddress};
+use super::frame::{self, ARP_ETHER_TYPE, CLAIM_ETHER_TYPE, IPV6_ETHER_TYPE, MAX_FRAME_LEN, MacAddress};
 use super::link::PacketSocket;
 use crate::netlink::ethernet_subnets;
 use crate::{Error, Result};
@@ -48,27 +48,33 @@ pub async fn probe(addresses: &BTreeSet<IpAddr>) -> Result<Vec<ForeignHost>> {
 
 async fn ask(addresses: &BTreeSet<IpAddr>, found: &mut Answers) -> io::Result<()> {
     let links = ethernet_subnets()?;
-    let link_of = |address: &IpAddr| links.iter().find(|link| link.network.contains(address));
-    let questions =
-        Vec::from_iter(addresses.iter().filter_map(|address| Some((link_of(address)?, *address))));
+    let mut questions = Vec::new();
+    for address in addresses {
+        if let Some(link) = links.iter().find(|link| link.network.contains(address)) {
+            questions.push((link, *address));
+        }
+    }
     if questions.is_empty() {
         return Ok(());
     }
 
     let claims = PacketSocket::open(CLAIM_ETHER_TYPE)?;
-    let answer_type = |ip: &IpAddr| if ip.is_ipv4() { ARP_ETHER_TYPE } else { IPV6_ETHER_TYPE };
-    let types = BTreeSet::from_iter(addresses.iter().map(answer_type));
+    let types: BTreeSet<u16> =
+        addresses.iter().map(|ip| if ip.is_ipv4() { ARP_ETHER_TYPE } else { IPV6_ETHER_TYPE }).collect();
     let answers = types.into_iter().map(PacketSocket::open).collect::<io::Result<Vec<_>>>()?;
 
     // The questions are spread over the round, so that the answers fit the sockets' buffers.
-    let batches = Vec::from_iter(questions.chunks(questions.len().div_ceil(POLLS_PER_ROUND)));
+    let batches: Vec<_> = questions.chunks(questions.len().div_ceil(POLLS_PER_ROUND)).collect();
     for poll in 0..ROUNDS * POLLS_PER_ROUND {
         for (link, address) in batches.get(poll % POLLS_PER_ROUND).copied().unwrap_or_default() {
             claims.send(link, &frame::probe(link.mac, *address))?;
         }
 
         sleep(POLL_INTERVAL).await;
-        answers.iter().chain([&claims]).for_each(|socket| found.read(socket, addresses));
+        for socket in &answers {
+            found.read(socket, addresses);
+        }
+        found.read(&claims, addresses);
     }
 
     // Another interface of this machine on the same LAN answers for its addresses.
@@ -87,7 +93,7 @@ impl Answers {
     const MAX: usize = 4096;
 
     fn read(&mut self, socket: &PacketSocket, addresses: &BTreeSet<IpAddr>) {
-        let mut buffer = [0; 1514];
+        let mut buffer = [0; MAX_FRAME_LEN];
         for _ in 0..MAX_FRAMES_PER_POLL {
             let Some(frame) = socket.receive(&mut buffer) else { break };
             self.add(frame, addresses);

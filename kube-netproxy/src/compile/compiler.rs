@@ -121,7 +121,9 @@ impl Compiler {
     /// Adds or updates an EndpointSlice.
     pub fn set_slice(&mut self, slice: EndpointSlice) {
         let name = key(&slice.metadata);
-        let owner = owning_service(&slice.metadata).filter(|_| is_handled(&slice.metadata));
+        let owner = if is_handled(&slice.metadata) { owning_service(&slice.metadata) } else { None };
+
+        // A slice whose labels have changed leaves its former Service.
         if self.slice_owners.get(&name) != owner.as_ref() {
             self.remove_slice(&name);
         }
@@ -149,19 +151,24 @@ impl Compiler {
     /// Removes every Service that is not in `names`.
     pub fn retain_services(&mut self, names: &BTreeSet<String>) {
         let stale: Vec<_> = self.services.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        stale.iter().for_each(|name| self.remove_service(name));
+        for name in stale {
+            self.remove_service(&name);
+        }
     }
 
     /// Removes every EndpointSlice that is not in `names`.
     pub fn retain_slices(&mut self, names: &BTreeSet<String>) {
         let stale: Vec<_> = self.slice_owners.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        stale.iter().for_each(|name| self.remove_slice(name));
+        for name in stale {
+            self.remove_slice(&name);
+        }
     }
 
     /// Recompiles the changed Services and returns the current ruleset.
     ///
     /// Services beyond [`Config::namespace_entries`] get no rules.
     pub fn refresh(&mut self) -> &Ruleset {
+        // A Service that grows or shrinks can take room from others in its namespace, or give it back.
         let mut dirty = std::mem::take(&mut self.dirty);
         let mut displaced = BTreeSet::new();
         for name in &dirty {
@@ -217,20 +224,28 @@ impl Compiler {
     }
 
     fn store_compiled(&mut self, name: &str, compiled: Option<CompiledService>) {
-        let (rules, rest) = match compiled {
-            Some(compiled) => (Some(compiled.rules), (compiled.guarded, compiled.health, compiled.unserved)),
-            None => (None, Default::default()),
+        let Some(compiled) = compiled else {
+            self.ruleset.set(name, None);
+            self.ruleset.set_guarded(name, Default::default());
+            self.health_checks.remove(name);
+            self.set_unserved(name, NoLocalEndpointsCounts::default());
+            return;
         };
-        let (guarded, health, unserved) = rest;
-        self.ruleset.set(name, rules);
-        self.ruleset.set_guarded(name, guarded);
-        match health {
+
+        self.ruleset.set(name, Some(compiled.rules));
+        self.ruleset.set_guarded(name, compiled.guarded);
+        match compiled.health {
             Some(health) => self.health_checks.insert(name.to_owned(), health),
             None => self.health_checks.remove(name),
         };
-        let old = match unserved == NoLocalEndpointsCounts::default() {
-            true => self.unserved.remove(name),
-            false => self.unserved.insert(name.to_owned(), unserved),
+        self.set_unserved(name, compiled.unserved);
+    }
+
+    fn set_unserved(&mut self, name: &str, unserved: NoLocalEndpointsCounts) {
+        let old = if unserved == NoLocalEndpointsCounts::default() {
+            self.unserved.remove(name)
+        } else {
+            self.unserved.insert(name.to_owned(), unserved)
         };
         self.unserved_sum.replace(old.unwrap_or_default(), unserved);
     }
@@ -266,6 +281,6 @@ fn owning_service(metadata: &ObjectMeta) -> Option<String> {
 }
 
 fn is_handled(metadata: &ObjectMeta) -> bool {
-    let has = |label| metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(label));
-    !has(PROXY_NAME_LABEL) && !has(HEADLESS_LABEL)
+    let Some(labels) = &metadata.labels else { return true };
+    !labels.contains_key(PROXY_NAME_LABEL) && !labels.contains_key(HEADLESS_LABEL)
 }

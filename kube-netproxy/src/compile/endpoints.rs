@@ -4,13 +4,13 @@
 //! still serving. This is decided separately for cluster-wide and node-local endpoints. Topology hints apply
 //! if all ready endpoints have one and at least one names this node or its zone.
 
-use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::ServicePort;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
+use kube_ctrl_informer::Field;
 
 use crate::{Backend, Config, Family, FrontendAction, Protocol};
 
@@ -87,21 +87,20 @@ impl PortEndpoints {
     /// Returns the endpoints to use under the `Cluster` traffic policy, honoring topology hints, or the
     /// action to take if there are none.
     pub(super) fn cluster_target(&self) -> FrontendAction {
-        let near = self
-            .applicable_hint()
-            .and_then(|hint| self.pick(|state| state.ready && hint(state) == TopologyHint::Here));
-        near.or_else(|| self.usable(|_| true)).map_or(FrontendAction::Reject, FrontendAction::Balance)
+        // A node hint takes precedence over a zone hint.
+        self.hinted(|state| state.node)
+            .or_else(|| self.hinted(|state| state.zone))
+            .or_else(|| self.usable(|_| true))
+            .map_or(FrontendAction::Reject, FrontendAction::Balance)
     }
 
-    /// Selects the hint to apply, node before zone: every ready endpoint must have it, and at least one must
-    /// name this node or zone.
-    fn applicable_hint(&self) -> Option<fn(&EndpointState) -> TopologyHint> {
-        let hints: [fn(&EndpointState) -> TopologyHint; 2] = [|state| state.node, |state| state.zone];
-        hints.into_iter().find(|hint| {
-            let mut ready = self.0.values().filter(|state| state.ready).map(hint);
-            let named = |us, hint| (hint != TopologyHint::Unset).then_some(us || hint == TopologyHint::Here);
-            ready.try_fold(false, named) == Some(true)
-        })
+    /// Returns the ready endpoints whose hint names this node or zone. Returns `None` if there is none, or if a
+    /// ready endpoint has no such hint.
+    fn hinted(&self, hint: fn(&EndpointState) -> TopologyHint) -> Option<Arc<[Backend]>> {
+        if self.0.values().any(|state| state.ready && hint(state) == TopologyHint::Unset) {
+            return None;
+        }
+        self.pick(|state| state.ready && hint(state) == TopologyHint::Here)
     }
 
     /// Returns the endpoints to use under the `Local` traffic policy, or the action to take if there are none.
@@ -121,7 +120,7 @@ impl PortEndpoints {
     fn pick(&self, predicate: impl Fn(&EndpointState) -> bool) -> Option<Arc<[Backend]>> {
         let picked: Arc<[Backend]> =
             self.0.iter().filter(|(_, state)| predicate(state)).map(|(backend, _)| *backend).collect();
-        (!picked.is_empty()).then_some(picked)
+        if picked.is_empty() { None } else { Some(picked) }
     }
 
     /// Returns the addresses of the ready endpoints on this node.
@@ -150,10 +149,10 @@ fn state_of(endpoint: &Endpoint, config: &Config) -> EndpointState {
     let node = &config.node_name;
     let nodes = hints.and_then(|hints| hints.for_nodes.as_ref());
     let zones = hints.and_then(|hints| hints.for_zones.as_ref());
-    let serving = conditions.and_then(|c| c.serving).unwrap_or(true);
-    let terminating = conditions.and_then(|c| c.terminating).unwrap_or(false);
+    let serving = conditions.and_then(|conditions| conditions.serving).unwrap_or(true);
+    let terminating = conditions.and_then(|conditions| conditions.terminating).unwrap_or(false);
     EndpointState {
-        ready: conditions.and_then(|c| c.ready).unwrap_or(true),
+        ready: conditions.and_then(|conditions| conditions.ready).unwrap_or(true),
         draining: serving && terminating,
         local: !node.is_empty() && endpoint.node_name.as_ref() == Some(node),
         node: TopologyHint::from_names(nodes.map(|nodes| nodes.iter().map(|node| node.name.as_str())), node),

@@ -19,8 +19,11 @@ impl HealthCheck {
     pub(super) fn from_spec(spec: &ServiceSpec, local_endpoints: usize) -> Option<Self> {
         let is_needed = spec.type_.as_deref() == Some("LoadBalancer")
             && spec.external_traffic_policy.as_deref() == Some("Local");
-        let port = spec.health_check_node_port.filter(|_| is_needed)?;
-        let port = u16::try_from(port).ok().filter(|port| *port > 0)?;
+        if !is_needed {
+            return None;
+        }
+
+        let port = u16::try_from(spec.health_check_node_port?).ok().filter(|port| *port > 0)?;
         Some(Self { port, local_endpoints })
     }
 }

@@ -16,6 +16,6 @@ pub(crate) use service::SOURCE_RANGES_ANNOTATION;
 #[cfg(test)]
 mod limit_tests;
 #[cfg(test)]
-mod reachability;
+mod reachability_tests;
 #[cfg(test)]
 mod tests;

@@ -22,23 +22,21 @@ impl NodeBalancer {
             return Vec::new();
         }
 
-        let lists_port = |entry: &LoadBalancerIngress| {
-            let mut ports = entry.ports.iter().flatten();
-            ports.any(|listed| {
-                listed.port == port && Protocol::parse(Some(&listed.protocol)) == Some(protocol)
-            })
-        };
-
         let status =
             service.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
         status
             .into_iter()
             .flatten()
-            .filter(|entry| entry.ip_mode.as_deref() == Some("Proxy") && lists_port(entry))
+            .filter(|entry| entry.ip_mode.as_deref() == Some("Proxy") && lists_port(entry, protocol, port))
             .filter_map(|entry| entry.ip.as_ref()?.parse().ok())
             .filter(|ip| self.addresses.contains(ip))
             .collect()
     }
+}
+
+fn lists_port(entry: &LoadBalancerIngress, protocol: Protocol, port: i32) -> bool {
+    let mut ports = entry.ports.iter().flatten();
+    ports.any(|listed| listed.port == port && Protocol::parse(Some(&listed.protocol)) == Some(protocol))
 }
 
 #[cfg(test)]
