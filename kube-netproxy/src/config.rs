@@ -8,6 +8,9 @@ use ipnet::IpNet;
 use crate::limits::memory_share;
 use crate::{Error, Result};
 
+/// The longest name of a network interface, in bytes.
+const MAX_INTERFACE_NAME_LEN: usize = 15;
+
 /// The configuration for compiling Service rules and syncing them to the dataplane.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
@@ -91,7 +94,7 @@ impl Config {
         }
         for name in &self.cluster_interfaces {
             let given = name.trim_suffix('*');
-            if given.is_empty() || given.len() > 15 {
+            if given.is_empty() || given.len() > MAX_INTERFACE_NAME_LEN {
                 let reason = format!("invalid interface name {name:?}");
                 return Err(Error::Invalid { field: "cluster_interfaces", reason });
             }

@@ -48,6 +48,7 @@ pub(super) fn compile_all(
     if addresses.is_empty() || spec.type_.as_deref() == Some("ExternalName") {
         return None;
     }
+
     let mut out = CompiledService::default();
     let mut local = BTreeSet::new();
     let mut ready = BTreeSet::new();
@@ -65,6 +66,7 @@ pub(super) fn compile_all(
             port.compile(*cluster_ip, &endpoints, &mut out);
         }
     }
+
     out.rules.local_endpoints = local.into_iter().collect();
     out.health = HealthCheck::from_spec(spec, ready.len());
     Some(out)
@@ -138,6 +140,7 @@ impl<'a> PortCompiler<'a> {
             port.name.as_deref().unwrap_or_default()
         );
         let ingress = ingress_ips(service, family);
+        let external_ips = if config.ignores_external_ips { None } else { spec.external_ips.as_deref() };
         Self {
             spec,
             port,
@@ -148,11 +151,7 @@ impl<'a> PortCompiler<'a> {
             masquerade: if config.masquerade_all { Masquerade::Always } else { Masquerade::Outside },
             source_ranges: allowed_source_ranges(service, &ingress, family, config),
             ingress,
-            external_ips: spec
-                .external_ips
-                .as_deref()
-                .filter(|_| !config.ignores_external_ips)
-                .unwrap_or_default(),
+            external_ips: external_ips.unwrap_or_default(),
         }
     }
 
@@ -167,11 +166,13 @@ impl<'a> PortCompiler<'a> {
         for address in &self.ingress {
             self.add_load_balancer_ip(*address, &outside, out);
         }
+
         let external = self.external_ips.iter().filter_map(|address| address.parse().ok());
         let external: Vec<_> = external.filter(|address| Family::of(*address) == self.family).collect();
         for address in &external {
             self.add(Destination::Address(*address), self.port.port, outside.clone(), out);
         }
+
         let node_port = self.port.node_port.filter(|port| *port > 0);
         let accessible = node_port.is_some() || !self.ingress.is_empty() || !external.is_empty();
         out.unserved
@@ -203,8 +204,11 @@ impl<'a> PortCompiler<'a> {
     fn add_load_balancer_ip(&self, address: IpAddr, frontend: &Arc<Frontend>, out: &mut CompiledService) {
         let destination = Destination::Address(address);
         if self.source_ranges.is_empty() {
-            return self.add(destination, self.port.port, frontend.clone(), out);
+            self.add(destination, self.port.port, frontend.clone(), out);
+            return;
         }
+
+        // The frontend itself drops everything, so that a dataplane that ignores the filter fails closed.
         let closed = self.frontend(FrontendAction::Drop, None, self.masquerade);
         self.add(destination, self.port.port, closed, out);
         if let Some(key) = self.key(destination, self.port.port) {
@@ -234,8 +238,8 @@ fn affinity(spec: &ServiceSpec) -> Option<u32> {
     if spec.session_affinity.as_deref() != Some("ClientIP") {
         return None;
     }
-    let configured =
-        spec.session_affinity_config.as_ref().and_then(|c| c.client_ip.as_ref()?.timeout_seconds);
+    let config = spec.session_affinity_config.as_ref();
+    let configured = config.and_then(|config| config.client_ip.as_ref()?.timeout_seconds);
     Some(configured.and_then(|seconds| u32::try_from(seconds).ok()).unwrap_or(DEFAULT_AFFINITY_SECONDS))
 }
 

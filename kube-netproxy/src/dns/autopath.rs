@@ -25,22 +25,31 @@ pub(super) fn autopath_client(pod: &Pod) -> Option<(String, Vec<IpAddr>)> {
         && spec.dns_config.as_ref().is_none_or(|config| config.searches.is_none())
         && spec.host_network != Some(true)
         && !matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
+    if !is_eligible {
+        return None;
+    }
+
     let ips = status.pod_ips.iter().flatten().filter_map(|ip| ip.ip.parse().ok());
-    Some((pod.metadata.namespace.clone().filter(|_| is_eligible)?, ips.collect()))
+    Some((pod.metadata.namespace.clone()?, ips.collect()))
 }
 
 /// Continues the search path from a name that does not exist. Returns `None` if the pod has to continue the
 /// search itself.
 pub(super) fn search_cluster(records: &Records, namespace: &str, queried: &Name) -> Option<SearchPathResult> {
     let services = records.domain.prepend_label("svc").ok()?;
-    let first = services.prepend_label(namespace).ok().filter(|first| first.zone_of(queried))?;
-    let labels: Vec<_> = queried.iter().take(queried.iter().len() - first.iter().len()).collect();
+    let first_suffix = services.prepend_label(namespace).ok()?;
+    if !first_suffix.zone_of(queried) {
+        return None;
+    }
+    let labels: Vec<_> = queried.iter().take(queried.iter().len() - first_suffix.iter().len()).collect();
+
     // Do not continue the search path for a single label, which names a missing Service, or for a name below
     // an existing Service, which names one of its endpoints.
     let [_, .., last] = labels[..] else { return None };
     if records.has_service(namespace, &String::from_utf8_lossy(last).to_lowercase()) {
         return None;
     }
+
     let relative_name = Name::from_labels(labels).ok()?;
     for domain in [&services, &records.domain, &Name::root()] {
         let name = relative_name.clone().append_domain(domain).ok()?;
@@ -67,23 +76,30 @@ pub(super) async fn search_upstream(
     kind: RecordType,
 ) -> Option<(Name, Message)> {
     let other_family = if kind == RecordType::A { RecordType::AAAA } else { RecordType::A };
-    let upstream_query = |name: &Name, kind| UpstreamQuery {
-        client,
-        query: Query::query(name.clone(), kind),
-        dnssec_ok: false,
-        rule: None,
-    };
     for domain in &forwarder.search_domains {
-        let name = relative_name.clone().append_domain(domain).ok();
-        let name = name.filter(|name| !forwarder.is_customized(name, kind))?;
-        let found = forwarder.resolve(&upstream_query(&name, kind)).await.ok()?;
-        if found.metadata.response_code != ResponseCode::NXDomain {
-            let is_final = has_address(&found.answers)
-                || has_address(&forwarder.resolve(&upstream_query(&name, other_family)).await.ok()?.answers);
-            return is_final.then_some((name, found));
+        // The custom rules could give this name another answer, so the pod has to ask for it itself.
+        let name = relative_name.clone().append_domain(domain).ok()?;
+        if forwarder.is_customized(&name, kind) {
+            return None;
         }
+
+        let found = forwarder.resolve(&upstream_query(client, &name, kind)).await.ok()?;
+        if found.metadata.response_code == ResponseCode::NXDomain {
+            continue;
+        }
+        if has_address(&found.answers) {
+            return Some((name, found));
+        }
+
+        // A resolver that asks for both families also ends its search at a name that has only the other one.
+        let other = forwarder.resolve(&upstream_query(client, &name, other_family)).await.ok()?;
+        return if has_address(&other.answers) { Some((name, found)) } else { None };
     }
     None
+}
+
+fn upstream_query(client: IpAddr, name: &Name, kind: RecordType) -> UpstreamQuery {
+    UpstreamQuery { client, query: Query::query(name.clone(), kind), dnssec_ok: false, rule: None }
 }
 
 pub(super) fn has_address(answers: &[Record]) -> bool {

@@ -53,11 +53,11 @@ impl ResponseCache {
 
     /// Returns the cached response, with its TTLs reduced by its age.
     pub(super) fn get(&self, key: &CacheKey, now: Instant) -> Option<Message> {
-        let entry = self
-            .current
-            .get(key)
-            .or_else(|| self.previous.get(key))
-            .filter(|entry| now < entry.expires_at)?;
+        let entry = self.current.get(key).or_else(|| self.previous.get(key))?;
+        if now >= entry.expires_at {
+            return None;
+        }
+
         let age = u32::try_from(now.duration_since(entry.cached_at).as_secs()).unwrap_or(u32::MAX);
         let mut response = entry.response.clone();
         for record in records_mut(&mut response) {
@@ -69,7 +69,10 @@ impl ResponseCache {
     /// Lowers the response's TTLs to the maximum, so that clients cache it no longer either, and caches it.
     pub(super) fn put(&mut self, key: CacheKey, response: &mut Message, now: Instant) {
         let max_ttl = u32::try_from(self.max_ttl.as_secs()).unwrap_or(u32::MAX);
-        records_mut(response).for_each(|record| record.ttl = record.ttl.min(max_ttl));
+        for record in records_mut(response) {
+            record.ttl = record.ttl.min(max_ttl);
+        }
+
         let Some(seconds) = cacheable_ttl(response) else { return };
         let size = response.to_vec().map_or(usize::MAX, |bytes| bytes.len().div_ceil(BYTES_PER_ENTRY));
         if size > self.generation_size {

@@ -99,10 +99,10 @@ impl Config {
     /// # Errors
     /// Returns [`Error::Invalid`] if the domain is empty or not a valid DNS name.
     pub(crate) fn domain(&self) -> Result<Name> {
-        let invalid = |reason: String| Error::Invalid { field: "cluster_domain", reason };
-        let mut name = Name::from_ascii(&self.cluster_domain).map_err(|error| invalid(error.to_string()))?;
+        let mut name =
+            Name::from_ascii(&self.cluster_domain).map_err(|error| invalid("cluster_domain", error))?;
         if name.is_root() {
-            return Err(invalid("must not be empty".into()));
+            return Err(invalid("cluster_domain", "must not be empty"));
         }
         name.set_fqdn(true);
         Ok(name.to_lowercase())
@@ -115,11 +115,10 @@ impl Config {
     pub(super) fn parse_stub_domains(&self) -> Result<Vec<(Name, Vec<SocketAddr>)>> {
         let mut stubs = Vec::new();
         for (domain, servers) in &self.stub_domains {
-            let invalid = |reason: String| Error::Invalid { field: "stub_domains", reason };
-            let mut name =
-                Name::from_ascii(domain).map_err(|error| invalid(format!("{domain:?}: {error}")))?;
+            let mut name = Name::from_ascii(domain)
+                .map_err(|error| invalid("stub_domains", format!("{domain:?}: {error}")))?;
             if servers.is_empty() {
-                return Err(invalid(format!("{domain:?} has no nameservers")));
+                return Err(invalid("stub_domains", format!("{domain:?} has no nameservers")));
             }
             name.set_fqdn(true);
             stubs.push((name.to_lowercase(), servers.clone()));
@@ -131,14 +130,14 @@ impl Config {
     /// Parses the node's search domains and appends the root. Empty unless the whole search path is resolved
     /// server-side.
     pub(super) fn parse_search_domains(&self) -> Result<Vec<Name>> {
-        let domains = self
-            .search_domains
-            .iter()
-            .map(String::as_str)
-            .chain(["."])
-            .filter(|_| self.autopath == AutopathMode::All);
-        let names: std::result::Result<_, _> = domains.map(Name::from_ascii).collect();
-        names.map_err(|error| Error::Invalid { field: "search_domains", reason: error.to_string() })
+        if self.autopath != AutopathMode::All {
+            return Ok(Vec::new());
+        }
+
+        let domains = self.search_domains.iter().map(String::as_str).chain(["."]);
+        domains
+            .map(|domain| Name::from_ascii(domain).map_err(|error| invalid("search_domains", error)))
+            .collect()
     }
 
     /// Validates the configuration.
@@ -149,11 +148,16 @@ impl Config {
         self.domain()?;
         self.parse_stub_domains()?;
         self.parse_search_domains()?;
-        for (field, value) in [("in_flight", self.in_flight), ("connections", self.connections)] {
-            if value == 0 {
-                return Err(Error::Invalid { field, reason: "must be greater than zero".into() });
-            }
+        if self.in_flight == 0 {
+            return Err(invalid("in_flight", "must be greater than zero"));
+        }
+        if self.connections == 0 {
+            return Err(invalid("connections", "must be greater than zero"));
         }
         Ok(())
     }
+}
+
+pub(super) fn invalid(field: &'static str, reason: impl ToString) -> Error {
+    Error::Invalid { field, reason: reason.to_string() }
 }

@@ -5,55 +5,57 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::de::DeserializeOwned;
 
+use super::config::invalid;
 use super::{AutopathMode, Config};
-use crate::{Error, Result};
+use crate::Result;
+
+const DNS_PORT: u16 = 53;
 
 pub(super) type ConfigMapData = BTreeMap<String, String>;
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0:?} must be IP or IP:port")]
+pub(super) struct InvalidNameserver(String);
 
 impl Config {
     /// Returns this configuration with the overrides from a ConfigMap's data applied.
     pub(super) fn with_overrides(mut self, data: &ConfigMapData) -> Result<Self> {
-        for (domain, listed) in
-            parse_json_field::<BTreeMap<String, _>>(data, "stubDomains")?.unwrap_or_default()
-        {
-            self.stub_domains.insert(domain, parse_nameservers("stubDomains", listed)?);
+        let stub_domains: BTreeMap<String, Vec<String>> = parse_json_field(data, "stubDomains")?;
+        for (domain, listed) in stub_domains {
+            self.stub_domains.insert(domain, parse_nameservers("stubDomains", &listed)?);
         }
-        if let Some(listed) =
-            parse_json_field::<Vec<_>>(data, "upstreamNameservers")?.filter(|listed| !listed.is_empty())
-        {
-            self.upstreams = parse_nameservers("upstreamNameservers", listed)?;
+
+        let upstreams: Vec<String> = parse_json_field(data, "upstreamNameservers")?;
+        if !upstreams.is_empty() {
+            self.upstreams = parse_nameservers("upstreamNameservers", &upstreams)?;
         }
+
         self.autopath = match data.get("shortcuts").map(|text| text.trim()) {
             None => self.autopath,
             Some("None") => AutopathMode::None,
             Some("Cluster") => AutopathMode::Cluster,
             Some("All") => AutopathMode::All,
-            Some(_) => {
-                return Err(Error::Invalid {
-                    field: "shortcuts",
-                    reason: "must be None, Cluster or All".into(),
-                });
-            }
+            Some(_) => return Err(invalid("shortcuts", "must be None, Cluster or All")),
         };
         Ok(self)
     }
 }
 
-fn parse_json_field<T: DeserializeOwned>(data: &ConfigMapData, field: &'static str) -> Result<Option<T>> {
-    let read = data.get(field).map(|text| serde_json::from_str(text)).transpose();
-    read.map_err(|error| Error::Invalid { field, reason: error.to_string() })
+/// Parses a key's value as JSON. A missing key is like an empty list or map.
+fn parse_json_field<T: DeserializeOwned + Default>(data: &ConfigMapData, field: &'static str) -> Result<T> {
+    let Some(text) = data.get(field) else { return Ok(T::default()) };
+    serde_json::from_str(text).map_err(|error| invalid(field, error))
 }
 
-fn parse_nameservers(field: &'static str, listed: Vec<String>) -> Result<Vec<SocketAddr>> {
-    listed
-        .iter()
-        .map(|text| parse_nameserver(text).map_err(|reason| Error::Invalid { field, reason }))
-        .collect()
+fn parse_nameservers(field: &'static str, listed: &[String]) -> Result<Vec<SocketAddr>> {
+    listed.iter().map(|text| parse_nameserver(text).map_err(|error| invalid(field, error))).collect()
 }
 
-pub(super) fn parse_nameserver(text: &str) -> std::result::Result<SocketAddr, String> {
-    let parsed = text.parse().or_else(|_| text.parse().map(|ip: IpAddr| SocketAddr::new(ip, 53)));
-    parsed.map_err(|_| format!("{text:?} must be IP or IP:port"))
+pub(super) fn parse_nameserver(text: &str) -> std::result::Result<SocketAddr, InvalidNameserver> {
+    if let Ok(ip) = text.parse::<IpAddr>() {
+        return Ok(SocketAddr::new(ip, DNS_PORT));
+    }
+    text.parse().map_err(|_| InvalidNameserver(text.to_owned()))
 }
 
 #[cfg(test)]

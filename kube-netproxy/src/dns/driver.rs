@@ -203,11 +203,14 @@ impl Dns {
         if let (Some(resolver), Ok(address)) = (Arc::get_mut(&mut self.resolver), udp.local_addr()) {
             resolver.clients.allow_own_address(address.ip());
         }
+
+        // Each watch gets a seed of its own, so that they do not all retry together.
         let nodes = Source::all::<Node>(self.node_client.clone(), self.resolver.random.lock().get_seed() ^ 2);
         let pods = self.pods.take();
         let sources = std::mem::take(&mut self.settings);
         let (recorder, events) =
             self.event_clock.take().map(|clock| Recorder::new(self.client.clone(), clock)).unzip();
+
         let has_records = watch::Sender::default();
         let has_settings = watch::Sender::default();
         let has_clients = watch::Sender::default();
@@ -221,19 +224,25 @@ impl Dns {
             self.announce_ready(has_records.subscribe(), has_settings.subscribe(), has_clients.subscribe()),
             self.listen(udp, tcp),
         );
+
         let result = tokio::select! {
             biased;
             () = shutdown.cancelled() => Ok(()),
             () = self.sync_records(&has_records, recorder.clone()) => Err(Error::Stopped),
             _ = background => Err(Error::Stopped),
         };
-        if let Some(snapshots) = self.snapshots.as_ref().filter(|_| *self.ready.borrow()) {
+
+        // The last snapshot has the changes since the periodic one. One from before readiness would be incomplete.
+        if *self.ready.borrow()
+            && let Some(snapshots) = &self.snapshots
+        {
             snapshots.send_replace(snapshot::encode(&self.resolver));
         }
         result
     }
 
     async fn listen(&self, udp: UdpSocket, tcp: TcpListener) {
+        // This server holds the sender, so the wait cannot fail.
         _ = self.ready().wait_for(|ready| *ready || self.serves_before_ready).await;
         listen::serve(udp, tcp, self.resolver.clone(), &self.config).await;
     }
@@ -245,12 +254,16 @@ impl Dns {
         mut has_settings: watch::Receiver<bool>,
         mut has_clients: watch::Receiver<bool>,
     ) {
+        // The senders outlive this future, so the waits cannot fail.
         _ = has_records.wait_for(|synced| *synced).await;
         let optional = async {
             _ = has_settings.wait_for(|loaded| *loaded).await;
             _ = has_clients.wait_for(|loaded| *loaded).await;
         };
-        _ = tokio::time::timeout(SETTINGS_TIMEOUT, optional).await;
+        if tokio::time::timeout(SETTINGS_TIMEOUT, optional).await.is_err() {
+            tracing::debug!("DNS is ready without its ConfigMaps or Nodes, which have not been listed yet");
+        }
+
         self.resolver.synced.store(true, Ordering::Relaxed);
         self.ready.send_replace(true);
         if let Some(snapshots) = &self.snapshots {
@@ -267,11 +280,13 @@ impl Dns {
         let mut serial = 0;
         let mut pacer = Pacer::new(MAX_REFRESH_PAUSE);
         let mut next_refresh = Instant::now();
+
         loop {
             let is_outdated = !records.read().outdated.is_empty();
-            let is_synced = feed.has_synced() && !is_outdated;
-            has_records.send_if_modified(|synced| is_synced && !std::mem::replace(synced, true));
-            let mut sink = LockedRecords(records);
+            if feed.has_synced() && !is_outdated && !*has_records.borrow() {
+                has_records.send_replace(true);
+            }
+
             tokio::select! {
                 biased;
                 () = sleep_until(next_refresh), if is_outdated && feed.has_synced() => {
@@ -283,7 +298,10 @@ impl Dns {
                     return;
                 },
             }
-            if std::mem::replace(&mut serial, records.read().serial) != serial {
+
+            let new_serial = records.read().serial;
+            if new_serial != serial {
+                serial = new_serial;
                 self.resolver.changed.notify_one();
                 records.read().report_oversized(&mut reporter);
             }

@@ -1,11 +1,11 @@
 //! The per-Service data from which DNS records are built.
 
-use kube_ctrl_informer::Field;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
+use kube_ctrl_informer::Field;
 use serde::{Deserialize, Serialize};
 
 /// The data behind one Service's DNS records: its type, endpoint hostnames and ports.
@@ -86,6 +86,7 @@ impl ServiceDnsEntry {
                 has_selector: false,
             });
         }
+
         let listed = spec.cluster_ips.iter().flatten().chain(&spec.cluster_ip);
         let mut addresses: Vec<IpAddr> = listed.filter_map(|address| address.parse().ok()).collect();
         addresses.sort();
@@ -94,6 +95,7 @@ impl ServiceDnsEntry {
         if addresses.is_empty() && !headless {
             return None;
         }
+
         let mut entry = Self {
             kind: if headless { ServiceDnsTarget::Headless } else { ServiceDnsTarget::ClusterIps(addresses) },
             hosts: BTreeMap::new(),
@@ -101,11 +103,14 @@ impl ServiceDnsEntry {
             target_ports: BTreeSet::new(),
             has_selector: spec.selector.as_ref().is_some_and(|selector| !selector.is_empty()),
         };
-        slices.for_each(|slice| entry.add_slice(slice, headless));
+        for slice in slices {
+            entry.add_slice(slice, headless);
+        }
+
         if !headless {
             let service_ports = spec.ports.iter().flatten();
             entry.ports = service_ports
-                .filter_map(|p| srv_port(p.name.as_ref(), p.protocol.as_ref(), p.port, None))
+                .filter_map(|port| srv_port(port.name.as_ref(), port.protocol.as_ref(), port.port, None))
                 .collect();
         }
         entry.ports.sort();
@@ -138,8 +143,10 @@ impl ServiceDnsEntry {
     }
 
     fn add_slice(&mut self, slice: &EndpointSlice, headless: bool) {
-        let numbers = slice.ports.iter().flatten().filter_map(|port| u16::try_from(port.port?).ok());
-        self.target_ports.extend(numbers.filter(|_| !headless));
+        if !headless {
+            let numbers = slice.ports.iter().flatten().filter_map(|port| u16::try_from(port.port?).ok());
+            self.target_ports.extend(numbers);
+        }
 
         for endpoint in slice.endpoints.items().iter().filter(|endpoint| is_ready(endpoint)) {
             for address in endpoint.addresses.iter().filter_map(|address| address.parse::<IpAddr>().ok()) {
@@ -150,8 +157,8 @@ impl ServiceDnsEntry {
                 }
                 if headless {
                     let ports = slice.ports.iter().flatten();
-                    self.ports.extend(ports.filter_map(|p| {
-                        srv_port(p.name.as_ref(), p.protocol.as_ref(), p.port?, Some(host.clone()))
+                    self.ports.extend(ports.filter_map(|port| {
+                        srv_port(port.name.as_ref(), port.protocol.as_ref(), port.port?, Some(host.clone()))
                     }));
                 }
             }
@@ -163,9 +170,13 @@ impl ServiceDnsEntry {
         let is_headless = self.kind == ServiceDnsTarget::Headless;
         let name = format!("{service}.{namespace}.svc");
         let mut targets = Vec::new();
-        for (host, addresses) in self.hosts.iter().filter(|_| is_headless || self.has_selector) {
-            let target = PtrTarget { name: format!("{host}.{name}"), is_fallback: !is_headless };
-            targets.extend(addresses.iter().map(|address| (*address, target.clone())));
+
+        // The endpoints behind a cluster IP get reverse names only if they are pods.
+        if is_headless || self.has_selector {
+            for (host, addresses) in &self.hosts {
+                let target = PtrTarget { name: format!("{host}.{name}"), is_fallback: !is_headless };
+                targets.extend(addresses.iter().map(|address| (*address, target.clone())));
+            }
         }
         if let ServiceDnsTarget::ClusterIps(addresses) = &self.kind {
             let target = PtrTarget { name, is_fallback: false };
@@ -184,7 +195,10 @@ impl ServiceDnsEntry {
 
     /// Returns the addresses of an endpoint, or else of the Service.
     pub(super) fn addresses_of(&self, host: Option<&str>) -> Vec<IpAddr> {
-        host.map_or_else(|| self.addresses(), |host| self.hosts.get(host).cloned().unwrap_or_default())
+        match host {
+            Some(host) => self.hosts.get(host).cloned().unwrap_or_default(),
+            None => self.addresses(),
+        }
     }
 
     /// Returns the addresses that the Service's own name resolves to.

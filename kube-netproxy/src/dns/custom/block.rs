@@ -7,6 +7,7 @@ use std::sync::Arc;
 use hickory_proto::op::Query;
 use hickory_proto::rr::Name;
 
+use super::error::DirectiveError;
 use super::hosts::Hosts;
 use super::rewrite::RewriteRule;
 use super::syntax::Directive;
@@ -113,7 +114,7 @@ impl<'a> BlockParser<'a> {
         }
     }
 
-    fn add(&mut self, block: &mut ServerBlock, directive: &Directive) -> Result<(), String> {
+    fn add(&mut self, block: &mut ServerBlock, directive: &Directive) -> Result<(), DirectiveError> {
         match (directive.name(), &directive.arguments()[..]) {
             ("rewrite", _) => block.rewrites.push(RewriteRule::parse(directive)?),
             ("hosts", arguments) => {
@@ -128,16 +129,16 @@ impl<'a> BlockParser<'a> {
             // These describe what the server does anyway.
             ("cache", [] | ["30"]) | ("errors" | "loadbalance" | "loop" | "reload", _)
                 if directive.block.is_empty() => {}
-            ("cache", _) => return Err("responses are always cached for up to 30 s".into()),
-            _ => return Err("only hosts, rewrite and forward are supported".into()),
+            ("cache", _) => return Err(DirectiveError::UnsupportedCache),
+            _ => return Err(DirectiveError::UnsupportedDirective),
         }
         Ok(())
     }
 
     /// Returns the content of the ConfigMap key that a `hosts` directive names as its file.
     fn hosts_file(&mut self, line: usize, path: Option<&str>) -> &'a str {
-        let (Some(path), data) = (path, self.data) else { return "" };
-        if let Some((key, text)) = data.get_key_value(path.trim_prefix(MOUNT_DIR)) {
+        let Some(path) = path else { return "" };
+        if let Some((key, text)) = self.data.get_key_value(path.trim_prefix(MOUNT_DIR)) {
             self.hosts_keys.insert(key);
             return text;
         }
@@ -148,14 +149,16 @@ impl<'a> BlockParser<'a> {
         ""
     }
 
+    /// Returns the problems, including the keys that nothing has read.
     pub(super) fn finish(mut self) -> Vec<String> {
-        let is_unused = |key: &&String| {
-            !key.ends_with(".override")
-                && !key.ends_with(".server")
-                && !self.hosts_keys.contains(key.as_str())
-        };
-        let describe = |key| format!("{key} is ignored: a key must end in .override or .server");
-        self.problems.extend(self.data.keys().filter(is_unused).map(describe));
+        for key in self.data.keys() {
+            let is_used = key.ends_with(".override")
+                || key.ends_with(".server")
+                || self.hosts_keys.contains(key.as_str());
+            if !is_used {
+                self.problems.push(format!("{key} is ignored: a key must end in .override or .server"));
+            }
+        }
         self.problems
     }
 }
@@ -172,5 +175,6 @@ fn restricted_zones(directive: &Directive) -> Option<Vec<Name>> {
         }
         _ => return None,
     };
+    // If the zones are invalid, the restriction is taken to cover all names.
     Some(parse_zones(zones).unwrap_or_else(|_| vec![Name::root()]))
 }

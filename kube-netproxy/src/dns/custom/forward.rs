@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use hickory_proto::rr::Name;
 
+use super::error::DirectiveError;
 use super::syntax::Directive;
 use super::{is_in_zones, parse_name, parse_zones};
 use crate::dns::config_map::parse_nameserver;
@@ -24,9 +25,9 @@ pub(in crate::dns) struct ForwardRule {
 }
 
 impl ForwardRule {
-    pub(super) fn parse(directive: &Directive, id: usize, block_labels: u8) -> Result<Self, String> {
+    pub(super) fn parse(directive: &Directive, id: usize, block_labels: u8) -> Result<Self, DirectiveError> {
         let arguments = directive.arguments();
-        let [zone, _, ..] = arguments[..] else { return Err("expected ZONE NAMESERVER...".into()) };
+        let [zone, _, ..] = arguments[..] else { return Err(DirectiveError::Usage("ZONE NAMESERVER...")) };
         let zone = parse_name(zone)?;
         let mut rule = Self {
             id,
@@ -37,23 +38,26 @@ impl ForwardRule {
             zone,
             except: Vec::new(),
         };
+
         for server in arguments.into_iter().skip(1) {
             match server.trim_prefix("dns://") {
                 "/etc/resolv.conf" => rule.uses_default_upstreams = true,
                 address => rule.servers.push(parse_nameserver(address)?),
             }
         }
-        directive.block.iter().try_for_each(|option| rule.set(option))?;
+        for option in &directive.block {
+            rule.set(option)?;
+        }
         Ok(rule)
     }
 
-    fn set(&mut self, option: &Directive) -> Result<(), String> {
+    fn set(&mut self, option: &Directive) -> Result<(), DirectiveError> {
         match (option.name(), &option.arguments()[..]) {
             ("except", zones @ [_, ..]) => self.except.extend(parse_zones(zones)?),
             ("force_tcp", []) => self.force_tcp = true,
             // These only tune how one of the equivalent servers is reached.
             ("policy" | "prefer_udp" | "max_fails" | "max_concurrent" | "health_check" | "expire", _) => {}
-            (other, _) => return Err(format!("the option {other} is not supported")),
+            (other, _) => return Err(DirectiveError::UnsupportedOption(other.to_owned())),
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use hickory_proto::op::Query;
 use hickory_proto::rr::rdata::PTR;
 use hickory_proto::rr::{Name, RData, Record};
 
+use super::error::DirectiveError;
 use super::syntax::Directive;
 use super::{is_in_zones, parse_name, parse_zones};
 use crate::dns::records::address_rdata;
@@ -35,7 +36,7 @@ pub(in crate::dns) enum HostsAnswer {
 
 impl Hosts {
     /// Parses the directive, given the content of the file that it names.
-    pub(super) fn parse(directive: &Directive, file: &str) -> Result<Self, String> {
+    pub(super) fn parse(directive: &Directive, file: &str) -> Result<Self, DirectiveError> {
         let zones = parse_zones(directive.arguments().get(1..).unwrap_or_default())?;
         let mut hosts = Self { zones, fallthrough: Vec::new(), ttl: MAX_TTL, records: HashMap::new() };
         for line in file.lines().filter_map(|line| line.split('#').next()) {
@@ -43,25 +44,30 @@ impl Hosts {
                 hosts.add(address, names)?;
             }
         }
+
         let mut has_reverse = true;
         for line in &directive.block {
             match (line.name(), &line.arguments()[..]) {
                 ("fallthrough", zones) => hosts.fallthrough = parse_zones(zones)?,
                 ("ttl", [seconds]) => {
-                    hosts.ttl = MAX_TTL.min(seconds.parse().map_err(|error| format!("ttl: {error}"))?);
+                    hosts.ttl = MAX_TTL.min(seconds.parse().map_err(DirectiveError::InvalidTtl)?);
                 }
                 ("no_reverse", []) => has_reverse = false,
                 ("reload", [_]) => {}
                 (address, names) => hosts.add(address, names)?,
             }
         }
-        hosts.records.retain(|_, data| has_reverse || !matches!(data[..], [RData::PTR(_), ..]));
+
+        // `no_reverse` also applies to the entries before it.
+        if !has_reverse {
+            hosts.records.retain(|_, data| !matches!(data[..], [RData::PTR(_), ..]));
+        }
         Ok(hosts)
     }
 
-    fn add(&mut self, address: &str, names: &[&str]) -> Result<(), String> {
+    fn add(&mut self, address: &str, names: &[&str]) -> Result<(), DirectiveError> {
         let address: IpAddr =
-            address.parse().map_err(|_| format!("{address:?} is neither an IP address nor an option"))?;
+            address.parse().map_err(|_| DirectiveError::InvalidAddress(address.to_owned()))?;
         for name in names {
             let name = parse_name(name)?;
             if is_in_zones(&self.zones, &name) {
@@ -77,7 +83,7 @@ impl Hosts {
         let name = &query.name;
         let Some(all) = self.records.get(name) else {
             let is_final = is_in_zones(&self.zones, name) && !is_in_zones(&self.fallthrough, name);
-            return is_final.then_some(HostsAnswer::Unlisted);
+            return if is_final { Some(HostsAnswer::Unlisted) } else { None };
         };
         let matching = all.iter().filter(|data| data.record_type() == query.query_type);
         let records = matching.map(|data| Record::from_rdata(name.clone(), self.ttl, data.clone()));

@@ -5,6 +5,7 @@
 //! `forward`. Nothing here reads a file of the node.
 
 mod block;
+mod error;
 mod forward;
 mod hosts;
 mod rewrite;
@@ -20,6 +21,7 @@ use hickory_proto::rr::Name;
 use super::config_map::ConfigMapData;
 use block::BlockParser;
 pub(super) use block::ServerBlock;
+use error::DirectiveError;
 pub(super) use forward::ForwardRule;
 pub(super) use hosts::HostsAnswer;
 use syntax::Directive;
@@ -42,7 +44,9 @@ impl CustomRules {
             match (key.rsplit_once('.').map(|(_, extension)| extension), syntax::parse(text)) {
                 (Some("override"), Ok(directives)) => parser.extend(&mut rules.default, &directives),
                 (Some("server"), Ok(blocks)) => {
-                    blocks.iter().for_each(|block| rules.add_server(block, cluster_domain, &mut parser));
+                    for block in &blocks {
+                        rules.add_server(block, cluster_domain, &mut parser);
+                    }
                 }
                 (Some("override" | "server"), Err(error)) => parser.report(error.line, error.message),
                 _ => {}
@@ -63,25 +67,30 @@ impl CustomRules {
         self.zones.extend(zones.into_iter().map(|zone| (zone, block.clone())));
     }
 
-    fn parse_zones(&self, server: &Directive, cluster_domain: &Name) -> Result<Vec<Name>, String> {
+    fn parse_zones(&self, server: &Directive, cluster_domain: &Name) -> Result<Vec<Name>, DirectiveError> {
         if server.block.is_empty() {
-            return Err("expected ZONE { DIRECTIVES }".into());
+            return Err(DirectiveError::Usage("ZONE { DIRECTIVES }"));
         }
-        let parse = |address: &str| {
-            let address = address.trim_prefix("dns://");
-            match parse_name(address.trim_suffix(":53")) {
-                Err(_) => Err(format!("{address:?} is not a domain on port 53")),
-                Ok(zone) if zone.is_root() || zone == *cluster_domain => {
-                    Err(format!("the default block serves {zone}, so use a key that ends in .override"))
-                }
-                Ok(zone) if self.zones.iter().any(|(other, _)| *other == zone) => {
-                    Err(format!("an earlier block serves {zone}"))
-                }
-                Ok(zone) => Ok(zone),
-            }
+
+        let addresses =
+            server.words.iter().flat_map(|word| word.split(',')).filter(|address| !address.is_empty());
+        addresses.map(|address| self.parse_server_zone(address, cluster_domain)).collect()
+    }
+
+    /// Parses one address of a server block, such as `dns://example.test:53`.
+    fn parse_server_zone(&self, address: &str, cluster_domain: &Name) -> Result<Name, DirectiveError> {
+        let address = address.trim_prefix("dns://");
+        let Ok(zone) = parse_name(address.trim_suffix(":53")) else {
+            return Err(DirectiveError::InvalidZone(address.to_owned()));
         };
-        let addresses = server.words.iter().flat_map(|word| word.split(','));
-        addresses.filter(|address| !address.is_empty()).map(parse).collect()
+
+        if zone.is_root() || zone == *cluster_domain {
+            return Err(DirectiveError::DefaultZone(Box::new(zone)));
+        }
+        if self.zones.iter().any(|(other, _)| *other == zone) {
+            return Err(DirectiveError::DuplicateZone(Box::new(zone)));
+        }
+        Ok(zone)
     }
 
     /// Returns the block that serves `name`.
@@ -91,16 +100,19 @@ impl CustomRules {
 }
 
 /// Parses a domain name, in lower case and fully qualified.
-fn parse_name(text: &str) -> Result<Name, String> {
+fn parse_name(text: &str) -> Result<Name, DirectiveError> {
     let is_plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-    let name = if text == "." { Some(Name::root()) } else { Name::from_ascii(text).ok() };
-    let mut name = name.filter(|_| is_plain).ok_or_else(|| format!("{text:?} is not a domain name"))?;
+    let parsed = if text == "." { Ok(Name::root()) } else { Name::from_ascii(text) };
+    let mut name = match parsed {
+        Ok(name) if is_plain => name,
+        _ => return Err(DirectiveError::InvalidName(text.to_owned())),
+    };
     name.set_fqdn(true);
     Ok(name.to_lowercase())
 }
 
 /// Parses a list of zones. An empty list stands for all names.
-fn parse_zones(words: &[&str]) -> Result<Vec<Name>, String> {
+fn parse_zones(words: &[&str]) -> Result<Vec<Name>, DirectiveError> {
     if words.is_empty() {
         Ok(vec![Name::root()])
     } else {

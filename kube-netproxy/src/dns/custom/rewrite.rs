@@ -3,12 +3,13 @@
 use hickory_proto::rr::Name;
 use regex::bytes::{Regex, RegexBuilder};
 
+use super::error::DirectiveError;
 use super::parse_name;
 use super::syntax::Directive;
 
 /// The size limit of a compiled regular expression, in bytes.
 const REGEX_SIZE_LIMIT: usize = 256 * 1024;
-const USAGE: &str = "expected [continue|stop] name [exact|prefix|suffix|substring|regex] FROM TO";
+const USAGE: &str = "[continue|stop] name [exact|prefix|suffix|substring|regex] FROM TO";
 
 /// A rule that replaces the queried name. The response always carries the original name, as with `answer auto`.
 #[derive(Debug)]
@@ -30,9 +31,11 @@ enum NamePattern {
 }
 
 impl RewriteRule {
-    pub(super) fn parse(directive: &Directive) -> Result<Self, String> {
+    pub(super) fn parse(directive: &Directive) -> Result<Self, DirectiveError> {
+        // The block form is the same words on several lines.
         let mut words = directive.arguments();
         words.extend(directive.block.iter().flat_map(|line| &line.words).map(String::as_str));
+
         let (continues, rule) = match &words[..] {
             [mode @ ("continue" | "stop"), rule @ ..] => (*mode == "continue", rule),
             rule => (false, rule),
@@ -46,10 +49,10 @@ impl RewriteRule {
                 options @ ..,
             ] => (*kind, *from, *to, options),
             ["name", from, to, options @ ..] => ("exact", *from, *to, options),
-            _ => return Err(USAGE.into()),
+            _ => return Err(DirectiveError::Usage(USAGE)),
         };
         if !matches!(options, [] | ["answer", "auto"] | ["answer", "name", _, _]) {
-            return Err("only `answer auto` or `answer name` may follow FROM TO".into());
+            return Err(DirectiveError::UnsupportedAnswer);
         }
         Ok(Self { pattern: NamePattern::parse(kind, from)?, replacement: qualified(to), continues })
     }
@@ -59,25 +62,27 @@ impl RewriteRule {
         let name = name.to_lowercase().to_ascii();
         let to = &self.replacement;
         let rewritten = match &self.pattern {
-            NamePattern::Exact(from) => (name == *from).then(|| to.clone()),
-            NamePattern::Prefix(from) => name.strip_prefix(from).map(|rest| format!("{to}{rest}")),
-            NamePattern::Suffix(from) => name.strip_suffix(from).map(|rest| format!("{rest}{to}")),
-            NamePattern::Substring(from) => name.contains(from).then(|| name.replace(from, to)),
-            NamePattern::Regex(from) => expand_groups(from, &name, to),
+            NamePattern::Exact(from) if name == *from => to.clone(),
+            NamePattern::Prefix(from) => format!("{to}{}", name.strip_prefix(from)?),
+            NamePattern::Suffix(from) => format!("{}{to}", name.strip_suffix(from)?),
+            NamePattern::Substring(from) if name.contains(from) => name.replace(from, to),
+            NamePattern::Regex(from) => expand_groups(from, &name, to)?,
+            NamePattern::Exact(_) | NamePattern::Substring(_) => return None,
         };
-        parse_name(&rewritten?.replace("..", ".")).ok()
+
+        // The replacement ends in a dot, which a captured group may bring too.
+        parse_name(&rewritten.replace("..", ".")).ok()
     }
 }
 
 impl NamePattern {
-    fn parse(kind: &str, text: &str) -> Result<Self, String> {
+    fn parse(kind: &str, text: &str) -> Result<Self, DirectiveError> {
         Ok(match kind {
             "prefix" => Self::Prefix(qualified(text)),
             "suffix" => Self::Suffix(qualified(text)),
             "substring" => Self::Substring(qualified(text)),
             "regex" => {
-                let regex = RegexBuilder::new(text).unicode(false).size_limit(REGEX_SIZE_LIMIT).build();
-                Self::Regex(regex.map_err(|error| error.to_string())?)
+                Self::Regex(RegexBuilder::new(text).unicode(false).size_limit(REGEX_SIZE_LIMIT).build()?)
             }
             _ => Self::Exact(parse_name(text)?.to_ascii()),
         })
@@ -91,8 +96,10 @@ fn qualified(text: &str) -> String {
 /// Replaces `{1}`, `{2}` and so on in `template` with the groups that `regex` captures in `name`.
 fn expand_groups(regex: &Regex, name: &str, template: &str) -> Option<String> {
     let groups = regex.captures(name.as_bytes())?;
-    Some(groups.iter().enumerate().fold(template.to_owned(), |text, (index, group)| {
+    let mut text = template.to_owned();
+    for (index, group) in groups.iter().enumerate() {
         let group = String::from_utf8_lossy(group.map_or(&[][..], |group| group.as_bytes()));
-        text.replace(&format!("{{{index}}}"), &group)
-    }))
+        text = text.replace(&format!("{{{index}}}"), &group);
+    }
+    Some(text)
 }

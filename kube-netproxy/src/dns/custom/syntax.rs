@@ -37,30 +37,36 @@ pub(super) fn parse(text: &str) -> Result<Vec<Directive>, SyntaxError> {
     let mut parent = Directive::default();
     let mut ancestors = Vec::new();
     for (line, content) in (1..).zip(text.lines()) {
-        let error = |message| SyntaxError { line, message };
         let mut words = Vec::new();
         for word in split_words(content) {
             if word != "{" && word != "}" {
                 words.push(word);
                 continue;
             }
+
+            // A brace ends the directive before it, like the end of a line.
             push_directive(&mut parent, line, take(&mut words));
             if word == "}" {
-                let outer = ancestors.pop().ok_or(error("the key is ignored: unexpected }"))?;
+                let Some(outer) = ancestors.pop() else {
+                    return Err(SyntaxError { line, message: "the key is ignored: unexpected }" });
+                };
                 let closed = std::mem::replace(&mut parent, outer);
                 parent.block.push(closed);
             } else {
-                let opened = parent.block.pop().filter(|_| ancestors.len() < MAX_DEPTH);
-                let opened = opened.ok_or(error("the key is ignored: unexpected {"))?;
+                let opened = match parent.block.pop() {
+                    Some(opened) if ancestors.len() < MAX_DEPTH => opened,
+                    _ => return Err(SyntaxError { line, message: "the key is ignored: unexpected {" }),
+                };
                 ancestors.push(std::mem::replace(&mut parent, opened));
             }
         }
         push_directive(&mut parent, line, words);
     }
-    match ancestors.is_empty() {
-        true => Ok(parent.block),
-        false => Err(SyntaxError { line: parent.line, message: "the key is ignored: this { is not closed" }),
+
+    if !ancestors.is_empty() {
+        return Err(SyntaxError { line: parent.line, message: "the key is ignored: this { is not closed" });
     }
+    Ok(parent.block)
 }
 
 fn push_directive(parent: &mut Directive, line: usize, words: Vec<String>) {
