@@ -1,6 +1,6 @@
 //! Takes and lists backups on demand, for `cluster backup`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use kube_cluster_backup::internal::PartialFile;
 use kube_cluster_backup::{BackupFileName, BackupReason};
@@ -9,9 +9,10 @@ use kube_cluster_programs::failure::Error;
 use kube_cluster_programs::progress::Progress;
 
 use super::admin::volume::{VolumeInfo, stored};
+use super::report::Reporter;
 use crate::components::maintenance::backups::{self, SnapshotSource, WrittenBackup};
 use crate::components::maintenance::s3;
-use crate::config::{BackupTarget, CustomBackends};
+use crate::config::{BackupTarget, CustomBackends, MaintenanceConfig};
 
 /// The result of [`Backup::execute`].
 #[derive(Clone, Debug)]
@@ -88,23 +89,42 @@ impl Backup {
 
         let _activity = progress.activity("uploading the backup to S3");
         let is_uploaded = s3::upload(&config, &name, &file).await?;
-        if is_uploaded {
+        let remote = if is_uploaded {
             progress.say(&format!("s3:{name} is uploaded"));
-        }
-        Ok(TakenBackup { file, remote: is_uploaded.then(|| remote_path(&name)), omitted_volumes })
+            Some(remote_path(&name))
+        } else {
+            None
+        };
+        Ok(TakenBackup { file, remote, omitted_volumes })
     }
+}
+
+/// Writes a verified backup before a procedure changes the cluster, and reports its file.
+pub(super) async fn take_before_change(
+    dir: &Path,
+    config: &MaintenanceConfig,
+    reason: BackupReason,
+    reporter: &Reporter,
+) -> Result<(), Failure> {
+    let (_, file) = backups::take(dir, config, reason, None, &reporter.progress).await?;
+    reporter.say(&format!("{} is written and verified", file.display()));
+    Ok(())
 }
 
 /// Lists the volumes whose data the backup lacks. The backup is good even if that fails.
 async fn report_volumes(snapshot: PartialFile, progress: &Progress) -> Option<Vec<VolumeInfo>> {
-    let volumes = stored::in_snapshot(snapshot).await;
-    let note = match &volumes {
-        Ok(volumes) => stored::omitted_note(volumes),
-        Err(error) => Some(format!("the backup has no data of any volume; failed to list them: {error}")),
-    };
-
-    note.iter().for_each(|note| progress.say(note));
-    volumes.ok()
+    match stored::in_snapshot(snapshot).await {
+        Ok(volumes) => {
+            if let Some(note) = stored::omitted_note(&volumes) {
+                progress.say(&note);
+            }
+            Some(volumes)
+        }
+        Err(error) => {
+            progress.say(&format!("the backup has no data of any volume; failed to list them: {error}"));
+            None
+        }
+    }
 }
 
 fn remote_path(name: &BackupFileName) -> PathBuf {

@@ -105,13 +105,17 @@ async fn clean_deleted(dir: &Path, orphans: &Orphans) -> Result<(), Failure> {
     clean_network(&MachineConfig::new(empty.path()), &neighbors).await
 }
 
+/// Points to [`force_clean`] if there are pods that only it removes. This is only a hint, so errors are ignored.
 fn suggest_force(dir: &Path, reporter: &Reporter) {
-    let orphans = orphans::canonical_path(dir).ok().and_then(|dir| Orphans::find(&dir).ok());
-    if orphans.is_some_and(|orphans| orphans.pod_count() > 0) {
+    if let Ok(dir) = orphans::canonical_path(dir)
+        && let Ok(orphans) = Orphans::find(&dir)
+        && orphans.pod_count() > 0
+    {
         reporter.say("pods whose files were deleted still run: add --force to remove them");
     }
 }
 
+/// Locks the data directory, finds the runtime that has its pods, and cleans up.
 pub(super) async fn lock_and_clean(mut machine: MachineConfig, reporter: &Reporter) -> Result<(), Failure> {
     let dir = machine.data_dir.clone();
     if !dir.exists() {
@@ -131,6 +135,7 @@ pub(super) async fn lock_and_clean(mut machine: MachineConfig, reporter: &Report
         return rootless::clean(&dir, machine.max_grace_period).await;
     }
 
+    // The pods are in the runtime of the last start, which the caller need not name again.
     machine = last_runtime::apply(machine);
     if machine.node.concrete_runtime().is_none() {
         machine.node.runtime = MachineConfig::stored(&dir).ok().and_then(|stored| stored.node.runtime);
@@ -144,6 +149,7 @@ pub(super) async fn lock_and_clean(mut machine: MachineConfig, reporter: &Report
     clean_locked(&machine, reporter).await
 }
 
+/// Removes the pods, and then reverts the changes to the host. The caller holds the data directory's lock.
 pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -> Result<(), Failure> {
     let dir = machine.data_dir.canonicalize()?;
     let built_in = built_in_runtime(machine);
@@ -154,6 +160,7 @@ pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -
         _ => last_runtime::is_custom(machine),
     };
 
+    // A machine that has changed its runtime may have pods in more than one.
     if let Some(opened) = custom_runtime::open(machine).await? {
         let uids = own_pod_uids(&dir, host_owner.as_deref())?;
         remove_pods(opened.runtime, Some(uids), machine.max_grace_period).await?;
@@ -161,18 +168,17 @@ pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -
     if host_owner.is_none() || neighbors.has_own_pods {
         remove_embedded_pods(machine).await?;
     }
-
     if let RuntimeChoice::Cri(socket) = built_in {
         let uids = own_pod_uids(&dir, host_owner.as_deref())?;
         let runtime = Arc::new(open_cri(&socket, machine.cgroup_driver()).await?);
         remove_pods(machine.backends.runtime.apply(runtime), Some(uids), machine.max_grace_period).await?;
     }
-
     if releases_runtime {
         last_runtime::release(&dir)?;
     }
 
     if !privileges::is_network_admin() || host_network::is_separate() {
+        tracing::debug!("skipping the host's mounts and network, which this process cannot change");
         return Ok(());
     }
 
@@ -180,9 +186,11 @@ pub(crate) async fn clean_locked(machine: &MachineConfig, reporter: &Reporter) -
     detach_volumes(&dir, host_owner.as_deref()).await?;
     standard_paths::unmount(&machine.data_dir)?;
 
-    let Some(owner) = host_owner else { return clean_network(machine, &neighbors).await };
-    reporter.say(&format!("the pods and the network of {} are left alone", owner.display()));
-    Ok(())
+    if let Some(owner) = host_owner {
+        reporter.say(&format!("the pods and the network of {} are left alone", owner.display()));
+        return Ok(());
+    }
+    clean_network(machine, &neighbors).await
 }
 
 /// Detaches the loop devices of volumes, except in directories that a copy shares with its original.
@@ -237,7 +245,9 @@ async fn clean_network(machine: &MachineConfig, neighbors: &Neighbors) -> Result
 /// Returns the pods to remove from a runtime that other clients, or the original of a copy, may share.
 fn own_pod_uids(dir: &Path, host_owner: Option<&Path>) -> Result<BTreeSet<String>, Failure> {
     let mut uids = kubelet_pod_uids(&dir.join("kubelet/pods"))?;
-    uids.retain(|uid| host_owner.is_none_or(|owner| !owner.join("kubelet/pods").join(uid).exists()));
+    if let Some(owner) = host_owner {
+        uids.retain(|uid| !owner.join("kubelet/pods").join(uid).exists());
+    }
     Ok(uids)
 }
 
@@ -257,7 +267,9 @@ pub(super) async fn remove_pods(
     max_grace_period: Duration,
 ) -> Result<(), Failure> {
     let mut sandboxes = runtime.sandboxes(&SandboxFilter::default()).await?;
-    sandboxes.retain(|sandbox| uids.as_ref().is_none_or(|uids| uids.contains(&sandbox.pod.uid)));
+    if let Some(uids) = &uids {
+        sandboxes.retain(|sandbox| uids.contains(&sandbox.pod.uid));
+    }
 
     // The agents of network plugins use the host's network, and have to outlast the other pods.
     let (on_host_network, others): (Vec<_>, Vec<_>) =

@@ -24,9 +24,10 @@ pub(super) async fn drain(
 ) -> Result<(), Failure> {
     let unschedulable = Patch::Merge(json!({"spec": {"unschedulable": true}}));
     match objects::all::<Node>(client).patch(node, &PatchParams::default(), &unschedulable).await {
+        Ok(_) => {}
         // The Node has not registered yet, or was deleted.
         Err(kube::Error::Api(status)) if status.code == 404 => return Ok(()),
-        cordoned => cordoned.map(drop)?,
+        Err(error) => return Err(error.into()),
     }
 
     let pods = Api::<Pod>::all(client.clone());
@@ -51,10 +52,14 @@ pub(super) async fn drain(
         }
 
         // The client retries a blocked eviction for minutes, which must delay neither the other pods nor the timeout.
-        let running = remaining.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
-        let evictions = try_join_all(Vec::from_iter(running.map(|pod| evict(client, pod))));
-        if let Ok(evicted) = tokio::time::timeout(timeout.saturating_sub(started.elapsed()), evictions).await
-        {
+        let evictions: Vec<_> = remaining
+            .iter()
+            .filter(|pod| pod.metadata.deletion_timestamp.is_none())
+            .map(|pod| evict(client, pod))
+            .collect();
+        let time_left = timeout.saturating_sub(started.elapsed());
+        // If the time runs out, the next round reports which pods remain.
+        if let Ok(evicted) = tokio::time::timeout(time_left, try_join_all(evictions)).await {
             evicted?;
         }
         sleep(POLL_INTERVAL).await;
@@ -136,9 +141,10 @@ fn is_finished(pod: &Pod) -> bool {
 async fn evict(client: &Client, pod: &Pod) -> Result<(), Failure> {
     let pods = Api::<Pod>::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
     match pods.evict(&pod.name_any(), &EvictParams::default()).await {
+        Ok(_) => Ok(()),
         // The pod is already gone, or its PodDisruptionBudget does not allow the eviction yet.
-        Err(kube::Error::Api(status)) if [404, 429].contains(&status.code) => Ok(()),
-        evicted => Ok(evicted.map(drop)?),
+        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 429) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 

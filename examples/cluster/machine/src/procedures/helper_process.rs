@@ -39,30 +39,38 @@ impl HelperProcess {
     }
 
     fn run_in_node(self, dir: &Path) -> Result<(), Failure> {
-        let output = match host::is_root() {
-            true => Command::new(std::env::current_exe()?).arg(self.argument()).arg(dir).output()?,
-            false => rootless::temporary::run(self.argument(), dir)?,
+        let output = if host::is_root() {
+            Command::new(std::env::current_exe()?).arg(self.argument()).arg(dir).output()?
+        } else {
+            rootless::temporary::run(self.argument(), dir)?
         };
         if output.status.success() {
             return Ok(());
         }
 
+        // Of the child's output, show only its error if it has printed one.
         let stderr = String::from_utf8_lossy(&output.stderr);
-        let cause = stderr.lines().find_map(|line| line.strip_prefix("error: "));
-        Err(cause.map_or_else(|| format!("{} {}", output.status, stderr.trim()), str::to_owned).into())
+        match stderr.lines().find_map(|line| line.strip_prefix("error: ")) {
+            Some(cause) => Err(cause.into()),
+            None => Err(format!("{} {}", output.status, stderr.trim()).into()),
+        }
     }
 
     /// Performs the step for which this process was started, if any.
     pub(crate) fn maybe_run() -> Option<ExitCode> {
         let argument = std::env::args_os().nth(1)?;
         let helpers = [Self::DeleteTree, Self::TrialPod];
-        let helper = helpers.into_iter().find(|it| argument == it.argument())?;
+        let helper = helpers.into_iter().find(|helper| argument == helper.argument())?;
         let dir = PathBuf::from(std::env::args_os().nth(2)?);
 
-        Some(match helper {
-            Self::DeleteTree => as_root(|| Ok(SafeDir::remove_path(&dir)?)),
+        let exit_code = match helper {
+            Self::DeleteTree => match delete_tree_as_root(&dir) {
+                Ok(()) => ExitCode::SUCCESS,
+                Err(error) => hold::fail_step(&error),
+            },
             Self::TrialPod => run_trial_pod(dir),
-        })
+        };
+        Some(exit_code)
     }
 
     fn argument(self) -> &'static str {
@@ -83,14 +91,13 @@ fn run_trial_pod(dir: PathBuf) -> ExitCode {
     })
 }
 
-/// Takes the steps of a [holder](hold), with `work` as the last.
-fn as_root(work: impl FnOnce() -> Result<(), Failure>) -> ExitCode {
-    let steps = || {
-        hold::become_root()?;
-        hold::next_step()?;
+/// Deletes `dir` as root of a user namespace. The parent process expects the steps of a [holder](hold), so the
+/// deletion takes the place of the last one.
+fn delete_tree_as_root(dir: &Path) -> Result<(), Failure> {
+    hold::become_root()?;
+    hold::next_step()?;
 
-        work()?;
-        hold::next_step()
-    };
-    steps().map_or_else(|error| hold::fail_step(&error), |_| ExitCode::SUCCESS)
+    SafeDir::remove_path(dir)?;
+    hold::next_step()?;
+    Ok(())
 }

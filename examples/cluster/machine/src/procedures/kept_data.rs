@@ -42,7 +42,7 @@ impl KeptData {
             return name.parse::<BackupFileName>().is_ok_and(|backup| backup.reason == BackupReason::Manual);
         }
 
-        // A volume's record has its name behind dots.
+        // A volume's record is named like the volume, with leading dots, and is kept or deleted with it.
         let volume = name.trim_start_matches('.');
         parent.ends_with("volumes") && parent.join(volume).exists() && !self.is_disposable(volume)
     }

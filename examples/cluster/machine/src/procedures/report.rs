@@ -97,15 +97,15 @@ impl Reporter {
 }
 
 fn describe(steps: &[impl Display]) -> String {
-    let heading = if steps.is_empty() {
-        "dry run: there is nothing to do"
-    } else {
-        "dry run: nothing was changed; the steps would be"
-    };
-    steps
-        .iter()
-        .zip(1..)
-        .fold(heading.to_owned(), |text, (step, number)| format!("{text}\n  {number}. {step}"))
+    if steps.is_empty() {
+        return "dry run: there is nothing to do".to_owned();
+    }
+
+    let mut text = "dry run: nothing was changed; the steps would be".to_owned();
+    for (step, number) in steps.iter().zip(1..) {
+        text += &format!("\n  {number}. {step}");
+    }
+    text
 }
 
 #[cfg(test)]
@@ -122,7 +122,9 @@ mod tests {
     fn report_has_notes_only_of_applied_steps() {
         for (dry_run, notes) in [(true, vec![]), (false, vec!["done".to_owned()])] {
             let reporter = Reporter::logged();
-            reporter.steps(vec!["drain"], dry_run).for_each(|_| reporter.say("  done"));
+            for _step in reporter.steps(vec!["drain"], dry_run) {
+                reporter.say("  done");
+            }
 
             assert_eq!(reporter.finish(), Report { steps: vec!["drain".into()], dry_run, notes });
         }

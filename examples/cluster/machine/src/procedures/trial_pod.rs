@@ -21,10 +21,14 @@ pub(super) async fn run(dir: &Path) -> Result<(), Failure> {
     let scratch = tempfile::Builder::new().prefix(".probe").tempdir_in(dir)?;
     let runtime = open_runtime(scratch.path()).await?;
 
+    // The pod is removed even if it has failed, and its failure is then the error to report.
     let outcome = tokio::time::timeout(TIMEOUT, run_pod(&runtime, scratch.path())).await;
     let removed = remove_pods(Arc::new(runtime), None, Duration::ZERO).await;
-
-    outcome.map_err(|_| "timed out")?.and(removed)
+    match outcome {
+        Ok(Ok(())) => removed,
+        Ok(Err(error)) => Err(error),
+        Err(_elapsed) => Err("timed out".into()),
+    }
 }
 
 async fn open_runtime(dir: &Path) -> Result<EmbeddedRuntime, Failure> {

@@ -93,9 +93,7 @@ impl UninstallProcedure {
 
         // Deleting a copy takes no node out of a cluster.
         let role = match Neighbors::find(dir).original() {
-            None => {
-                PersistedJoinState::read(dir).map(|records| records.role).map_err(|error| error.to_string())
-            }
+            None => PersistedJoinState::read(dir).map(|records| records.role),
             Some(_) => Ok(MachineRole::New),
         };
 
@@ -107,22 +105,23 @@ impl UninstallProcedure {
         };
         let steps = plan(role, entries.clone(), self.force)?;
 
-        for kept in volume_dirs::external(dir) {
-            reporter.say(&format!("any volumes in {} are kept", kept.display()));
+        for external in volume_dirs::external(dir) {
+            reporter.say(&format!("any volumes in {} are kept", external.display()));
         }
 
-        let mut kept = KeptData::default();
-        if self.dry_run {
+        let kept = if self.dry_run {
             reporter.say(KEPT_NOTE);
+            KeptData::default()
         } else {
-            confirm(format!(
-                "{scope} stops this directory's pods, and deletes the store, keys, volumes, images and backups in {}:\n  {}\n{KEPT_NOTE}",
+            let warning = format!(
+                "{scope} stops this directory's pods, and deletes the store, keys, volumes, images and backups \
+                 in {}:\n  {}\n{KEPT_NOTE}",
                 dir.display(),
                 entries.join(" ")
-            ))
-            .await?;
-            kept = self.kept_data(reporter).await;
-        }
+            );
+            confirm(warning).await?;
+            self.kept_data(reporter).await
+        };
 
         for (step, _activity) in reporter.steps(steps, self.dry_run) {
             match step {
@@ -137,60 +136,77 @@ impl UninstallProcedure {
 
     async fn kept_data(&self, reporter: &Reporter) -> KeptData {
         let dir = &self.data_dir;
+        // Only volumes in the data directory can be deleted, so without any there is no need for a snapshot.
         let own = local_storage::default_path(dir);
         if !volume_dirs::volumes_on_disk(dir).iter().any(|volume| volume.starts_with(&own)) {
             return KeptData::default();
         }
 
-        KeptData::read(dir, self.backends.clone()).await.unwrap_or_else(|error| {
-            reporter
-                .say(&format!("all volumes are kept, because their reclaim policies are unknown: {error}"));
-            KeptData::default()
-        })
+        match KeptData::read(dir, self.backends.clone()).await {
+            Ok(kept) => kept,
+            Err(error) => {
+                reporter.say(&format!(
+                    "all volumes are kept, because their reclaim policies are unknown: {error}"
+                ));
+                KeptData::default()
+            }
+        }
     }
 
     fn machine(&self) -> Result<MachineConfig, Failure> {
         self.backends.check_node(&NodeConfig { runtime: self.runtime.clone(), ..NodeConfig::default() })?;
 
+        // A machine with corrupt records can be uninstalled too.
         let dir = &self.data_dir;
         let mut machine = MachineConfig::stored(dir).unwrap_or_else(|_| MachineConfig::new(dir));
         machine.backends = self.backends.clone();
-        machine.node.runtime = self.runtime.clone().or(machine.node.runtime.take());
+        if let Some(runtime) = &self.runtime {
+            machine.node.runtime = Some(runtime.clone());
+        }
         last_runtime::check_is_known(&machine)?;
         Ok(machine)
     }
 }
 
 fn plan(
-    role: Result<MachineRole, String>,
+    role: Result<MachineRole, Failure>,
     entries: Vec<String>,
     force: bool,
 ) -> Result<Vec<UninstallStep>, Refusal> {
-    match role {
-        _ if force => {}
-        Ok(MachineRole::New | MachineRole::First) => {}
-        Ok(MachineRole::Leaving) => {
-            return Err(Refusal::NeedsForce(
-                "`cluster leave` was interrupted: run it again first, or use --force".into(),
-            ));
-        }
-        Ok(MachineRole::Worker) => {
-            return Err(Refusal::NeedsForce("this machine is a node of a cluster: run `cluster leave` first, or use --force and `kubectl delete node`".into()));
-        }
-        Ok(_) => {
-            return Err(Refusal::NeedsForce("this machine is a control plane node; if it is an etcd member, the others may lose their quorum without it: run `cluster leave` first. \
-                Use --force for the last member, or if the whole cluster goes"
-                .into()));
-        }
-        Err(error) => {
-            return Err(Refusal::NeedsForce(format!(
-                "cannot tell whether this machine has left its cluster ({error}): use --force"
-            )));
-        }
+    if !force {
+        check_has_left(role)?;
     }
 
-    use UninstallStep::{CleanHost, DeleteData, RemoveService, StopProcess};
-    Ok(vec![RemoveService, StopProcess, CleanHost, DeleteData(entries)])
+    // The service goes first, so that it cannot start the machine again.
+    Ok(vec![
+        UninstallStep::RemoveService,
+        UninstallStep::StopProcess,
+        UninstallStep::CleanHost,
+        UninstallStep::DeleteData(entries),
+    ])
+}
+
+/// Refuses a machine that is, or may be, still a member of a larger cluster.
+fn check_has_left(role: Result<MachineRole, Failure>) -> Result<(), Refusal> {
+    let role = role.map_err(|error| {
+        Refusal::NeedsForce(format!(
+            "cannot tell whether this machine has left its cluster ({error}): use --force"
+        ))
+    })?;
+
+    let message = match role {
+        MachineRole::New | MachineRole::First => return Ok(()),
+        MachineRole::Leaving => "`cluster leave` was interrupted: run it again first, or use --force",
+        MachineRole::Worker => {
+            "this machine is a node of a cluster: run `cluster leave` first, \
+             or use --force and `kubectl delete node`"
+        }
+        _ => {
+            "this machine is a control plane node; if it is an etcd member, the others may lose their quorum \
+             without it: run `cluster leave` first. Use --force for the last member, or if the whole cluster goes"
+        }
+    };
+    Err(Refusal::NeedsForce(message.into()))
 }
 
 async fn delete(dir: &Path, kept: &KeptData, reporter: &Reporter) -> Result<(), Failure> {
@@ -209,35 +225,37 @@ async fn delete(dir: &Path, kept: &KeptData, reporter: &Reporter) -> Result<(), 
     let removal = all.except(|file| kept.contains(&path, file));
     let remaining = tokio::task::spawn_blocking(move || delete_files(&removal, &path, &mounts)).await??;
 
-    reporter.say(&match remaining.is_empty() {
-        true => format!("the cluster's data in {} is deleted", dir.display()),
-        false => format!(
-            "the cluster's data in {} is deleted; other files stay: {}",
-            dir.display(),
-            remaining.join(" ")
-        ),
-    });
+    let mut summary = format!("the cluster's data in {} is deleted", dir.display());
+    if !remaining.is_empty() {
+        summary += &format!("; other files stay: {}", remaining.join(" "));
+    }
+    reporter.say(&summary);
     Ok(())
 }
 
 /// Runs a removal in the canonical path `dir`, unless one of `mounts` is in the way. Returns what stays:
 /// the other entries, and the targets of symbolic links.
 fn delete_files(removal: &Removal, dir: &Path, mounts: &[u8]) -> Result<Vec<String>, Failure> {
-    let paths = Vec::from_iter(removal.paths());
+    let paths: Vec<_> = removal.paths().collect();
 
-    let mut points = mount_points(mounts).filter(|point| !dir.starts_with(point));
-    let overlaps =
-        |point: &PathBuf| paths.iter().any(|path| point.starts_with(path) || path.starts_with(point));
-
-    if let Some(point) = points.find(overlaps) {
-        let point = point.display();
-        let cause =
-            format!("{point} is a mount point, so no data was deleted: unmount it, and run this again");
-        return Err(Refusal::Final(cause).into());
+    // The mounts that hold the data directory itself are not in the way.
+    for point in mount_points(mounts).filter(|point| !dir.starts_with(point)) {
+        if paths.iter().any(|path| point.starts_with(path) || path.starts_with(&point)) {
+            let point = point.display();
+            let cause =
+                format!("{point} is a mount point, so no data was deleted: unmount it, and run this again");
+            return Err(Refusal::Final(cause).into());
+        }
     }
 
-    let targets = paths.iter().filter(|path| path.is_symlink()).filter_map(|link| link.canonicalize().ok());
-    let targets = Vec::from_iter(targets.filter(|target| !target.starts_with(dir)));
+    // The links are resolved before the removal deletes them. A dangling one has no target to report.
+    let targets: Vec<_> = paths
+        .iter()
+        .filter(|path| path.is_symlink())
+        .filter_map(|link| link.canonicalize().ok())
+        .filter(|target| !target.starts_with(dir))
+        .collect();
+
     let mut kept = remove(removal)?;
     if let Some(aside) = set_ca_aside(dir)? {
         kept.retain(|entry| entry != "pki");
@@ -274,7 +292,7 @@ fn remove(removal: &Removal) -> Result<Vec<String>, Failure> {
             continue;
         }
         if let Err(error) = HelperProcess::DeleteTree.run(&tree) {
-            tracing::warn!(%error, "failed to delete the files in a user namespace");
+            tracing::warn!(%error, "failed to delete the files in a user namespace, so some may stay");
             break;
         }
     }

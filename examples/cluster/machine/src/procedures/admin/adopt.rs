@@ -14,13 +14,14 @@ use crate::state::history::{ClusterBinding, DataDirState};
 /// Refuses a directory that is no machine's, and an `id` that is no UID.
 pub fn adopt_cluster(data_dir: &Path, id: Option<&str>) -> Result<(), Error> {
     DataDir::inspect(data_dir)?.require_ours()?;
-    if let Some(id) = id.filter(|id| uuid::Uuid::try_parse(id).is_err()) {
-        return Err(Error::new(
-            ErrorKind::Refused,
-            format!("{id:?} is not a cluster's ID: `cluster status` prints it"),
-        ));
-    }
 
-    let binding = id.map_or(ClusterBinding::Any, |id| ClusterBinding::Id(id.to_lowercase()));
+    let binding = match id {
+        None => ClusterBinding::Any,
+        Some(id) if uuid::Uuid::try_parse(id).is_ok() => ClusterBinding::Id(id.to_lowercase()),
+        Some(id) => {
+            let message = format!("{id:?} is not a cluster's ID: `cluster status` prints it");
+            return Err(Error::new(ErrorKind::Refused, message));
+        }
+    };
     Ok(DataDirState::update(data_dir, |state| state.cluster = Some(binding))?)
 }

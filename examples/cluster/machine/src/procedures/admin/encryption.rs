@@ -24,6 +24,8 @@ use crate::state::membership::ControlPlaneMembership;
 const KEY_LOAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for all API servers to erase old revisions of Secrets, which rewrites each store's files.
 const ERASE_TIMEOUT: Duration = Duration::from_secs(20 * 60);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const SECRETS_PER_PAGE: u32 = 100;
 
 /// The state of the encryption of Secrets at rest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,37 +80,62 @@ pub async fn change_encryption(
     change: EncryptionChange,
     progress: Progress,
 ) -> Result<EncryptionStatus, Failure> {
-    let mut session = EncryptionKeyUpdater::open(administrator, progress).await?;
-    let active = session.keyring.active.clone();
+    let mut updater = EncryptionKeyUpdater::open(administrator, progress).await?;
+    let active = updater.keyring.active.clone();
     match (change, active) {
         (EncryptionChange::Rotate, None) => {
             return Err(
                 ErrorKind::Refused.because("encryption is off: `cluster encryption enable` turns it on")
             );
         }
-        (EncryptionChange::Enable, Some(key)) => session.switch_to(Some(key)).await?,
+        // An earlier run may have been interrupted before it had rewritten all Secrets.
+        (EncryptionChange::Enable, Some(key)) => updater.switch_to(Some(key)).await?,
         (EncryptionChange::Enable | EncryptionChange::Rotate, _) => {
-            let key = session.keyring.add()?;
-            session.publish(KEY_LOAD_TIMEOUT).await?;
-            session.switch_to(Some(key)).await?;
+            // Every API server must be able to decrypt with the new key before any of them encrypts with it.
+            let key = updater.keyring.add()?;
+            updater.publish(WaitFor::KeysLoaded).await?;
+            updater.switch_to(Some(key)).await?;
         }
-        (EncryptionChange::Disable, _) => session.switch_to(None).await?,
+        (EncryptionChange::Disable, _) => updater.switch_to(None).await?,
     }
-    session.status().await
+    updater.status().await
 }
 
+/// The work that each API server does before it confirms a published keyring.
+#[derive(Clone, Copy)]
+enum WaitFor {
+    KeysLoaded,
+    HistoryErased,
+}
+
+impl WaitFor {
+    fn timeout(self) -> Duration {
+        match self {
+            Self::KeysLoaded => KEY_LOAD_TIMEOUT,
+            Self::HistoryErased => ERASE_TIMEOUT,
+        }
+    }
+
+    fn description(self) -> &'static str {
+        match self {
+            Self::KeysLoaded => "waiting for the keys to be loaded",
+            Self::HistoryErased => "waiting for earlier versions of Secrets to be erased",
+        }
+    }
+}
+
+/// Edits the cluster's keyring, and publishes each version to the API servers.
 struct EncryptionKeyUpdater {
     admin: Client,
+    data_dir: PathBuf,
     pki: PathBuf,
     keyring: Keyring,
     progress: Progress,
 }
 
 impl EncryptionKeyUpdater {
-    async fn open(
-        ClusterAdminAccess { data_dir, kubeconfig }: &ClusterAdminAccess,
-        progress: Progress,
-    ) -> Result<Self, Failure> {
+    async fn open(access: &ClusterAdminAccess, progress: Progress) -> Result<Self, Failure> {
+        let data_dir = access.data_dir.clone();
         let pki = data_dir.join("pki");
         if Keyring::from_configuration(&pki).is_none() {
             let reason = "it is no control plane node, has its own --encryption-provider-config, or keeps its store in memory";
@@ -119,15 +146,16 @@ impl EncryptionKeyUpdater {
             .into());
         }
 
-        let admin =
-            client::from_kubeconfig(&kubeconfig.clone().unwrap_or_else(|| data_dir.join("admin.kubeconfig")))
-                .await?;
+        let admin = client::from_kubeconfig(&access.kubeconfig_path()).await?;
 
-        let local = Keyring::read(&pki)?;
-        let newer = PublishedKeyring::get(&admin)
-            .await?
-            .filter(|published| published.generation() > local.generation);
-        Ok(Self { keyring: newer.map_or(Ok(local), |published| published.open(&pki))?, admin, pki, progress })
+        // This machine may not have loaded the last published version yet.
+        let mut keyring = Keyring::read(&pki)?;
+        if let Some(published) = PublishedKeyring::get(&admin).await?
+            && published.generation() > keyring.generation
+        {
+            keyring = published.open(&pki)?;
+        }
+        Ok(Self { admin, data_dir, pki, keyring, progress })
     }
 
     /// Activates an encryption key that all API servers have loaded, or disables encryption for `None`, and
@@ -135,32 +163,35 @@ impl EncryptionKeyUpdater {
     async fn switch_to(&mut self, key: Option<String>) -> Result<(), Failure> {
         let previous = std::mem::replace(&mut self.keyring.active, key.clone());
         self.keyring.is_rewritten = false;
-        self.publish(KEY_LOAD_TIMEOUT).await?;
+        self.publish(WaitFor::KeysLoaded).await?;
 
         let count = self.rewrite_secrets().await?;
         self.progress.say(&format!("{count} Secrets are rewritten"));
 
+        // A repeated run does not know which key came before, so it keeps them all.
         if previous != key {
-            self.keyring
-                .keys
-                .retain(|entry| [&key, &previous].iter().any(|kept| kept.as_ref() == Some(&entry.name)));
+            let kept = [key.as_ref(), previous.as_ref()];
+            self.keyring.keys.retain(|entry| kept.contains(&Some(&entry.name)));
         }
         self.keyring.is_rewritten = true;
-        self.publish(if key.is_some() { ERASE_TIMEOUT } else { KEY_LOAD_TIMEOUT }).await?;
-
-        if key.is_some() {
-            self.progress.say(match DataDirState::read(self.pki.parent().unwrap_or(&self.pki))?.external_store {
-                true => "their earlier versions stay in etcd's files and in backups: run `etcdctl compact` and `etcdctl defrag`",
-                false => "their earlier versions are erased from the store, but not from earlier backups",
-            });
+        if key.is_none() {
+            return self.publish(WaitFor::KeysLoaded).await;
         }
+
+        self.publish(WaitFor::HistoryErased).await?;
+        let note = if DataDirState::read(&self.data_dir)?.external_store {
+            "their earlier versions stay in etcd's files and in backups: run `etcdctl compact` and `etcdctl defrag`"
+        } else {
+            "their earlier versions are erased from the store, but not from earlier backups"
+        };
+        self.progress.say(note);
         Ok(())
     }
 
-    /// Publishes the keyring, and waits until all API servers have loaded it.
-    async fn publish(&mut self, timeout: Duration) -> Result<(), Failure> {
+    /// Publishes the keyring, and waits until all API servers have confirmed it.
+    async fn publish(&mut self, wait_for: WaitFor) -> Result<(), Failure> {
         let before = PublishedKeyring::get(&self.admin).await?;
-        let deadline = Instant::now() + timeout;
+        let deadline = Instant::now() + wait_for.timeout();
         if before.as_ref().is_some_and(|before| before.generation() > self.keyring.generation) {
             return Err("another `cluster encryption` is changing the keys".into());
         }
@@ -168,21 +199,22 @@ impl EncryptionKeyUpdater {
         self.keyring.generation += 1;
         PublishedKeyring::put(&self.admin, before.as_ref(), &self.keyring, &self.pki).await?;
 
-        let activity = self.progress.activity(match timeout == ERASE_TIMEOUT {
-            true => "waiting for earlier versions of Secrets to be erased",
-            false => "waiting for the keys to be loaded",
-        });
+        let activity = self.progress.activity(wait_for.description());
         loop {
             let nodes = self.lagging_nodes().await?.join(", ");
             if nodes.is_empty() {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                return Err(format!("{nodes} did not load the keys: start or remove it, and run this command again. All Secrets stay readable").into());
+                let message = format!(
+                    "{nodes} did not load the keys: start or remove it, and run this command again. \
+                     All Secrets stay readable"
+                );
+                return Err(message.into());
             }
 
             activity.set_detail(nodes);
-            sleep(Duration::from_millis(250)).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -192,21 +224,24 @@ impl EncryptionKeyUpdater {
         let nodes = objects::all::<Node>(&self.admin).list(&ListParams::default().labels(ha::LABEL)).await?;
 
         // The Node of a non-HA control plane may or may not have the control plane label.
-        let is_ha = self.pki.parent().map(ControlPlaneMembership::read).transpose()?.flatten().is_some();
-        let names = nodes.iter().filter(|_| is_ha).map(ResourceExt::name_any);
-        let lagging: Vec<_> =
-            names.filter(|node| published.confirmed_by(node) != self.keyring.generation).collect();
-
-        if lagging.is_empty() && !published.is_confirmed() {
-            return Ok(vec!["the API server".to_owned()]);
+        let is_ha = ControlPlaneMembership::read(&self.data_dir)?.is_some();
+        if is_ha {
+            let lagging: Vec<_> = nodes
+                .iter()
+                .map(ResourceExt::name_any)
+                .filter(|node| published.confirmed_by(node) != self.keyring.generation)
+                .collect();
+            if !lagging.is_empty() {
+                return Ok(lagging);
+            }
         }
-        Ok(lagging)
+
+        if published.is_confirmed() { Ok(Vec::new()) } else { Ok(vec!["the API server".to_owned()]) }
     }
 
-    /// Rewrites all Secrets unchanged so that they use the active key, and returns the count. Skips Secrets
-    /// that were concurrently updated or deleted, which need no rewrite.
+    /// Rewrites all Secrets unchanged so that they use the active key, and returns the count.
     async fn rewrite_secrets(&self) -> Result<usize, Failure> {
-        let mut page = ListParams::default().limit(100);
+        let mut page = ListParams::default().limit(SECRETS_PER_PAGE);
         let mut count = 0;
         let activity = self.progress.activity("rewriting Secrets");
 
@@ -216,16 +251,13 @@ impl EncryptionKeyUpdater {
                 activity.set_detail(format!("{count} done"));
                 let namespace = secret.namespace().unwrap_or_default();
                 let name = secret.name_any();
-                match objects::namespaced::<Secret>(&self.admin, &namespace)
-                    .replace(&name, &PostParams::default(), secret)
-                    .await
-                {
+
+                let api = objects::namespaced::<Secret>(&self.admin, &namespace);
+                match api.replace(&name, &PostParams::default(), secret).await {
+                    Ok(_) => count += 1,
+                    // A Secret that was deleted or updated in the meantime needs no rewrite.
                     Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
-                    written => {
-                        count += written
-                            .map(|_| 1)
-                            .map_err(|error| format!("Secret {namespace}/{name}: {error}"))?
-                    }
+                    Err(error) => return Err(format!("Secret {namespace}/{name}: {error}").into()),
                 }
             }
 

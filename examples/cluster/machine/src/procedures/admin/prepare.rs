@@ -122,18 +122,26 @@ pub fn is_only_prepared(data_dir: &Path) -> bool {
         && matches!(node_name::recorded(data_dir), Ok(None))
 }
 
+/// Returns the lines of the first machine's config file, which make it serve at the address that the others join.
 fn first_config(server: &http::Uri) -> Vec<String> {
-    let name = server.host().map(|host| format!("tls-san: [{:?}]", host.trim_matches(['[', ']'])));
-    let port = server.port_u16().map(|port| format!("secure-port: {port}"));
-    name.into_iter().chain(port).collect()
+    let mut lines = Vec::new();
+    if let Some(host) = server.host() {
+        // A URL has an IPv6 address in brackets, and a certificate does not.
+        lines.push(format!("tls-san: [{:?}]", host.trim_matches(['[', ']'])));
+    }
+    if let Some(port) = server.port_u16() {
+        lines.push(format!("secure-port: {port}"));
+    }
+    lines
 }
 
 fn write_config(dir: &Path, lines: &[String]) -> Result<(), Failure> {
     make_private(dir)?;
 
     let path = dir.join("config.yaml");
-    let written = kubeconfig::replace(&path, &(lines.join("\n") + "\n"));
-    Ok(written.map_err(|error| format!("{}: {error}", path.display()))?)
+    let text = lines.join("\n") + "\n";
+    kubeconfig::replace(&path, &text).map_err(|error| format!("{}: {error}", path.display()))?;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -103,7 +103,7 @@ impl ClusterAdminAccess {
     /// # Errors
     /// Returns an error if the token does not exist.
     pub async fn revoke_token(&self, token: &str) -> Result<(), Error> {
-        Ok(self.delete_secret(token).await.map(drop)?)
+        Ok(self.delete_secret(token).await?)
     }
 
     async fn signed_token(
@@ -128,16 +128,19 @@ impl ClusterAdminAccess {
         Ok(tokens.list(&params).await?.items)
     }
 
-    /// Deletes a token's Secret, and returns the token's ID.
-    async fn delete_secret<'a>(&self, token: &'a str) -> Result<&'a str, Failure> {
+    async fn delete_secret(&self, token: &str) -> Result<(), Failure> {
         let id = token.split('.').next().unwrap_or_default();
         let tokens = objects::namespaced::<Secret>(&self.client().await?, "kube-system");
         tokens.delete(&token_secret::name(id), &DeleteParams::default()).await?;
-        Ok(id)
+        Ok(())
+    }
+
+    pub(super) fn kubeconfig_path(&self) -> PathBuf {
+        self.kubeconfig.clone().unwrap_or_else(|| self.data_dir.join("admin.kubeconfig"))
     }
 
     pub(super) async fn client(&self) -> Result<Client, Failure> {
-        let kubeconfig = self.kubeconfig.clone().unwrap_or_else(|| self.data_dir.join("admin.kubeconfig"));
+        let kubeconfig = self.kubeconfig_path();
         if !kubeconfig.exists() {
             let file = kubeconfig.display();
             return Err(format!(
@@ -150,10 +153,13 @@ impl ClusterAdminAccess {
     }
 }
 
+/// A new token with which `cluster-info` has been signed, so that a joining machine can verify the cluster.
 struct SignedToken {
     token: BootstrapToken,
     expires: Option<Timestamp>,
+    /// The data of the ConfigMap `kube-public/cluster-info`.
     cluster_info: Value,
+    /// The key that decrypts the cluster's uploaded keys, for a control plane node.
     key: Option<CertificateKey>,
 }
 
@@ -185,7 +191,8 @@ pub fn format_token(token: &BootstrapToken) -> String {
 }
 
 fn token_secret(token: &BootstrapToken, ttl: Duration, description: Option<String>, now: Timestamp) -> Value {
-    let expires = now.checked_add(ttl).ok().filter(|_| !ttl.is_zero());
+    // A lifetime beyond the range of timestamps never ends either.
+    let expires = if ttl.is_zero() { None } else { now.checked_add(ttl).ok() };
     let mut secret = token_secret::disabled(token, expires, description);
     token_secret::enable(&mut secret);
     secret
@@ -196,19 +203,26 @@ async fn wait_for_live_address(client: &Client) -> Result<(), Failure> {
     // Fail fast if the cluster is not running.
     client.apiserver_version().await?;
 
-    let maps = objects::namespaced::<ConfigMap>(client, "kube-public");
-    let connect = || async {
-        let data = maps.get("cluster-info").await?.data["data"].take();
-        let info = ClusterInfo::read(&serde_json::from_value(data)?)?;
-        let address = info.server.trim_start_matches("https://");
-        Ok(tokio::time::timeout(CONNECT_TIMEOUT, kube_shared_transport::connect(address)).await??)
-    };
-
     // Other machines may reach an address that this one cannot, as behind a NAT.
-    if let Err(error) = ha::retry_for(FAILOVER_TIMEOUT, connect).await {
-        tracing::warn!(%error, "failed to reach the API server's published address");
+    if let Err(error) = ha::retry_for(FAILOVER_TIMEOUT, || connect_to_published_address(client)).await {
+        tracing::warn!(%error, "failed to reach the API server's published address; issuing the token anyway");
     }
     Ok(())
+}
+
+async fn connect_to_published_address(client: &Client) -> Result<(), Failure> {
+    let info = read_cluster_info(client).await?;
+    let address = info.server.trim_start_matches("https://");
+    let _connection =
+        tokio::time::timeout(CONNECT_TIMEOUT, kube_shared_transport::connect(address)).await??;
+    Ok(())
+}
+
+/// Reads the address and the CA that the cluster publishes for joining machines.
+pub(super) async fn read_cluster_info(client: &Client) -> Result<ClusterInfo, Failure> {
+    let mut map = objects::namespaced::<ConfigMap>(client, "kube-public").get("cluster-info").await?;
+    let data = serde_json::from_value(map.data["data"].take())?;
+    Ok(ClusterInfo::read(&data)?)
 }
 
 /// Creates a bootstrap token and waits until `cluster-info` is signed with it.
@@ -227,8 +241,9 @@ async fn create_signed_token(
     let signature = format!("jws-kubeconfig-{}", token.id());
 
     for _ in 0..MAX_POLLS {
-        let map = maps.get_opt("cluster-info").await?;
-        if let Some(map) = map.filter(|map| map.data["data"][&signature].is_string()) {
+        if let Some(map) = maps.get_opt("cluster-info").await?
+            && map.data["data"][&signature].is_string()
+        {
             return Ok(SignedToken { token, expires, cluster_info: map.data["data"].clone(), key: None });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -257,9 +272,11 @@ async fn create_control_plane_token(
     Ok(SignedToken { key: Some(key), ..signed })
 }
 
-fn field(token: &DynamicObject, key: &str) -> String {
-    let value = token.data["data"][key].as_str().and_then(|value| STANDARD.decode(value).ok());
-    value.and_then(|value| String::from_utf8(value).ok()).unwrap_or_default()
+/// Returns a value of a token's Secret, which is empty if it is missing or malformed.
+fn field(secret: &DynamicObject, key: &str) -> String {
+    let encoded = secret.data["data"][key].as_str().unwrap_or_default();
+    let bytes = STANDARD.decode(encoded).unwrap_or_default();
+    String::from_utf8(bytes).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -13,51 +13,62 @@ use crate::host::preflight::PreflightCheckResult;
 use crate::resolve::specs::CertificatesSpec;
 
 pub(super) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
-    let faults = own_certificate::faults(&CertificatesSpec::detect(machine)).into_iter();
-    let mut results =
-        Vec::from_iter(faults.filter_map(|(reason, cause)| Some(reason.because(cause?).into())));
+    let mut results = Vec::new();
+    for (reason, cause) in own_certificate::faults(&CertificatesSpec::detect(machine)) {
+        if let Some(cause) = cause {
+            results.push(PreflightCheckResult::from(reason.because(cause)));
+        }
+    }
+
     results.extend(check_expiry(&CertificateFile::all(&machine.data_dir), Timestamp::now()));
     results
 }
 
 fn check_expiry(files: &[CertificateFile], now: Timestamp) -> Vec<PreflightCheckResult> {
-    // A certificate that is still valid does not prevent a start.
     let problems = checks::certificates(files, now).into_iter().map(|condition| {
-        match condition.is(Reason::CertificateExpirationWarning) {
-            true => PreflightCheckResult::warning(condition.cause, condition.remedy),
-            false => condition.into(),
+        // A certificate that is still valid does not prevent a start.
+        if condition.is(Reason::CertificateExpirationWarning) {
+            PreflightCheckResult::warning(condition.cause, condition.remedy)
+        } else {
+            condition.into()
         }
     });
 
     let earliest_expiry = files.iter().filter_map(|file| Some(file.certificate.as_ref()?.not_after)).min();
-    let ok_message = earliest_expiry
-        .map(|until| format!("{}, valid until {} or later", files.len(), until.strftime("%F")));
-    PreflightCheckResult::problems_or_ok(problems, ok_message.unwrap_or_else(|| "none yet".to_owned()))
+    let ok_message = match earliest_expiry {
+        Some(until) => format!("{}, valid until {} or later", files.len(), until.strftime("%F")),
+        None => "none yet".to_owned(),
+    };
+    PreflightCheckResult::problems_or_ok(problems, ok_message)
 }
 
-pub(super) async fn clock(dir: &Path) -> Vec<PreflightCheckResult> {
+/// Checks that the system clock is synchronized, and not behind the certificates in `dir`.
+pub(super) async fn clock(dir: &Path) -> PreflightCheckResult {
     let now = Timestamp::now();
     let remedy = "timedatectl set-ntp true, or install chrony";
     let now_text = now.strftime("%F %T UTC");
 
     let issued_at =
         CertificateFile::all(dir).into_iter().filter_map(|file| Some(file.certificate?.not_before)).max();
-    if let Some(issued_at) = issued_at.filter(|issued_at| *issued_at > now) {
-        return vec![PreflightCheckResult::failure(
-            format!("it is {now_text} here, but a certificate is from {}", issued_at.strftime("%F")),
-            remedy,
-        )];
+    if let Some(issued_at) = issued_at
+        && issued_at > now
+    {
+        let message =
+            format!("it is {now_text} here, but a certificate is from {}", issued_at.strftime("%F"));
+        return PreflightCheckResult::failure(message, remedy);
     }
 
-    let result =
+    // A host without systemd has no `timedatectl`, which is no fault.
+    let output =
         Command::new("timedatectl").args(["show", "--property=NTPSynchronized", "--value"]).output().await;
-    vec![match result.map(|output| output.stdout).unwrap_or_default().trim_ascii() {
+    let answer = output.map(|output| output.stdout).unwrap_or_default();
+    match answer.trim_ascii() {
         b"yes" => PreflightCheckResult::ok(format!("{now_text}, synchronized")),
         b"no" => PreflightCheckResult::warning(format!("{now_text}, not synchronized"), remedy),
         _ => PreflightCheckResult::ok(format!(
             "{now_text}; timedatectl cannot tell whether it is synchronized"
         )),
-    }]
+    }
 }
 
 #[cfg(test)]

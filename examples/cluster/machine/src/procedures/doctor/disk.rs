@@ -19,18 +19,22 @@ pub(super) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
         }
     };
 
-    let options = space.f_flag.contains(StatVfsMountFlags::NOEXEC).then_some("noexec");
-    let condition = observe::disk(dir).and_then(|facts| checks::disk(&facts));
-    let problems = unsupported_file_system(dir)
-        .into_iter()
-        .chain(options)
-        .map(|problem| PreflightCheckResult::failure(format!("{} is {problem}", dir.display()), remedy));
+    let mut problems = Vec::new();
+    if let Some(file_system) = unsupported_file_system(dir) {
+        problems.push(PreflightCheckResult::failure(format!("{} is {file_system}", dir.display()), remedy));
+    }
+    if space.f_flag.contains(StatVfsMountFlags::NOEXEC) {
+        problems.push(PreflightCheckResult::failure(format!("{} is noexec", dir.display()), remedy));
+    }
+    if let Some(facts) = observe::disk(dir)
+        && let Some(condition) = checks::disk(&facts)
+    {
+        problems.push(condition.into());
+    }
+    if let Some(pressure) = check_eviction_threshold(&machine.data_dir, &machine.settings()) {
+        problems.push(pressure);
+    }
 
     let free = space.f_bavail.saturating_mul(space.f_frsize) as f64 / GIB;
-    PreflightCheckResult::problems_or_ok(
-        problems
-            .chain(condition.map(Into::into))
-            .chain(check_eviction_threshold(&machine.data_dir, &machine.settings())),
-        format!("{free:.1} GiB free at {}", dir.display()),
-    )
+    PreflightCheckResult::problems_or_ok(problems, format!("{free:.1} GiB free at {}", dir.display()))
 }

@@ -61,6 +61,12 @@ pub struct Finding {
     pub remedy: String,
 }
 
+impl Finding {
+    fn new(subject: &'static str, result: PreflightCheckResult) -> Self {
+        Self { subject, severity: result.level, message: result.message, remedy: result.remedy }
+    }
+}
+
 impl From<Condition> for PreflightCheckResult {
     fn from(condition: Condition) -> Self {
         Self { level: Some(condition.severity), message: condition.cause, remedy: condition.remedy }
@@ -69,16 +75,17 @@ impl From<Condition> for PreflightCheckResult {
 
 impl PreflightCheckContext {
     async fn new(machine: MachineConfig) -> Result<Self, Failure> {
-        let joined = joined::has_joined(&machine.data_dir)
-            .then(|| MachineConfig::stored(&machine.data_dir))
-            .transpose()?;
-        let is_member = matches!(ControlPlaneMembership::read(&machine.data_dir), Ok(Some(_)));
-        let is_worker = joined.is_some() && !is_member && !machine.data_dir.join("pki/ca.key").exists();
-        let stored = joined.map_or_else(|| ranges::load_saved(&machine), |joined| Ok(Some(joined)))?;
-        let has_started =
-            machine.data_dir.join("pki").exists() && !admin::is_only_prepared(&machine.data_dir);
+        let dir = &machine.data_dir;
+        let has_joined = joined::has_joined(dir);
+        let stored =
+            if has_joined { Some(MachineConfig::stored(dir)?) } else { ranges::load_saved(&machine)? };
+
+        let is_member = matches!(ControlPlaneMembership::read(dir), Ok(Some(_)));
+        let is_worker = has_joined && !is_member && !dir.join("pki/ca.key").exists();
+        // `cluster prepare` writes a CA before the first start.
+        let has_started = dir.join("pki").exists() && !admin::is_only_prepared(dir);
         let is_new = !has_started && stored.is_none();
-        let is_running = state_dir::holder(&machine.data_dir).is_some();
+        let is_running = state_dir::holder(dir).is_some();
 
         // Another machine may own a cluster-wide setting, and a first start may replace a default CIDR. The check of
         // the configuration reports a failed merge.
@@ -108,20 +115,15 @@ pub async fn doctor(config: &MachineConfig) -> Vec<Finding> {
 /// Runs [`doctor`] with the options of its command.
 pub async fn diagnose(config: &MachineConfig, options: &DoctorOptions) -> Vec<Finding> {
     let machine = config.clone().normalized_if_valid();
-    let mut results = vec![("config", check_config(machine.clone()).await)];
+    let mut findings = vec![Finding::new("config", check_config(machine.clone()).await)];
 
     match PreflightCheckContext::new(machine).await {
-        Ok(target) => results.extend(check_host_and_data(&target, options).await),
-        Err(error) => results.push(("data", PreflightCheckResult::failure(error.to_string(), ""))),
+        Ok(target) => findings.extend(check_host_and_data(&target, options).await),
+        Err(error) => {
+            findings.push(Finding::new("data", PreflightCheckResult::failure(error.to_string(), "")))
+        }
     }
-
-    let finding = |(subject, PreflightCheckResult { level, message, remedy })| Finding {
-        subject,
-        severity: level,
-        message,
-        remedy,
-    };
-    results.into_iter().map(finding).collect()
+    findings
 }
 
 /// Writes a support bundle to the new `file`: a gzipped tar archive of the `results`, the status, the settings and the
@@ -130,28 +132,32 @@ pub async fn write_bundle(config: MachineConfig, results: String, file: &Path) -
     bundle::write(&node_name::apply(config.normalized_if_valid()), results, file).await
 }
 
-async fn check_host_and_data(
-    target: &PreflightCheckContext,
-    options: &DoctorOptions,
-) -> Vec<(&'static str, PreflightCheckResult)> {
-    let is_rootless = rootless::is_requested(&target.machine);
-    let checks = [
-        ("kernel", kernel::kernel(&target.machine)),
-        ("runtime", runtime::check(&target.machine, options).await),
-        ("cgroups", if is_rootless { Vec::new() } else { kernel::cgroups() }),
-        ("firewall", if is_rootless { Vec::new() } else { network::firewall(target, options).await }),
-        ("ports", network::ports(target)),
-        ("ranges", network::address_ranges(target)),
-        ("clock", certificates::clock(&target.machine.data_dir).await),
-        ("disk", disk::check(&target.machine)),
-        ("certificates", certificates::check(&target.machine)),
-        ("store", store::check(target).await),
-        ("health", if target.is_running { check_health(&target.machine).await } else { Vec::new() }),
-    ];
+async fn check_host_and_data(target: &PreflightCheckContext, options: &DoctorOptions) -> Vec<Finding> {
+    let machine = &target.machine;
+    let mut findings = Vec::new();
 
-    let with_subject =
-        |(subject, findings): (_, Vec<_>)| findings.into_iter().map(move |finding| (subject, finding));
-    checks.into_iter().flat_map(with_subject).collect()
+    findings.extend(about("kernel", kernel::kernel(machine)));
+    findings.extend(about("runtime", runtime::check(machine, options).await));
+    if !rootless::is_requested(machine) {
+        findings.extend(about("cgroups", kernel::cgroups()));
+        findings.extend(about("firewall", network::firewall(target, options).await));
+    }
+    findings.extend(about("ports", network::ports(target)));
+    findings.extend(about("ranges", network::address_ranges(target)));
+    findings.push(Finding::new("clock", certificates::clock(&machine.data_dir).await));
+
+    findings.extend(about("disk", disk::check(machine)));
+    findings.extend(about("certificates", certificates::check(machine)));
+    findings.extend(about("store", store::check(target).await));
+    if target.is_running {
+        findings.extend(about("health", check_health(machine).await));
+    }
+    findings
+}
+
+/// Turns the results of one check into findings about `subject`.
+fn about(subject: &'static str, results: Vec<PreflightCheckResult>) -> impl Iterator<Item = Finding> {
+    results.into_iter().map(move |result| Finding::new(subject, result))
 }
 
 /// Returns the conditions of the running machine, except for the parts that have a check of their own.
@@ -161,10 +167,16 @@ async fn check_health(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
         Err(error) => return vec![PreflightCheckResult::failure(error.to_string(), "")],
     };
 
-    let own = report.conditions.into_iter().filter(|it| it.node == report.node).map(|it| it.condition);
-    let unchecked = own.filter(|condition| {
-        !["disk", "certificates"].contains(&condition.part.as_str())
-            || condition.is(Reason::CertificateRenewalFailed)
-    });
-    PreflightCheckResult::problems_or_ok(unchecked.map(Into::into), "the running machine has no fault")
+    let problems = report
+        .conditions
+        .into_iter()
+        .filter(|fault| fault.node == report.node && !has_own_check(&fault.condition))
+        .map(|fault| PreflightCheckResult::from(fault.condition));
+    PreflightCheckResult::problems_or_ok(problems, "the running machine has no fault")
+}
+
+fn has_own_check(condition: &Condition) -> bool {
+    // A failed renewal cannot be seen in the certificates' files.
+    matches!(condition.part.as_str(), "disk" | "certificates")
+        && !condition.is(Reason::CertificateRenewalFailed)
 }

@@ -16,7 +16,9 @@ use crate::state::last_runtime;
 
 pub(super) async fn check(machine: &MachineConfig, options: &DoctorOptions) -> Vec<PreflightCheckResult> {
     let mut findings = preflight::runtime::check(machine);
-    findings.extend(check_neighbors(machine));
+    if let Some(conflict) = check_neighbors(machine) {
+        findings.push(conflict);
+    }
 
     let has_failed = findings.iter().any(|finding| finding.level == Some(Severity::Error));
     if !options.run_container || has_failed || !is_embedded(machine) || !helper_hook::is_installed() {
@@ -51,19 +53,21 @@ async fn start_container(machine: &MachineConfig) -> Result<(), Failure> {
     tokio::task::spawn_blocking(move || HelperProcess::TrialPod.run(&dir)).await?
 }
 
-/// A user namespace gets no new procfs if a part of the host's is covered.
+/// Returns the remedy for a failed test container, which is empty unless the host shows a known cause.
 fn remedy() -> &'static str {
     let is_unprivileged = !host::is_root() || user_namespace::is_nested();
     let mounts = mount_table::read().unwrap_or_default();
 
-    match is_unprivileged && mounts.iter().any(|mount| covers_proc(&mount.point)) {
-        true => "unmount what covers parts of /proc; in Docker, pass --security-opt systempaths=unconfined",
-        false => "",
+    // A user namespace gets no new procfs if a part of the host's is covered.
+    if is_unprivileged && mounts.iter().any(|mount| covers_proc(&mount.point)) {
+        "unmount what covers parts of /proc; in Docker, pass --security-opt systempaths=unconfined"
+    } else {
+        ""
     }
 }
 
-/// The kernel's own empty mount points hide nothing.
 fn covers_proc(point: &Path) -> bool {
+    // The kernel's own empty mount points hide nothing.
     let harmless = ["/proc", "/proc/fs/nfsd", "/proc/sys/fs/binfmt_misc", "/proc/xen"];
     point.starts_with("/proc") && harmless.iter().all(|path| point != Path::new(path))
 }

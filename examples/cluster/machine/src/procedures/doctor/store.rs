@@ -14,6 +14,7 @@ pub(super) async fn check(target: &PreflightCheckContext) -> Vec<PreflightCheckR
         return Vec::new();
     }
 
+    // The check of the configuration reports a state file that cannot be read.
     let state = DataDirState::read(data_dir).unwrap_or_default();
     if target.is_running && state.external_store {
         return Vec::new();
@@ -27,23 +28,20 @@ pub(super) async fn check(target: &PreflightCheckContext) -> Vec<PreflightCheckR
         return Vec::new();
     }
 
-    let error = match store::verify(data_dir).await {
+    let result = match store::verify(data_dir).await {
         Ok(Verification::Intact) => {
-            return vec![PreflightCheckResult::ok(format!("no damaged log segment in {}", dir.display()))];
+            PreflightCheckResult::ok(format!("no damaged log segment in {}", dir.display()))
         }
         Ok(Verification::Changing) => {
-            return vec![PreflightCheckResult::ok(
-                "it is being written; stop the cluster to verify all of it",
-            )];
+            PreflightCheckResult::ok("it is being written; stop the cluster to verify all of it")
         }
-        Err(error) => error,
+        Err(error) if error.kind() == ErrorKind::InvalidData => {
+            Reason::StoreCorrupt.because(format!("{}: {error}", dir.display())).into()
+        }
+        Err(error) => PreflightCheckResult::failure(
+            format!("{}: {error}", dir.display()),
+            "check the disk, and run this as the owner of the directory",
+        ),
     };
-
-    let cause = format!("{}: {error}", dir.display());
-    vec![match error.kind() {
-        ErrorKind::InvalidData => Reason::StoreCorrupt.because(cause).into(),
-        _ => {
-            PreflightCheckResult::failure(cause, "check the disk, and run this as the owner of the directory")
-        }
-    }]
+    vec![result]
 }

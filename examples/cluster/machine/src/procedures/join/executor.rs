@@ -127,9 +127,15 @@ impl JoinExecutor<'_> {
 fn remove_leftovers(dir: &Path) -> Result<(), Failure> {
     Removal::below(dir, &["kubelet/pki"]).run()?;
     remove(dir, &["kubelet.kubeconfig"])?;
-    if store::exists(dir) { Ok(()) } else { remove(dir, &OWN_CLUSTER_FILES) }
+    if !store::exists(dir) {
+        remove(dir, &OWN_CLUSTER_FILES)?;
+    }
+    Ok(())
 }
 
 fn remove(dir: &Path, files: &[&str]) -> Result<(), Failure> {
-    files.iter().try_for_each(|file| json_file::remove(&dir.join(file)))
+    for file in files {
+        json_file::remove(&dir.join(file))?;
+    }
+    Ok(())
 }

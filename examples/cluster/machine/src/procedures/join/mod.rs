@@ -86,14 +86,16 @@ async fn attempt(
         return Ok(JoinOutcome::Nothing);
     }
 
-    let Some(enrollment) = enrollment.filter(|_| steps != [JoinStep::StartOwnCluster]) else {
-        return Ok(JoinOutcome::StartOwnCluster);
+    let enrollment = match enrollment {
+        Some(enrollment) if steps != [JoinStep::StartOwnCluster] => enrollment,
+        // A backup was restored here, so the machine has nothing to join.
+        _ => return Ok(JoinOutcome::StartOwnCluster),
     };
 
     copied_mounts::clear(&machine.data_dir);
     let lock = DataDir::inspect(&machine.data_dir)?.open()?;
     let executor = JoinExecutor { machine, request, enrollment };
-    for (step, _activity) in reporter.steps(steps, false) {
+    for (step, _activity) in reporter.steps(steps, request.dry_run) {
         executor.apply(step, reporter).await?;
     }
 

@@ -1,6 +1,6 @@
 //! Reads the machine and cluster state that is needed to plan a join, without changing anything.
 
-use std::net::IpAddr;
+use std::net::SocketAddr;
 
 use k8s_openapi::api::core::v1::Node;
 use kube::{Client, ResourceExt};
@@ -20,7 +20,7 @@ use crate::components::bootstrap::epochs;
 use crate::components::ha::{EtcdMember, EtcdMembershipClient, check_static_pod_runtime};
 use crate::components::maintenance::s3;
 use crate::config::store_spec::StoreSpec;
-use crate::config::{CertificateKey, JoinRequest, MachineConfig, StoreChoice};
+use crate::config::{CertificateKey, JoinRequest, MachineConfig, StoreChoice, nat};
 use crate::host::addresses;
 use crate::host::local_node::LocalNode;
 use crate::resolve::{AwaitingSettings, ranges, settings};
@@ -54,8 +54,9 @@ pub(super) async fn observe(
     }
 
     let is_control_plane = matches!(facts.role, MachineRole::Learner | MachineRole::ControlPlane);
+    let is_worker = !is_control_plane && request.certificate_key.is_none();
     s3::check(&machine.maintenance).with_kind(ErrorKind::InvalidConfig)?;
-    if !is_control_plane && request.certificate_key.is_none() {
+    if is_worker {
         machine.roles.check_worker()?;
     }
 
@@ -65,11 +66,11 @@ pub(super) async fn observe(
     };
     let Some(mut enrollment) = enrollment else { return Ok((facts, None)) };
 
-    let is_worker = !is_control_plane && request.certificate_key.is_none();
-    crate::config::nat::check_tunnel(enrollment.joined.node(), &enrollment.joined.node_name, is_worker)
+    nat::check_tunnel(enrollment.joined.node(), &enrollment.joined.node_name, is_worker)
         .with_kind(ErrorKind::InvalidConfig)?;
 
-    if let Some(key) = request.certificate_key.as_ref().filter(|_| !is_control_plane) {
+    // A control plane node has the cluster's keys already, although its config file may still have the certificate key.
+    if !is_control_plane && let Some(key) = &request.certificate_key {
         match observe_control_plane(&machine, &enrollment.joined, request, key).await {
             Ok((found, outcome)) => {
                 enrollment.control_plane = Some(found);
@@ -85,6 +86,7 @@ pub(super) async fn observe(
     Ok((facts, Some(enrollment)))
 }
 
+/// Returns the facts that the data directory gives, with defaults for those that need the cluster.
 pub(super) fn local_facts(
     machine: &MachineConfig,
     records: &PersistedJoinState,
@@ -134,47 +136,61 @@ async fn observe_new_cluster(
     Ok(Some(DiscoveredJoinData { joined, cluster: identity, control_plane: None }))
 }
 
+/// Runs token discovery if the request has the input for it, and records the outcome in `facts`. A failure is no
+/// error here, because the plan lets a joined machine start without it.
 pub(super) async fn run_discovery(
     facts: &mut JoinPlanInput,
     joined: Option<&JoinRecord>,
     request: &JoinRequest,
 ) -> Option<DiscoveredCluster> {
-    let discovered = discover::discover(&request.discovery_params()?, &facts.node).await;
-    facts.discovery = match &discovered {
-        Ok(DiscoveredCluster { info, settings, node, .. }) => DiscoveryOutcome::Verified {
-            server: info.server.clone(),
-            node: node.as_ref().map_or(ExistingNodeOwnership::Absent, |node| {
-                classify_node(
-                    node.annotations().get(TRUSTED_CAS).map(String::as_str),
-                    joined.map_or("", |joined| &joined.ca),
-                )
-            }),
-            has_other_ranges: joined.is_some_and(|joined| {
-                let before = joined.settings.ranges();
-                let now = settings.ranges();
-                (before.pods, before.services) != (now.pods, now.services)
-            }),
-        },
-        Err(error) => DiscoveryOutcome::Failed(ErrorKind::of(&**error), reach::explained(&**error)),
+    let params = request.discovery_params()?;
+    match discover::discover(&params, &facts.node).await {
+        Ok(cluster) => {
+            facts.discovery = compare_with_record(&cluster, joined);
+            Some(cluster)
+        }
+        Err(error) => {
+            facts.discovery = DiscoveryOutcome::Failed(ErrorKind::of(&*error), reach::explained(&*error));
+            None
+        }
+    }
+}
+
+/// Compares a verified cluster with the one that the machine has joined, if any.
+fn compare_with_record(cluster: &DiscoveredCluster, joined: Option<&JoinRecord>) -> DiscoveryOutcome {
+    let own_ca = joined.map_or("", |joined| &joined.ca);
+    let node = match &cluster.node {
+        Some(node) => classify_node(node.annotations().get(TRUSTED_CAS).map(String::as_str), own_ca),
+        None => ExistingNodeOwnership::Absent,
     };
 
-    discovered.ok()
+    let has_other_ranges = joined.is_some_and(|joined| {
+        let before = joined.settings.ranges();
+        let now = cluster.settings.ranges();
+        before.pods != now.pods || before.services != now.services
+    });
+    DiscoveryOutcome::Verified { server: cluster.info.server.clone(), node, has_other_ranges }
 }
 
 /// Uses a Node's trusted CAs annotation to decide whether the Node belongs to the machine that trusts `ca_pem`.
 pub(super) fn classify_node(trusted_cas: Option<&str>, ca_pem: &str) -> ExistingNodeOwnership {
     let Some(listed) = trusted_cas else { return ExistingNodeOwnership::Unattributed };
 
-    let own = split_certificates(ca_pem).filter_map(|ca| KeyHash::of_certificate(ca).ok());
-    match own
-        .map(|hash| short_hash(hash.to_string().as_bytes()))
-        .any(|own| listed.split(',').any(|ca| ca == own))
-    {
-        true => ExistingNodeOwnership::Own,
-        false => ExistingNodeOwnership::Foreign,
+    for hash in ca_hashes(ca_pem) {
+        let own = short_hash(hash.to_string().as_bytes());
+        if listed.split(',').any(|ca| ca == own) {
+            return ExistingNodeOwnership::Own;
+        }
     }
+    ExistingNodeOwnership::Foreign
 }
 
+/// Returns the hashes of the well-formed certificates in a PEM bundle, in order.
+pub(super) fn ca_hashes(pem: &str) -> Vec<KeyHash> {
+    split_certificates(pem).filter_map(|ca| KeyHash::of_certificate(ca).ok()).collect()
+}
+
+/// Downloads the cluster's keys and recovery epochs, and looks for etcd members that are in this machine's way.
 async fn observe_control_plane(
     machine: &MachineConfig,
     joined: &JoinRecord,
@@ -200,7 +216,7 @@ async fn observe_control_plane(
         .with_kind(ErrorKind::Unreachable)?;
 
     if let Some(shared) = &mut membership.shared_store {
-        check_etcd_files(&store).with_kind(ErrorKind::InvalidConfig)?;
+        check_etcd_files(&store)?;
         shared.etcd = SharedStore::new(&store).and_then(|own| own.etcd);
         return Ok((ControlPlaneJoinData { keys, membership, epochs }, ControlPlaneJoinOutcome::SharedStore));
     }
@@ -210,46 +226,51 @@ async fn observe_control_plane(
         EtcdMembershipClient::with_ca(&keys.etcd_ca(), &membership)?.quorum_view(&[sponsor]).await?.members;
     let mut conflicts = Vec::new();
     for member in &members {
-        conflicts.extend(find_conflict(&client, member, &membership).await?);
+        if let Some(conflict) = find_conflict(&client, member, &membership).await? {
+            conflicts.push(conflict);
+        }
     }
     Ok((ControlPlaneJoinData { keys, membership, epochs }, ControlPlaneJoinOutcome::Available(conflicts)))
 }
 
-fn check_etcd_files(store: &StoreSpec) -> Result<(), String> {
+/// Checks that this machine has the credentials for an external etcd.
+fn check_etcd_files(store: &StoreSpec) -> Result<(), Failure> {
     let StoreChoice::Etcd(urls) = &store.kind else { return Ok(()) };
     EtcdConnector::new(store.etcd.clone(), None).check(urls).map_err(|error| {
-        format!("{error}: name this machine's files with --etcd-cafile, --etcd-certfile and --etcd-keyfile")
+        let remedy = "name this machine's files with --etcd-cafile, --etcd-certfile and --etcd-keyfile";
+        ErrorKind::InvalidConfig.because(format!("{error}: {remedy}"))
     })
 }
 
-/// Returns the conflict if an etcd member has this machine's name or address. An unnamed member has never run
-/// and is no conflict: if it has this machine's address, the machine takes it over.
+/// Returns the conflict if an etcd member has this machine's name or address.
 async fn find_conflict(
     client: &Client,
     member: &EtcdMember,
     own: &ControlPlaneMembership,
 ) -> Result<Option<ConflictingEtcdMember>, Failure> {
-    let collides = |address: &IpAddr| *address == own.address || member.name == own.node;
-    let Some(address) = member.address().filter(collides).filter(|_| !member.name.is_empty()) else {
+    // An unnamed member has never run. If it has this machine's address, the machine takes it over.
+    if member.name.is_empty() {
         return Ok(None);
-    };
-    let id = member.id.clone();
+    }
+    let Some(address) = member.address() else { return Ok(None) };
+    if address != own.address && member.name != own.node {
+        return Ok(None);
+    }
+
     let name = member.name.clone();
     let has_node = name != own.node && objects::all::<Node>(client).get_metadata_opt(&name).await?.is_some();
-    Ok(Some(ConflictingEtcdMember { id, name, address, is_listening: member.is_listening().await, has_node }))
+    let is_listening = member.is_listening().await;
+    Ok(Some(ConflictingEtcdMember { id: member.id.clone(), name, address, is_listening, has_node }))
 }
 
 /// Rejects a cluster whose CIDRs overlap this machine's networks.
 fn check_ranges(joined: &JoinRecord, machine: &MachineConfig) -> Result<(), Failure> {
     let config = joined.apply(machine.clone());
-    let server =
-        joined.server.strip_prefix("https://").and_then(|server| server.parse::<std::net::SocketAddr>().ok());
+    let host = addresses::host_networks(&config.cidrs(), config.settings().pod_network)?;
+    // A server that is given by its name has no IP to compare with the routes' gateways.
+    let server = joined.server.strip_prefix("https://").and_then(|server| server.parse::<SocketAddr>().ok());
 
-    ranges::refuse_overlap(
-        config.cidrs().primary(),
-        &addresses::host_networks(&config.cidrs(), config.settings().pod_network)?,
-        server.map(|server| server.ip()),
-    )
-    .with_kind(ErrorKind::InvalidConfig)?;
+    ranges::refuse_overlap(config.cidrs().primary(), &host, server.map(|server| server.ip()))
+        .with_kind(ErrorKind::InvalidConfig)?;
     ranges::refuse_second_overlap(&config)
 }

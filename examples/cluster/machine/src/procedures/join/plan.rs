@@ -23,10 +23,22 @@ pub(super) struct JoinPlanInput {
     /// `false` if the given CA hash cannot be linked to the cluster that the machine has already joined.
     pub(super) is_hash_known: bool,
     /// The identities of the machine's cluster and of the one that new join input leads to, if both are known.
-    pub(super) clusters: Option<(String, String)>,
+    pub(super) clusters: Option<ClusterIds>,
     pub(super) discovery: DiscoveryOutcome,
     pub(super) control_plane: ControlPlaneJoinOutcome,
     pub(super) force: bool,
+}
+
+/// The identities of the cluster that a machine has joined, and of the one that discovery has found.
+pub(super) struct ClusterIds {
+    pub(super) own: String,
+    pub(super) discovered: String,
+}
+
+impl ClusterIds {
+    pub(super) fn are_equal(&self) -> bool {
+        self.own == self.discovered
+    }
 }
 
 /// The outcome of token discovery.
@@ -122,18 +134,16 @@ pub(super) fn plan(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
             return Ok(vec![JoinStep::StartOwnCluster]);
         }
         MachineRole::First | MachineRole::FirstMember => {
-            return Err(Error::new(
-                ErrorKind::Refused,
-                format!(
-                    "{dir} belongs to this machine's own cluster: start `cluster` without `join`, or set --data-dir to another directory"
-                ),
-            ));
+            return Err(refused(format!(
+                "{dir} belongs to this machine's own cluster: start `cluster` without `join`, \
+                 or set --data-dir to another directory"
+            )));
         }
-        MachineRole::Leaving => return Err(Error::new(ErrorKind::Refused, interrupted(facts))),
-        _ if facts.is_running => {
-            return Err(Error::new(ErrorKind::DataDirInUse, in_use_message(dir)));
-        }
+        MachineRole::Leaving => return Err(interrupted(facts)),
         _ => {}
+    }
+    if facts.is_running {
+        return Err(Error::new(ErrorKind::DataDirInUse, in_use_message(dir)));
     }
 
     let mut steps = match &facts.joined_server {
@@ -145,17 +155,18 @@ pub(super) fn plan(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
         MachineRole::ControlPlane => JoinStep::StartControlPlane,
         MachineRole::Learner => JoinStep::StartLearner,
         _ if promotion.is_empty() => JoinStep::StartWorker,
+        // With a shared store, the machine gets no etcd member that would have to catch up.
         _ if promotion.contains(&JoinStep::VerifyStore) => JoinStep::StartControlPlane,
         _ => JoinStep::StartLearner,
     };
 
     // A control plane node signs its own certificates.
-    steps.retain(|step| *step != JoinStep::RequestCertificate || start == JoinStep::StartWorker);
-    Ok([steps, promotion, vec![JoinStep::Save, start]].concat())
-}
-
-fn interrupted(facts: &JoinPlanInput) -> String {
-    facts.role.interruption_message(&facts.dir).unwrap_or_default()
+    if start != JoinStep::StartWorker {
+        steps.retain(|step| *step != JoinStep::RequestCertificate);
+    }
+    steps.extend(promotion);
+    steps.extend([JoinStep::Save, start]);
+    Ok(steps)
 }
 
 fn first_join(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
@@ -163,128 +174,136 @@ fn first_join(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
     let name = &facts.node;
 
     match &facts.discovery {
-        DiscoveryOutcome::Skipped if facts.role == MachineRole::Enrolling => {
-            Err(Error::new(ErrorKind::Refused, interrupted(facts)))
-        }
-        DiscoveryOutcome::Skipped => Err(Error::new(
-            ErrorKind::Refused,
-            format!(
-                "{dir} has not joined a cluster yet; joining needs an address, a token and a CA hash: {ADVICE}"
-            ),
-        )),
-        DiscoveryOutcome::Failed(kind, reason) => {
-            Err(Error::new(*kind, ExchangeError(reason.clone().into())))
-        }
+        DiscoveryOutcome::Skipped if facts.role == MachineRole::Enrolling => Err(interrupted(facts)),
+        DiscoveryOutcome::Skipped => Err(refused(format!(
+            "{dir} has not joined a cluster yet; joining needs an address, a token and a CA hash: {ADVICE}"
+        ))),
+        DiscoveryOutcome::Failed(kind, reason) => Err(retryable(*kind, reason)),
         DiscoveryOutcome::Verified { node: ExistingNodeOwnership::Absent, .. } => {
-            let discard = (facts.role == MachineRole::Enrolling).then_some(JoinStep::DiscardKeys);
-            let steps = [JoinStep::RemoveLeftovers, JoinStep::RequestCertificate, JoinStep::RecordCluster];
-            Ok(discard.into_iter().chain(steps).collect())
+            let mut steps = Vec::new();
+            if facts.role == MachineRole::Enrolling {
+                steps.push(JoinStep::DiscardKeys);
+            }
+            steps.extend([JoinStep::RemoveLeftovers, JoinStep::RequestCertificate, JoinStep::RecordCluster]);
+            Ok(steps)
         }
         // A second machine with the same node name would take over the first one's pods.
-        DiscoveryOutcome::Verified { server, .. } => Err(Error::new(
-            ErrorKind::Refused,
-            format!(
-                "{server} has a node {name} already: choose another name with --node-name, or `kubectl delete node {name}` if that machine is gone"
-            ),
-        )),
+        DiscoveryOutcome::Verified { server, .. } => Err(refused(format!(
+            "{server} has a node {name} already: choose another name with --node-name, \
+             or `kubectl delete node {name}` if that machine is gone"
+        ))),
     }
 }
 
 /// Plans the start of an already joined machine. A worker that missed a CA rotation requests new credentials, but
 /// without `force` only from its own cluster, because another one would end its pods.
 fn rejoin(facts: &JoinPlanInput, joined_server: &str) -> Result<Vec<JoinStep>, Error> {
-    let is_same = facts.clusters.as_ref().map(|(own, other)| own == other);
-    let mut needs_force = false;
-
-    let detail = match &facts.discovery {
-        DiscoveryOutcome::Skipped | DiscoveryOutcome::Failed(..) if facts.is_hash_known => {
-            return Ok(Vec::new());
-        }
-        DiscoveryOutcome::Skipped => String::new(),
-        DiscoveryOutcome::Failed(_, reason) => {
-            format!(". The CA hash is not that of its CA, and could not be verified: {reason}")
-        }
-        DiscoveryOutcome::Verified { node, .. }
-            if is_same.unwrap_or(facts.is_hash_known || *node == ExistingNodeOwnership::Own) =>
-        {
-            return Ok(vec![JoinStep::RequestCertificate]);
-        }
-        DiscoveryOutcome::Verified { server, has_other_ranges: true, .. } => {
-            format!(". {server} is another cluster, with other CIDRs")
-        }
-        DiscoveryOutcome::Verified { server, node: ExistingNodeOwnership::Foreign, .. } => {
-            format!(
-                ". {server} is another cluster, with a Node of this name: delete that there to follow it with --force"
-            )
-        }
-        DiscoveryOutcome::Verified { .. } if facts.force => {
-            return Ok(vec![JoinStep::RequestCertificate, JoinStep::RecordCluster]);
-        }
-        DiscoveryOutcome::Verified { server, .. } => {
-            needs_force = true;
-            match &facts.clusters {
-                Some((own, other)) => format!(
-                    ". It is in the cluster {own}, and {server} is {other}: use --force to follow that, with the volumes and without the pods"
-                ),
-                None => format!(
-                    ". {server} has another CA and no record of this node: use --force if it is the same cluster after a rotation of its CA"
-                ),
-            }
-        }
-    };
-
     let dir = facts.dir.display();
     let name = &facts.node;
-    let text =
-        format!("{dir} belongs to the node {name} of {joined_server}: `cluster leave` ends that{detail}");
-    Err(if needs_force {
-        Error::new(ErrorKind::NeedsForce, text)
-    } else {
-        Error::new(ErrorKind::Refused, text)
-    })
+    let joined = format!("{dir} belongs to the node {name} of {joined_server}: `cluster leave` ends that");
+
+    match &facts.discovery {
+        DiscoveryOutcome::Skipped | DiscoveryOutcome::Failed(..) if facts.is_hash_known => Ok(Vec::new()),
+        DiscoveryOutcome::Skipped => Err(refused(joined)),
+        DiscoveryOutcome::Failed(_, reason) => Err(refused(format!(
+            "{joined}. The CA hash is not that of its CA, and could not be verified: {reason}"
+        ))),
+        DiscoveryOutcome::Verified { node, .. } if is_own_cluster(facts, *node) => {
+            Ok(vec![JoinStep::RequestCertificate])
+        }
+        DiscoveryOutcome::Verified { server, has_other_ranges: true, .. } => {
+            Err(refused(format!("{joined}. {server} is another cluster, with other CIDRs")))
+        }
+        DiscoveryOutcome::Verified { server, node: ExistingNodeOwnership::Foreign, .. } => {
+            Err(refused(format!(
+                "{joined}. {server} is another cluster, with a Node of this name: \
+             delete that there to follow it with --force"
+            )))
+        }
+        DiscoveryOutcome::Verified { .. } if facts.force => {
+            Ok(vec![JoinStep::RequestCertificate, JoinStep::RecordCluster])
+        }
+        DiscoveryOutcome::Verified { server, .. } => {
+            let advice = match &facts.clusters {
+                Some(ClusterIds { own, discovered }) => format!(
+                    "It is in the cluster {own}, and {server} is {discovered}: \
+                     use --force to follow that, with the volumes and without the pods"
+                ),
+                None => format!(
+                    "{server} has another CA and no record of this node: \
+                     use --force if it is the same cluster after a rotation of its CA"
+                ),
+            };
+            Err(Error::new(ErrorKind::NeedsForce, format!("{joined}. {advice}")))
+        }
+    }
+}
+
+/// Whether the discovered cluster is the one that the machine has joined. The identities outrank the CA.
+fn is_own_cluster(facts: &JoinPlanInput, node: ExistingNodeOwnership) -> bool {
+    match &facts.clusters {
+        Some(ids) => ids.are_equal(),
+        None => facts.is_hash_known || node == ExistingNodeOwnership::Own,
+    }
 }
 
 /// Plans the steps to become a control plane node. The HA membership record is written before the CA keys.
 /// After an interruption, CA keys without that record would suggest that this machine created the cluster, or
 /// would be left behind on a worker.
 fn become_control_plane(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, Error> {
-    let conflicts = match &facts.control_plane {
-        _ if matches!(facts.role, MachineRole::Learner | MachineRole::ControlPlane) => return Ok(Vec::new()),
-        ControlPlaneJoinOutcome::NotRequested
-            if facts.role == MachineRole::Enrolling && facts.joined_server.is_some() =>
-        {
-            return Err(Error::new(ErrorKind::Refused, interrupted(facts)));
-        }
-        ControlPlaneJoinOutcome::NotRequested => return Ok(Vec::new()),
-        ControlPlaneJoinOutcome::Failed(kind, reason) => {
-            return Err(Error::new(*kind, ExchangeError(reason.clone().into())));
-        }
-        ControlPlaneJoinOutcome::SharedStore => {
-            return Ok(vec![JoinStep::VerifyStore, JoinStep::WriteMembership, JoinStep::WriteKeys]);
-        }
-        ControlPlaneJoinOutcome::Available(_) if facts.has_store => {
-            let store = facts.dir.join("store");
-            return Err(Error::new(
-                ErrorKind::Refused,
-                format!("{} holds the data of an earlier cluster: move it away", store.display()),
-            ));
-        }
-        ControlPlaneJoinOutcome::Available(conflicts) => conflicts,
-    };
+    if matches!(facts.role, MachineRole::Learner | MachineRole::ControlPlane) {
+        return Ok(Vec::new());
+    }
 
-    let removals = conflicts.iter().map(replace_member);
-    removals.chain([JoinStep::WriteMembership, JoinStep::WriteKeys].map(Ok)).collect()
+    let mut steps = Vec::new();
+    match &facts.control_plane {
+        ControlPlaneJoinOutcome::NotRequested => {
+            if facts.role == MachineRole::Enrolling && facts.joined_server.is_some() {
+                return Err(interrupted(facts));
+            }
+            return Ok(Vec::new());
+        }
+        ControlPlaneJoinOutcome::Failed(kind, reason) => return Err(retryable(*kind, reason)),
+        ControlPlaneJoinOutcome::SharedStore => steps.push(JoinStep::VerifyStore),
+        ControlPlaneJoinOutcome::Available(conflicts) => {
+            if facts.has_store {
+                let store = facts.dir.join("store");
+                let store = store.display();
+                return Err(refused(format!("{store} holds the data of an earlier cluster: move it away")));
+            }
+            for member in conflicts {
+                steps.push(replace_member(member)?);
+            }
+        }
+    }
+
+    steps.extend([JoinStep::WriteMembership, JoinStep::WriteKeys]);
+    Ok(steps)
 }
 
-fn replace_member(
-    ConflictingEtcdMember { id, name, address, is_listening, has_node }: &ConflictingEtcdMember,
-) -> Result<JoinStep, Error> {
-    let remedy = match (is_listening, has_node) {
-        (false, false) => return Ok(JoinStep::RemoveMember { id: id.clone(), name: name.clone() }),
-        (true, _) => {
-            "it is running, so run `cluster leave` there, or use another --node-name and --node-ip".to_owned()
-        }
-        (false, true) => format!("run `kubectl delete node {name}` if that machine is gone"),
+/// Plans the removal of a conflicting etcd member, unless its machine may still be in use.
+fn replace_member(member: &ConflictingEtcdMember) -> Result<JoinStep, Error> {
+    let name = &member.name;
+    let remedy = if member.is_listening {
+        "it is running, so run `cluster leave` there, or use another --node-name and --node-ip".to_owned()
+    } else if member.has_node {
+        format!("run `kubectl delete node {name}` if that machine is gone")
+    } else {
+        return Ok(JoinStep::RemoveMember { id: member.id.clone(), name: name.clone() });
     };
-    Err(Error::new(ErrorKind::Refused, format!("etcd already has a member {name} at {address}: {remedy}")))
+    Err(refused(format!("etcd already has a member {name} at {}: {remedy}", member.address)))
+}
+
+fn refused(message: String) -> Error {
+    Error::new(ErrorKind::Refused, message)
+}
+
+/// Returns the refusal for a machine whose join or leave was interrupted.
+fn interrupted(facts: &JoinPlanInput) -> Error {
+    refused(facts.role.interruption_message(&facts.dir).unwrap_or_default())
+}
+
+/// Returns the error for a failed exchange with the cluster, which a waiting join tries again.
+fn retryable(kind: ErrorKind, reason: &str) -> Error {
+    Error::new(kind, ExchangeError(reason.into()))
 }

@@ -1,4 +1,4 @@
-//! Weighs the address, token and CA hash that a joined machine is given against its own record.
+//! Compares the address, token and CA hash that a joined machine is given with its own record.
 //!
 //! A config file keeps the input of the first join, long after its machine is gone and its CA is replaced. So input
 //! counts only while it is new.
@@ -8,11 +8,10 @@ use std::time::Duration;
 use kube_api_pki::pki::is_signed_by;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::reach;
-use kube_node::internal::KeyHash;
 
 use super::executor::DiscoveredJoinData;
-use super::observe::run_discovery;
-use super::plan::{DiscoveryOutcome, JoinPlanInput};
+use super::observe::{ca_hashes, run_discovery};
+use super::plan::{ClusterIds, DiscoveryOutcome, JoinPlanInput};
 use crate::components::bootstrap::discover::{self, DiscoveredCluster};
 use crate::components::health::observe::within;
 use crate::components::identity::cluster::ClusterIdentity;
@@ -20,7 +19,6 @@ use crate::components::identity::{ClusterCheck, ClusterMismatch};
 use crate::config::JoinRequest;
 use crate::state::history::{ClusterBinding, DataDirState};
 use crate::state::joined::JoinRecord;
-use crate::state::keys::split_certificates;
 use crate::state::role::MachineRole;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,6 +32,7 @@ pub(super) async fn observe(
     let has_used = joined.has_used(request);
     let mut rejoin = Rejoin { facts, joined, request, cluster: None };
     if has_used == Some(true) && !request.force && rejoin.has_certificate_of_ca() {
+        tracing::debug!("ignoring the address, token and CA hash, which this machine has used before");
         return Ok(rejoin.finish());
     }
 
@@ -52,57 +51,62 @@ pub(super) async fn observe(
     Ok(rejoin.finish())
 }
 
+/// A joined machine's record and the plan's input, while a request is applied to them.
 struct Rejoin<'a> {
     facts: &'a mut JoinPlanInput,
     joined: JoinRecord,
     request: &'a JoinRequest,
+    /// The identity of the cluster that discovery has verified, if it has shown one.
     cluster: Option<ClusterIdentity>,
 }
 
 impl Rejoin<'_> {
     async fn apply_input(&mut self) -> Result<(), Failure> {
-        // A control plane node tracks a CA rotation in its own PKI directory.
+        // A control plane node tracks a CA rotation in its own PKI directory, which a worker does not have.
         let own_cas = std::fs::read_to_string(self.facts.dir.join("pki/ca.crt")).unwrap_or_default();
         let trusted = format!("{}\n{own_cas}", self.joined.ca);
-        let hashes =
-            Vec::from_iter(split_certificates(&trusted).filter_map(|ca| KeyHash::of_certificate(ca).ok()));
+        let hashes = ca_hashes(&trusted);
         self.facts.is_hash_known = self.request.ca_hash.is_none_or(|hash| hashes.contains(&hash));
 
+        // Only a worker needs the token again, since a control plane node signs its own certificates.
         let is_current = self.request.ca_hash.as_ref() == hashes.first() && self.has_certificate_of_ca();
         let is_new = self.joined.has_used(self.request) == Some(false) || self.request.force;
-        if self.facts.role == MachineRole::Worker
-            && (is_new || !is_current)
-            && let Some(discovered) = run_discovery(self.facts, Some(&self.joined), self.request).await
-        {
-            return self.follow(discovered);
+        if self.facts.role == MachineRole::Worker && (is_new || !is_current) {
+            let discovered = run_discovery(self.facts, Some(&self.joined), self.request).await;
+            if let Some(discovered) = discovered {
+                return self.follow(discovered);
+            }
         }
 
-        let Some(requested) = self.request.address.as_deref().map(discover::url).transpose()? else {
-            return Ok(());
-        };
-        match requested == self.joined.server && self.facts.is_hash_known {
-            true => self.joined.mark_used(self.request),
-            false => self.move_to(&requested, &trusted).await,
+        let Some(address) = self.request.address.as_deref() else { return Ok(()) };
+        let requested = discover::url(address)?;
+        if requested == self.joined.server && self.facts.is_hash_known {
+            self.joined.mark_used(self.request);
+        } else {
+            self.move_to(&requested, &trusted).await;
         }
         Ok(())
     }
 
-    /// Takes over what the token has verified. The plan decides whether it is saved.
-    fn follow(&mut self, DiscoveredCluster { info, identity, .. }: DiscoveredCluster) -> Result<(), Failure> {
-        if let (Some(ClusterBinding::Id(own)), Some(other)) =
-            (DataDirState::read(&self.facts.dir)?.cluster, &identity)
+    /// Takes over the address and the CA that the token has verified. The plan decides whether they are saved.
+    fn follow(&mut self, discovered: DiscoveredCluster) -> Result<(), Failure> {
+        let binding = DataDirState::read(&self.facts.dir)?.cluster;
+        if let Some(ClusterBinding::Id(own)) = binding
+            && let Some(identity) = &discovered.identity
         {
-            self.facts.clusters = Some((own, other.id.clone()));
+            self.facts.clusters = Some(ClusterIds { own, discovered: identity.id.clone() });
         }
-        if self.facts.clusters.as_ref().is_some_and(|(own, other)| own != other) {
+
+        // The other API servers and the recovery epoch belong to the former cluster.
+        if self.facts.clusters.as_ref().is_some_and(|ids| !ids.are_equal()) {
             self.joined.others.clear();
             self.joined.recovery = None;
         }
 
-        self.joined.server = info.server;
-        self.joined.ca = info.ca_pem;
+        self.joined.server = discovered.info.server;
+        self.joined.ca = discovered.info.ca_pem;
         self.joined.mark_used(self.request);
-        self.cluster = identity;
+        self.cluster = discovered.identity;
         Ok(())
     }
 
@@ -117,43 +121,50 @@ impl Rejoin<'_> {
             Err(error) if self.facts.is_hash_known => {
                 tracing::warn!("{}; continuing with {}", reach::explained(&*error), self.joined.server);
             }
-            Err(_) => {}
+            // The unknown CA hash is reported later, by a refusal or by a warning that the input is ignored.
+            Err(error) => tracing::debug!(%error, "failed to verify the requested address"),
         }
     }
 
-    /// Returns the address that the server publishes.
+    /// Checks that a server of this machine's cluster answers at `requested`, and returns the address that it publishes.
     async fn verify(&self, requested: &str, trusted: &str) -> Result<String, Failure> {
         let dir = &self.facts.dir;
         let info = discover::fetch_cluster_info_with_ca(requested, trusted).await?;
-
-        // A control plane node uses its own API server, and has no node certificate.
         let mut moved = self.joined.clone();
         moved.server.clone_from(&info.server);
-        if let Ok(config) = moved.node_config(dir).await
-            && let Ok(client) = reach::client(config)
-            && let Err(error) =
-                within(TIMEOUT, ClusterCheck::read_only(dir, &moved.node_name).run(&client)).await
-            && ClusterMismatch::in_error(&*error).is_some()
-        {
-            return Err(error);
+
+        // A control plane node uses its own API server, and has no node certificate.
+        let Ok(config) = moved.node_config(dir).await else { return Ok(info.server) };
+        let Ok(client) = reach::client(config) else { return Ok(info.server) };
+
+        // The server has a trusted CA, so only proof that it is in another cluster counts against it.
+        let checked = within(TIMEOUT, ClusterCheck::read_only(dir, &moved.node_name).run(&client)).await;
+        match checked {
+            Err(error) if ClusterMismatch::in_error(&*error).is_some() => Err(error),
+            _ => Ok(info.server),
         }
-        Ok(info.server)
     }
 
+    /// Returns `false` only for a worker whose client certificate is from another CA than the recorded one.
     fn has_certificate_of_ca(&self) -> bool {
-        let certificate =
-            std::fs::read_to_string(discover::config(&self.joined, &self.facts.dir).client_file());
-        self.facts.role != MachineRole::Worker
-            || certificate.ok().is_none_or(|certificate| is_signed_by(&certificate, &self.joined.ca))
+        if self.facts.role != MachineRole::Worker {
+            return true;
+        }
+
+        match std::fs::read_to_string(discover::config(&self.joined, &self.facts.dir).client_file()) {
+            Ok(certificate) => is_signed_by(&certificate, &self.joined.ca),
+            Err(_) => true,
+        }
     }
 
     /// Whether nothing speaks against the input. A cluster that the token has verified is left for the plan to judge,
     /// unless it is known to be another one.
     fn is_known_cluster(&self) -> bool {
-        match (&self.facts.discovery, &self.facts.clusters) {
-            (_, Some((own, other))) => own == other,
-            (DiscoveryOutcome::Verified { .. }, None) => true,
-            _ => self.facts.is_hash_known,
+        match &self.facts.clusters {
+            Some(ids) => ids.are_equal(),
+            None => {
+                matches!(self.facts.discovery, DiscoveryOutcome::Verified { .. }) || self.facts.is_hash_known
+            }
         }
     }
 

@@ -8,8 +8,8 @@ use super::JoinOutcome;
 use super::executor::{ControlPlaneJoinData, DiscoveredJoinData, JoinExecutor};
 use super::observe::{classify_node, local_facts};
 use super::plan::{
-    ConflictingEtcdMember, ControlPlaneJoinOutcome, DiscoveryOutcome, ExistingNodeOwnership, JoinPlanInput,
-    JoinStep, plan,
+    ClusterIds, ConflictingEtcdMember, ControlPlaneJoinOutcome, DiscoveryOutcome, ExistingNodeOwnership,
+    JoinPlanInput, JoinStep, plan,
 };
 use crate::config::{JoinRequest, MachineConfig};
 use crate::procedures::report::Reporter;
@@ -189,7 +189,7 @@ fn worker_rejoins_after_missed_ca_rotation_only_in_same_cluster() {
     for (other, is_hash_known, force, expected) in
         [("own", false, false, AGAIN), ("other", true, false, "--force"), ("other", true, true, FOLLOW)]
     {
-        let clusters = Some(("own".into(), other.into()));
+        let clusters = Some(ClusterIds { own: "own".into(), discovered: other.into() });
         assert_plan(
             &JoinPlanInput { clusters, is_hash_known, force, ..facts_with_token(MachineRole::Worker) },
             expected,

@@ -1,4 +1,4 @@
-//! The link from a leave to a machine in the same process.
+//! Lets the leave procedure stop a machine that runs in the same process.
 
 use std::path::{Path, PathBuf};
 

@@ -31,6 +31,7 @@ use crate::state::role::{LeaveMarker, MachineRole, PersistedJoinState};
 /// How long to wait for the node's process to exit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) struct LeaveExecutor<'a, F> {
     leave: &'a LeaveProcedure,
@@ -38,6 +39,7 @@ pub(super) struct LeaveExecutor<'a, F> {
     facts: &'a LeavePlanInput,
     remove_service: F,
     reporter: &'a Reporter,
+    /// The data directory's lock, which keeps the machine from starting while it leaves.
     lock: Option<StateDir>,
     server: String,
     /// Whether `--force` skipped a failed etcd member removal. If so, the data is kept even though the plan
@@ -53,8 +55,9 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
         remove_service: F,
         reporter: &'a Reporter,
     ) -> Result<Self, Failure> {
+        // A running machine holds the lock until the step that stops it.
         let lock =
-            (!facts.is_running && !leave.dry_run).then(|| StateDir::lock(&leave.data_dir)).transpose()?;
+            if facts.is_running || leave.dry_run { None } else { Some(StateDir::lock(&leave.data_dir)?) };
         Ok(Self {
             leave,
             records,
@@ -103,7 +106,9 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
             LeaveStep::StopProcess => self.lock = Some(self.stop_machine().await?),
             LeaveStep::DeleteNode { server } => self.ignore_if_forced(self.delete_node(&server).await)?,
             LeaveStep::StopRoles => {
-                static_pods::stop(&LocalNode::detect(&self.machine()?), &ROLES[1..]).await.map(drop)?
+                // etcd keeps running until its member is removed.
+                let [_etcd, components @ ..] = ROLES;
+                static_pods::stop(&LocalNode::detect(&self.machine()?), &components).await?;
             }
             LeaveStep::RemoveMember { id, through } => {
                 let removed = self.remove_member(&id, through).await;
@@ -112,20 +117,20 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
             }
             LeaveStep::RecordDeparture(LeaveMarker { server, keeps_data }) => {
                 self.server.clone_from(&server);
-                files::record_departure(
-                    dir,
-                    LeaveMarker { server, keeps_data: keeps_data || self.is_still_member },
-                )?;
+                let keeps_data = keeps_data || self.is_still_member;
+                files::record_departure(dir, LeaveMarker { server, keeps_data })?;
             }
             LeaveStep::CleanHost => {
                 let machine = MachineConfig { backends: self.leave.backends.clone(), ..self.machine()? };
                 clean::clean_locked(&machine, self.reporter).await?;
             }
             LeaveStep::SetDataAside => files::set_data_aside(dir, self.reporter)?,
-            LeaveStep::RemoveFiles if self.is_still_member => {
-                files::set_data_aside(dir, self.reporter).and_then(|()| files::remove(dir, self.reporter))?
+            LeaveStep::RemoveFiles => {
+                if self.is_still_member {
+                    files::set_data_aside(dir, self.reporter)?;
+                }
+                files::remove(dir, self.reporter)?;
             }
-            LeaveStep::RemoveFiles => files::remove(dir, self.reporter)?,
             LeaveStep::RemoveService => (self.remove_service)().await?,
             LeaveStep::Forget => files::remove_records(dir)?,
         }
@@ -168,8 +173,9 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
     async fn delete_node(&self, server: &str) -> Result<(), Failure> {
         let nodes = objects::all::<Node>(&self.client(server).await?);
         match nodes.delete(&self.facts.node, &DeleteParams::default()).await {
+            Ok(_) => Ok(()),
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-            deleted => Ok(deleted.map(drop)?),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -207,11 +213,12 @@ pub(crate) async fn stop_process(dir: &Path) -> Result<StateDir, Failure> {
     wait_for_lock(dir).await
 }
 
+/// Acquires the data directory's lock once a machine that is stopping has released it.
 pub(crate) async fn wait_for_lock(dir: &Path) -> Result<StateDir, Failure> {
     let started = Instant::now();
     loop {
         match StateDir::lock(dir) {
-            Err(_) if started.elapsed() <= STOP_TIMEOUT => sleep(Duration::from_millis(50)).await,
+            Err(_) if started.elapsed() <= STOP_TIMEOUT => sleep(LOCK_POLL_INTERVAL).await,
             lock => return lock,
         }
     }

@@ -35,7 +35,13 @@ const CONTROL_PLANE_FILES: [&str; 9] = [
 /// Writes the leave marker. A full disk does without it, because the machine is already out of its cluster, and the
 /// next steps free space. An interrupted leave may then need `--force`.
 pub(super) fn record_departure(dir: &Path, departure: LeaveMarker) -> Result<(), Failure> {
-    write_marker(dir, departure).or_else(|error| if is_disk_full(&error) { Ok(()) } else { Err(error) })
+    match write_marker(dir, departure) {
+        Err(error) if is_disk_full(&error) => {
+            tracing::debug!(%error, "leaving without a marker, because the disk is full");
+            Ok(())
+        }
+        written => written,
+    }
 }
 
 fn write_marker(dir: &Path, departure: LeaveMarker) -> Result<(), Failure> {
@@ -54,10 +60,14 @@ fn write_marker(dir: &Path, departure: LeaveMarker) -> Result<(), Failure> {
     }
 }
 
+/// Moves the store and the keys to a new directory `left-*`.
 pub(super) fn set_data_aside(dir: &Path, reporter: &Reporter) -> Result<(), Failure> {
-    let has_data = |name: &&str| Removal::below_with_provided(dir, &[*name]).paths().next().is_some();
-    let present = Vec::from_iter(DATA_DIRS.into_iter().filter(has_data));
+    let present: Vec<_> = DATA_DIRS.into_iter().filter(|name| has_data(dir, name)).collect();
     move_aside(dir, &present, reporter)
+}
+
+fn has_data(dir: &Path, name: &str) -> bool {
+    Removal::below_with_provided(dir, &[name]).paths().next().is_some()
 }
 
 fn move_aside(dir: &Path, names: &[&str], reporter: &Reporter) -> Result<(), Failure> {
@@ -85,27 +95,41 @@ fn move_dir(dir: &Path, name: &str, aside: &Path) -> Result<(), Failure> {
     }
 
     let removal = Removal::below_with_provided(dir, &[name]);
-    let copied = removal.paths().try_for_each(|path| copy(&path, &aside.join(path.trim_prefix(dir))));
-
-    if let Err(error) = copied.and_then(|()| Ok(rustix::fs::syncfs(File::open(aside)?)?)) {
-        let _incomplete = fs::remove_dir_all(&target).and_then(|()| fs::remove_dir(aside));
+    if let Err(error) = copy_durably(&removal, dir, aside) {
+        // The original is intact, so an incomplete copy that cannot be removed loses nothing.
+        let _ = fs::remove_dir_all(&target).and_then(|()| fs::remove_dir(aside));
         return Err(format!("copy {} to {}: {error}", source.display(), target.display()).into());
     }
 
-    removal.run().map(drop)
+    removal.run()?;
+    Ok(())
 }
 
-fn copy(source: &Path, target: &Path) -> io::Result<()> {
-    if source.symlink_metadata()?.is_dir() {
-        return source.read_dir()?.try_for_each(|entry| {
-            let name = entry?.file_name();
-            copy(&source.join(&name), &target.join(&name))
-        });
+/// Copies the files that `removal` would delete from `dir` to `aside`, and flushes them to disk.
+fn copy_durably(removal: &Removal, dir: &Path, aside: &Path) -> io::Result<()> {
+    for path in removal.paths() {
+        copy_tree(&path, &aside.join(path.trim_prefix(dir)))?;
     }
-    target.parent().map_or(Ok(()), fs::create_dir_all)?;
-    fs::copy(source, target).map(drop)
+    Ok(rustix::fs::syncfs(File::open(aside)?)?)
 }
 
+fn copy_tree(source: &Path, target: &Path) -> io::Result<()> {
+    if source.symlink_metadata()?.is_dir() {
+        for entry in source.read_dir()? {
+            let name = entry?.file_name();
+            copy_tree(&source.join(&name), &target.join(&name))?;
+        }
+        return Ok(());
+    }
+
+    if let Some(parent) = target.parent() {
+        fs::create_dir_all(parent)?;
+    }
+    fs::copy(source, target)?;
+    Ok(())
+}
+
+/// Deletes the node's credentials and, on a control plane node, the manifests, the store and the keys.
 pub(super) fn remove(dir: &Path, reporter: &Reporter) -> Result<(), Failure> {
     Removal::below(dir, &["kubelet/pki"]).run()?;
     json_file::remove(&dir.join("kubelet.kubeconfig"))?;
@@ -114,17 +138,24 @@ pub(super) fn remove(dir: &Path, reporter: &Reporter) -> Result<(), Failure> {
     }
 
     let manifests = MachineConfig::new(dir).manifests();
-    let names =
-        ROLES.iter().flat_map(|role| ["yaml", "yaml.old"].map(|extension| format!("{role}.{extension}")));
-    let mut files =
-        names.map(|name| manifests.join(name)).chain(CONTROL_PLANE_FILES.map(|file| dir.join(file)));
-    files.try_for_each(|file| json_file::remove(&file))?;
+    for role in ROLES {
+        json_file::remove(&manifests.join(format!("{role}.yaml")))?;
+        json_file::remove(&manifests.join(format!("{role}.yaml.old")))?;
+    }
+    for file in CONTROL_PLANE_FILES {
+        json_file::remove(&dir.join(file))?;
+    }
     Removal::below(dir, &DATA_DIRS).run()?;
 
     // A CA or a store that the user has provided is not deleted, but would mark the machine as having a cluster.
-    let provided = [("store", store::exists(dir)), ("pki", dir.join("pki/ca.key").exists())];
-    let provided = provided.into_iter().filter_map(|(name, is_left)| is_left.then_some(name));
-    move_aside(dir, &Vec::from_iter(provided), reporter)
+    let mut provided = Vec::new();
+    if store::exists(dir) {
+        provided.push("store");
+    }
+    if dir.join("pki/ca.key").exists() {
+        provided.push("pki");
+    }
+    move_aside(dir, &provided, reporter)
 }
 
 /// Removes the state file and the files that record the join. The file that holds the marker of an unfinished

@@ -1,6 +1,8 @@
-//! Lets one control plane node leave at a time. The last two would each count on the other.
+//! A Lease that lets one control plane node leave at a time. Without it, the last two could each count on the
+//! other to stay.
 
 use std::path::Path;
+use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::Lease;
@@ -10,12 +12,15 @@ use kube_cluster_compose::{Failure, objects};
 use serde_json::json;
 
 use crate::components::admin_client::admin_client_at;
+use crate::components::ha::retry_for;
 use crate::components::health::observe::within;
 
 const LEASE: &str = "cluster-leave";
 /// The time for the steps after the drain. The lock of an interrupted leave ends with it.
 const MARGIN_SECONDS: u64 = 600;
-const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for one attempt to delete the Lease, which leaves time for others within [`TIMEOUT`].
+const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct LeaveLock {
     leases: Api<DynamicObject>,
@@ -32,47 +37,61 @@ impl LeaveLock {
     ) -> Result<Self, Failure> {
         let leases = objects::namespaced::<Lease>(&admin_client_at(dir, server).await?, "kube-system");
         let lock = Self { leases, node: node.to_owned() };
-        within(TIMEOUT, lock.write(drain_seconds)).await.map(|()| lock)
+        within(TIMEOUT, lock.write(drain_seconds)).await?;
+        Ok(lock)
     }
 
     async fn write(&self, drain_seconds: u64) -> Result<(), Failure> {
         let now = Timestamp::now();
         let seconds = i32::try_from(drain_seconds.saturating_add(MARGIN_SECONDS)).unwrap_or(i32::MAX);
-        let spec = json!({"holderIdentity": self.node, "leaseDurationSeconds": seconds,
-            "acquireTime": now.strftime("%FT%T%.6fZ").to_string()});
+        let spec = json!({
+            "holderIdentity": self.node,
+            "leaseDurationSeconds": seconds,
+            "acquireTime": now.strftime("%FT%T%.6fZ").to_string(),
+        });
 
         let Some(stored) = self.leases.get_opt(LEASE).await? else {
             let is_created =
                 objects::create(&self.leases, json!({"metadata": {"name": LEASE}, "spec": spec})).await?;
             return if is_created { Ok(()) } else { Err("another control plane node is leaving".into()) };
         };
-        if let Some(other) = holder(&stored, now).filter(|holder| *holder != self.node) {
+        if let Some(other) = holder(&stored, now)
+            && other != self.node
+        {
             return Err(format!(
                 "{other} is leaving: wait for that, or `kubectl delete lease -n kube-system {LEASE}` if it was interrupted"
             )
             .into());
         }
 
+        // The resource version makes the patch fail if another node has taken the Lease since it was read.
         let patch = json!({"metadata": {"resourceVersion": stored.metadata.resource_version}, "spec": spec});
         self.leases.patch(LEASE, &PatchParams::default(), &Patch::Merge(patch)).await?;
         Ok(())
     }
 
-    /// The removal of a member may cause an election, so this keeps trying for a while.
     pub(super) async fn release(self) {
-        let is_own = |lease: &DynamicObject| lease.data["spec"]["holderIdentity"] == self.node;
-        let delete = || within(TIMEOUT / 3, objects::delete_if(&self.leases, LEASE, is_own));
-        if let Err(error) = crate::components::ha::retry_for(TIMEOUT, delete).await {
+        // The removal of a member may cause an election, so this keeps trying for a while.
+        if let Err(error) = retry_for(TIMEOUT, || within(DELETE_TIMEOUT, self.delete_if_held())).await {
             tracing::warn!(%error, "failed to delete the Lease {LEASE}, which expires by itself");
         }
     }
+
+    async fn delete_if_held(&self) -> Result<(), Failure> {
+        objects::delete_if(&self.leases, LEASE, |lease| lease.data["spec"]["holderIdentity"] == self.node)
+            .await
+    }
 }
 
+/// Returns the node that holds the Lease, unless the Lease has expired or is malformed.
 fn holder(lease: &DynamicObject, now: Timestamp) -> Option<&str> {
     let spec = &lease.data["spec"];
     let acquired: Timestamp = spec["acquireTime"].as_str()?.parse().ok()?;
     let duration = SignedDuration::from_secs(spec["leaseDurationSeconds"].as_i64()?);
-    spec["holderIdentity"].as_str().filter(|_| now.duration_since(acquired) < duration)
+    if now.duration_since(acquired) >= duration {
+        return None;
+    }
+    spec["holderIdentity"].as_str()
 }
 
 #[cfg(test)]

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::{Error, Refusal};
-use kube_cluster_programs::reach;
 
 use crate::config::CustomBackends;
 use crate::host::neighbors;
@@ -98,7 +97,7 @@ impl LeaveProcedure {
                 .map_err(Refusal::NeedsForce)?;
         }
 
-        let (facts, lock) = self.observe_in_turn(&records).await;
+        let (facts, lock) = self.observe_and_lock(&records).await;
         let outcome = self.apply_plan(&records, &facts, remove_service, reporter).await;
         if let Some(lock) = lock {
             lock.release().await;
@@ -106,17 +105,24 @@ impl LeaveProcedure {
         outcome
     }
 
-    /// A control plane node observes its peers again once it has the lock, since one may have left in between.
-    async fn observe_in_turn(&self, records: &PersistedJoinState) -> (LeavePlanInput, Option<LeaveLock>) {
+    /// Returns the plan's input and, for a control plane node that has a successor, the cluster's [`LeaveLock`].
+    async fn observe_and_lock(&self, records: &PersistedJoinState) -> (LeavePlanInput, Option<LeaveLock>) {
         let facts = observe::observe(self, records).await;
-        let Some(server) = facts.standing.successor().filter(|_| !self.dry_run) else { return (facts, None) };
+        if self.dry_run {
+            return (facts, None);
+        }
+        let Some(server) = facts.standing.successor() else { return (facts, None) };
 
         match LeaveLock::acquire(&self.data_dir, server, &facts.node, self.timeout.as_secs()).await {
+            // A peer may have left before the lock was taken, so the cluster is observed again.
             Ok(lock) => (observe::observe(self, records).await, Some(lock)),
             // A store that refuses writes must not keep a forced leave from removing its member.
-            Err(error) if self.force && error.is::<kube::Error>() => (facts, None),
+            Err(error) if self.force && error.is::<kube::Error>() => {
+                tracing::debug!(%error, "failed to take the Lease, and leaving without it because of --force");
+                (facts, None)
+            }
             Err(error) => {
-                let standing = facts.standing.blocked(reach::explained(&*error));
+                let standing = facts.standing.blocked(error);
                 (LeavePlanInput { standing, ..facts }, None)
             }
         }
@@ -130,7 +136,7 @@ impl LeaveProcedure {
         reporter: &Reporter,
     ) -> Result<(), Failure> {
         let steps = plan::plan(facts)?;
-        stranded_volumes(facts).iter().for_each(|note| reporter.say(note));
+        report_stranded_volumes(facts, reporter);
 
         let mut executor = LeaveExecutor::new(self, records, facts, remove_service, reporter)?;
         executor.refuse_lost_pods(&steps).await?;
@@ -144,14 +150,17 @@ impl LeaveProcedure {
     }
 }
 
-fn stranded_volumes(LeavePlanInput { dir, node, .. }: &LeavePlanInput) -> Option<String> {
-    let volumes = volume_dirs::volumes_on_disk(dir);
-    let paths = String::from_iter(volumes.iter().map(|path| format!("\n  {}", path.display())));
+fn report_stranded_volumes(facts: &LeavePlanInput, reporter: &Reporter) {
+    let volumes = volume_dirs::volumes_on_disk(&facts.dir);
+    if volumes.is_empty() {
+        return;
+    }
 
-    (!volumes.is_empty()).then(|| {
-        format!(
-            "these volumes stay on this machine, and their pods run nowhere else until it joins again as {node}, or you copy \
-             them and run `cluster volume move --from {node} --to NODE`:{paths}"
-        )
-    })
+    let node = &facts.node;
+    let paths: Vec<_> = volumes.iter().map(|path| path.display().to_string()).collect();
+    reporter.say(&format!(
+        "these volumes stay on this machine, and their pods run nowhere else until it joins again as {node}, \
+         or you copy them and run `cluster volume move --from {node} --to NODE`:\n  {}",
+        paths.join("\n  ")
+    ));
 }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use kube_cluster_compose::{Failure, explained};
 use kube_cluster_programs::failure::Refusal;
 
 use crate::state::role::LeaveMarker;
@@ -26,14 +27,12 @@ pub(super) enum MembershipStatus {
     Unregistered,
     /// A worker. `has_stray_keys` is set if an interrupted join under an earlier release left the cluster's
     /// keys on it.
-    Worker {
-        api: NodeDeletionCheck,
-        has_stray_keys: bool,
-    },
+    Worker { api: NodeDeletionCheck, has_stray_keys: bool },
     /// A control plane node, with the etcd member list or the error from reading it.
-    Member(Result<Vec<ObservedEtcdMember>, String>),
+    Member(Result<Vec<ObservedEtcdMember>, Failure>),
     /// A control plane node without an etcd member, with the node that takes over or the reason why none can.
-    SharedStore(Result<Successor, String>),
+    SharedStore(Result<Successor, Failure>),
+    /// An interrupted leave has taken the machine out of its cluster, and only the local cleanup is left.
     Departed(LeaveMarker),
 }
 
@@ -48,7 +47,7 @@ impl MembershipStatus {
     }
 
     /// Returns the status of this control plane node if it cannot count on a successor.
-    pub(super) fn blocked(&self, cause: String) -> Self {
+    pub(super) fn blocked(&self, cause: Failure) -> Self {
         match self {
             Self::SharedStore(_) => Self::SharedStore(Err(cause)),
             _ => Self::Member(Err(cause)),
@@ -56,6 +55,7 @@ impl MembershipStatus {
     }
 }
 
+/// A control plane node that stays in a cluster with a shared store.
 pub(super) struct Successor {
     /// The URL of another control plane node's API server, which is ready.
     pub(super) server: String,
@@ -127,122 +127,162 @@ impl fmt::Display for LeaveStep {
     }
 }
 
+/// The steps that take the machine out of its cluster, and the marker that records it for the local cleanup.
+struct Departure {
+    steps: Vec<LeaveStep>,
+    marker: LeaveMarker,
+}
+
+/// The treatment of the machine's Node, with the URL of the API server that is used for it.
+#[derive(Clone, Copy)]
+enum NodeAction<'a> {
+    Keep,
+    Drain(&'a str),
+    Delete(&'a str),
+    DrainAndDelete(&'a str),
+}
+
+/// The reason why etcd cannot go on without this machine's member.
+#[derive(Debug, thiserror::Error)]
+enum NoSuccessor {
+    #[error("it is the last control plane node")]
+    LastMember,
+    #[error("etcd would lose quorum: only {reachable} of its {others} other members are reachable")]
+    QuorumLoss { reachable: usize, others: usize },
+}
+
 pub(super) fn plan(facts: &LeavePlanInput) -> Result<Vec<LeaveStep>, Refusal> {
-    let (mut steps, departure) = match &facts.standing {
+    let Departure { mut steps, marker } = match &facts.standing {
         MembershipStatus::NotJoined => {
             let dir = facts.dir.display();
             return Err(Refusal::Final(format!(
                 "{dir} has joined no cluster; `cluster --clean` is for a first machine"
             )));
         }
-        MembershipStatus::Unregistered => (leave_node(facts, None, None), departure(&facts.server, false)),
-        MembershipStatus::Worker { api, has_stray_keys } => {
-            (leave_worker(facts, api)?, departure(&facts.server, *has_stray_keys))
+        MembershipStatus::Unregistered => Departure {
+            steps: stop_node(facts, NodeAction::Keep),
+            marker: LeaveMarker { server: facts.server.clone(), keeps_data: false },
+        },
+        MembershipStatus::Worker { api, has_stray_keys } => Departure {
+            steps: leave_worker(facts, api)?,
+            marker: LeaveMarker { server: facts.server.clone(), keeps_data: *has_stray_keys },
+        },
+        MembershipStatus::Member(Ok(members)) => leave_etcd(facts, members)?,
+        MembershipStatus::Member(Err(error)) => abandon_etcd(facts, &explained(&**error))?,
+        MembershipStatus::SharedStore(Ok(successor)) => leave_shared_store(facts, successor),
+        MembershipStatus::SharedStore(Err(error)) => abandon_cluster(facts, &explained(&**error))?,
+        MembershipStatus::Departed(marker) => {
+            Departure { steps: stop_node(facts, NodeAction::Keep), marker: marker.clone() }
         }
-        MembershipStatus::Member(members) => leave_control_plane(facts, members)?,
-        MembershipStatus::SharedStore(successor) => leave_shared_store(facts, successor)?,
-        MembershipStatus::Departed(departure) => (leave_node(facts, None, None), departure.clone()),
     };
 
-    let set_aside = departure.keeps_data.then_some(LeaveStep::SetDataAside);
-    steps.extend([LeaveStep::RecordDeparture(departure), LeaveStep::CleanHost]);
-    steps.extend(set_aside);
+    // The marker is written first and removed last, so that an interrupted cleanup can resume.
+    let keeps_data = marker.keeps_data;
+    steps.extend([LeaveStep::RecordDeparture(marker), LeaveStep::CleanHost]);
+    if keeps_data {
+        steps.push(LeaveStep::SetDataAside);
+    }
     steps.extend([LeaveStep::RemoveFiles, LeaveStep::RemoveService, LeaveStep::Forget]);
     Ok(steps)
 }
 
-fn departure(server: &str, keeps_data: bool) -> LeaveMarker {
-    LeaveMarker { server: server.to_owned(), keeps_data }
-}
+/// Plans the drain, the process stop and the Node deletion.
+fn stop_node(facts: &LeavePlanInput, action: NodeAction<'_>) -> Vec<LeaveStep> {
+    let mut steps = Vec::new();
 
-/// Plans the drain, the process stop and the Node deletion. A stopped node is not drained: its pods could not
-/// terminate, and are replaced once the Node is deleted.
-fn leave_node(
-    facts: &LeavePlanInput,
-    drain_through: Option<&str>,
-    delete_through: Option<&str>,
-) -> Vec<LeaveStep> {
-    let drain =
-        drain_through.filter(|_| facts.is_running).map(|server| LeaveStep::Drain { server: server.into() });
-    let delete = delete_through.map(|server| LeaveStep::DeleteNode { server: server.into() });
-    [drain, facts.is_running.then_some(LeaveStep::StopProcess), delete].into_iter().flatten().collect()
+    // A stopped node is not drained: its pods could not terminate, and are replaced once the Node is deleted.
+    if facts.is_running {
+        if let NodeAction::Drain(server) | NodeAction::DrainAndDelete(server) = action {
+            steps.push(LeaveStep::Drain { server: server.to_owned() });
+        }
+        steps.push(LeaveStep::StopProcess);
+    }
+    if let NodeAction::Delete(server) | NodeAction::DrainAndDelete(server) = action {
+        steps.push(LeaveStep::DeleteNode { server: server.to_owned() });
+    }
+    steps
 }
 
 fn leave_worker(facts: &LeavePlanInput, api: &NodeDeletionCheck) -> Result<Vec<LeaveStep>, Refusal> {
-    let server = Some(facts.server.as_str());
-    Ok(match api {
-        NodeDeletionCheck::Allows => leave_node(facts, server, server),
-        NodeDeletionCheck::Forbids(reason) => {
-            [vec![override_or_refuse(facts, reason)?], leave_node(facts, server, None)].concat()
-        }
-        NodeDeletionCheck::Unreachable(reason) => {
-            [vec![override_or_refuse(facts, reason)?], leave_node(facts, None, None)].concat()
-        }
-    })
+    let (obstacle, action) = match api {
+        NodeDeletionCheck::Allows => return Ok(stop_node(facts, NodeAction::DrainAndDelete(&facts.server))),
+        NodeDeletionCheck::Forbids(reason) => (reason, NodeAction::Drain(&facts.server)),
+        NodeDeletionCheck::Unreachable(reason) => (reason, NodeAction::Keep),
+    };
+
+    let mut steps = vec![override_or_refuse(facts, obstacle)?];
+    steps.extend(stop_node(facts, action));
+    Ok(steps)
 }
 
-fn leave_shared_store(
-    facts: &LeavePlanInput,
-    successor: &Result<Successor, String>,
-) -> Result<(Vec<LeaveStep>, LeaveMarker), Refusal> {
-    Ok(match successor {
-        Ok(Successor { server, is_replaced, has_local_store }) => {
-            let through = (!is_replaced).then_some(server.as_str());
-            (leave_node(facts, through, through), departure(server, *has_local_store))
-        }
-        // This machine may have the last copy of the keys.
-        Err(reason) => {
-            let steps = [vec![override_or_refuse(facts, reason)?], leave_node(facts, None, None)];
-            (steps.concat(), departure(&facts.server, true))
-        }
-    })
+fn leave_shared_store(facts: &LeavePlanInput, successor: &Successor) -> Departure {
+    let action =
+        if successor.is_replaced { NodeAction::Keep } else { NodeAction::DrainAndDelete(&successor.server) };
+    Departure {
+        steps: stop_node(facts, action),
+        marker: LeaveMarker { server: successor.server.clone(), keeps_data: successor.has_local_store },
+    }
 }
 
-fn leave_control_plane(
-    facts: &LeavePlanInput,
-    members: &Result<Vec<ObservedEtcdMember>, String>,
-) -> Result<(Vec<LeaveStep>, LeaveMarker), Refusal> {
-    let found =
-        members.as_ref().map_err(String::clone).and_then(|members| Ok((members, successor(members)?)));
-    let (members, successor) = match found {
-        Ok(found) => found,
-        Err(reason) => {
-            let steps = [
-                vec![override_or_refuse(facts, &reason)?],
-                leave_node(facts, None, None),
-                vec![LeaveStep::StopRoles],
-            ];
-            return Ok((steps.concat(), departure(&facts.server, true)));
-        }
+/// Plans the departure of a control plane node that is, or was, an etcd member.
+fn leave_etcd(facts: &LeavePlanInput, members: &[ObservedEtcdMember]) -> Result<Departure, Refusal> {
+    let successor = match successor(members) {
+        Ok(successor) => successor,
+        Err(reason) => return abandon_etcd(facts, &reason.to_string()),
     };
 
     let own = members.iter().find(|member| member.is_own);
-    let server = Some(successor.server.as_str());
     // The Node with this name may already belong to a replacement machine.
     let is_replaced = members.iter().any(|member| !member.is_own && member.name == facts.node);
-    let through = server.filter(|_| !is_replaced);
+    let action = if is_replaced {
+        NodeAction::Keep
+    } else if own.is_some() {
+        NodeAction::DrainAndDelete(&successor.server)
+    } else {
+        NodeAction::Delete(&successor.server)
+    };
 
-    let mut steps = leave_node(facts, through.filter(|_| own.is_some()), through);
+    let mut steps = stop_node(facts, action);
     // Stop the components while etcd still serves them, so that they release their Leases and the API server
     // withdraws from its Service's endpoints.
     steps.push(LeaveStep::StopRoles);
-    steps.extend(own.map(|own| LeaveStep::RemoveMember { id: own.id.clone(), through: successor.address }));
+    if let Some(own) = own {
+        steps.push(LeaveStep::RemoveMember { id: own.id.clone(), through: successor.address });
+    }
 
     // Keep the data of a member that a recovery removed, because it may hold writes that the cluster lacks.
-    Ok((steps, departure(&successor.server, own.is_none())))
+    let marker = LeaveMarker { server: successor.server.clone(), keeps_data: own.is_none() };
+    Ok(Departure { steps, marker })
+}
+
+/// Plans the forced departure of a control plane node that has no successor. It changes nothing in the cluster.
+fn abandon_cluster(facts: &LeavePlanInput, obstacle: &str) -> Result<Departure, Refusal> {
+    let mut steps = vec![override_or_refuse(facts, obstacle)?];
+    steps.extend(stop_node(facts, NodeAction::Keep));
+
+    // This machine may have the last copy of the keys.
+    let marker = LeaveMarker { server: facts.server.clone(), keeps_data: true };
+    Ok(Departure { steps, marker })
+}
+
+/// Like [`abandon_cluster`], for an etcd member, whose components run as static pods.
+fn abandon_etcd(facts: &LeavePlanInput, obstacle: &str) -> Result<Departure, Refusal> {
+    let mut departure = abandon_cluster(facts, obstacle)?;
+    departure.steps.push(LeaveStep::StopRoles);
+    Ok(departure)
 }
 
 /// Returns another reachable voter, provided that enough voters are reachable to keep quorum without this machine.
-fn successor(members: &[ObservedEtcdMember]) -> Result<&ObservedEtcdMember, String> {
-    let others = Vec::from_iter(members.iter().filter(|member| !member.is_own && !member.is_learner));
-    let reachable = Vec::from_iter(others.iter().filter(|member| member.has_quorum));
+fn successor(members: &[ObservedEtcdMember]) -> Result<&ObservedEtcdMember, NoSuccessor> {
+    let others: Vec<_> = members.iter().filter(|member| !member.is_own && !member.is_learner).collect();
+    if others.is_empty() {
+        return Err(NoSuccessor::LastMember);
+    }
 
-    match (reachable.first(), reachable.len(), others.len()) {
-        (Some(successor), up, all) if up > all / 2 => Ok(successor),
-        (.., 0) => Err("it is the last control plane node".to_owned()),
-        (_, up, all) => {
-            Err(format!("etcd would lose quorum: only {up} of its {all} other members are reachable"))
-        }
+    let reachable: Vec<_> = others.iter().copied().filter(|member| member.has_quorum).collect();
+    match reachable.first().copied() {
+        Some(successor) if reachable.len() > others.len() / 2 => Ok(successor),
+        _ => Err(NoSuccessor::QuorumLoss { reachable: reachable.len(), others: others.len() }),
     }
 }
 

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures::future::join_all;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::ListParams;
 use kube::{Resource, ResourceExt};
@@ -24,13 +26,16 @@ use crate::components::admin_client::admin_client;
 use crate::components::control_plane::version::{LocalStoreClient, served_version};
 use crate::components::ha::{self, internal_ip, retry};
 use crate::components::health::MachineHealth;
-use crate::components::maintenance::backups;
 use crate::config::{MachineConfig, MaintenanceConfig, StoreChoice};
+use crate::procedures::backup;
 use crate::procedures::report::{Report, Reporter};
 use crate::resolve::specs::ControlPlaneArguments;
 use crate::state::history::DataDirState;
 use crate::state::membership::ControlPlaneMembership;
 use crate::state::pki;
+
+/// How long an API server may take to report its version.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Upgrades the emulated Kubernetes version that the cluster serves. Downgrades are refused.
 #[derive(Clone, Debug)]
@@ -123,37 +128,39 @@ fn plan(
             return Err(Refusal::Final(obstacle.clone()));
         }
         if !force {
-            check_servers(servers).map_err(Refusal::NeedsForce)?;
+            check_servers(servers)?;
         }
         steps = vec![VersionUpgradeStep::Backup, VersionUpgradeStep::Store(version)];
     }
 
-    let behind = servers.iter().filter(|server| server.served_version.is_some_and(|serves| serves < version));
-    steps.extend(behind.map(|ApiServerInfo { node, url, .. }| VersionUpgradeStep::Await {
-        node: node.clone(),
-        url: url.clone(),
-        version,
-    }));
+    // If the version is stored already, an interrupted run has left only the waiting.
+    for ApiServerInfo { node, url, served_version, .. } in servers {
+        if served_version.is_some_and(|served| served < version) {
+            steps.push(VersionUpgradeStep::Await { node: node.clone(), url: url.clone(), version });
+        }
+    }
     Ok(steps)
 }
 
 /// Checks that all API servers respond and run the same build, because one that does not support the stored
 /// version refuses to start.
-fn check_servers(servers: &[ApiServerInfo]) -> Result<(), String> {
+fn check_servers(servers: &[ApiServerInfo]) -> Result<(), Refusal> {
     if let Some(down) = servers.iter().find(|server| server.served_version.is_none()) {
-        return Err(format!(
+        return Err(Refusal::NeedsForce(format!(
             "cannot tell whether {} knows that version, since it does not answer: start it, or use --force",
             down.node
-        ));
+        )));
     }
 
-    let other = servers.iter().find(|server| servers.first().is_some_and(|own| own.build != server.build));
-    other.map_or(Ok(()), |other| {
-        Err(format!(
+    if let Some((own, peers)) = servers.split_first()
+        && let Some(other) = peers.iter().find(|peer| peer.build != own.build)
+    {
+        return Err(Refusal::NeedsForce(format!(
             "{} runs another build than this machine: upgrade every machine first, or use --force",
             other.node
-        ))
-    })
+        )));
+    }
+    Ok(())
 }
 
 impl VersionUpgradeProcedure {
@@ -219,9 +226,11 @@ async fn check_features(arguments: Vec<String>, version: Level) -> Result<(), Fa
     machine.roles.kube_apiserver_arg = arguments;
     let options = ControlPlaneArguments::new(&machine).api_server_options()?;
     let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(options.config()?);
-    Ok(options.apply(builder).await?.builder.level(version).build().await.map(drop)?)
+    options.apply(builder).await?.builder.level(version).build().await?;
+    Ok(())
 }
 
+/// Asks this machine's API server, and those of the other control plane nodes, which version they serve.
 async fn list_api_servers(dir: &Path, own_url: String) -> Result<Vec<ApiServerInfo>, Failure> {
     let admin = admin_client(dir).await?;
     let machine = MachineConfig::stored(dir)?;
@@ -231,41 +240,53 @@ async fn list_api_servers(dir: &Path, own_url: String) -> Result<Vec<ApiServerIn
     if let Some(membership) = ControlPlaneMembership::read(dir)? {
         let nodes = objects::all::<Node>(&admin).list(&ListParams::default().labels(ha::LABEL)).await?;
         builds = reported_builds(&nodes.items);
-        let others = nodes.iter().filter(|node| node.name_any() != membership.node);
-        urls.extend(others.filter_map(|node| Some((node.name_any(), membership.server(internal_ip(node)?)))));
+        for node in &nodes.items {
+            if node.name_any() != membership.node
+                && let Some(ip) = internal_ip(node)
+            {
+                urls.push((node.name_any(), membership.server(ip)));
+            }
+        }
     }
 
-    let describe = async |(node, url): (String, String)| {
-        let serves = fetch_served_version(&machine, &url).await.ok();
-        let build = builds.get(&node).cloned();
-        ApiServerInfo { node, url, served_version: serves, build }
-    };
-    Ok(futures::future::join_all(urls.into_iter().map(describe)).await)
+    let probes: Vec<_> =
+        urls.into_iter().map(|(node, url)| probe_server(&machine, node, url, &builds)).collect();
+    Ok(join_all(probes).await)
+}
+
+async fn probe_server(
+    machine: &MachineConfig,
+    node: String,
+    url: String,
+    builds: &BTreeMap<String, String>,
+) -> ApiServerInfo {
+    // The plan decides whether a server that does not respond is an obstacle.
+    let served_version = fetch_served_version(machine, &url).await.ok();
+    let build = builds.get(&node).cloned();
+    ApiServerInfo { node, url, served_version, build }
 }
 
 async fn fetch_served_version(machine: &MachineConfig, url: &str) -> Result<Level, Failure> {
     let request = async { served_version(&pki::admin_client(&machine.data_dir, url).await?).await };
-    tokio::time::timeout(std::time::Duration::from_secs(5), request).await?
+    tokio::time::timeout(VERSION_TIMEOUT, request).await?
 }
 
 /// Returns each node's build. A static pod's image ID would differ between machines that run the same one.
 fn reported_builds<K: Resource>(nodes: &[K]) -> BTreeMap<String, String> {
-    let build = |node: &K| Some((node.name_any(), MachineHealth::of_node(node.meta())?.build));
-    nodes.iter().filter_map(build).collect()
+    let mut builds = BTreeMap::new();
+    for node in nodes {
+        if let Some(health) = MachineHealth::of_node(node.meta()) {
+            builds.insert(node.name_any(), health.build);
+        }
+    }
+    builds
 }
 
 async fn apply(dir: &Path, step: VersionUpgradeStep, reporter: &Reporter) -> Result<(), Failure> {
     match step {
         VersionUpgradeStep::Backup => {
-            let (_, file) = backups::take(
-                dir,
-                &MaintenanceConfig::stored(dir)?,
-                BackupReason::Manual,
-                None,
-                &reporter.progress,
-            )
-            .await?;
-            reporter.say(&format!("{} is written and verified", file.display()));
+            let config = MaintenanceConfig::stored(dir)?;
+            backup::take_before_change(dir, &config, BackupReason::Manual, reporter).await?;
         }
         VersionUpgradeStep::Store(version) => {
             let LocalStoreClient { store, .. } = &LocalStoreClient::open(dir).await?;
@@ -273,18 +294,18 @@ async fn apply(dir: &Path, step: VersionUpgradeStep, reporter: &Reporter) -> Res
         }
         VersionUpgradeStep::Await { node, url, version } => {
             let machine = MachineConfig::stored(dir)?;
-            let behind = |serves| {
-                format!("{node} still serves {serves}: restart its `cluster`, and run this again").into()
-            };
-
-            retry(|| async {
-                fetch_served_version(&machine, &url)
-                    .await
-                    .and_then(|serves| if serves < version { Err(behind(serves)) } else { Ok(()) })
-            })
-            .await?;
+            retry(|| check_serves(&machine, &node, &url, version)).await?;
             reporter.say(&format!("{node} serves {version}"));
         }
+    }
+    Ok(())
+}
+
+/// Fails unless the API server of `node` serves at least `version`.
+async fn check_serves(machine: &MachineConfig, node: &str, url: &str, version: Level) -> Result<(), Failure> {
+    let served = fetch_served_version(machine, url).await?;
+    if served < version {
+        return Err(format!("{node} still serves {served}: restart its `cluster`, and run this again").into());
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Executes the steps of a recovery. Each step is idempotent.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use kube_cluster_backup::BackupReason;
@@ -13,10 +13,10 @@ use super::plan::RecoverStep;
 use crate::components::bootstrap::epochs;
 use crate::components::certificates::renew_kubeconfigs;
 use crate::components::ha::retry;
-use crate::components::maintenance::backups;
 use crate::components::{admin_client, static_pods};
 use crate::config::MachineConfig;
 use crate::host::local_node::LocalNode;
+use crate::procedures::backup;
 use crate::procedures::report::Reporter;
 use crate::resolve::specs::CertificatesSpec;
 use crate::state::membership::ControlPlaneMembership;
@@ -38,22 +38,17 @@ impl RecoverExecutor {
         match step {
             RecoverStep::StopEtcd => stop_static_pods(machine, &["etcd"]).await?,
             RecoverStep::RemoveEtcdManifest => {
-                let [manifest, aside] = manifest_paths(machine, "etcd");
-                manifest.exists().then(|| std::fs::rename(&manifest, aside)).transpose()?;
+                Manifest::of(machine, "etcd").set_aside()?;
+                // The store can be opened only once the kubelet has stopped etcd.
                 drop(retry(|| store::open(dir)).await?);
             }
             RecoverStep::BackUp => {
-                let (_, file) = backups::take(
-                    dir,
-                    &machine.maintenance,
-                    BackupReason::Recovery,
-                    None,
-                    &reporter.progress,
-                )
-                .await?;
-                reporter.say(&format!("{} is written and verified", file.display()));
+                backup::take_before_change(dir, &machine.maintenance, BackupReason::Recovery, reporter)
+                    .await?;
             }
-            RecoverStep::AdvanceEpoch => _ = fence::advance(dir, Timestamp::now())?,
+            RecoverStep::AdvanceEpoch => {
+                fence::advance(dir, Timestamp::now())?;
+            }
             RecoverStep::ForceNewCluster(_) => self.force_new_cluster(reporter).await?,
             RecoverStep::ReissueCertificate => self.reissue_certificate().await?,
             RecoverStep::RenewKubeconfigs => {
@@ -62,15 +57,9 @@ impl RecoverExecutor {
                     "hand out admin.kubeconfig again: earlier copies would also trust the removed machines",
                 );
             }
-            RecoverStep::RestoreEtcdManifest => restore_manifest(machine, "etcd")?,
+            RecoverStep::RestoreEtcdManifest => Manifest::of(machine, "etcd").restore()?,
             RecoverStep::WaitForApiServer => {
-                retry(|| async {
-                    Ok(admin_client::admin_client(dir)
-                        .await?
-                        .request_text(admin_client::readyz_request()?)
-                        .await?)
-                })
-                .await?;
+                retry(|| check_api_server_ready(dir)).await?;
                 reporter.say("the API server is ready");
             }
         }
@@ -81,10 +70,16 @@ impl RecoverExecutor {
     /// recovered but the API server's certificate still lacks the new name that keeps old nodes out.
     pub(super) fn restart_etcd_after_failure(&self) {
         let dir = &self.machine.data_dir;
-        if fence::epoch_in_certificate(dir) == fence::read_epochs(dir).unwrap_or_default().pop()
-            && let Err(error) = restore_manifest(&self.machine, "etcd")
-        {
-            tracing::warn!(%error, "failed to put etcd's manifest back");
+        let latest_epoch = fence::read_epochs(dir).unwrap_or_default().pop();
+        if fence::epoch_in_certificate(dir) != latest_epoch {
+            tracing::debug!(
+                "leaving etcd stopped, because the API server's certificate lacks the recovery's name"
+            );
+            return;
+        }
+
+        if let Err(error) = Manifest::of(&self.machine, "etcd").restore() {
+            tracing::warn!(%error, "failed to put etcd's manifest back, so the kubelet does not restart etcd");
         }
     }
 
@@ -97,10 +92,16 @@ impl RecoverExecutor {
         let increment = |current| revision_bump(current, Timestamp::now());
         let removed = force_new_cluster(&mut engine, Some(&increment))?;
 
+        // The member through which this machine joined is among the removed ones.
         membership.sponsor = None;
         membership.write(dir)?;
-        let names = Vec::from_iter(removed.into_iter().map(|member| member.name)).join(" ");
-        reporter.say(&format!("{} is now the only etcd member; removed: {names}", membership.node));
+
+        let names: Vec<_> = removed.into_iter().map(|member| member.name).collect();
+        reporter.say(&format!(
+            "{} is now the only etcd member; removed: {}",
+            membership.node,
+            names.join(" ")
+        ));
         Ok(())
     }
 
@@ -111,36 +112,64 @@ impl RecoverExecutor {
         let dir = &self.machine.data_dir;
         fence::reissue(dir)?;
 
-        let address =
-            SocketAddr::from(([127, 0, 0, 1], self.machine.control_plane.secure_port())).to_string();
+        let port = self.machine.control_plane.secure_port();
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port)).to_string();
         let ca = std::fs::read_to_string(dir.join("pki/ca.crt"))?;
-        retry(|| async {
-            match epochs::fetch_epochs(&address, &ca).await {
-                Ok(epochs) if epochs.last().copied() != fence::epoch_in_certificate(dir) => {
-                    Err("the API server does not reload its certificate".into())
-                }
-                _ => Ok(()),
-            }
-        })
-        .await
+        retry(|| check_certificate_reloaded(dir, &address, &ca)).await
     }
+}
+
+async fn check_certificate_reloaded(dir: &Path, address: &str, ca: &str) -> Result<(), Failure> {
+    // An API server that is not running reads the new certificate when it starts.
+    let Ok(served) = epochs::fetch_epochs(address, ca).await else { return Ok(()) };
+    if served.last().copied() != fence::epoch_in_certificate(dir) {
+        return Err("the API server does not reload its certificate".into());
+    }
+    Ok(())
+}
+
+async fn check_api_server_ready(dir: &Path) -> Result<(), Failure> {
+    let client = admin_client::admin_client(dir).await?;
+    let request = admin_client::readyz_request()?;
+    client.request_text(request).await?;
+    Ok(())
 }
 
 /// Stops these components' static pods while no kubelet is running, including pods whose manifests an
 /// interrupted call had only moved aside.
 pub(crate) async fn stop_static_pods(machine: &MachineConfig, roles: &[&str]) -> Result<(), Failure> {
-    roles.iter().try_for_each(|role| restore_manifest(machine, role))?;
-    static_pods::stop(&LocalNode::detect(machine), roles).await.map(drop)
-}
-
-fn restore_manifest(machine: &MachineConfig, role: &str) -> Result<(), Failure> {
-    let [manifest, aside] = manifest_paths(machine, role);
-    if aside.exists() && !manifest.exists() {
-        std::fs::rename(aside, manifest)?;
+    for role in roles {
+        Manifest::of(machine, role).restore()?;
     }
+    static_pods::stop(&LocalNode::detect(machine), roles).await?;
     Ok(())
 }
 
-fn manifest_paths(machine: &MachineConfig, role: &str) -> [PathBuf; 2] {
-    ["yaml", "yaml.old"].map(|extension| machine.manifests().join(format!("{role}.{extension}")))
+/// The two paths of a static pod's manifest.
+struct Manifest {
+    /// The path at which the kubelet runs the pod.
+    active: PathBuf,
+    /// The path at which the kubelet ignores it.
+    aside: PathBuf,
+}
+
+impl Manifest {
+    fn of(machine: &MachineConfig, role: &str) -> Self {
+        let dir = machine.manifests();
+        Self { active: dir.join(format!("{role}.yaml")), aside: dir.join(format!("{role}.yaml.old")) }
+    }
+
+    fn set_aside(&self) -> std::io::Result<()> {
+        if self.active.exists() {
+            std::fs::rename(&self.active, &self.aside)?;
+        }
+        Ok(())
+    }
+
+    fn restore(&self) -> std::io::Result<()> {
+        if self.aside.exists() && !self.active.exists() {
+            std::fs::rename(&self.aside, &self.active)?;
+        }
+        Ok(())
+    }
 }

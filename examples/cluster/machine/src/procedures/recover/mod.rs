@@ -5,7 +5,7 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::failure::Error;
@@ -51,14 +51,19 @@ impl QuorumRecoveryProcedure {
     pub(crate) async fn perform(self, reporter: &Reporter) -> Result<(), Failure> {
         let dir = &self.data_dir;
         neighbors::refuse_copy(dir, self.force)?;
-        // Lock only an existing store, so that locking does not create a mistyped directory.
+
+        // Lock only an existing store, so that locking does not create a mistyped directory. A lock that cannot be
+        // taken counts as a running machine, which can be recovered too.
         let lock = if self.dry_run || !store::exists(dir) { None } else { StateDir::lock(dir).ok() };
         let is_running = if self.dry_run { holder(dir).is_some() } else { lock.is_none() };
         let steps = plan(&self.observe(is_running).await?)?;
         let executor = RecoverExecutor::new(MachineConfig::stored(dir)?);
 
         for (step, _activity) in reporter.steps(steps, self.dry_run) {
-            executor.apply(step, reporter).await.inspect_err(|_| executor.restart_etcd_after_failure())?;
+            if let Err(error) = executor.apply(step, reporter).await {
+                executor.restart_etcd_after_failure();
+                return Err(error);
+            }
         }
         if lock.is_some() {
             reporter.say("start this machine's `cluster` as before");
@@ -68,21 +73,29 @@ impl QuorumRecoveryProcedure {
 
     async fn observe(&self, is_running: bool) -> Result<RecoveryPlanInput, Failure> {
         let dir = &self.data_dir;
+        // The state is read only to refuse a directory in which that fails.
         DataDirState::read(dir)?;
-        let member = match ControlPlaneMembership::read_etcd_member(dir)?
-            .filter(|membership| membership.votes && store::exists(dir))
-        {
-            None => LocalMemberState::None,
-            Some(own) if own.departure.is_some() || store::refuse_removed(dir).is_err() => {
-                LocalMemberState::Removed
-            }
-            Some(_) if local_store::has_quorum(dir).await => LocalMemberState::HasQuorum,
-            Some(membership) => LocalMemberState::NoQuorum(
-                EtcdMembershipClient::new(dir, &membership)?.probe_peers(dir).await?,
-            ),
-        };
 
+        let member = observe_member(dir).await?;
         let has_epoch = !fence::read_epochs(dir)?.is_empty();
         Ok(RecoveryPlanInput { member, has_epoch, is_running, force: self.force })
     }
+}
+
+async fn observe_member(dir: &Path) -> Result<LocalMemberState, Failure> {
+    let Some(membership) = ControlPlaneMembership::read_etcd_member(dir)? else {
+        return Ok(LocalMemberState::None);
+    };
+    if !membership.votes || !store::exists(dir) {
+        return Ok(LocalMemberState::None);
+    }
+    if membership.departure.is_some() || store::refuse_removed(dir).is_err() {
+        return Ok(LocalMemberState::Removed);
+    }
+    if local_store::has_quorum(dir).await {
+        return Ok(LocalMemberState::HasQuorum);
+    }
+
+    let peers = EtcdMembershipClient::new(dir, &membership)?.probe_peers(dir).await?;
+    Ok(LocalMemberState::NoQuorum(peers))
 }

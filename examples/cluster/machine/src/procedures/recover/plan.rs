@@ -50,10 +50,14 @@ pub(super) fn plan(facts: &RecoveryPlanInput) -> Result<Vec<RecoverStep>, Refusa
 
     // If the etcd member list has no peers, an interrupted recovery has already taken the backup and recorded
     // the recovery epoch (the fencing timestamp).
-    steps.extend((!peers.is_empty()).then_some(RecoverStep::BackUp));
-    // Record a new recovery epoch (the fencing timestamp) before removing etcd members, so that any start of
-    // the recovered store fences off the old nodes.
-    steps.extend((!peers.is_empty() || !facts.has_epoch).then_some(RecoverStep::AdvanceEpoch));
+    if !peers.is_empty() {
+        steps.push(RecoverStep::BackUp);
+    }
+    // Record a new recovery epoch before removing etcd members, so that any start of the recovered store fences
+    // off the old nodes.
+    if !peers.is_empty() || !facts.has_epoch {
+        steps.push(RecoverStep::AdvanceEpoch);
+    }
     steps.push(RecoverStep::ForceNewCluster(peers.iter().map(|peer| peer.name.clone()).collect()));
 
     steps.extend([
@@ -61,14 +65,18 @@ pub(super) fn plan(facts: &RecoveryPlanInput) -> Result<Vec<RecoverStep>, Refusa
         RecoverStep::RenewKubeconfigs,
         RecoverStep::RestoreEtcdManifest,
     ]);
-    steps.extend(facts.is_running.then_some(RecoverStep::WaitForApiServer));
+    if facts.is_running {
+        steps.push(RecoverStep::WaitForApiServer);
+    }
     Ok(steps)
 }
 
+/// Returns the etcd members that the recovery removes, or the reason why it must not run.
 fn lost_peers(facts: &RecoveryPlanInput) -> Result<&[ControlPlanePeer], Refusal> {
     let refusal = match &facts.member {
         LocalMemberState::NoQuorum(peers) => {
-            return peers::check_recovery(peers, facts.force).map(|()| &peers[..]);
+            peers::check_recovery(peers, facts.force)?;
+            return Ok(peers.as_slice());
         }
         LocalMemberState::None => {
             "the data directory holds no member of a control plane of several machines; an external etcd is recovered with its own tools"

@@ -31,21 +31,24 @@ pub(super) struct ConfigFileSummary {
 impl ConfigFileSummary {
     /// Reads the keys of the config file in `dir`, for the machine with `data_dir`. An unparsable file has no keys.
     pub(super) fn read(dir: &Path, data_dir: &Path) -> Option<Self> {
-        let file = Some(dir.join(FILE)).filter(|file| file.exists())?;
+        let file = dir.join(FILE);
+        if !file.exists() {
+            return None;
+        }
         Some(Self::parse(&text::read(file).unwrap_or_default(), data_dir))
     }
 
     pub(super) fn parse(text: &str, data_dir: &Path) -> Self {
         let entries = entries(text);
-        let value =
-            |key: &str| entries.get(key).map(|value| value.get(0).unwrap_or(value)).and_then(Value::as_str);
-        let ip = value("node-ip").and_then(|list| list.split(',').next()?.parse().ok());
+        // A dual-stack node may have both of its IPs in one string.
+        let ip = first_value(&entries, "node-ip").and_then(|list| list.split(',').next()?.parse().ok());
 
         Self {
             keys: entries.keys().cloned().collect(),
-            node_name: value("node-name").map(str::to_lowercase),
+            node_name: first_value(&entries, "node-name").map(str::to_lowercase),
             has_foreign_ip: ip.is_some_and(|ip| !is_local(ip)),
-            has_foreign_data_dir: value("data-dir").is_some_and(|dir| Path::new(dir) != data_dir),
+            has_foreign_data_dir: first_value(&entries, "data-dir")
+                .is_some_and(|dir| Path::new(dir) != data_dir),
         }
     }
 
@@ -56,14 +59,19 @@ impl ConfigFileSummary {
     /// Returns the keys that would prevent this machine from starting. A machine without a node name adopts
     /// the file's name, and that node's volumes.
     pub(super) fn incompatible_keys(&self, node_name: Option<&str>) -> Vec<&'static str> {
-        let is_other_name = node_name.is_some() && self.node_name.as_deref() != node_name;
-        let own = [
-            ("node-name", is_other_name),
-            ("node-ip", self.has_foreign_ip),
-            ("data-dir", self.has_foreign_data_dir),
-        ];
-        let unfit = own.into_iter().filter(|(_, is_unfit)| *is_unfit).map(|(key, _)| key);
-        JOIN_KEYS.into_iter().chain(unfit).filter(|key| self.has(key)).collect()
+        let mut keys = JOIN_KEYS.to_vec();
+        if node_name.is_some() && self.node_name.as_deref() != node_name {
+            keys.push("node-name");
+        }
+        if self.has_foreign_ip {
+            keys.push("node-ip");
+        }
+        if self.has_foreign_data_dir {
+            keys.push("data-dir");
+        }
+
+        keys.retain(|key| self.has(key));
+        keys
     }
 }
 
@@ -71,6 +79,15 @@ fn entries(text: &str) -> Map<String, Value> {
     yaml::from_str(text).unwrap_or_default()
 }
 
+/// Returns a key's string or, if it has a list, the first item.
+fn first_value<'a>(entries: &'a Map<String, Value>, key: &str) -> Option<&'a str> {
+    match entries.get(key)? {
+        Value::Array(items) => items.first()?.as_str(),
+        value => value.as_str(),
+    }
+}
+
+/// Moves the backup's config file out of the staging directory, so that it does not replace the machine's.
 pub(super) fn set_aside(staged_dir: &Path, data_dir: &Path, reporter: &Reporter) -> Result<(), Failure> {
     let aside = data_dir.join(BACKUP_CONFIG_FILE);
     std::fs::rename(staged_dir.join(FILE), &aside)?;
@@ -90,16 +107,23 @@ pub(super) fn comment_out(dir: &Path, keys: &[&str], reporter: &Reporter) -> Res
 /// Comments out `keys` in `text` and preserves all other lines. Re-serializes the document if the keys are
 /// not on their own lines, as in JSON.
 fn comment_out_keys(text: &str, keys: &[&str]) -> String {
+    let mut commented = String::new();
     let mut is_removed = false;
-    let commented = String::from_iter(text.split_inclusive('\n').map(|line| {
-        if !line.starts_with([' ', '\t', '\r', '\n', '#']) && !line.starts_with("- ") {
-            is_removed = line
-                .split_once(':')
-                .is_some_and(|(key, _)| keys.contains(&key.trim().trim_matches(['"', '\''])));
+    for line in text.split_inclusive('\n') {
+        // Indented lines, comments and list items belong to the key above them.
+        let starts_entry = !line.starts_with([' ', '\t', '\r', '\n', '#']) && !line.starts_with("- ");
+        if starts_entry {
+            let key = line.split_once(':').map(|(key, _)| key.trim().trim_matches(['"', '\'']));
+            is_removed = key.is_some_and(|key| keys.contains(&key));
         }
-        if is_removed && !line.trim().is_empty() { format!("# {line}") } else { line.to_owned() }
-    }));
 
+        if is_removed && !line.trim().is_empty() {
+            commented.push_str("# ");
+        }
+        commented.push_str(line);
+    }
+
+    // Editing lines does not cover all of YAML, so the result is parsed to check it.
     let mut expected = entries(text);
     expected.retain(|key, _| !keys.contains(&key.as_str()));
     if entries(&commented) == expected { commented } else { format!("{:#}\n", Value::Object(expected)) }

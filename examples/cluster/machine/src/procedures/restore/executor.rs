@@ -42,6 +42,7 @@ impl RestoreExecutor {
     pub(super) async fn apply(&mut self, step: RestoreStep, reporter: &Reporter) -> Result<(), Failure> {
         let machine = &self.machine;
         let dir = &self.machine.data_dir;
+        // The steps that follow the installation do not need the staged backup, so only the others fail without it.
         let staged = self.staged.as_mut().ok_or("the backup is installed already");
 
         match step {
@@ -57,9 +58,8 @@ impl RestoreExecutor {
             RestoreStep::SetStoreAside => staged?.set_aside(&["store", "rocksdb"])?,
             RestoreStep::SetMembershipAside => {
                 let manifests = ROLES.map(|role| format!("manifests/{role}.yaml.old"));
-                staged?.set_aside(&Vec::from_iter(
-                    manifests.iter().map(String::as_str).chain(MEMBERSHIP_FILES),
-                ))?;
+                let files: Vec<_> = manifests.iter().map(String::as_str).chain(MEMBERSHIP_FILES).collect();
+                staged?.set_aside(&files)?;
             }
             RestoreStep::SetDamagedAside(files) => staged?.set_aside(&files)?,
             RestoreStep::AdvanceEpoch => advance_epoch(machine, staged?)?,

@@ -45,35 +45,43 @@ pub(super) fn read_config_best_effort(dir: &Path) -> MachineConfig {
     machine.node.name = machine.node.name.take().or_else(|| node_name::recorded(dir).ok().flatten());
     machine = node_name::apply(machine);
 
-    let membership = ControlPlaneMembership::read(dir).ok().flatten();
-    membership.and_then(|membership| membership.apply(machine.clone()).ok()).unwrap_or(machine)
+    if let Ok(Some(membership)) = ControlPlaneMembership::read(dir)
+        && let Ok(member) = membership.apply(machine.clone())
+    {
+        return member;
+    }
+    machine
 }
 
 /// Reads the restore plan's input from local files, which covers everything except the [`preflight`] checks.
 pub(super) fn gather_from_files(machine: &MachineConfig, staged: &Staged, force: bool) -> RestorePlanInput {
     let dir = &machine.data_dir;
-    let role = role(&machine.data_dir);
-    let is_node = role != RestoreTargetKind::Founder
-        || ["kubelet", NODE_FILE].iter().any(|name| dir.join(name).exists());
-    let [own_ca, restored_ca] = [dir, staged.dir()].map(|dir| read_ca(dir).map(|pem| TrustedKeys::cas(&pem)));
+    let role = role(dir);
+    let has_been_node =
+        role != RestoreTargetKind::Founder || dir.join("kubelet").exists() || dir.join(NODE_FILE).exists();
+
+    let own_ca = read_ca(dir).map(|pem| TrustedKeys::cas(&pem));
+    let restored_ca = read_ca(staged.dir()).map(|pem| TrustedKeys::cas(&pem));
+    let ca_differs = own_ca.is_some() && restored_ca.is_some() && own_ca != restored_ca;
 
     let backup = staged.manifest().map(|manifest| BackupMetadata {
         node: manifest.node.clone(),
         config: ConfigFileSummary::read(staged.dir(), dir),
         has_addons: staged.dir().join("addons").exists(),
     });
+    // The caller replaces these facts if it opens the custom store.
     let unopened = CustomStoreFacts { contents: StoreContents::Unknown, can_raise_revision: false };
 
     RestorePlanInput {
         role,
         is_named_node: is_named_node(dir),
         is_etcd_member: matches!(ControlPlaneMembership::read_etcd_member(dir), Ok(Some(_))),
-        node_name: machine.node.name.clone().filter(|_| is_node),
+        node_name: if has_been_node { machine.node.name.clone() } else { None },
         host_name: host::host_name(),
         store: store_kind(dir),
         custom_store: machine.backends.has_store().then_some(unopened),
         has_ca: own_ca.is_some(),
-        ca_differs: own_ca.zip(restored_ca).is_some_and(|(own, restored)| own != restored),
+        ca_differs,
         config: ConfigFileSummary::read(dir, dir),
         damaged: damaged_files(machine),
         backup,
@@ -99,33 +107,35 @@ pub(super) async fn inspect_custom_store(custom: &dyn Store) -> Result<CustomSto
     } else {
         StoreContents::Keys
     };
-    let can_raise_revision = custom.maintenance().is_some_and(|it| it.can_raise_revision());
+    let can_raise_revision = custom.maintenance().is_some_and(|maintenance| maintenance.can_raise_revision());
     Ok(CustomStoreFacts { contents, can_raise_revision })
 }
 
 fn store_kind(dir: &Path) -> StoreKind {
-    match DataDirState::read(dir).is_ok_and(|state| state.external_store) {
-        true => StoreKind::External,
-        false => StoreKind::Local,
+    match DataDirState::read(dir) {
+        Ok(state) if state.external_store => StoreKind::External,
+        _ => StoreKind::Local,
     }
 }
 
 /// Returns the corrupt files among those that a restore would otherwise leave in place.
 fn damaged_files(machine: &MachineConfig) -> Vec<&'static str> {
     let dir = &machine.data_dir;
-    let files = [
-        ("maintenance.json", MaintenanceConfig::stored(dir).is_ok()),
-        // A corrupt `node.json` does not matter if another file supplies the node name, because the restore
-        // rewrites it.
-        (NODE_FILE, machine.node.name.is_some() || node_name::recorded(dir).is_ok()),
-        (fence::FILE, fence::read_epochs(dir).is_ok()),
-    ];
+    let mut damaged = Vec::new();
 
-    files
-        .into_iter()
-        .filter(|(name, is_intact)| !is_intact && dir.join(name).exists())
-        .map(|(name, _)| name)
-        .collect()
+    if MaintenanceConfig::stored(dir).is_err() {
+        damaged.push("maintenance.json");
+    }
+    // A corrupt `node.json` does not matter if another file supplies the node name, because the restore rewrites it.
+    if machine.node.name.is_none() && node_name::recorded(dir).is_err() {
+        damaged.push(NODE_FILE);
+    }
+    if fence::read_epochs(dir).is_err() {
+        damaged.push(fence::FILE);
+    }
+
+    damaged.retain(|name| dir.join(name).exists());
+    damaged
 }
 
 /// Runs the preflight checks. `current` is the configuration of this machine's data, and `restored` is that
@@ -137,24 +147,29 @@ pub(super) async fn preflight(
 ) -> PreflightResults {
     let (members, servers) =
         tokio::join!(probe_members(&current.data_dir), running_servers(current, &restored.data_dir, staged));
-    let unknown = members.as_ref().and(servers.as_ref()).err().map(ToString::to_string);
+    let unknown = match (&members, &servers) {
+        (Err(error), _) | (_, Err(error)) => Some(error.to_string()),
+        (Ok(_), Ok(_)) => None,
+    };
 
     // Skip the overlap check on a machine that has run pods, where the CIDRs would overlap the cluster's own
     // networks.
-    let networks = (!current.data_dir.join("kubelet").exists())
-        .then(|| addresses::host_networks(&restored.cidrs(), restored.settings().pod_network));
-    let overlap = networks.and_then(|networks| match networks {
-        Ok(networks) => {
-            ranges::conflicts(restored.cidrs().primary(), &networks).first().map(ToString::to_string)
-        }
-        Err(error) => Some(format!("cannot tell which networks this machine has ({error})")),
-    });
+    let has_run_pods = current.data_dir.join("kubelet").exists();
+    let overlap = if has_run_pods { None } else { find_overlap(restored) };
 
     PreflightResults {
         members: members.unwrap_or_default(),
         servers: servers.unwrap_or_default(),
         unknown,
         overlap,
+    }
+}
+
+/// Describes the first overlap of the restored cluster's CIDRs with a host network, or why none can be ruled out.
+fn find_overlap(restored: &MachineConfig) -> Option<String> {
+    match addresses::host_networks(&restored.cidrs(), restored.settings().pod_network) {
+        Ok(networks) => ranges::conflicts(restored.cidrs().primary(), &networks).into_iter().next(),
+        Err(error) => Some(format!("cannot tell which networks this machine has ({error})")),
     }
 }
 
@@ -187,37 +202,56 @@ async fn running_servers(
     let mut addresses = api_addresses(staged).await?;
     addresses.retain(|address| !is_local(address.ip()) && own_server != format!("https://{address}"));
 
-    let probe = async |address: &SocketAddr| {
-        let handshake = epochs::fetch_epochs(&address.to_string(), &ca).await;
-        handshake.ok().map(|_| ControlPlanePeer { name: address.ip().to_string(), state: PeerState::Running })
-    };
-    Ok(futures::future::join_all(addresses.iter().map(probe)).await.into_iter().flatten().collect())
+    let probes: Vec<_> = addresses.into_iter().map(|address| probe_server(address, &ca)).collect();
+    Ok(futures::future::join_all(probes).await.into_iter().flatten().collect())
+}
+
+/// Returns the API server at `address` as a peer, if it completes a TLS handshake with a certificate from `ca`.
+async fn probe_server(address: SocketAddr, ca: &str) -> Option<ControlPlanePeer> {
+    match epochs::fetch_epochs(&address.to_string(), ca).await {
+        Ok(_) => Some(ControlPlanePeer { name: address.ip().to_string(), state: PeerState::Running }),
+        Err(error) => {
+            tracing::debug!(%error, %address, "an API server of the backup does not respond, and counts as lost");
+            None
+        }
+    }
 }
 
 /// Returns the endpoints of the `kubernetes` Service, plus the `controlPlaneEndpoint`, because a stopped API
 /// server removes itself from the endpoints.
 async fn api_addresses(store: &dyn Store) -> Result<Vec<SocketAddr>, Failure> {
     let endpoints = store::peek(store, "core/endpoints/default/kubernetes").await?;
-    let subset = &endpoints["subsets"][0];
-    let address = |address: &Value| {
-        let port = u16::try_from(subset["ports"][0]["port"].as_u64()?).ok()?;
-        Some(SocketAddr::new(address["ip"].as_str()?.parse().ok()?, port))
-    };
+    let mut addresses = subset_addresses(&endpoints["subsets"][0]).unwrap_or_default();
 
     let map = store::peek(store, "core/configmaps/kube-system/kubeadm-config").await?;
     let text = map["data"]["ClusterConfiguration"].as_str().unwrap_or_default();
     let configuration: Value = kube_api_values::yaml::from_str(text).unwrap_or_default();
-    let first = configuration["controlPlaneEndpoint"].as_str().and_then(|address| address.parse().ok());
-
-    Ok(subset["addresses"].as_array().into_iter().flatten().filter_map(address).chain(first).collect())
+    if let Some(endpoint) = configuration["controlPlaneEndpoint"].as_str()
+        && let Ok(address) = endpoint.parse()
+    {
+        addresses.push(address);
+    }
+    Ok(addresses)
 }
 
-/// Whether `ip` is a local address, judged by the source address that the kernel picks for it. Connecting a
-/// UDP socket sends no packet.
+/// Returns the addresses of a subset of Endpoints with its first port, or `None` if it lacks either.
+fn subset_addresses(subset: &Value) -> Option<Vec<SocketAddr>> {
+    let port = u16::try_from(subset["ports"][0]["port"].as_u64()?).ok()?;
+    let addresses = subset["addresses"].as_array()?;
+    let ips = addresses.iter().filter_map(|address| address["ip"].as_str()?.parse::<IpAddr>().ok());
+    Some(ips.map(|ip| SocketAddr::new(ip, port)).collect())
+}
+
+/// Whether `ip` is a local address, judged by the source address that the kernel picks for it.
 pub(super) fn is_local(ip: IpAddr) -> bool {
-    let source = || {
-        let socket = UdpSocket::bind(if ip.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
-        socket.connect((ip, 9)).and_then(|()| socket.local_addr())
-    };
-    ip.is_loopback() || source().is_ok_and(|source| source.ip() == ip)
+    ip.is_loopback() || source_address(ip).is_ok_and(|source| source == ip)
+}
+
+fn source_address(destination: IpAddr) -> std::io::Result<IpAddr> {
+    // Connecting a UDP socket sends no packet, so any port will do.
+    const DISCARD_PORT: u16 = 9;
+
+    let socket = UdpSocket::bind(if destination.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
+    socket.connect((destination, DISCARD_PORT))?;
+    Ok(socket.local_addr()?.ip())
 }

@@ -102,6 +102,7 @@ impl Restore {
             self.restore(&inspected, reporter).await.map(|()| None)
         };
 
+        // A dry run or a refused restore leaves no directory behind that was created only to stage the backup.
         if is_new && !dir.join(history::FILE).exists() {
             Removal::all(dir).run()?;
             // Opening a custom store may have created its files here.
@@ -122,15 +123,15 @@ impl Restore {
 
         dir.claim()?;
         DataDirRecord::update(&self.data_dir, |record| record.history.mark_relocated())?;
-        for (step, _activity) in reporter.steps(steps, false) {
+        for (step, _activity) in reporter.steps(steps, self.dry_run) {
             executor.apply(step, reporter).await?;
         }
         dir.record_created();
 
-        let closing = format!("{description} is restored: {}", report::how_to_start(&facts));
-        for line in report::notes(&facts, &inventory).iter().chain([&closing]) {
-            reporter.say(line);
+        for note in report::notes(&facts, &inventory) {
+            reporter.say(&note);
         }
+        reporter.say(&format!("{description} is restored: {}", report::how_to_start(&facts)));
         Ok(())
     }
 
@@ -146,13 +147,16 @@ impl Restore {
             Err(refusal) => reporter.say(&format!("dry run: a restore here would be refused now: {refusal}")),
         }
 
-        report::volumes(&facts, &inventory).iter().for_each(|line| reporter.say(line));
+        for note in report::volumes(&facts, &inventory) {
+            reporter.say(&note);
+        }
         if holder(&self.data_dir).is_some() {
             reporter.say("`cluster` is running: stop it before a restore");
         }
         Ok(planned.err())
     }
 
+    /// Unpacks and verifies the backup in a staging directory below `dir`, after downloading it if it is in S3.
     async fn stage(&self, dir: &Path, reporter: &Reporter) -> Result<Staged, Failure> {
         let _activity = reporter.activity("reading and verifying the backup");
         let mut config = RestoreConfig::new(Timestamp::now());
@@ -208,13 +212,15 @@ impl Restore {
         reporter: &Reporter,
     ) -> Result<MachineConfig, Failure> {
         let ranges = ClusterCidrs {
-            services: Vec::from_iter(self.service_cidr),
-            pods: Vec::from_iter(self.cluster_cidr),
+            services: self.service_cidr.into_iter().collect(),
+            pods: self.cluster_cidr.into_iter().collect(),
             load_balancers: None,
         };
         let restored = MachineConfig { data_dir: staged.dir().to_owned(), ranges, ..machine.clone() };
-        let settled = ranges::resolve_and_save(&restored, Some(store), &reporter.progress).await;
-        Ok(settled.map_err(|error| format!("{error}; nothing was changed"))?.0)
+        match ranges::resolve_and_save(&restored, Some(store), &reporter.progress).await {
+            Ok((resolved, _is_first_start)) => Ok(resolved),
+            Err(error) => Err(format!("{error}; nothing was changed").into()),
+        }
     }
 }
 
@@ -235,7 +241,10 @@ async fn open_custom_store(machine: &MachineConfig) -> Result<Option<Arc<dyn Sto
 }
 
 fn describe_backup(staged: &Staged) -> String {
-    let backup =
-        |it: &Manifest| format!("the backup of {} from {}", it.node, it.created.strftime("%F %T UTC"));
-    staged.manifest().map_or_else(|| "the etcd snapshot".to_owned(), backup)
+    match staged.manifest() {
+        Some(Manifest { node, created, .. }) => {
+            format!("the backup of {node} from {}", created.strftime("%F %T UTC"))
+        }
+        None => "the etcd snapshot".to_owned(),
+    }
 }

@@ -125,21 +125,29 @@ pub(super) fn plan(facts: &RestorePlanInput) -> Result<Vec<RestoreStep>, Refusal
         check_named_node(facts)?;
     }
     if !facts.force {
-        check(facts)?;
+        check_unforced(facts)?;
     }
 
     let is_custom = facts.custom_store.is_some();
     let mut steps = vec![if is_custom { RestoreStep::FillCustomStore } else { RestoreStep::ExpectStore }];
-    steps.extend(facts.node_name.clone().map(RestoreStep::KeepNodeName));
-    steps.extend((facts.role != RestoreTargetKind::Founder).then_some(RestoreStep::KeepJoinSettings));
+    if let Some(name) = &facts.node_name {
+        steps.push(RestoreStep::KeepNodeName(name.clone()));
+    }
+    if facts.role != RestoreTargetKind::Founder {
+        steps.push(RestoreStep::KeepJoinSettings);
+    }
     steps.extend(config_steps(facts));
 
     steps.push(RestoreStep::StopStaticPods);
     steps.push(if is_custom { RestoreStep::RecordCustomStore } else { RestoreStep::SetStoreAside });
     steps.push(RestoreStep::SetMembershipAside);
-    steps.extend((!facts.damaged.is_empty()).then(|| RestoreStep::SetDamagedAside(facts.damaged.clone())));
+    if !facts.damaged.is_empty() {
+        steps.push(RestoreStep::SetDamagedAside(facts.damaged.clone()));
+    }
     // Without a CA no fencing is needed: the first start creates a new CA, which no former node has.
-    steps.extend(facts.will_have_ca().then_some(RestoreStep::AdvanceEpoch));
+    if facts.will_have_ca() {
+        steps.push(RestoreStep::AdvanceEpoch);
+    }
 
     steps.push(RestoreStep::Install);
     steps.push(if is_custom { RestoreStep::ReleaseCustomStore } else { RestoreStep::ResetState });
@@ -171,55 +179,67 @@ fn check_named_node(facts: &RestorePlanInput) -> Result<(), Refusal> {
     )))
 }
 
-fn check(facts: &RestorePlanInput) -> Result<(), Refusal> {
-    let PreflightResults { members, servers, unknown, overlap } = &facts.preflight;
+/// Runs the checks that `--force` skips.
+fn check_unforced(facts: &RestorePlanInput) -> Result<(), Refusal> {
     if facts.role == RestoreTargetKind::Worker {
-        return Err(Refusal::NeedsForce("this machine is a worker, and a restore would found a second cluster with the same CA; nothing was changed: \
-            restore on a control plane node, or run `cluster leave --force` first, or use --force"
-            .into()));
+        let message = "this machine is a worker, and a restore would found a second cluster with the same CA; \
+                       nothing was changed: restore on a control plane node, or run `cluster leave --force` first, \
+                       or use --force";
+        return Err(Refusal::NeedsForce(message.into()));
     }
 
+    // An interrupted restore into a custom store may have recorded the external store itself.
     let is_repeated =
         facts.custom_store.is_some_and(|custom| custom.contents == StoreContents::UnfinishedRestore);
     if facts.store == StoreKind::External && facts.ca_differs && !is_repeated {
-        return Err(Refusal::NeedsForce("this cluster's objects are in an external etcd or another program's store, and the backup would replace its CA; \
-            nothing was changed: restore into another --data-dir, or use --force"
-            .into()));
+        let message = "this cluster's objects are in an external etcd or another program's store, and the backup \
+                       would replace its CA; nothing was changed: restore into another --data-dir, or use --force";
+        return Err(Refusal::NeedsForce(message.into()));
     }
 
+    let PreflightResults { members, servers, unknown, overlap } = &facts.preflight;
     peers::check_restore(members)?;
     peers::check_restore(servers)?;
-
-    match (unknown, overlap) {
-        (Some(error), _) => Err(Refusal::NeedsForce(format!(
+    if let Some(error) = unknown {
+        return Err(Refusal::NeedsForce(format!(
             "cannot tell whether the other control plane nodes run ({error}): stop them, and use --force"
-        ))),
-        (_, Some(conflict)) => Err(Refusal::NeedsForce(format!(
-            "{conflict}; nothing was changed: restore on another network, or use --force"
-        ))),
-        (None, None) if facts.may_repeat_revisions() => Err(Refusal::NeedsForce(format!(
-            "{REVISION_RISK}; nothing was changed: implement Maintenance::raise_revision, or use --force"
-        ))),
-        (None, None) => Ok(()),
+        )));
     }
+    if let Some(conflict) = overlap {
+        return Err(Refusal::NeedsForce(format!(
+            "{conflict}; nothing was changed: restore on another network, or use --force"
+        )));
+    }
+
+    if facts.may_repeat_revisions() {
+        return Err(Refusal::NeedsForce(format!(
+            "{REVISION_RISK}; nothing was changed: implement Maintenance::raise_revision, or use --force"
+        )));
+    }
+    Ok(())
 }
 
+/// Plans which `config.yaml` the machine will have, and the removal of the keys with which it could not start.
 fn config_steps(facts: &RestorePlanInput) -> Vec<RestoreStep> {
-    if let Some(config) = facts.restored_config() {
-        let keys = config.incompatible_keys(facts.node_name.as_deref());
-        return Vec::from_iter((!keys.is_empty()).then_some(RestoreStep::CommentOutBackupKeys(keys)));
+    let mut steps = Vec::new();
+    if let Some(restored) = facts.restored_config() {
+        let keys = restored.incompatible_keys(facts.node_name.as_deref());
+        if !keys.is_empty() {
+            steps.push(RestoreStep::CommentOutBackupKeys(keys));
+        }
+        return steps;
     }
 
-    let keys = Vec::from_iter(
-        JOIN_KEYS.into_iter().filter(|key| facts.config.as_ref().is_some_and(|own| own.has(key))),
-    );
-    let has_other = facts.backup.as_ref().is_some_and(|backup| backup.config.is_some());
-
-    let steps = [
-        has_other.then_some(RestoreStep::KeepOwnConfig),
-        (!keys.is_empty()).then_some(RestoreStep::CommentOutOwnKeys(keys)),
-    ];
-    steps.into_iter().flatten().collect()
+    if facts.backup.as_ref().is_some_and(|backup| backup.config.is_some()) {
+        steps.push(RestoreStep::KeepOwnConfig);
+    }
+    if let Some(own) = &facts.config {
+        let keys: Vec<_> = JOIN_KEYS.into_iter().filter(|key| own.has(key)).collect();
+        if !keys.is_empty() {
+            steps.push(RestoreStep::CommentOutOwnKeys(keys));
+        }
+    }
+    steps
 }
 
 impl RestorePlanInput {
@@ -231,14 +251,20 @@ impl RestorePlanInput {
         self.has_ca || self.backup.is_some()
     }
 
-    /// Returns the backup's `config.yaml` if it will be installed. It is not installed on a joined machine,
-    /// because `cluster join` cannot read the config of the machine that created the cluster.
+    /// Returns the backup's `config.yaml` if it will be installed.
     fn restored_config(&self) -> Option<&ConfigFileSummary> {
-        let backup = self.backup.as_ref().filter(|_| self.role == RestoreTargetKind::Founder)?;
-        backup
-            .config
-            .as_ref()
-            .filter(|_| self.config.is_none() || self.node_name.as_ref() == Some(&backup.node))
+        // `cluster join` cannot read the config of the machine that created the cluster.
+        if self.role != RestoreTargetKind::Founder {
+            return None;
+        }
+
+        // A machine's own config file is replaced only by one from its own backup.
+        let backup = self.backup.as_ref()?;
+        let is_own_backup = self.node_name.as_ref() == Some(&backup.node);
+        if self.config.is_some() && !is_own_backup {
+            return None;
+        }
+        backup.config.as_ref()
     }
 
     /// Returns this machine's node name after the restore, unless a flag overrides it.

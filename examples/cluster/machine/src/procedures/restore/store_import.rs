@@ -15,6 +15,8 @@ use crate::state::store::RESTORE_MARKER_KEY;
 /// The limits of one transaction, below etcd's defaults. A larger object is written alone.
 const BATCH_KEYS: usize = 100;
 const BATCH_BYTES: usize = 1 << 20;
+/// The lease ID of a key that has none.
+const NO_LEASE: i64 = 0;
 
 /// A store that this restore has marked.
 pub(super) struct StoreImport {
@@ -79,7 +81,7 @@ impl StoreImport {
                 return if has_deleted { self.compact().await } else { Ok(()) };
             }
 
-            let deletes = Vec::from_iter(page.kvs.into_iter().map(|kv| DeleteRequest::key(kv.key).into()));
+            let deletes: Vec<Op> = page.kvs.into_iter().map(|kv| DeleteRequest::key(kv.key).into()).collect();
             self.write(deletes).await?;
             has_deleted = true;
         }
@@ -106,8 +108,8 @@ impl StoreImport {
 
     /// Returns the store's ID for a lease of `source`, or `None` if the lease has expired.
     async fn copy_lease(&mut self, source: &dyn Store, id: i64) -> Result<Option<i64>, Failure> {
-        if id == 0 {
-            return Ok(Some(0));
+        if id == NO_LEASE {
+            return Ok(Some(NO_LEASE));
         }
         if let Some(copy) = self.leases.get(&id) {
             return Ok(Some(*copy));
@@ -115,13 +117,14 @@ impl StoreImport {
 
         let ttl = match source.lease(LeaseRequest::TimeToLive { id }).await {
             Ok(LeaseResponse::TimeToLive { granted, .. }) => granted,
+            Ok(other) => return Err(format!("unexpected response to a lease request: {other:?}").into()),
             Err(Error::Precondition(Precondition::LeaseNotFound(_))) => return Ok(None),
-            other => return Err(format!("unexpected response to a lease request: {:?}", other?).into()),
+            Err(error) => return Err(error.into()),
         };
 
-        let LeaseResponse::Granted { id: copy, .. } =
-            self.store.lease(LeaseRequest::Grant { id: 0, ttl }).await?
-        else {
+        // The ID 0 lets the store choose a free one.
+        let granted = self.store.lease(LeaseRequest::Grant { id: 0, ttl }).await?;
+        let LeaseResponse::Granted { id: copy, .. } = granted else {
             return Err("the store did not grant a lease".into());
         };
 
@@ -151,10 +154,11 @@ impl StoreImport {
 
     async fn commit(&self, ops: Vec<Op>) -> kube_store::Result<()> {
         let txn = TxnRequest::of(ops).when(Compare::mod_revision_eq(RESTORE_MARKER_KEY, self.marker));
-        match self.store.txn(txn).await?.succeeded {
-            true => Ok(()),
-            false => Err(Error::Unavailable { reason: "another restore has taken over".into() }),
+        let response = self.store.txn(txn).await?;
+        if !response.succeeded {
+            return Err(Error::Unavailable { reason: "another restore has taken over".into() });
         }
+        Ok(())
     }
 
     /// Compacts the whole store. Revisions are global, so this includes other tenants under other prefixes.

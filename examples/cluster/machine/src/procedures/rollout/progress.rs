@@ -37,10 +37,11 @@ pub(super) fn steps(rollout: &Rollout) -> Vec<String> {
         settings @ Change::Settings(_) => settings.to_string(),
     };
 
-    let skips = rollout.skipped.iter().map(|node| format!("skip {node}"));
-    let restart =
-        |nodes: &Vec<String>| format!("restart {} with {target}, and wait for good health", nodes.join(", "));
-    skips.chain(rollout.batches.iter().map(restart)).collect()
+    let mut steps: Vec<_> = rollout.skipped.iter().map(|node| format!("skip {node}")).collect();
+    for batch in &rollout.batches {
+        steps.push(format!("restart {} with {target}, and wait for good health", batch.join(", ")));
+    }
+    steps
 }
 
 /// Shows each step until the rollout ends. If it stops, the error describes the way back.
@@ -51,7 +52,7 @@ pub(super) async fn follow(
 ) -> Result<(), Failure> {
     loop {
         if let Phase::Stopped(_) = rollout.phase {
-            return Err(format!("{rollout}\n{}", way_back(&rollout)).into());
+            return Err(format!("{rollout}\n{}", recovery_advice(&rollout)).into());
         }
 
         reporter.say(&rollout.to_string());
@@ -64,32 +65,45 @@ pub(super) async fn follow(
     }
 }
 
+/// Waits until the rollout has a new line to show. If the current step takes too long, stops the rollout.
 async fn next_state(api: &RolloutApi, last: &Rollout) -> Result<Rollout, Failure> {
     // The control plane stops the rollout sooner, unless its only machine is the one that failed.
     let deadline = Instant::now() + last.change.timeout() + 2 * REPORT_DELAY;
     let stopped = last.stopped(format!("node {} did not return", last.current().join(", ")));
+    let last_line = last.to_string();
 
     loop {
         sleep(POLL_INTERVAL).await;
         let is_late = Instant::now() > deadline;
-        let Ok(stored) = api.read().await else {
-            if is_late {
-                return Ok(stopped);
-            }
-            continue;
+        let stored = match api.read().await {
+            Ok(stored) => stored,
+            Err(_) if is_late => return Ok(stopped),
+            // The rollout may be restarting this machine's API server.
+            Err(_) => continue,
         };
 
         let rollout = stored.rollout.clone().ok_or("the record of the rollout is deleted or malformed")?;
-        if rollout.to_string() != last.to_string() {
+        if rollout.to_string() != last_line {
             return Ok(rollout);
         }
-        if is_late && api.replace(&stored, stopped.clone()).await.unwrap_or(true) {
-            return Ok(stopped);
+        if !is_late {
+            continue;
+        }
+
+        match api.replace(&stored, stopped.clone()).await {
+            Ok(true) => return Ok(stopped),
+            // The record has changed in the meantime, so the next round reads it again.
+            Ok(false) => {}
+            Err(error) => {
+                tracing::debug!(%error, "failed to record that the rollout has stopped");
+                return Ok(stopped);
+            }
         }
     }
 }
 
-fn way_back(rollout: &Rollout) -> String {
+/// Tells the operator how to continue or to revert a stopped rollout.
+fn recovery_advice(rollout: &Rollout) -> String {
     let origin = &rollout.origin;
     let Change::Binary { backup, .. } = &rollout.change else {
         return format!(
@@ -98,7 +112,8 @@ fn way_back(rollout: &Rollout) -> String {
         );
     };
 
-    let reached = Vec::from_iter(rollout.done().chain(rollout.current()).cloned()).join(", ");
+    let reached: Vec<_> = rollout.done().chain(rollout.current()).map(String::as_str).collect();
+    let reached = reached.join(", ");
     format!(
         "No data was rolled back. See `journalctl -u cluster` on that machine.\n\
          To go on: remove the cause, start `cluster` there, and run `cluster upgrade` again.\n\

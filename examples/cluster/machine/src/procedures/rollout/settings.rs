@@ -62,6 +62,7 @@ impl RolloutProcedure {
     }
 
     async fn follow(&self, api: &RolloutApi, reporter: &Reporter) -> Result<(), Failure> {
+        // One change of settings may take several rollouts, so this ends only when the last one comes up again.
         let mut followed = None;
         while let Some(rollout) = self.latest(api).await? {
             if followed.as_ref() == Some(&rollout.id) {
@@ -146,21 +147,32 @@ impl RolloutProcedure {
 }
 
 fn refuse_rejected(local: &LocalRollout) -> Result<(), Refusal> {
-    local.rejected.first().map_or(Ok(()), |rejection| Err(Refusal::Final(rejection.to_string())))
+    match local.rejected.first() {
+        Some(rejection) => Err(Refusal::Final(rejection.to_string())),
+        None => Ok(()),
+    }
 }
 
 async fn abort(api: &RolloutApi, dir: &Path, reporter: &Reporter) -> Result<(), Failure> {
-    let outcome = retry_for(connect_timeout(dir), || async {
-        let stored = api.read().await?;
-        let Some(running) = stored.running() else { return Ok("no rollout is running".to_owned()) };
-        if running.current().is_empty() {
-            return Err("the settings are already being committed".into());
-        }
-
-        let stopped = running.stopped("it was aborted");
-        let is_stored = api.replace(&stored, stopped.clone()).await?;
-        if is_stored { Ok(stopped.to_string()) } else { Err("the rollout keeps changing".into()) }
-    });
-    reporter.say(&outcome.await?);
+    match retry_for(connect_timeout(dir), || try_abort(api)).await? {
+        Some(stopped) => reporter.say(&stopped.to_string()),
+        None => reporter.say("no rollout is running"),
+    }
     Ok(())
+}
+
+/// Stops the running rollout and returns it, if there is one. Fails if its record changes at the same time.
+async fn try_abort(api: &RolloutApi) -> Result<Option<Rollout>, Failure> {
+    let stored = api.read().await?;
+    let Some(running) = stored.running() else { return Ok(None) };
+    if running.current().is_empty() {
+        return Err("the settings are already being committed".into());
+    }
+
+    let stopped = running.stopped("it was aborted");
+    let is_stored = api.replace(&stored, stopped.clone()).await?;
+    if !is_stored {
+        return Err("the rollout keeps changing".into());
+    }
+    Ok(Some(stopped))
 }

@@ -32,6 +32,8 @@ pub(crate) enum RolloutState {
 }
 
 impl RolloutStatus {
+    /// Returns `None` if there has been no rollout, or its record cannot be read. The rest of a status report is
+    /// useful without it.
     pub(crate) async fn read(client: &Client) -> Option<Self> {
         let rollout = RolloutApi(client.clone()).read().await.ok()?.rollout?;
         let state = match rollout.phase {

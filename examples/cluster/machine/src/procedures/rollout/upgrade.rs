@@ -9,7 +9,7 @@ use kube_cluster_programs::failure::{Error, Refusal};
 use tokio::time::{Instant, sleep};
 
 use super::progress::{self, POLL_INTERVAL, connect_timeout};
-use super::upgrade_plan::{UpgradeFacts, plan};
+use super::upgrade_plan::{UpgradeFacts, plan, target_binary};
 use crate::components::ha::retry_for;
 use crate::components::maintenance::backups::{self, SnapshotSource};
 use crate::components::rollout::api::RolloutApi;
@@ -68,15 +68,14 @@ impl UpgradeProcedure {
         let facts = self.observe(&api, reporter).await?;
         let rollout = plan(&facts).map_err(|refusal| refusal.with_suffix("; nothing was changed"))?;
         if rollout.batches.is_empty() {
-            let own = facts.nodes.iter().find(|node| node.name == facts.origin);
-            let path =
-                own.and_then(|node| node.binary(&facts.id)?.as_ref().ok()).map_or("", |binary| &binary.path);
+            let path = &target_binary(&facts)?.path;
             reporter
                 .say(&format!("nothing to upgrade: the machines run their installed binaries, here {path}"));
             return Ok(());
         }
 
-        let steps = [vec!["take a backup".to_owned()], progress::steps(&rollout)].concat();
+        let mut steps = vec!["take a backup".to_owned()];
+        steps.extend(progress::steps(&rollout));
         if self.dry_run {
             reporter.show_dry_run(&steps);
             return Ok(());
@@ -99,6 +98,7 @@ impl UpgradeProcedure {
         reporter.say("checking the installed binary on each machine");
         let id = new_id();
         api.set_binary_check(Some(&id)).await?;
+        // The request is withdrawn even if the wait fails.
         let nodes = await_checks(api, &id).await;
         api.set_binary_check(None).await?;
 
@@ -142,13 +142,16 @@ impl UpgradeProcedure {
 /// Returns the Nodes once all that can respond have done so.
 async fn await_checks(api: &RolloutApi, id: &str) -> Result<Vec<NodeFacts>, Failure> {
     let deadline = Instant::now() + CHECK_TIMEOUT;
-    let is_awaited = |node: &NodeFacts| node.report.is_some() && !node.is_silent && node.binary(id).is_none();
-
     loop {
         sleep(POLL_INTERVAL).await;
         let nodes = api.nodes().await?;
-        if !nodes.iter().any(is_awaited) || Instant::now() > deadline {
+        if !nodes.iter().any(|node| is_check_pending(node, id)) || Instant::now() > deadline {
             return Ok(nodes);
         }
     }
+}
+
+fn is_check_pending(node: &NodeFacts, id: &str) -> bool {
+    // A node without a report runs a release without rollouts, and never answers.
+    node.report.is_some() && !node.is_silent && node.binary(id).is_none()
 }

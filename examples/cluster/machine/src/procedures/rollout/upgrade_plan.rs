@@ -21,33 +21,25 @@ pub(super) fn plan(facts: &UpgradeFacts) -> Result<Rollout, Refusal> {
     let machines = facts.nodes.iter().filter(|node| node.is_machine);
     let (mut checked, absent): (Vec<_>, Vec<_>) = machines.partition(|node| node.binary(&facts.id).is_some());
 
-    let own = facts.nodes.iter().find(|node| node.name == facts.origin);
-    let own = own.ok_or_else(|| Refusal::Final(format!("the cluster has no Node {}", facts.origin)))?;
-    let build = installed(own, facts).map_err(Refusal::Final)?.build.clone();
-
-    let problems = Vec::from_iter(checked.iter().filter_map(|node| problem(node, &build, facts)));
+    let build = target_binary(facts)?.build.clone();
+    let problems: Vec<_> = checked.iter().filter_map(|node| describe_problem(node, &build, facts)).collect();
     if !problems.is_empty() {
         return Err(Refusal::Final(problems.join("; ")));
     }
-    if !absent.is_empty() && !facts.force {
-        let causes = Vec::from_iter(absent.iter().map(|node| absence(node))).join("; ");
-        return Err(Refusal::NeedsForce(format!("{causes}; --force skips such machines")));
+
+    if !facts.force {
+        if !absent.is_empty() {
+            let causes: Vec<_> = absent.iter().map(|node| describe_absence(node)).collect();
+            return Err(Refusal::NeedsForce(format!("{}; --force skips such machines", causes.join("; "))));
+        }
+        if let Some(node) = checked.iter().find(|node| is_upgraded(node, facts) && !node.is_ready) {
+            let cause = format!("node {} runs {build}, and is not Ready", node.name);
+            return Err(Refusal::NeedsForce(format!("{cause}; --force upgrades the others anyway")));
+        }
     }
 
-    let is_upgraded = |node: &NodeFacts| installed(node, facts).is_ok_and(|binary| binary.is_running);
-    let unready = checked.iter().find(|node| is_upgraded(node) && !node.is_ready);
-    if let Some(node) = unready.filter(|_| !facts.force) {
-        let cause = format!("node {} runs {build}, and is not Ready", node.name);
-        return Err(Refusal::NeedsForce(format!("{cause}; --force upgrades the others anyway")));
-    }
-
-    // A member that is down goes first, which keeps the quorum. Then comes the machine where the operator is.
-    checked.retain(|node| !is_upgraded(node));
-    checked.sort_by_key(|node| {
-        let is_down = node.faults.contains(Reason::StoreUnavailable.row().name);
-        let is_origin = node.name == facts.origin;
-        (!node.is_control_plane && !is_origin, !is_down, !is_origin, &node.name)
-    });
+    checked.retain(|node| !is_upgraded(node, facts));
+    checked.sort_by_key(|&node| UpgradeOrder::of(node, facts));
 
     Ok(Rollout {
         id: facts.id.clone(),
@@ -62,20 +54,63 @@ pub(super) fn plan(facts: &UpgradeFacts) -> Result<Rollout, Refusal> {
     })
 }
 
-fn installed<'n>(node: &'n NodeFacts, facts: &UpgradeFacts) -> Result<&'n InstalledBinary, String> {
-    let result = node.binary(&facts.id).ok_or_else(|| absence(node))?;
-    result.as_ref().map_err(|cause| printable(&format!("node {}: {cause}", node.name)))
+/// A node's position in an upgrade. The fields are compared in order, and `false` goes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct UpgradeOrder<'a> {
+    is_worker: bool,
+    /// A member that is down goes first, which keeps the quorum.
+    is_store_up: bool,
+    /// Then comes the machine where the operator is.
+    is_remote: bool,
+    name: &'a str,
 }
 
-fn problem(node: &NodeFacts, target: &str, facts: &UpgradeFacts) -> Option<String> {
-    match installed(node, facts) {
-        Ok(InstalledBinary { path, build, .. }) => (build != target)
-            .then(|| printable(&format!("node {}: {path} is {build}, not {target}", node.name))),
-        Err(cause) => Some(cause),
+impl<'a> UpgradeOrder<'a> {
+    fn of(node: &'a NodeFacts, facts: &UpgradeFacts) -> Self {
+        let is_remote = node.name != facts.origin;
+        Self {
+            // The command runs on a control plane node, whose Node may lack the label.
+            is_worker: !node.is_control_plane && is_remote,
+            is_store_up: !node.faults.contains(Reason::StoreUnavailable.row().name),
+            is_remote,
+            name: &node.name,
+        }
     }
 }
 
-fn absence(node: &NodeFacts) -> String {
+/// Returns the binary that is installed on the machine where the command runs.
+pub(super) fn target_binary(facts: &UpgradeFacts) -> Result<&InstalledBinary, Refusal> {
+    let Some(origin) = facts.nodes.iter().find(|node| node.name == facts.origin) else {
+        return Err(Refusal::Final(format!("the cluster has no Node {}", facts.origin)));
+    };
+    installed(origin, facts)
+}
+
+fn installed<'n>(node: &'n NodeFacts, facts: &UpgradeFacts) -> Result<&'n InstalledBinary, Refusal> {
+    match node.binary(&facts.id) {
+        Some(Ok(binary)) => Ok(binary),
+        Some(Err(cause)) => Err(Refusal::Final(printable(&format!("node {}: {cause}", node.name)))),
+        None => Err(Refusal::Final(describe_absence(node))),
+    }
+}
+
+fn is_upgraded(node: &NodeFacts, facts: &UpgradeFacts) -> bool {
+    installed(node, facts).is_ok_and(|binary| binary.is_running)
+}
+
+/// Describes why a node cannot be upgraded to the build `target`, if it cannot.
+fn describe_problem(node: &NodeFacts, target: &str, facts: &UpgradeFacts) -> Option<String> {
+    match installed(node, facts) {
+        Ok(binary) if binary.build == target => None,
+        Ok(InstalledBinary { path, build, .. }) => {
+            Some(printable(&format!("node {}: {path} is {build}, not {target}", node.name)))
+        }
+        Err(refusal) => Some(refusal.to_string()),
+    }
+}
+
+/// Describes why a node has not checked its binary.
+fn describe_absence(node: &NodeFacts) -> String {
     match node.report {
         Some(_) => format!("node {} does not respond", node.name),
         None => format!(

@@ -10,6 +10,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt;
+use kube::api::DynamicObject;
 use kube_api_pki::pki::{Rotation, RotationStep};
 use kube_cluster_compose::certificates::AUTHORITIES;
 use kube_cluster_compose::{Failure, objects};
@@ -27,6 +28,7 @@ use plan::{RotateCaStep, RotationPhase, RotationPlanInput, plan};
 
 /// How long to wait for the other nodes to complete the previous phase.
 const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Rotates the CAs and the service account key on one control plane node. Run each phase on every control
 /// plane node before starting the next.
@@ -72,9 +74,11 @@ impl CaRotationProcedure {
         if file.exists() {
             return Err(Refusal::Final(format!("{} exists", file.display())).into());
         }
-        let with_ca = |rotation: Rotation, directory: &&str| rotation.with_ca(directory, Timestamp::now());
-        let rotation =
-            authorities.iter().try_fold(Rotation::default().with_service_account_key()?, with_ca)?;
+
+        let mut rotation = Rotation::default().with_service_account_key()?;
+        for directory in authorities {
+            rotation = rotation.with_ca(directory, Timestamp::now())?;
+        }
         json_file::write(file, &rotation)
     }
 
@@ -113,10 +117,12 @@ impl CaRotationProcedure {
     fn read_keys(&self, file: &Path) -> Result<Rotation, Failure> {
         let mut rotation: Rotation =
             json_file::read(file)?.ok_or_else(|| format!("{} does not exist", file.display()))?;
+        // The CA of an external etcd is not the cluster's to replace.
         if DataDirState::read(&self.data_dir)?.external_store {
             rotation = rotation.without_ca("etcd");
         }
 
+        // On a machine without a CA, this gives the clearer error.
         TrustedKeys::read(&self.data_dir)?;
         rotation.validate(&self.data_dir.join("pki"))?;
         Ok(rotation)
@@ -146,23 +152,35 @@ impl CaRotationProcedure {
 
     /// Returns the nodes that block the phase, after giving lagging nodes time to catch up.
     async fn wait_for_nodes(&self, phase: &RotationPhase, own: &TrustedKeys) -> Result<Vec<String>, Failure> {
-        let is_blocking = |node: &&kube::api::DynamicObject| match phase {
-            RotationPhase::Abort => own.is_overtaken_by(node.annotations()),
-            RotationPhase::Finish => !own.is_shared_by(node.annotations(), RotationStep::Switched),
-            _ => !own.is_shared_by(node.annotations(), RotationStep::Trusted),
-        };
+        // An abort is blocked by nodes that are ahead, which waiting does not change.
+        let wait = if self.dry_run || *phase == RotationPhase::Abort { Duration::ZERO } else { TIMEOUT };
+        let deadline = Instant::now() + wait;
 
-        let deadline = Instant::now()
-            + if self.dry_run || *phase == RotationPhase::Abort { Duration::ZERO } else { TIMEOUT };
         loop {
             let api = objects::all::<Node>(&admin_client::admin_client(&self.data_dir).await?);
             let nodes = timeout(TIMEOUT, api.list(&Default::default())).await??;
-            let names = Vec::from_iter(nodes.iter().filter(is_blocking).map(ResourceExt::name_any));
+            let names: Vec<_> = nodes
+                .iter()
+                .filter(|node| blocks_phase(node, phase, own))
+                .map(ResourceExt::name_any)
+                .collect();
 
             if names.is_empty() || Instant::now() >= deadline {
                 return Ok(names);
             }
-            sleep(Duration::from_secs(1)).await;
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Whether a node has not completed the phase before `phase` or, for an abort, has switched already.
+fn blocks_phase(node: &DynamicObject, phase: &RotationPhase, own: &TrustedKeys) -> bool {
+    let annotations = node.annotations();
+    match phase {
+        RotationPhase::Abort => own.is_overtaken_by(annotations),
+        RotationPhase::Finish => !own.is_shared_by(annotations, RotationStep::Switched),
+        RotationPhase::Trust(_) | RotationPhase::Switch => {
+            !own.is_shared_by(annotations, RotationStep::Trusted)
         }
     }
 }
@@ -178,10 +196,11 @@ async fn apply(dir: &Path, step: RotateCaStep) -> Result<(), Failure> {
     }
 }
 
+/// Fails unless the machine has become ready with the keys that are in its files.
 fn check_loaded(dir: &Path) -> Result<(), Failure> {
     let state = DataDirState::read(dir)?;
-    match state.is_ready && state.keys == keys::digest(dir) {
-        true => Ok(()),
-        false => Err("the files are changed, but `cluster` has not loaded them: see its log".into()),
+    if !state.is_ready || state.keys != keys::digest(dir) {
+        return Err("the files are changed, but `cluster` has not loaded them: see its log".into());
     }
+    Ok(())
 }

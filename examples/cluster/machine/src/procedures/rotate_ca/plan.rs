@@ -17,6 +17,7 @@ pub(super) enum RotationPhase {
 pub(super) struct RotationPlanInput {
     /// The rotation step that this machine's PKI files have reached.
     pub(super) reached_step: Option<RotationStep>,
+    /// The rotation step that only some of the PKI files have reached.
     pub(super) interrupted: Option<RotationStep>,
     /// Whether the old and new keys are identical, as after trusting the key file of a finished rotation.
     pub(super) is_redundant: bool,
@@ -24,7 +25,8 @@ pub(super) struct RotationPlanInput {
     pub(super) is_running: bool,
     /// Whether this machine is part of an HA control plane.
     pub(super) has_peers: bool,
-    /// The nodes that lag behind (for an abort: that have already switched), or the error from listing the Nodes.
+    /// The nodes that lag behind (for an abort: that have already switched). If the Nodes cannot be listed, it has
+    /// the explanation that the refusal quotes.
     pub(super) blocking_nodes: Result<Vec<String>, String>,
     pub(super) force: bool,
 }
@@ -37,13 +39,20 @@ pub(super) enum RotateCaStep {
 }
 
 pub(super) fn plan(phase: &RotationPhase, facts: &RotationPlanInput) -> Result<Vec<RotateCaStep>, Refusal> {
-    check_files(phase, facts).map_err(|text| Refusal::Final(text.into()))?;
+    check_files(phase, facts)?;
     if needs_node_check(phase, facts) {
-        check_nodes(phase, facts).map_err(Refusal::NeedsForce)?;
+        check_nodes(phase, facts)?;
     }
-    let is_done = *phase == RotationPhase::Abort && facts.reached_step.is_none();
-    let edit = (!is_done).then(|| RotateCaStep::Edit(phase.clone()));
-    Ok(edit.into_iter().chain(facts.is_running.then_some(RotateCaStep::WaitForRestart)).collect())
+
+    let mut steps = Vec::new();
+    let is_aborted_already = *phase == RotationPhase::Abort && facts.reached_step.is_none();
+    if !is_aborted_already {
+        steps.push(RotateCaStep::Edit(phase.clone()));
+    }
+    if facts.is_running {
+        steps.push(RotateCaStep::WaitForRestart);
+    }
+    Ok(steps)
 }
 
 /// Whether the plan depends on [`RotationPlanInput::blocking_nodes`].
@@ -60,41 +69,50 @@ pub(super) fn needs_node_check(phase: &RotationPhase, facts: &RotationPlanInput)
     matters && !facts.force && check_files(phase, facts).is_ok()
 }
 
-fn check_files(phase: &RotationPhase, facts: &RotationPlanInput) -> Result<(), &'static str> {
+/// Refuses a phase for which this machine's PKI files are not ready.
+fn check_files(phase: &RotationPhase, facts: &RotationPlanInput) -> Result<(), Refusal> {
     use RotationStep::{Switched, Trusted};
-    match (phase, facts.reached_step, facts.interrupted) {
+
+    let message = match (phase, facts.reached_step, facts.interrupted) {
         (RotationPhase::Switch | RotationPhase::Finish, None, _) => {
-            Err("this machine has no rotation in progress: trust new keys first")
+            "this machine has no rotation in progress: trust new keys first"
         }
         (RotationPhase::Switch | RotationPhase::Finish, _, Some(Trusted)) => {
-            Err("`trust` or `abort` was interrupted: run it again first")
+            "`trust` or `abort` was interrupted: run it again first"
         }
-        (RotationPhase::Finish, Some(Trusted), _) => {
-            Err("the new keys do not sign yet: switch to them first")
-        }
+        (RotationPhase::Finish, Some(Trusted), _) => "the new keys do not sign yet: switch to them first",
         (RotationPhase::Abort, _, Some(Switched)) => {
-            Err("the new keys sign in part: run `switch` again, `finish`, and then rotate again")
+            "the new keys sign in part: run `switch` again, `finish`, and then rotate again"
         }
         (RotationPhase::Abort, Some(Switched), _) if !facts.is_redundant => {
-            Err("the new keys sign already: run `finish`, and then rotate again")
+            "the new keys sign already: run `finish`, and then rotate again"
         }
-        _ => Ok(()),
-    }
+        _ => return Ok(()),
+    };
+    Err(Refusal::Final(message.into()))
 }
 
-fn check_nodes(phase: &RotationPhase, facts: &RotationPlanInput) -> Result<(), String> {
-    match facts.blocking_nodes.as_ref().map(|nodes| nodes.join(", ")) {
-        Ok(none) if none.is_empty() => Ok(()),
-        Ok(nodes) if *phase == RotationPhase::Abort => Err(format!(
-            "nothing was changed, since these nodes have switched to the new keys: {nodes}; complete the rotation, or use --force and join them again"
-        )),
+/// Refuses a phase for which the other nodes are not ready.
+fn check_nodes(phase: &RotationPhase, facts: &RotationPlanInput) -> Result<(), Refusal> {
+    let message = match &facts.blocking_nodes {
+        Ok(nodes) if nodes.is_empty() => return Ok(()),
+        Ok(nodes) if *phase == RotationPhase::Abort => format!(
+            "nothing was changed, since these nodes have switched to the new keys: {}; \
+             complete the rotation, or use --force and join them again",
+            nodes.join(", ")
+        ),
         Ok(nodes) => {
-            Err(format!("nothing was changed, since these nodes have not taken the step before: {nodes}"))
+            format!(
+                "nothing was changed, since these nodes have not taken the step before: {}",
+                nodes.join(", ")
+            )
         }
-        Err(error) => Err(format!(
-            "cannot tell which keys the other nodes use ({error}), so nothing was changed: start the cluster, or use --force"
-        )),
-    }
+        Err(error) => format!(
+            "cannot tell which keys the other nodes use ({error}), so nothing was changed: \
+             start the cluster, or use --force"
+        ),
+    };
+    Err(Refusal::NeedsForce(message))
 }
 
 impl RotationPhase {

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use ipnet::IpNet;
 use kube_node::internal::network::host::{HostNetwork, Network};
 
+use super::CidrError;
 use crate::config::cidrs::{CidrFlagSpec, KINDS, PrimaryCidrs, net};
 use crate::state::stored_cidrs::StoredCidrs;
 
@@ -22,7 +23,7 @@ pub(super) fn overlap(one: IpNet, other: IpNet) -> bool {
 }
 
 /// Chooses a new cluster's CIDRs: the explicit value, else the default, else the first free fallback.
-pub(super) fn choose(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<PrimaryCidrs, String> {
+pub(super) fn choose(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<PrimaryCidrs, CidrError> {
     validate_explicit(explicit, host)?;
 
     let mut taken: Vec<_> = explicit.into_iter().flatten().collect();
@@ -36,15 +37,16 @@ pub(super) fn choose(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result
             .flat_map(|pool| pool.subnets(kind.fallback_prefix_len).into_iter().flatten());
 
         let found = explicit.or_else(|| [kind.default].into_iter().chain(fallbacks).find(is_free));
-        *range = found.ok_or_else(|| {
-            format!("no private range is free for {}: set one with --{}", kind.users, kind.flag)
+        *range = found.ok_or_else(|| CidrError {
+            problem: format!("no private range is free for {}", kind.users),
+            remedy: format!("set one with --{}", kind.flag),
         })?;
         taken.push(*range);
     }
     Ok(ranges)
 }
 
-fn validate_explicit(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<(), String> {
+fn validate_explicit(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<(), CidrError> {
     let explicit: Vec<_> =
         KINDS.iter().zip(explicit).filter_map(|(kind, range)| Some((kind.flag, range?))).collect();
 
@@ -52,9 +54,10 @@ fn validate_explicit(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result
         let other = explicit.iter().take(n).find(|(_, other)| overlap(*range, *other));
         let other = other.map(|(flag, range)| format!("--{flag} {range}"));
         if let Some(other) = other.or_else(|| Some(format!("this machine's {}", host.overlap(*range)?))) {
-            return Err(format!(
-                "--{flag} {range} overlaps {other}: choose another CIDR, or omit the flag to get a free one"
-            ));
+            return Err(CidrError {
+                problem: format!("--{flag} {range} overlaps {other}"),
+                remedy: "choose another CIDR, or omit the flag to get a free one".to_owned(),
+            });
         }
     }
     Ok(())

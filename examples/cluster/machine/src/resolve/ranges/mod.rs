@@ -2,6 +2,7 @@
 //! then on.
 
 mod choice;
+mod error;
 mod second;
 #[cfg(test)]
 mod tests;
@@ -19,6 +20,7 @@ use crate::host::addresses::host_networks;
 use crate::state::stored_cidrs::{self, RangesFile, StoredCidrs};
 
 pub(crate) use choice::{conflicts, refuse_overlap};
+pub(crate) use error::CidrError;
 
 /// Resolves and saves the effective CIDRs. Returns the updated configuration, and whether this is the
 /// cluster's first start. `store` is `None` if the store runs as a static pod.

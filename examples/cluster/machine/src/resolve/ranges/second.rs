@@ -3,17 +3,23 @@
 use ipnet::IpNet;
 use kube_node::internal::network::host::HostNetwork;
 
+use super::CidrError;
 use super::choice::overlap;
 use crate::config::MachineConfig;
 use crate::config::cidrs::{KINDS, SecondaryCidrs};
 
 /// Rejects a new cluster whose pod and Service CIDRs have different IP families.
-pub(super) fn check_families(machine: &MachineConfig) -> Result<(), String> {
-    let families = |ranges: Vec<IpNet>| Vec::from_iter(ranges.iter().map(|range| range.addr().is_ipv4()));
-    match families(machine.cluster_cidrs()) == families(machine.service_cidrs()) {
-        true => Ok(()),
-        false => Err("--cluster-cidr and --service-cidr differ in their IP families: give both the same ones, in the same order".into()),
+pub(super) fn check_families(machine: &MachineConfig) -> Result<(), CidrError> {
+    let pod_families = machine.cluster_cidrs().into_iter().map(|range| range.addr().is_ipv4());
+    let service_families = machine.service_cidrs().into_iter().map(|range| range.addr().is_ipv4());
+    if pod_families.eq(service_families) {
+        return Ok(());
     }
+
+    Err(CidrError {
+        problem: "--cluster-cidr and --service-cidr differ in their IP families".to_owned(),
+        remedy: "give both the same ones, in the same order".to_owned(),
+    })
 }
 
 /// Rejects secondary CIDRs that overlap each other, the load balancer CIDR or a host network.
@@ -21,12 +27,15 @@ pub(super) fn refuse_overlap(
     second: SecondaryCidrs,
     balancers: IpNet,
     host: &HostNetwork,
-) -> Result<(), String> {
+) -> Result<(), CidrError> {
     let mut taken = vec![balancers];
     for (flag, range) in KINDS.iter().zip(second).filter_map(|(kind, range)| Some((kind.flag, range?))) {
         let other = taken.iter().find(|other| overlap(range, **other)).map(ToString::to_string);
         if let Some(other) = other.or_else(|| Some(format!("this machine's {}", host.overlap(range)?))) {
-            return Err(format!("--{flag} {range} overlaps {other}: choose another CIDR"));
+            return Err(CidrError {
+                problem: format!("--{flag} {range} overlaps {other}"),
+                remedy: "choose another CIDR".to_owned(),
+            });
         }
 
         taken.push(range);

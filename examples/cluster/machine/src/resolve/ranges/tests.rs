@@ -28,8 +28,8 @@ fn route(to: &str) -> Network {
     Network::Route(to.parse().unwrap(), Some("192.0.2.10".parse().unwrap()))
 }
 
-fn format_result(ranges: Result<PrimaryCidrs, String>) -> String {
-    ranges.map_or_else(|error| error, |ranges| ranges.map(|range| range.to_string()).join(" "))
+fn format_result(ranges: Result<PrimaryCidrs, impl ToString>) -> String {
+    ranges.map_or_else(|error| error.to_string(), |ranges| ranges.map(|range| range.to_string()).join(" "))
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn ip_families_are_fixed_at_first_start() {
     }
     let ranges = dual.cidrs().secondary();
     let host = HostNetwork::new([lan("fd00:1::7/64")]);
-    let refusal = second::refuse_overlap(ranges, dual.cidrs().load_balancers, &host).unwrap_err();
+    let refusal = second::refuse_overlap(ranges, dual.cidrs().load_balancers, &host).unwrap_err().to_string();
     assert!(refusal.starts_with("--cluster-cidr fd00:1::/56 overlaps this machine's address"), "{refusal}");
     assert_eq!(second::resolve_existing([None; 2], ranges), Ok(ranges));
     assert!(second::resolve_existing(ranges, [None; 2]).unwrap_err().contains("single-stack"));

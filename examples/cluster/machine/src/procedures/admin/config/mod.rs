@@ -106,41 +106,49 @@ async fn check_start(machine: MachineConfig, request: Option<&JoinRequest>) -> R
     neighbors::refuse_copy_of_running(&dir)?;
     DataDirState::read(&dir)?;
 
-    let role = NodeStartMode::detect(&dir, request)?;
+    let mode = NodeStartMode::detect(&dir, request)?;
     if request.is_some() {
         machine.node.check_joining_runtime()?;
     }
-    if role == NodeStartMode::Worker {
+    if mode == NodeStartMode::Worker {
         machine.roles.check_worker()?;
     }
-    let sets_lan_addresses = machine.settings().has_virtual_ips();
     mesh::check(&PodNetworkSpec::detect(&machine))?;
 
+    // After the merge, the machine's own virtual IPs cannot be told from those that it inherits.
+    let sets_virtual_ips = machine.settings().has_virtual_ips();
     let ConfigPreview { machine, mut rejected, .. } = ConfigPreview::resolve(machine).await?;
     if let Some(rejection) = rejected.pop() {
         return Err(rejection.into());
     }
 
-    if role == NodeStartMode::FirstControlPlane && !cluster_exists(&machine) {
+    if mode == NodeStartMode::FirstControlPlane && !cluster_exists(&machine) {
         ranges::choose_initial(&machine, drop)?;
     }
-    if sets_lan_addresses && role != NodeStartMode::Worker {
+    if sets_virtual_ips && mode != NodeStartMode::Worker {
         virtual_ips::check(&VirtualIpSpec::new(&machine, &LocalNode::detect(&machine)))?;
     }
 
     last_runtime::check(&machine)?;
     check_node(&machine)?;
-    if role == NodeStartMode::Worker { Ok(()) } else { check_control_plane(&machine).await }
+    if mode != NodeStartMode::Worker {
+        check_control_plane(&machine).await?;
+    }
+    Ok(())
 }
 
 /// Returns the stored node name if an earlier release derived it from `configured` by parsing the value as a
-/// number, as with `node-name: 007`.
+/// number, as with `node-name: 007`. Returns `None` if the records cannot be read.
 pub fn earlier_node_name(data_dir: &Path, configured: &str) -> Option<String> {
-    let joined = JoinRecord::read(data_dir).ok()?.map(|joined| joined.node_name);
-    let stored = joined.or_else(|| node_name::recorded(data_dir).ok()?)?;
-    (config::node_name::as_number(configured)? == stored).then_some(stored)
+    let stored = match JoinRecord::read(data_dir).ok()? {
+        Some(joined) => joined.node_name,
+        None => node_name::recorded(data_dir).ok().flatten()?,
+    };
+    let as_number = config::node_name::as_number(configured)?;
+    (as_number == stored).then_some(stored)
 }
 
+/// The role in which the machine would start.
 #[derive(Clone, Copy, PartialEq)]
 enum NodeStartMode {
     FirstControlPlane,
@@ -151,18 +159,30 @@ enum NodeStartMode {
 impl NodeStartMode {
     fn detect(dir: &Path, request: Option<&JoinRequest>) -> Result<Self, Failure> {
         let Some(request) = request else {
-            return role::refuse_joined(dir).map(|()| Self::FirstControlPlane);
+            role::refuse_joined(dir)?;
+            return Ok(Self::FirstControlPlane);
         };
 
         let has_ca = dir.join("pki/ca.key").exists();
-        match (joined::has_joined(dir), has_ca) {
-            (false, true) if dir.join(former_join::FORMER_JOIN_FILE).exists() => Ok(Self::FirstControlPlane),
-            (false, true) => Err(format!("{} belongs to this machine's own cluster", dir.display()).into()),
-            (false, false) if request.address.is_none() => {
-                Err("this machine has not joined a cluster: give the address, token and ca-hash".into())
+        if !joined::has_joined(dir) {
+            // After a restore, a machine that had joined still starts with `cluster join`, but runs its own cluster.
+            if has_ca && dir.join(former_join::FORMER_JOIN_FILE).exists() {
+                return Ok(Self::FirstControlPlane);
             }
-            _ if has_ca || request.certificate_key.is_some() => Ok(Self::JoinedControlPlane),
-            _ => Ok(Self::Worker),
+            if has_ca {
+                return Err(format!("{} belongs to this machine's own cluster", dir.display()).into());
+            }
+            if request.address.is_none() {
+                return Err(
+                    "this machine has not joined a cluster: give the address, token and ca-hash".into()
+                );
+            }
+        }
+
+        if has_ca || request.certificate_key.is_some() {
+            Ok(Self::JoinedControlPlane)
+        } else {
+            Ok(Self::Worker)
         }
     }
 }

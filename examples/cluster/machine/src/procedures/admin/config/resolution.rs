@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kube_cluster_compose::Failure;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::values::flag_values;
 use super::{EffectiveSetting, SettingSource, cluster_exists};
@@ -22,54 +22,58 @@ const CIDR_FLAGS: [&str; 3] = ["service-cidr", "cluster-cidr", "load-balancer-ci
 /// A machine's configuration while stored settings are merged into it, in the same order as at startup.
 pub(super) struct ConfigPreview {
     pub(super) machine: MachineConfig,
+    /// The value and the source of each setting, by flag name.
     pub(super) settings: BTreeMap<String, EffectiveSetting>,
+    /// The changes of cluster-wide settings that a start would reject.
     pub(super) rejected: Vec<Rejection>,
 }
 
 impl ConfigPreview {
     pub(super) async fn resolve(configured: MachineConfig) -> Result<Self, Failure> {
         let configured_values = flag_values(&configured);
-        let setting = |value: &String| EffectiveSetting {
-            value: value.clone(),
-            origin: SettingSource::Configuration,
-            overrides: false,
-        };
-        let settings = configured_values.iter().map(|(key, value)| (key.clone(), setting(value))).collect();
-        let mut resolution = Self { machine: configured, settings, rejected: Vec::new() };
+        let mut preview = Self { machine: configured, settings: BTreeMap::new(), rejected: Vec::new() };
+        preview.record_changes(configured_values.clone(), &SettingSource::Configuration);
 
-        let joined = JoinRecord::read(&resolution.machine.data_dir)?;
+        let joined = JoinRecord::read(&preview.machine.data_dir)?;
         let inherited = joined.as_ref().map(|joined| joined.settings.clone());
         match joined {
-            Some(joined) => resolution.merge_joined_state(joined)?,
-            None => resolution.merge_first_machine_state()?,
+            Some(joined) => preview.merge_joined_state(joined)?,
+            None => preview.merge_first_machine_state()?,
         }
 
-        resolution.apply_layer(
-            stored::with_membership(resolution.machine.clone())?,
-            &SettingSource::Cluster { owners: Vec::new() },
-        );
-        resolution.merge_cluster_settings(inherited).await?;
+        let with_membership = stored::with_membership(preview.machine.clone())?;
+        preview.apply_layer(with_membership, &SettingSource::Cluster { owners: Vec::new() });
+        preview.merge_cluster_settings(inherited).await?;
 
-        for (key, setting) in &mut resolution.settings {
+        // A later layer may restore the configured value, so only the final one is compared.
+        for (key, setting) in &mut preview.settings {
             setting.overrides = configured_values.get(key) != Some(&setting.value);
         }
-        Ok(resolution)
+        Ok(preview)
     }
 
     /// Replaces the configuration with `machine`, and records `origin` as the source of every value that changed.
     fn apply_layer(&mut self, machine: MachineConfig, origin: &SettingSource) {
-        for (key, value) in flag_values(&machine) {
-            if self.settings.get(&key).is_none_or(|setting| setting.value != value) {
-                self.settings
-                    .insert(key, EffectiveSetting { value, origin: origin.clone(), overrides: true });
-            }
-        }
+        self.record_changes(flag_values(&machine), origin);
         self.machine = machine;
     }
 
+    fn record_changes(&mut self, values: BTreeMap<String, String>, origin: &SettingSource) {
+        for (key, value) in values {
+            if self.settings.get(&key).is_none_or(|setting| setting.value != value) {
+                let setting = EffectiveSetting { value, origin: origin.clone(), overrides: false };
+                self.settings.insert(key, setting);
+            }
+        }
+    }
+
+    /// Records `origin` as the source of these settings, even if it has not changed their values.
     fn set_origin(&mut self, keys: &[&str], origin: &SettingSource) {
-        let settings = self.settings.iter_mut().filter(|(key, _)| keys.contains(&key.as_str()));
-        settings.for_each(|(_, setting)| setting.origin = origin.clone());
+        for key in keys {
+            if let Some(setting) = self.settings.get_mut(*key) {
+                setting.origin = origin.clone();
+            }
+        }
     }
 
     fn merge_joined_state(&mut self, joined: JoinRecord) -> Result<(), Failure> {
@@ -101,7 +105,8 @@ impl ConfigPreview {
         }
         self.apply_layer(machine.clone(), &SettingSource::FirstStart);
 
-        // The first start replaces a default CIDR that overlaps a host network.
+        // The first start replaces a default CIDR that overlaps a host network. If it finds no CIDRs, the
+        // validation of the configuration reports that.
         if !cluster_exists(&machine)
             && let Ok(chosen) = ranges::choose_initial(&machine, drop)
         {
@@ -110,17 +115,21 @@ impl ConfigPreview {
         Ok(())
     }
 
+    /// Merges the cluster-wide settings. `inherited` has those from the join record, in case none are cached.
     async fn merge_cluster_settings(&mut self, inherited: Option<PublishedSettings>) -> Result<(), Failure> {
         let machine = self.machine.clone();
         let cached = settings::read_latest(&machine.data_dir, &machine.control_plane.store, None).await?;
         let Some(stored) = cached.or(inherited.clone()) else { return Ok(()) };
 
-        let machine = if machine.data_dir.join("pki/ca.key").exists() {
+        // Only a control plane node can change cluster-wide settings. A worker takes them as they are.
+        let is_control_plane = machine.data_dir.join("pki/ca.key").exists();
+        let machine = if is_control_plane {
             let node = LocalNode::detect(&machine);
             let sources = SettingSources::new(&machine, inherited);
             self.rejected = rollout::rejections(&machine)?;
             let merged = merge_stored(machine, &node, &sources, Some(stored.clone()))?;
 
+            // A setting whose change is rejected keeps its stored value.
             let mut kept = stored.settings().values();
             kept.retain(|name, _| self.rejected.iter().any(|rejection| rejection.values.contains_key(name)));
             MachineConfig { cluster: merged.settings().with_values(&kept).into(), ..merged }
@@ -133,18 +142,21 @@ impl ConfigPreview {
         Ok(())
     }
 
+    /// Records for each cluster-wide setting which other nodes explicitly set its effective value.
     fn set_owners(&mut self, stored: &PublishedSettings) {
-        let effective = json!(self.machine.settings());
+        let Value::Object(effective) = json!(self.machine.settings()) else { return };
         let local_node = self.machine.node_name();
 
-        for (key, value) in effective.as_object().into_iter().flatten() {
-            let owners = stored
-                .owners
-                .iter()
-                .filter(|(owner, configured)| **owner != local_node && configured.get(key) == Some(value));
-            // Owners are the nodes that set a setting. For settings stored by an earlier release, the owner
-            // is `@` followed by the API endpoint of the machine that created the cluster.
-            let owners = Vec::from_iter(owners.map(|(owner, _)| owner.trim_start_matches('@').to_owned()));
+        for (key, value) in &effective {
+            let mut owners = Vec::new();
+            for (owner, configured) in &stored.owners {
+                if *owner != local_node && configured.get(key) == Some(value) {
+                    // For settings stored by an earlier release, the owner is `@` followed by the API endpoint
+                    // of the machine that created the cluster.
+                    owners.push(owner.trim_start_matches('@').to_owned());
+                }
+            }
+
             if !owners.is_empty() {
                 self.set_origin(&[key], &SettingSource::Cluster { owners });
             }

@@ -10,24 +10,25 @@ use crate::state::volume_dirs::VolumeDirs;
 
 /// Returns the configuration's values by flag name, with defaults filled in.
 pub(super) fn flag_values(machine: &MachineConfig) -> BTreeMap<String, String> {
-    let node = &machine.node;
-    let maintenance = &machine.maintenance;
-    let parts = [
+    // The last three sections have the defaults, so they replace the serialized fields of the same name.
+    let sections = [
         json!(machine.settings()),
         json!(machine.roles),
-        json!(maintenance),
-        json!(node.cni),
-        json!(node.images),
+        json!(machine.maintenance),
+        json!(machine.node.cni),
+        json!(machine.node.images),
+        node_values(machine),
+        control_plane_values(machine),
+        etcd_values(machine),
     ];
 
-    let parts =
-        parts.into_iter().chain([node_values(machine), control_plane_values(machine), etcd_values(machine)]);
-    let fields =
-        parts.filter_map(|part| if let Value::Object(fields) = part { Some(fields) } else { None }).flatten();
-    fields
-        .map(|(name, value)| (kebab_case(&name), value))
-        .map(|(flag, value)| (flag.clone(), format_value(&flag, &value)))
-        .collect()
+    let mut values = BTreeMap::new();
+    for (name, value) in sections.iter().filter_map(Value::as_object).flatten() {
+        let flag = kebab_case(name);
+        let text = format_value(&flag, value);
+        values.insert(flag, text);
+    }
+    values
 }
 
 fn node_values(machine: &MachineConfig) -> Value {
@@ -55,6 +56,7 @@ fn control_plane_values(machine: &MachineConfig) -> Value {
     let config = &machine.control_plane;
     let dir = &machine.data_dir;
     let schedule = machine.maintenance.schedule();
+    let authorization_modes: Vec<_> = config.authorization_modes().iter().map(ToString::to_string).collect();
 
     json!({
         "service-cidr": machine.service_cidrs(),
@@ -62,7 +64,7 @@ fn control_plane_values(machine: &MachineConfig) -> Value {
         "load-balancer-cidr": machine.cidrs().load_balancers,
         "secure-port": config.secure_port(),
         "advertise-address": machine.advertise_address(),
-        "authorization-mode": Vec::from_iter(config.authorization_modes().iter().map(ToString::to_string)),
+        "authorization-mode": authorization_modes,
         "static-pods": config.static_pods,
         "kubeconfig": machine.kubeconfig().to_string_lossy(),
         "addons-dir": config.addons_dir.clone().unwrap_or_else(|| dir.join("addons")).to_string_lossy(),
@@ -78,10 +80,12 @@ fn control_plane_values(machine: &MachineConfig) -> Value {
 /// Returns the location of an external etcd, which a member of an HA control plane remembers.
 fn etcd_values(machine: &MachineConfig) -> Value {
     let flags = json!(machine.control_plane.etcd);
-    let given = ["etcdCafile", "etcdCertfile", "etcdKeyfile", "etcdPrefix"]
-        .into_iter()
-        .filter(|name| !flags[name].is_null());
-    let mut values = Value::from_iter(given.map(|name| (name, flags[name].clone())));
+    let mut values = json!({});
+    for name in ["etcdCafile", "etcdCertfile", "etcdKeyfile", "etcdPrefix"] {
+        if !flags[name].is_null() {
+            values[name] = flags[name].clone();
+        }
+    }
 
     if let StoreChoice::Etcd(urls) = &machine.control_plane.store {
         values["store"] = format!("etcd={}", urls.join(",")).into();
@@ -89,28 +93,40 @@ fn etcd_values(machine: &MachineConfig) -> Value {
     values
 }
 
+/// Converts a serialized field's name, such as `etcdCafile`, to its flag, such as `etcd-cafile`.
 fn kebab_case(name: &str) -> String {
-    let part = |letter: char| letter.is_uppercase().then_some('-').into_iter().chain(letter.to_lowercase());
-    name.chars().flat_map(part).collect()
+    let mut flag = String::new();
+    for letter in name.chars() {
+        if letter.is_uppercase() {
+            flag.push('-');
+        }
+        flag.extend(letter.to_lowercase());
+    }
+    flag
 }
 
 fn format_value(flag: &str, value: &Value) -> String {
-    let (separator, relation) = match flag {
-        "load-balancer-range" => ("-", "="),
-        "eviction-hard" => (",", "<"),
-        _ if flag.ends_with("-arg") => (" ", "="),
-        _ => (",", "="),
+    let separator = match flag {
+        "load-balancer-range" => "-",
+        _ if flag.ends_with("-arg") => " ",
+        _ => ",",
     };
 
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.trim_start_matches("--").to_owned(),
         Value::Array(items) => {
-            Vec::from_iter(items.iter().map(|item| format_value(flag, item))).join(separator)
+            let items: Vec<_> = items.iter().map(|item| format_value(flag, item)).collect();
+            items.join(separator)
         }
         Value::Object(entries) => {
-            let entry = |(key, value)| format!("{key}{relation}{}", format_value(flag, value));
-            Vec::from_iter(entries.iter().map(entry)).join(separator)
+            // An eviction threshold is written as `memory.available<100Mi`.
+            let operator = if flag == "eviction-hard" { "<" } else { "=" };
+            let entries: Vec<_> = entries
+                .iter()
+                .map(|(key, value)| format!("{key}{operator}{}", format_value(flag, value)))
+                .collect();
+            entries.join(separator)
         }
         scalar => scalar.to_string(),
     }

@@ -19,11 +19,15 @@ impl ClockOffset {
     /// Returns the median, so that one wrong clock is one fault even if it is this machine's. Of two middle
     /// values, the one closer to this machine's wins.
     pub(super) fn median(offsets: impl Iterator<Item = Self>) -> Option<Self> {
-        let mut offsets = Vec::from_iter(offsets);
+        let mut offsets: Vec<_> = offsets.collect();
+        if offsets.is_empty() {
+            return None;
+        }
         offsets.sort_by_key(|offset| offset.max);
 
-        let middle = offsets.get(offsets.len().checked_sub(1)? / 2..=offsets.len() / 2)?;
-        middle.iter().copied().min_by_key(|offset| offset.max.abs())
+        let lower = offsets[(offsets.len() - 1) / 2];
+        let upper = offsets[offsets.len() / 2];
+        Some(std::cmp::min_by_key(lower, upper, |offset| offset.max.abs()))
     }
 
     /// Returns the seconds by which this clock is certainly ahead of `reference`. Negative if it is behind.
@@ -34,10 +38,15 @@ impl ClockOffset {
     }
 }
 
+/// Describes a clock that is `seconds` ahead of the others, or returns `None` if that is within the limit.
 pub(super) fn describe_skew(seconds: i64) -> Option<String> {
-    let direction = if seconds > 0 { "ahead of" } else { "behind" };
     let skew = seconds.abs();
-    (skew > MAX_SKEW_SECONDS).then(|| format!("the clock is {skew} s {direction} the other machines'"))
+    if skew <= MAX_SKEW_SECONDS {
+        return None;
+    }
+
+    let direction = if seconds > 0 { "ahead of" } else { "behind" };
+    Some(format!("the clock is {skew} s {direction} the other machines'"))
 }
 
 #[cfg(test)]

@@ -60,9 +60,11 @@ impl KubeletProbe {
 
         // The page is not found after a downgrade, or if the Node has just been deleted.
         if ![StatusCode::OK, StatusCode::NOT_FOUND].contains(&response.status()) {
-            return Self::failed(
-                body["message"].as_str().map_or_else(|| response.status().to_string(), Into::into),
-            );
+            let error = match body["message"].as_str() {
+                Some(message) => message.to_owned(),
+                None => response.status().to_string(),
+            };
+            return Self::failed(error);
         }
 
         let time = body["time"].as_str().and_then(|time| time.parse().ok());
@@ -78,7 +80,7 @@ impl KubeletProbe {
 /// Returns one result for each node, in order.
 pub(super) async fn probe_all(client: &Client, nodes: &[DynamicObject]) -> Vec<KubeletProbe> {
     let slots = Semaphore::new(MAX_CONCURRENT_PROBES);
-    let probes = Vec::from_iter(nodes.iter().map(|node| probe(client, node, &slots)));
+    let probes: Vec<_> = nodes.iter().map(|node| probe(client, node, &slots)).collect();
     join_all(probes).await
 }
 
@@ -104,16 +106,22 @@ async fn probe(client: &Client, node: &DynamicObject, slots: &Semaphore) -> Kube
     }
 }
 
-/// Returns `None` for a node without a server: a simulated one, or one with the kubelet port 0.
+/// Returns the path of the kubelet's health endpoint, or `None` for a node without a server: a simulated one, or one
+/// with the kubelet port 0.
 fn health_page(node: &DynamicObject) -> Option<&'static str> {
     let status = &node.data["status"];
-    status["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_u64().filter(|port| *port > 0)?;
+    let port = status["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_u64().unwrap_or(0);
+    if port == 0 {
+        return None;
+    }
     if node.annotations().contains_key(MachineHealth::ANNOTATION) {
         return Some("healthz/machine");
     }
 
-    let runtime = status["nodeInfo"]["containerRuntimeVersion"].as_str()?;
-    (!runtime.starts_with("fake:")).then_some("healthz")
+    match status["nodeInfo"]["containerRuntimeVersion"].as_str() {
+        Some(runtime) if !runtime.starts_with("fake:") => Some("healthz"),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

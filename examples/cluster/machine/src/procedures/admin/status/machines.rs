@@ -48,10 +48,11 @@ impl StatusReport {
         nodes.sort_by_key(|node| !is_control_plane(node));
         self.rollout = RolloutStatus::read(client).await;
 
-        let probes = match observe::is_control_plane(dir) {
-            true => kubelets::probe_all(client, &nodes).await,
-            // A worker may not call kubelets.
-            false => vec![KubeletProbe::default()],
+        let probes = if observe::is_control_plane(dir) {
+            kubelets::probe_all(client, &nodes).await
+        } else {
+            // A worker may not call kubelets, and lists only its own Node.
+            vec![KubeletProbe::default()]
         };
 
         let median_clock = ClockOffset::median(probes.iter().filter_map(|probe| probe.clock));
@@ -71,41 +72,48 @@ impl StatusReport {
         self.api_server_version = Some(client.apiserver_version().await?.git_version);
 
         let api = objects::all::<Node>(client);
-        Ok(match observe::is_control_plane(dir) {
-            true => api.list(&Default::default()).await?.items,
-            false => Vec::from_iter(api.get_opt(&self.node).await?),
-        })
+        if observe::is_control_plane(dir) {
+            return Ok(api.list(&Default::default()).await?.items);
+        }
+        Ok(api.get_opt(&self.node).await?.into_iter().collect())
     }
 
     fn add_machine(&mut self, node: &DynamicObject, probe: KubeletProbe, median_clock: Option<ClockOffset>) {
         let status = &node.data["status"];
+        let clock_skew_seconds = match (probe.clock, median_clock) {
+            (Some(own), Some(median)) => Some(own.seconds_ahead_of(median)),
+            _ => None,
+        };
         let mut machine = MachineStatus {
             name: node.name_any(),
             ready: kubelets::is_ready(node),
             control_plane: is_control_plane(node),
             simulated: kubelets::is_simulated(node),
             kubelet: probe.state,
-            clock_skew_seconds: probe
-                .clock
-                .zip(median_clock)
-                .map(|(own, median)| own.seconds_ahead_of(median)),
+            clock_skew_seconds,
             kubelet_version: status["nodeInfo"]["kubeletVersion"].as_str().map(printable),
             build: None,
         };
 
-        let error = probe.error.filter(|_| machine.ready);
-        let unreachable = error.map(|error| format!("the API server cannot reach the kubelet: {error}"));
-        let skew = machine.clock_skew_seconds.and_then(clocks::describe_skew);
-
         let mut conditions = checks::node(status);
-        conditions.extend(Reason::KubeletUnreachable.because_of_any(unreachable));
-        conditions.extend(Reason::ClockSkew.because_of_any(skew));
+        // A node that is NotReady has a condition already, and its kubelet is not expected to answer.
+        if machine.ready
+            && let Some(error) = probe.error
+        {
+            let cause = format!("the API server cannot reach the kubelet: {error}");
+            conditions.push(Reason::KubeletUnreachable.because(cause));
+        }
+        if let Some(cause) = clock_skew_seconds.and_then(clocks::describe_skew) {
+            conditions.push(Reason::ClockSkew.because(cause));
+        }
 
+        // This machine's own health is in the report already.
         if machine.name == self.node {
             machine.build = Some(self.process.build.clone());
         } else if let Some(health) = probe.health.or_else(|| MachineHealth::of_node(&node.metadata)) {
             machine.build = Some(health.build);
-            conditions.extend(health.conditions.into_iter().filter(|it| !is_observed_directly(it)));
+            let reported = health.conditions.into_iter();
+            conditions.extend(reported.filter(|condition| !is_observed_directly(condition)));
         }
 
         self.add(&machine.name, conditions);
@@ -120,5 +128,6 @@ fn is_control_plane(node: &DynamicObject) -> bool {
 /// Whether the report has newer facts than another machine's copy of this condition.
 fn is_observed_directly(condition: &Condition) -> bool {
     let cluster_wide = [Reason::LeaderMissing, Reason::MemberWithoutNode, Reason::NodeWithoutMember];
-    ["node", "network"].contains(&condition.part.as_str()) || cluster_wide.iter().any(|it| condition.is(*it))
+    matches!(condition.part.as_str(), "node" | "network")
+        || cluster_wide.iter().any(|reason| condition.is(*reason))
 }

@@ -133,7 +133,10 @@ impl StatusReport {
 
         if let Some(StoreFilesStatus::Unreadable(cause)) = &files {
             report.add(&report.node.clone(), vec![Reason::StoreUnreadable.because(cause)]);
-            report.failure_tolerance = report.failure_tolerance.map(|_| report.tolerated_failures());
+            // A member with unreadable files does not count towards the quorum.
+            if report.failure_tolerance.is_some() {
+                report.failure_tolerance = Some(report.tolerated_failures());
+            }
         }
         report.store_files = files;
         Ok(report)
@@ -144,12 +147,19 @@ impl StatusReport {
         let state = DataDirState::read(dir)?;
         let machine = MachineConfig::stored(dir)?;
         let cluster = state.cluster.as_ref().and_then(ClusterBinding::id).map(str::to_owned);
-        let (process, reported) = process(dir, state).await;
-        let (mut facts, client) = facts(&machine).await;
-        if process.state == ProcessState::Stopped {
-            facts.files.backups.iter_mut().for_each(|backups| backups.running_since = None);
+
+        let (process, reported) = observe_process(dir, state).await;
+        let (mut facts, client) = observe_machine(&machine).await;
+        if process.state == ProcessState::Stopped
+            && let Some(backups) = &mut facts.files.backups
+        {
+            backups.running_since = None;
         }
 
+        let store = match &facts.store {
+            Some(Ok(store)) => Some(store.clone()),
+            Some(Err(_)) | None => None,
+        };
         let mut report = Self {
             healthy: true,
             node: machine.node_name(),
@@ -157,7 +167,7 @@ impl StatusReport {
             simulated: LastRuntime::read(dir).is_some_and(|runtime| runtime.is_simulated()),
             certificates: certificates(dir, &facts.files),
             backup: backup(&facts.files),
-            store: facts.store.iter().flatten().next().cloned(),
+            store,
             store_files: None,
             failure_tolerance: None,
             api_server_version: None,
@@ -188,61 +198,82 @@ impl StatusReport {
     /// Adds conditions, except those that repeat or merely follow from an earlier one.
     pub(super) fn add(&mut self, node: &str, conditions: Vec<Condition>) {
         for condition in conditions {
-            let is_cluster_wide = [Reason::VersionSkew, Reason::BuildSkew, Reason::MemberUnreachable]
-                .iter()
-                .any(|it| condition.is(*it));
-            let is_repeated = self.conditions.iter().any(|known| {
-                known.condition.reason == condition.reason
-                    && (known.node == node || (is_cluster_wide && known.condition.cause == condition.cause))
-            });
-            let follows_from_stop = self.process.state == ProcessState::Stopped
-                && node == self.node
-                && [Reason::StoreUnavailable, Reason::ApiServerUnreachable, Reason::KubeletUnreachable]
-                    .iter()
-                    .any(|it| condition.is(*it));
-
-            if !is_repeated && !follows_from_stop {
-                self.healthy &= condition.severity != Severity::Error;
-                self.conditions.push(NodeCondition { node: node.to_owned(), condition });
+            if self.has_reported(node, &condition) || self.follows_from_stop(node, &condition) {
+                continue;
             }
+            if condition.severity == Severity::Error {
+                self.healthy = false;
+            }
+            self.conditions.push(NodeCondition { node: node.to_owned(), condition });
         }
+    }
+
+    /// Whether the report has this condition for `node` or, if all machines observe it alike, for any node.
+    fn has_reported(&self, node: &str, condition: &Condition) -> bool {
+        let cluster_wide = [Reason::VersionSkew, Reason::BuildSkew, Reason::MemberUnreachable];
+        let is_cluster_wide = cluster_wide.iter().any(|reason| condition.is(*reason));
+
+        self.conditions.iter().any(|known| {
+            known.condition.reason == condition.reason
+                && (known.node == node || (is_cluster_wide && known.condition.cause == condition.cause))
+        })
+    }
+
+    /// Whether the condition only says that a component of this machine's stopped process does not answer.
+    fn follows_from_stop(&self, node: &str, condition: &Condition) -> bool {
+        let unanswered = [Reason::StoreUnavailable, Reason::ApiServerUnreachable, Reason::KubeletUnreachable];
+        self.process.state == ProcessState::Stopped
+            && node == self.node
+            && unanswered.iter().any(|reason| condition.is(*reason))
     }
 }
 
 /// Returns the state of the machine's process, and the conditions that only it knows.
-async fn process(dir: &Path, state: DataDirState) -> (ProcessStatus, Vec<Condition>) {
-    let mut build = state.version;
-    let not_ready = |cause: String| vec![Reason::ProcessNotReady.because(cause)];
+async fn observe_process(dir: &Path, recorded: DataDirState) -> (ProcessStatus, Vec<Condition>) {
+    let holder = state_dir::holder(dir);
+    let health = socket::read(dir).await;
 
-    let (state, conditions) = match (state_dir::holder(dir), socket::read(dir).await) {
-        (None, _) => {
+    let mut process = ProcessStatus { state: ProcessState::Running, build: recorded.version };
+    let mut conditions = Vec::new();
+    match health {
+        _ if holder.is_none() => {
+            process.state = ProcessState::Stopped;
+            // If the last start was refused, that explains the stop, and so comes first.
+            if let Some(refusal) = recorded.refusal
+                && let Some(reason) = Reason::from_name(&refusal.reason)
+            {
+                conditions.push(reason.because(refusal.cause));
+            }
             let cause = format!("no `cluster` runs with {}", dir.display());
-            let refusal = state.refusal.and_then(|it| Some(Reason::from_name(&it.reason)?.because(it.cause)));
-            (
-                ProcessState::Stopped,
-                refusal.into_iter().chain([Reason::ProcessStopped.because(cause)]).collect(),
-            )
+            conditions.push(Reason::ProcessStopped.because(cause));
         }
-        (Some(_), Ok(Some(health))) => {
-            build = health.build;
-            (ProcessState::Running, health.conditions)
+        Ok(Some(health)) => {
+            process.build = health.build;
+            conditions = health.conditions;
         }
-        (Some(_), Ok(None)) if state.is_ready => (ProcessState::Running, Vec::new()),
-        (Some(_), Ok(None)) => (ProcessState::Starting, not_ready("`cluster` is not ready".to_owned())),
-        (Some(_), Err(error)) => (ProcessState::Running, not_ready(format!("`cluster` hangs: {error}"))),
-    };
-    (ProcessStatus { state, build }, conditions)
+        Ok(None) if recorded.is_ready => {}
+        Ok(None) => {
+            process.state = ProcessState::Starting;
+            conditions.push(Reason::ProcessNotReady.because("`cluster` is not ready"));
+        }
+        Err(error) => conditions.push(Reason::ProcessNotReady.because(format!("`cluster` hangs: {error}"))),
+    }
+    (process, conditions)
 }
 
-async fn facts(machine: &MachineConfig) -> (MachineFacts, Option<Client>) {
-    let client = own_client(&machine.data_dir).await;
-    let usable = client.as_ref().ok().and_then(Option::as_ref);
+/// Returns the machine's facts, and a client with its credentials if they are usable.
+async fn observe_machine(machine: &MachineConfig) -> (MachineFacts, Option<Client>) {
+    let (client, credentials_error) = match own_client(&machine.data_dir).await {
+        Ok(client) => (client, None),
+        Err(error) => (None, Some(error)),
+    };
+
     let spec = HealthSpec::new(machine, &LocalNode::detect(machine));
-    let mut facts = observe::machine(&spec, usable).await;
-    if let Err(error) = &client {
-        facts.api = Some(Err(ApiFailure::Rejected(reach::explained(&**error))));
+    let mut facts = observe::machine(&spec, client.as_ref()).await;
+    if let Some(error) = credentials_error {
+        facts.api = Some(Err(ApiFailure::Rejected(reach::explained(&*error))));
     }
-    (facts, client.ok().flatten())
+    (facts, client)
 }
 
 /// Returns a client with the machine's own credentials, or `None` if it belongs to no cluster.

@@ -32,81 +32,116 @@ pub(super) struct ServedObjects {
     foreign_services: Vec<String>,
 }
 
+/// A port of the built-in ingress proxy.
+struct IngressPort {
+    /// The port number, which is 0 if the port is turned off.
+    number: u16,
+    /// The condition of a node on which another program has the port.
+    taken: Reason,
+    /// Whether only Ingresses with TLS need the port.
+    is_tls: bool,
+}
+
 impl ServedObjects {
     pub(super) async fn read(client: &Client) -> Result<Self, Failure> {
-        let all = ListParams::default;
-        let balanced = all().fields("spec.type=LoadBalancer");
-        Ok(Self {
-            foreign_services: list(objects::all::<Service>(client), balanced, |it| other_load_balancer(&it))
-                .await?,
-            ingresses: list(objects::all::<Ingress>(client), all(), |it| Some(without_rules(&it))).await?,
-            classes: list(objects::all::<IngressClass>(client), all(), Some).await?,
-            volumes: list(objects::all::<PersistentVolume>(client), all(), Some).await?,
-        })
+        let services = objects::all::<Service>(client);
+        let load_balancers = ListParams::default().fields("spec.type=LoadBalancer");
+        let foreign_services =
+            list(services, load_balancers, |service| other_load_balancer(&service)).await?;
+
+        let ingresses = objects::all::<Ingress>(client);
+        let ingresses =
+            list(ingresses, ListParams::default(), |ingress| Some(without_rules(&ingress))).await?;
+        let classes = list(objects::all::<IngressClass>(client), ListParams::default(), Some).await?;
+        let volumes = list(objects::all::<PersistentVolume>(client), ListParams::default(), Some).await?;
+        Ok(Self { ingresses, classes, volumes, foreign_services })
     }
 
-    /// `known` has the conditions of the machines.
+    /// Returns a condition for each kind of object that is not served. `known` has the conditions of the machines.
     pub(super) fn faults(
         &self,
         settings: &ResolvedSettings,
         nodes: &[DynamicObject],
         known: &[NodeCondition],
     ) -> Vec<Condition> {
-        let ports = [
-            (settings.ingress_http_port, Reason::HttpPortTaken, false),
-            (settings.ingress_https_port, Reason::HttpsPortTaken, true),
-        ];
-
-        let unserved = ports.into_iter().filter_map(|(port, taken, needs_tls)| {
-            let mut own = self.ingresses.iter().filter(|ingress| self.is_own(ingress, settings));
-            let example = own.find(|ingress| !needs_tls || ingress.data["spec"]["tls"][0].is_object())?;
-            let name = format!("{}/{}", example.namespace()?, example.name_any());
-
-            let is_served = port == 0 || nodes.iter().any(|node| has_listener(node, taken, known));
-            (!is_served).then(|| format!("no machine serves port {port}, which the Ingress {name} needs"))
-        });
-
-        let faults = [
-            Reason::IngressUnserved.because_of_any(unserved),
-            Reason::VolumeWithoutNode.because_of_any(self.volumes_without_node(nodes)),
-            Reason::OtherLoadBalancer
-                .because_of_any(self.foreign_services.first().cloned())
-                .filter(|_| settings.has(BuiltinComponent::LoadBalancer)),
-        ];
-        faults.into_iter().flatten().collect()
+        let mut faults = Vec::new();
+        if settings.has(BuiltinComponent::Ingress)
+            && let Some(fault) =
+                Reason::IngressUnserved.because_of_any(self.unserved_ports(settings, nodes, known))
+        {
+            faults.push(fault);
+        }
+        if let Some(fault) = Reason::VolumeWithoutNode.because_of_any(self.volumes_without_node(nodes)) {
+            faults.push(fault);
+        }
+        if settings.has(BuiltinComponent::LoadBalancer)
+            && let Some(cause) = self.foreign_services.first()
+        {
+            faults.push(Reason::OtherLoadBalancer.because(cause));
+        }
+        faults
     }
 
-    /// The built-in classes do not exist until a control plane node has had a listener.
+    /// Describes each port that an Ingress needs and on which no node listens.
+    fn unserved_ports(
+        &self,
+        settings: &ResolvedSettings,
+        nodes: &[DynamicObject],
+        known: &[NodeCondition],
+    ) -> Vec<String> {
+        let ports = [
+            IngressPort { number: settings.ingress_http_port, taken: Reason::HttpPortTaken, is_tls: false },
+            IngressPort { number: settings.ingress_https_port, taken: Reason::HttpsPortTaken, is_tls: true },
+        ];
+
+        let mut unserved = Vec::new();
+        for port in ports {
+            if port.number == 0 || nodes.iter().any(|node| has_listener(node, port.taken, known)) {
+                continue;
+            }
+
+            let mut own = self.ingresses.iter().filter(|ingress| self.is_own(ingress, settings));
+            if let Some(ingress) = own.find(|ingress| !port.is_tls || has_tls(ingress))
+                && let Some(namespace) = ingress.namespace()
+            {
+                let name = format!("{namespace}/{}", ingress.name_any());
+                unserved
+                    .push(format!("no machine serves port {}, which the Ingress {name} needs", port.number));
+            }
+        }
+        unserved
+    }
+
+    /// Whether the built-in controller is responsible for an Ingress. This looks for the classes of other
+    /// controllers, because the built-in ones do not exist until a control plane node has had a listener.
     fn is_own(&self, ingress: &DynamicObject, settings: &ResolvedSettings) -> bool {
         let controller = Config::default().controller;
         let mut foreign = self.classes.iter().filter(|class| class.data["spec"]["controller"] != controller);
 
-        let is_own = match ingress.data["spec"]["ingressClassName"].as_str() {
-            None => foreign.next().is_none(),
-            Some(name) => {
-                let is_built_in =
-                    name == BUILT_IN_CLASS || settings.ingress_class.iter().any(|own| own == name);
-                is_built_in && foreign.all(|class| class.name_any() != name)
-            }
+        let Some(name) = ingress.data["spec"]["ingressClassName"].as_str() else {
+            return foreign.next().is_none();
         };
-        is_own && settings.has(BuiltinComponent::Ingress)
+        let is_built_in = name == BUILT_IN_CLASS || settings.ingress_class.iter().any(|own| own == name);
+        is_built_in && foreign.all(|class| class.name_any() != name)
     }
 
+    /// Describes each bound volume that is pinned to a host name that no Node has.
     fn volumes_without_node(&self, nodes: &[DynamicObject]) -> Vec<String> {
-        let hosts = BTreeSet::from_iter(
-            nodes.iter().filter_map(|node| node.labels().get(HOSTNAME).map(String::as_str)),
-        );
-        let describe = |volume: &DynamicObject| {
-            let host = pinned_host(&volume.data).filter(|host| !hosts.contains(host))?;
-            let VolumeInfo { name, claim, .. } = VolumeInfo::new(&volume.name_any(), &volume.data);
-            Some(format!("the volume {name} of the claim {} is on {host}, which is no node", claim?))
-        };
+        let hosts: BTreeSet<_> =
+            nodes.iter().filter_map(|node| node.labels().get(HOSTNAME).map(String::as_str)).collect();
 
-        self.volumes
-            .iter()
-            .filter(|volume| volume.data["status"]["phase"] == "Bound")
-            .filter_map(describe)
-            .collect()
+        let mut stranded = Vec::new();
+        for volume in self.volumes.iter().filter(|volume| volume.data["status"]["phase"] == "Bound") {
+            let name = volume.name_any();
+            if let Some(host) = pinned_host(&volume.data)
+                && !hosts.contains(host)
+                && let Some(claim) = VolumeInfo::new(&name, &volume.data).claim
+            {
+                stranded
+                    .push(format!("the volume {name} of the claim {claim} is on {host}, which is no node"));
+            }
+        }
+        stranded
     }
 }
 
@@ -146,24 +181,32 @@ fn without_rules(ingress: &DynamicObject) -> DynamicObject {
     let spec = &ingress.data["spec"];
     let annotated = ingress.annotations().get(CLASS_ANNOTATION).map(String::as_str);
     let class = spec["ingressClassName"].as_str().or(annotated);
-    let tls = if spec["tls"][0].is_object() { json!([{}]) } else { json!([]) };
+    let tls = if has_tls(ingress) { json!([{}]) } else { json!([]) };
 
     let mut reduced = DynamicObject::new(&ingress.name_any(), &ApiResource::erase::<Ingress>(&()));
     reduced.metadata.namespace = ingress.namespace();
     reduced.data(json!({"spec": {"ingressClassName": class, "tls": tls}}))
 }
 
-/// A Service with a class has asked for another load balancer.
-fn other_load_balancer(service: &DynamicObject) -> Option<String> {
-    let has_class = service.data["spec"]["loadBalancerClass"].is_string();
-    let manager = foreign_address_manager(&service.metadata).filter(|_| !has_class)?;
+fn has_tls(ingress: &DynamicObject) -> bool {
+    ingress.data["spec"]["tls"][0].is_object()
+}
 
+/// Describes the conflict if another controller has set the address of a Service that the built-in one serves.
+fn other_load_balancer(service: &DynamicObject) -> Option<String> {
+    // A Service with a class has asked for another load balancer.
+    if service.data["spec"]["loadBalancerClass"].is_string() {
+        return None;
+    }
+
+    let manager = foreign_address_manager(&service.metadata)?;
     let name = format!("{}/{}", service.namespace()?, service.name_any());
     Some(format!("{manager:?} has set the address of the Service {name}, beside the built-in load balancer"))
 }
 
+/// Whether a ready node runs the ingress proxy, and does not report with `taken` that its port is in use.
 fn has_listener(node: &DynamicObject, taken: Reason, known: &[NodeCondition]) -> bool {
-    let is_taken = known.iter().any(|it| it.node == node.name_any() && it.condition.is(taken));
+    let is_taken = known.iter().any(|fault| fault.node == node.name_any() && fault.condition.is(taken));
     node.labels().get(INGRESS_LABEL).is_some_and(|serves| serves == "true")
         && kubelets::is_ready(node)
         && !is_taken

@@ -27,7 +27,10 @@ pub(crate) enum StoreFilesStatus {
 pub(super) async fn check(dir: &Path) -> Option<StoreFilesStatus> {
     use StoreFilesStatus::{Intact, Unchecked, Unreadable};
 
-    DataDirState::read(dir).ok().filter(|state| state.has_store && !state.external_store)?;
+    let has_local_store = DataDirState::read(dir).is_ok_and(|state| state.has_store && !state.external_store);
+    if !has_local_store {
+        return None;
+    }
     if !store::exists(dir) {
         return Some(Unreadable(format!("the store's files are missing from {}", dir.display())));
     }

@@ -13,6 +13,11 @@ use crate::components::health::checks::format_bytes;
 use crate::components::health::facts::StoreFacts;
 use crate::host::severity::Severity;
 
+/// The width of the column with the sections' titles.
+const TITLE_WIDTH: usize = 14;
+/// The maximum number of backups or nodes that a section names.
+const MAX_NAMES: usize = 10;
+
 /// Shows the sections and the warnings, as `cluster status` does.
 impl fmt::Display for StatusReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -23,18 +28,19 @@ impl fmt::Display for StatusReport {
 impl StatusReport {
     /// Describes the conditions that are errors, each with its remedy. The text is for people.
     pub fn faults(&self) -> String {
-        Vec::from_iter(conditions(self, Severity::Error)).join("\n")
+        conditions(self, Severity::Error).join("\n")
     }
 }
 
 fn render(report: &StatusReport) -> String {
+    let containers = report.simulated.then(|| "simulated: no pod on this machine really runs".to_owned());
     let api = report.api_server_version.as_ref().map(|version| format!("{version}\n{}", machines(report)));
     let sections = [
         ("process", Some(process(&report.process))),
         ("cluster", report.cluster.clone()),
-        ("containers", report.simulated.then(|| "simulated: no pod on this machine really runs".to_owned())),
+        ("containers", containers),
         ("certificates", Some(certificates(&report.certificates))),
-        ("last backup", report.backup.as_ref().map(backup)),
+        ("last backup", report.backup.as_ref().map(last_backup)),
         ("other backups", report.backup.as_ref().and_then(other_backups)),
         ("etcd", report.store.as_ref().map(store)),
         ("store files", report.store_files.as_ref().map(store_files)),
@@ -46,48 +52,62 @@ fn render(report: &StatusReport) -> String {
         ("rollout", report.rollout.as_ref().map(|rollout| rollout.text())),
     ];
 
-    let sections = sections.into_iter().filter_map(|(subject, text)| {
-        Some(format!("{subject:<14}{}", text?.replace('\n', "\n              ")))
-    });
-    let warnings = conditions(report, Severity::Warning).map(|text| format!("warning: {text}"));
-    Vec::from_iter(sections.chain(warnings)).join("\n")
+    let indented_newline = format!("\n{}", " ".repeat(TITLE_WIDTH));
+    let mut lines = Vec::new();
+    for (title, text) in sections {
+        if let Some(text) = text {
+            lines.push(format!("{title:<TITLE_WIDTH$}{}", text.replace('\n', &indented_newline)));
+        }
+    }
+    for warning in conditions(report, Severity::Warning) {
+        lines.push(format!("warning: {warning}"));
+    }
+    lines.join("\n")
 }
 
-fn conditions(report: &StatusReport, severity: Severity) -> impl Iterator<Item = String> {
-    report.conditions.iter().filter(move |it| it.condition.severity == severity).map(
-        |NodeCondition { node, condition }| {
-            format!("node {node}: {} ({})\n  remedy: {}", condition.cause, condition.reason, condition.remedy)
-        },
-    )
+fn conditions(report: &StatusReport, severity: Severity) -> Vec<String> {
+    report.conditions.iter().filter(|fault| fault.condition.severity == severity).map(describe).collect()
 }
 
-fn process(ProcessStatus { state, build }: &ProcessStatus) -> String {
-    match state {
-        ProcessState::Running => format!("running, release {build}"),
+fn describe(NodeCondition { node, condition }: &NodeCondition) -> String {
+    format!("node {node}: {} ({})\n  remedy: {}", condition.cause, condition.reason, condition.remedy)
+}
+
+fn process(process: &ProcessStatus) -> String {
+    match process.state {
+        ProcessState::Running => format!("running, release {}", process.build),
         ProcessState::Starting => "starting".to_owned(),
         ProcessState::Stopped => "stopped".to_owned(),
     }
 }
 
-fn certificates(CertificateStatus { count, valid_until, rotation }: &CertificateStatus) -> String {
-    let Some(until) = valid_until else { return "none".to_owned() };
-    let rotation = rotation.as_ref().map(|step| format!("; key rotation in progress: {step}"));
-    format!("{count}, valid until {} or later{}", until.strftime("%F"), rotation.unwrap_or_default())
-}
+fn certificates(certificates: &CertificateStatus) -> String {
+    let Some(until) = certificates.valid_until else { return "none".to_owned() };
 
-fn backup(BackupStatus { directory, last, time, .. }: &BackupStatus) -> String {
-    match last.as_ref().zip(*time) {
-        Some((last, time)) => format!("{}, {}/{last}", time.strftime("%F %T UTC"), directory.display()),
-        None => format!("none in {}", directory.display()),
+    let summary = format!("{}, valid until {} or later", certificates.count, until.strftime("%F"));
+    match &certificates.rotation {
+        Some(step) => format!("{summary}; key rotation in progress: {step}"),
+        None => summary,
     }
 }
 
-fn other_backups(BackupStatus { others, .. }: &BackupStatus) -> Option<String> {
-    const SHOWN: usize = 10;
-    let newest = String::from_iter(others.iter().rev().take(SHOWN).map(|name| format!("\n{name}")));
-    let count = others.len();
-    (count > 0)
-        .then(|| format!("{count} that this machine has no record of writing, which never expire:{newest}"))
+fn last_backup(backups: &BackupStatus) -> String {
+    let directory = backups.directory.display();
+    match (&backups.last, backups.time) {
+        (Some(last), Some(time)) => format!("{}, {directory}/{last}", time.strftime("%F %T UTC")),
+        _ => format!("none in {directory}"),
+    }
+}
+
+fn other_backups(backups: &BackupStatus) -> Option<String> {
+    let count = backups.others.len();
+    if count == 0 {
+        return None;
+    }
+
+    let newest: Vec<_> = backups.others.iter().rev().take(MAX_NAMES).map(String::as_str).collect();
+    let newest = newest.join("\n");
+    Some(format!("{count} that this machine has no record of writing, which never expire:\n{newest}"))
 }
 
 fn store(store: &StoreFacts) -> String {
@@ -95,13 +115,15 @@ fn store(store: &StoreFacts) -> String {
         let state = format!("{:?}", member.state).to_lowercase();
         [member.name.clone(), member.id.clone(), member.peer_url.clone(), state]
     });
-
-    let quota = (store.size_bytes * 100)
-        .checked_div(store.quota_bytes)
-        .map(|percent| format!(" of {} ({percent} %)", format_bytes(store.quota_bytes)));
-    let size = format_bytes(store.size_bytes);
     let table = format_table(["MEMBER", "ID", "PEER URL", "STATE"], rows);
-    format!("revision {}, {size}{}\n{table}", store.revision, quota.unwrap_or_default())
+
+    // A quota of zero means that there is none.
+    let size = format_bytes(store.size_bytes);
+    let usage = match (store.size_bytes * 100).checked_div(store.quota_bytes) {
+        Some(percent) => format!("{size} of {} ({percent} %)", format_bytes(store.quota_bytes)),
+        None => size,
+    };
+    format!("revision {}, {usage}\n{table}", store.revision)
 }
 
 fn store_files(files: &StoreFilesStatus) -> String {
@@ -113,34 +135,44 @@ fn store_files(files: &StoreFilesStatus) -> String {
 }
 
 fn simulated_nodes(machines: &[MachineStatus]) -> Option<String> {
-    const SHOWN: usize = 10;
-    let simulated = machines.iter().filter(|machine| machine.simulated);
-    let names = Vec::from_iter(simulated.map(|machine| machine.name.as_str()));
+    let names: Vec<_> =
+        machines.iter().filter(|machine| machine.simulated).map(|machine| machine.name.as_str()).collect();
     if names.is_empty() {
         return None;
     }
 
-    let shown = names[..names.len().min(SHOWN)].join(", ");
-    let rest = if names.len() > SHOWN { format!(" and {} more", names.len() - SHOWN) } else { String::new() };
-    Some(format!("no pod really runs on {shown}{rest}"))
+    let shown = if names.len() > MAX_NAMES {
+        format!("{} and {} more", names[..MAX_NAMES].join(", "), names.len() - MAX_NAMES)
+    } else {
+        names.join(", ")
+    };
+    Some(format!("no pod really runs on {shown}"))
 }
 
 fn kubelets(machines: &[MachineStatus]) -> Option<String> {
-    let count = |state| machines.iter().filter(|machine| machine.kubelet == state).count();
-    let reachable = count(KubeletState::Reachable);
-    let checked = reachable + count(KubeletState::Unreachable);
-    (checked > 0).then(|| format!("{reachable} of {checked} answer{}", unchecked(machines.len() - checked)))
+    let checked = machines.iter().filter(|machine| machine.kubelet != KubeletState::Unchecked).count();
+    if checked == 0 {
+        return None;
+    }
+
+    let reachable = machines.iter().filter(|machine| machine.kubelet == KubeletState::Reachable).count();
+    Some(format!("{reachable} of {checked} answer{}", unchecked_suffix(machines.len() - checked)))
 }
 
 fn clocks(machines: &[MachineStatus]) -> Option<String> {
-    let skews = machines.iter().filter_map(|machine| machine.clock_skew_seconds);
-    let checked = skews.clone().count();
-    let agreeing = skews.filter(|skew| skew.abs() <= MAX_SKEW_SECONDS).count();
-    let rest = unchecked(machines.len() - checked);
-    (checked > 1).then(|| format!("{agreeing} of {checked} agree within {MAX_SKEW_SECONDS} s{rest}"))
+    let skews: Vec<_> = machines.iter().filter_map(|machine| machine.clock_skew_seconds).collect();
+    let checked = skews.len();
+    // A single clock has nothing to agree with.
+    if checked < 2 {
+        return None;
+    }
+
+    let agreeing = skews.iter().filter(|skew| skew.abs() <= MAX_SKEW_SECONDS).count();
+    let suffix = unchecked_suffix(machines.len() - checked);
+    Some(format!("{agreeing} of {checked} agree within {MAX_SKEW_SECONDS} s{suffix}"))
 }
 
-fn unchecked(count: usize) -> String {
+fn unchecked_suffix(count: usize) -> String {
     if count == 0 { String::new() } else { format!("; {count} not checked") }
 }
 
@@ -154,19 +186,27 @@ fn tolerance(report: &StatusReport) -> Option<String> {
 }
 
 fn machines(report: &StatusReport) -> String {
-    let or_dash =
-        |text: Option<String>| text.filter(|text| !text.is_empty()).unwrap_or_else(|| "-".to_owned());
+    let rows = report.machines.iter().map(|machine| machine_row(machine, &report.conditions));
+    format_table(["NODE", "STATE", "KUBELET", "BUILD", "CONDITIONS"], rows)
+}
 
-    let row = |MachineStatus { name, ready, kubelet_version, build, .. }: &MachineStatus| {
-        let own = report.conditions.iter().filter(|it| it.node == *name);
-        [
-            name.clone(),
-            if *ready { "Ready" } else { "NotReady" }.to_owned(),
-            or_dash(kubelet_version.clone()),
-            or_dash(build.clone()),
-            or_dash(Some(Vec::from_iter(own.map(|it| it.condition.reason.as_str())).join(","))),
-        ]
-    };
+fn machine_row(machine: &MachineStatus, faults: &[NodeCondition]) -> [String; 5] {
+    let state = if machine.ready { "Ready" } else { "NotReady" };
+    let reasons: Vec<_> = faults
+        .iter()
+        .filter(|fault| fault.node == machine.name)
+        .map(|fault| fault.condition.reason.as_str())
+        .collect();
 
-    format_table(["NODE", "STATE", "KUBELET", "BUILD", "CONDITIONS"], report.machines.iter().map(row))
+    [
+        machine.name.clone(),
+        state.to_owned(),
+        or_dash(machine.kubelet_version.as_deref().unwrap_or_default()),
+        or_dash(machine.build.as_deref().unwrap_or_default()),
+        or_dash(&reasons.join(",")),
+    ]
+}
+
+fn or_dash(text: &str) -> String {
+    if text.is_empty() { "-".to_owned() } else { text.to_owned() }
 }

@@ -23,34 +23,44 @@ const COMPONENT_FAULTS: &[Reason] = &[
     Reason::ComponentNotReady,
 ];
 
-/// Assumes the worst choice of machines. Without a `store`, counts only the other components.
+/// Returns how many more control plane machines may fail, whichever they are. Without a `store`, counts only the
+/// other components.
 pub(super) fn failures(
     store: Option<&StoreFacts>,
     machines: &[MachineStatus],
     faults: &[NodeCondition],
 ) -> usize {
     if store.is_some_and(|store| !store.has_quorum)
-        || faults.iter().any(|it| it.condition.is(Reason::LeaderMissing))
+        || faults.iter().any(|fault| fault.condition.is(Reason::LeaderMissing))
     {
         return 0;
     }
 
-    let working =
-        machines.iter().filter(|it| it.control_plane && !has_any(faults, &it.name, COMPONENT_FAULTS));
-    let spare_machines = working.count().saturating_sub(1);
-    store.map_or(spare_machines, |store| spare_voters(store, faults).min(spare_machines))
+    // The components need one working machine, whereas etcd needs a majority of its voters.
+    let working = machines
+        .iter()
+        .filter(|machine| machine.control_plane && !has_any(faults, &machine.name, COMPONENT_FAULTS))
+        .count();
+    let spare_machines = working.saturating_sub(1);
+    match store {
+        Some(store) => spare_voters(store, faults).min(spare_machines),
+        None => spare_machines,
+    }
 }
 
 fn spare_voters(store: &StoreFacts, faults: &[NodeCondition]) -> usize {
     let voters = store.members.iter().filter(|member| !member.is_learner);
     let quorum = voters.clone().count() / 2 + 1;
-    let working =
-        voters.filter(|it| it.state != MemberState::Unreachable && !has_any(faults, &it.name, MEMBER_FAULTS));
-    working.count().saturating_sub(quorum)
+    let working = voters
+        .filter(|voter| {
+            voter.state != MemberState::Unreachable && !has_any(faults, &voter.name, MEMBER_FAULTS)
+        })
+        .count();
+    working.saturating_sub(quorum)
 }
 
 fn has_any(faults: &[NodeCondition], node: &str, reasons: &[Reason]) -> bool {
-    faults.iter().any(|it| it.node == node && reasons.iter().any(|reason| it.condition.is(*reason)))
+    faults.iter().any(|fault| fault.node == node && reasons.iter().any(|reason| fault.condition.is(*reason)))
 }
 
 #[cfg(test)]

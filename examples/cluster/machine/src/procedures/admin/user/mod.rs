@@ -10,25 +10,27 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
-use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::rbac::v1::{ClusterRoleBinding, RoleBinding};
 use kube::api::{DynamicObject, ListParams, Patch, PatchParams, PostParams};
-use kube::{Client, ResourceExt};
+use kube::{Api, Client, ResourceExt};
 use kube_api::pki::Identity;
 use kube_api_pki::pki::Certificate;
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::activity::Activity;
 use kube_cluster_programs::progress::Progress;
-use kube_node::internal::ClusterInfo;
 use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
 
 use super::ClusterAdminAccess;
+use super::token::read_cluster_info;
 
 /// The shortest validity that the API accepts.
 const MIN_VALIDITY: Duration = Duration::from_secs(600);
 /// Signing takes milliseconds, or as long as a controller manager failover.
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A namespace's name is a DNS label.
+const MAX_NAMESPACE_LENGTH: usize = 63;
 
 /// The parameters of a kubeconfig for a person or a program outside the cluster.
 #[derive(Clone, Debug)]
@@ -64,16 +66,17 @@ impl UserKubeconfig {
         administrator: &ClusterAdminAccess,
         progress: &Progress,
     ) -> Result<(), Failure> {
-        let default = || PathBuf::from(format!("{}.kubeconfig", self.user.replace('/', "_")));
-        let file = self.output.clone().unwrap_or_else(default);
+        let file = match &self.output {
+            Some(file) => file.clone(),
+            None => PathBuf::from(format!("{}.kubeconfig", self.user.replace('/', "_"))),
+        };
         self.validate(&file)?;
 
         let admin = administrator.client().await?;
-        let info = objects::namespaced::<ConfigMap>(&admin, "kube-public").get("cluster-info").await?;
-        let info = ClusterInfo::read(&serde_json::from_value(info.data["data"].clone())?)?;
+        let info = read_cluster_info(&admin).await?;
         let server = self.server.as_ref().unwrap_or(&info.server);
-
         let roles = self.bound_roles(&admin).await?;
+
         let identity = self.issue(&admin).await?;
         let expiry =
             Certificate::parse(&identity.cert_pem).ok_or("the signer returned no certificate")?.not_after;
@@ -93,66 +96,63 @@ impl UserKubeconfig {
         Ok(())
     }
 
+    /// Checks the parameters first, because a certificate cannot be revoked once it is issued.
     fn validate(&self, file: &Path) -> Result<(), Failure> {
-        let is_invalid = |name: &String| name.trim().is_empty() || name.contains(char::is_control);
-        let is_label = |name: &String| {
-            (1..=63).contains(&name.len())
-                && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
-        };
-
-        let refusal = if self.groups.iter().chain([&self.user]).any(is_invalid) {
-            "a user or group name is empty, or has a control character".to_owned()
-        } else if self.groups.iter().any(|group| group == "system:masters") {
-            "the group system:masters bypasses RBAC, so its access could never be withdrawn: bind the role cluster-admin instead".to_owned()
-        } else if self.validity < MIN_VALIDITY {
-            "--validity must be at least 10m".to_owned()
-        } else if !self.namespace.iter().all(is_label) {
-            "--namespace must be the name of a namespace".to_owned()
-        } else if self.server.as_ref().is_some_and(|server| !server.starts_with("https://")) {
-            "--server must start with https://".to_owned()
-        } else if file.symlink_metadata().is_ok() {
-            format!("{} exists: remove it, or choose another --output", file.display())
-        } else {
-            return Ok(());
-        };
-        Err(refusal.into())
+        if !is_subject_name(&self.user) || !self.groups.iter().all(|group| is_subject_name(group)) {
+            return Err("a user or group name is empty, or has a control character".into());
+        }
+        if self.groups.iter().any(|group| group == "system:masters") {
+            let message = "the group system:masters bypasses RBAC, so its access could never be withdrawn: \
+                           bind the role cluster-admin instead";
+            return Err(message.into());
+        }
+        if self.validity < MIN_VALIDITY {
+            return Err("--validity must be at least 10m".into());
+        }
+        if self.namespace.as_ref().is_some_and(|namespace| !is_namespace_name(namespace)) {
+            return Err("--namespace must be the name of a namespace".into());
+        }
+        if self.server.as_ref().is_some_and(|server| !server.starts_with("https://")) {
+            return Err("--server must start with https://".into());
+        }
+        // Unlike `exists`, this also finds a dangling symbolic link.
+        if file.symlink_metadata().is_ok() {
+            return Err(format!("{} exists: remove it, or choose another --output", file.display()).into());
+        }
+        Ok(())
     }
 
+    /// Creates and approves a CertificateSigningRequest for a new key, and waits for the certificate.
     async fn issue(&self, admin: &Client) -> Result<Identity, Failure> {
         let (key_pem, request) = request::generate(&self.user, &self.groups)?;
-        let object = json!({"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest",
+        let object = json!({
+            "apiVersion": "certificates.k8s.io/v1",
+            "kind": "CertificateSigningRequest",
             "metadata": {"generateName": "user-"},
-            "spec": {"request": STANDARD.encode(request), "signerName": "kubernetes.io/kube-apiserver-client",
+            "spec": {
+                "request": STANDARD.encode(request),
+                "signerName": "kubernetes.io/kube-apiserver-client",
                 "usages": ["digital signature", "client auth"],
-                "expirationSeconds": i32::try_from(self.validity.as_secs()).unwrap_or(i32::MAX)}});
+                "expirationSeconds": i32::try_from(self.validity.as_secs()).unwrap_or(i32::MAX),
+            },
+        });
         let requests = objects::all::<CertificateSigningRequest>(admin);
         let name =
             requests.create(&PostParams::default(), &serde_json::from_value(object)?).await?.name_any();
 
-        let approval = json!({"status": {"conditions": [{"type": "Approved", "status": "True", "reason": "KubeconfigCreate"}]}});
-        requests
-            .patch_subresource("approval", &name, &PatchParams::default(), &Patch::Merge(approval))
-            .await?;
+        let approved = json!({"type": "Approved", "status": "True", "reason": "KubeconfigCreate"});
+        let approval = Patch::Merge(json!({"status": {"conditions": [approved]}}));
+        requests.patch_subresource("approval", &name, &PatchParams::default(), &approval).await?;
 
         let _activity = Activity::start("waiting for the certificate");
-        let signed = async {
-            loop {
-                if let Some(certificate) = requests.get(&name).await?.data["status"]["certificate"].as_str() {
-                    return Ok::<_, Failure>(String::from_utf8(STANDARD.decode(certificate)?)?);
-                }
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
+        let Ok(signed) = timeout(SIGNING_TIMEOUT, wait_for_certificate(&requests, &name)).await else {
+            let message = format!(
+                "the CertificateSigningRequest {name} was not signed: \
+                 is kube-controller-manager running with the CA's key?"
+            );
+            return Err(message.into());
         };
-
-        let unsigned = |_| {
-            format!(
-                "the CertificateSigningRequest {name} was not signed: is kube-controller-manager running with the CA's key?"
-            )
-        };
-        Ok(Identity {
-            cert_pem: tokio::time::timeout(SIGNING_TIMEOUT, signed).await.map_err(unsigned)??,
-            key_pem,
-        })
+        Ok(Identity { cert_pem: signed?, key_pem })
     }
 
     async fn bound_roles(&self, admin: &Client) -> Result<Vec<String>, Failure> {
@@ -164,41 +164,74 @@ impl UserKubeconfig {
 
     /// Describes a binding if it names the user or one of the groups.
     fn describe_binding(&self, binding: &DynamicObject) -> Option<String> {
-        let is_match = |subject: &&Value| match subject["kind"].as_str() {
+        let subjects = binding.data["subjects"].as_array()?;
+        if !subjects.iter().any(|subject| self.matches_subject(subject)) {
+            return None;
+        }
+
+        let role = binding.data["roleRef"]["name"].as_str()?;
+        let scope = match binding.namespace() {
+            Some(namespace) => format!("namespace {namespace}"),
+            None => "all namespaces".to_owned(),
+        };
+        Some(format!("{role} in {scope}, through the binding {}", binding.name_any()))
+    }
+
+    fn matches_subject(&self, subject: &Value) -> bool {
+        match subject["kind"].as_str() {
             Some("User") => subject["name"] == self.user,
             Some("Group") => self.groups.iter().any(|group| subject["name"] == *group),
             _ => false,
-        };
-        binding.data["subjects"].as_array()?.iter().find(is_match)?;
-
-        let scope =
-            binding.namespace().map_or("all namespaces".to_owned(), |name| format!("namespace {name}"));
-        Some(format!(
-            "{} in {scope}, through the binding {}",
-            binding.data["roleRef"]["name"].as_str()?,
-            binding.name_any()
-        ))
+        }
     }
 
     fn describe_permissions(&self, roles: &[String]) -> String {
         let user = &self.user;
         let namespace = self.namespace.as_deref().unwrap_or("default");
-        let has = match roles.is_empty() {
-            true => format!("{user} has only the permissions of every authenticated user"),
-            false => format!("{user} has these roles:\n  {}", roles.join("\n  ")),
+        let permissions = if roles.is_empty() {
+            format!("{user} has only the permissions of every authenticated user")
+        } else {
+            format!("{user} has these roles:\n  {}", roles.join("\n  "))
         };
 
-        let is_plain = user.chars().all(|char| char.is_ascii_alphanumeric() || "-_.@:".contains(char));
-        let word = if is_plain { user.as_str() } else { "USER" };
+        // The examples are shell commands, so a name that would need quotes gets a placeholder.
+        let is_plain = user.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.@:".contains(letter));
+        let name = if is_plain { user.as_str() } else { "USER" };
         format!(
-            "{has}\nto grant a role, for example:\n  \
-             kubectl create rolebinding {word}-edit --namespace {namespace} --clusterrole edit --user {word}\n  \
-             kubectl create clusterrolebinding {word}-view --clusterrole view --user {word}"
+            "{permissions}\nto grant a role, for example:\n  \
+             kubectl create rolebinding {name}-edit --namespace {namespace} --clusterrole edit --user {name}\n  \
+             kubectl create clusterrolebinding {name}-view --clusterrole view --user {name}"
         )
     }
 }
 
+fn is_subject_name(name: &str) -> bool {
+    !name.trim().is_empty() && !name.contains(char::is_control)
+}
+
+fn is_namespace_name(name: &str) -> bool {
+    (1..=MAX_NAMESPACE_LENGTH).contains(&name.len())
+        && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+}
+
+/// Polls a CertificateSigningRequest until it has a certificate, and returns that as PEM.
+async fn wait_for_certificate(requests: &Api<DynamicObject>, name: &str) -> Result<String, Failure> {
+    loop {
+        let request = requests.get(name).await?;
+        if let Some(certificate) = request.data["status"]["certificate"].as_str() {
+            return Ok(String::from_utf8(STANDARD.decode(certificate)?)?);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Creates a file that only its owner can read. Fails if it exists.
 fn write_new(file: &Path, text: &str) -> std::io::Result<()> {
     let mut created = std::fs::File::options().write(true).create_new(true).mode(0o600).open(file)?;
-    created.write_all(text.as_bytes()).inspect_err(|_| drop(std::fs::remove_file(file)))
+    let written = created.write_all(text.as_bytes());
+    if written.is_err() {
+        // A partial file would block the next attempt. If it stays, the write's error is still the one to report.
+        let _ = std::fs::remove_file(file);
+    }
+    written
 }

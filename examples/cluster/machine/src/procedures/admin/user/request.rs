@@ -5,43 +5,75 @@ use base64::engine::general_purpose::STANDARD;
 use kube_cluster_compose::Failure;
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData, SigningKey};
 
+// The ASN.1 tags.
 const BIT_STRING: u8 = 0x03;
 const OBJECT_IDENTIFIER: u8 = 0x06;
 const UTF8_STRING: u8 = 0x0c;
 const SEQUENCE: u8 = 0x30;
 const SET: u8 = 0x31;
+
+// The encoded fields that are the same in every request.
 const VERSION_1: [u8; 3] = [0x02, 1, 0];
 const NO_ATTRIBUTES: [u8; 2] = [0xa0, 0];
+
+// The object identifiers 2.5.4.3, 2.5.4.10 and 1.2.840.10045.4.3.2.
 const COMMON_NAME: [u8; 3] = [0x55, 4, 3];
 const ORGANIZATION: [u8; 3] = [0x55, 4, 10];
 const ECDSA_WITH_SHA256: [u8; 8] = [0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2];
 
-/// Generates a private key and a request for it, both as PEM.
+/// The first byte of a bit string that consists of whole bytes.
+const NO_UNUSED_BITS: [u8; 1] = [0];
+/// The bit of a length's first byte that marks the long form, in which the other bits count the bytes that follow.
+const LONG_FORM: u8 = 0x80;
+/// The number of bytes that fill a PEM line of 64 characters.
+const BYTES_PER_LINE: usize = 48;
+
+/// Generates a private key and a request for it (RFC 2986), both as PEM.
 pub(super) fn generate(user: &str, groups: &[String]) -> Result<(String, String), Failure> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    let names = groups.iter().map(|group| name(&ORGANIZATION, group)).chain([name(&COMMON_NAME, user)]);
-    let subject = der(SEQUENCE, &[&names.flatten().collect::<Vec<u8>>()]);
+
+    // Kubernetes takes the groups from the organizations, and the user from the common name.
+    let mut names = Vec::new();
+    for group in groups {
+        names.extend(relative_name(&ORGANIZATION, group));
+    }
+    names.extend(relative_name(&COMMON_NAME, user));
+    let subject = der(SEQUENCE, &[&names]);
     let info = der(SEQUENCE, &[&VERSION_1, &subject, &key.subject_public_key_info(), &NO_ATTRIBUTES]);
 
     let algorithm = der(SEQUENCE, &[&der(OBJECT_IDENTIFIER, &[&ECDSA_WITH_SHA256])]);
-    let request = der(SEQUENCE, &[&info, &algorithm, &der(BIT_STRING, &[&[0], &key.sign(&info)?])]);
+    let signature = der(BIT_STRING, &[&NO_UNUSED_BITS, &key.sign(&info)?]);
+    let request = der(SEQUENCE, &[&info, &algorithm, &signature]);
 
-    let lines = Vec::from_iter(request.chunks(48).map(|chunk| STANDARD.encode(chunk))).join("\n");
-    let pem = format!("-----BEGIN CERTIFICATE REQUEST-----\n{lines}\n-----END CERTIFICATE REQUEST-----\n");
+    let lines: Vec<_> = request.chunks(BYTES_PER_LINE).map(|chunk| STANDARD.encode(chunk)).collect();
+    let body = lines.join("\n");
+    let pem = format!("-----BEGIN CERTIFICATE REQUEST-----\n{body}\n-----END CERTIFICATE REQUEST-----\n");
     Ok((key.serialize_pem(), pem))
 }
 
-fn name(kind: &[u8], value: &str) -> Vec<u8> {
-    der(SET, &[&der(SEQUENCE, &[&der(OBJECT_IDENTIFIER, &[kind]), &der(UTF8_STRING, &[value.as_bytes()])])])
+/// Encodes a relative distinguished name with one attribute.
+fn relative_name(attribute_type: &[u8], value: &str) -> Vec<u8> {
+    let attribute_type = der(OBJECT_IDENTIFIER, &[attribute_type]);
+    let value = der(UTF8_STRING, &[value.as_bytes()]);
+    let attribute = der(SEQUENCE, &[&attribute_type, &value]);
+    der(SET, &[&attribute])
 }
 
+/// Encodes a DER value whose content is the concatenation of `parts`.
 fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
-    let length = Vec::from_iter(content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0));
-    match content.len() {
-        short @ 0..0x80 => [vec![tag, short as u8], content].concat(),
-        _ => [vec![tag, 0x80 | length.len() as u8], length, content].concat(),
+    let mut encoded = vec![tag];
+
+    if content.len() < usize::from(LONG_FORM) {
+        encoded.push(content.len() as u8);
+    } else {
+        let length: Vec<_> = content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
+        encoded.push(LONG_FORM | length.len() as u8);
+        encoded.extend(length);
     }
+
+    encoded.extend(content);
+    encoded
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::failure::Error;
 use serde_json::{Value, json};
 
-use super::info::FILE_ANNOTATION;
+use super::info::{FILE_ANNOTATION, claim_ref};
 use super::plan::{
     ClusterFacts, MoveAction, MoveStep, VolumeCopy, VolumeFacts, config_map_name, node_and_path, plan,
 };
@@ -62,17 +62,21 @@ impl VolumeMove {
 
         let reporter = Reporter::logged();
         for (step, _activity) in reporter.steps(steps, self.dry_run) {
-            let failed =
-                |error| Failure::from(format!("failed to {step}: {error}; repeat the move to complete it"));
-            with_timeout(apply(&client, &step)).await.map_err(failed)?;
+            if let Err(error) = with_timeout(apply(&client, &step)).await {
+                let message = format!("failed to {step}: {error}; repeat the move to complete it");
+                return Err(Failure::from(message).into());
+            }
 
             if let MoveStep { name, action: MoveAction::Create(moved) } = &step {
                 let old = node_and_path(name, cluster.volume(name)?);
                 reporter.say(&format!("{name} now uses {} instead of {old}", node_and_path(name, moved)));
 
-                // This ends a conflict of paths. Otherwise the node notices when it mounts the volume.
+                // Telling the kubelet ends a conflict of paths at once. If that fails, the node notices when it
+                // mounts the volume.
                 let path = VolumeInfo::new(name, moved).location;
-                drop(with_timeout(ask_kubelet(&client, &self.to, name, &path)).await);
+                if let Err(error) = with_timeout(resolve_on_node(&client, &self.to, name, &path)).await {
+                    tracing::debug!(%error, volume = %name, "failed to tell the kubelet about the moved volume");
+                }
             }
         }
         Ok(reporter.finish())
@@ -107,8 +111,7 @@ async fn observe_volume(
     let copy = inspect_copy(client, node, &name).await?;
     let mut facts = VolumeFacts { name, copy, ..VolumeFacts::default() };
 
-    let claim = &volume["spec"]["claimRef"];
-    if let Some((namespace, claim)) = claim["namespace"].as_str().zip(claim["name"].as_str()) {
+    if let Some((namespace, claim)) = claim_ref(volume) {
         let claim = objects::namespaced::<PersistentVolumeClaim>(client, namespace).get_opt(claim).await?;
         // A retained volume may name a claim that has been recreated with another volume.
         facts.claim = json!(claim.filter(|claim| claim.data["spec"]["volumeName"] == facts.name));
@@ -117,6 +120,7 @@ async fn observe_volume(
     Ok(facts)
 }
 
+/// Asks a node's kubelet which data it has for the volume `name`.
 async fn inspect_copy(client: &Client, node: &str, name: &str) -> Result<VolumeCopy, Failure> {
     let request = http::Request::get(format!("/api/v1/nodes/{node}/proxy/volumes/{name}")).body(Vec::new())?;
 
@@ -133,7 +137,7 @@ async fn inspect_copy(client: &Client, node: &str, name: &str) -> Result<VolumeC
 
 /// Returns the path at which a node uses a volume whose PersistentVolume has the path `recorded`. There is none if it
 /// refuses the volume.
-pub(super) async fn ask_kubelet(
+pub(super) async fn resolve_on_node(
     client: &Client,
     node: &str,
     name: &str,
@@ -151,48 +155,55 @@ pub(super) async fn check_admission(client: &Client, step: &MoveStep) -> Result<
     let MoveAction::Create(volume) = &step.action else { return Ok(()) };
     let dry_run = PostParams { dry_run: true, ..PostParams::default() };
 
-    match objects::all::<PersistentVolume>(client)
-        .create(&dry_run, &serde_json::from_value(volume.clone())?)
-        .await
-    {
+    let volume: DynamicObject = serde_json::from_value(volume.clone())?;
+    match objects::all::<PersistentVolume>(client).create(&dry_run, &volume).await {
+        Ok(_) => Ok(()),
+        // The conflict with the original is found only after admission has passed.
         Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
         Err(kube::Error::Api(status)) => Err(format!("cannot {step}: {}", status.message).into()),
-        created => Ok(created.map(drop)?),
+        Err(error) => Err(error.into()),
     }
 }
 
-pub(super) async fn apply(client: &Client, MoveStep { name, action }: &MoveStep) -> Result<(), Failure> {
+pub(super) async fn apply(client: &Client, step: &MoveStep) -> Result<(), Failure> {
+    let name = &step.name;
     let volumes = objects::all::<PersistentVolume>(client);
     let saved_name = config_map_name(name);
 
-    match action {
+    match &step.action {
         MoveAction::Save(volume) => {
-            let config_map = json!({"apiVersion": "v1", "kind": "ConfigMap",
+            let config_map = json!({
+                "apiVersion": "v1",
+                "kind": "ConfigMap",
                 "metadata": {"name": saved_name, "labels": {SAVED_LABEL: "true"}},
-                "data": {"volume": volume.to_string()}});
+                "data": {"volume": volume.to_string()},
+            });
             objects::put(&config_maps(client), config_map).await
         }
         MoveAction::Delete { uid } => delete_volume(&volumes, name, uid).await,
-        MoveAction::Create(volume) => match objects::create(&volumes, volume.clone()).await? {
-            true => Ok(()),
-            false => Err("it exists already".into()),
-        },
+        MoveAction::Create(volume) => {
+            let is_created = objects::create(&volumes, volume.clone()).await?;
+            if is_created { Ok(()) } else { Err("it exists already".into()) }
+        }
         MoveAction::DeleteSaved => objects::delete_if(&config_maps(client), &saved_name, |_| true).await,
         MoveAction::AnnotateFile(path) => {
             let patch = Patch::Merge(json!({"metadata": {"annotations": {FILE_ANNOTATION: path}}}));
-            Ok(volumes.patch(name, &PatchParams::default(), &patch).await.map(drop)?)
+            volumes.patch(name, &PatchParams::default(), &patch).await?;
+            Ok(())
         }
     }
 }
 
-/// Deletes only the object. The finalizers go second, because a controller would add its own again.
+/// Deletes a PersistentVolume, and keeps its data.
 async fn delete_volume(volumes: &Api<DynamicObject>, name: &str, uid: &Value) -> Result<(), Failure> {
     objects::delete_if(volumes, name, |volume| volume.metadata.uid.as_deref() == uid.as_str()).await?;
 
+    // The finalizers are removed only after the deletion, because a controller would add its own again.
     let patch = Patch::Merge(json!({"metadata": {"uid": uid, "finalizers": null}}));
     match volumes.patch(name, &PatchParams::default(), &patch).await {
+        Ok(_) => Ok(()),
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-        patched => Ok(patched.map(drop)?),
+        Err(error) => Err(error.into()),
     }
 }
 

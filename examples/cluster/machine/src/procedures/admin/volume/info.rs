@@ -26,13 +26,11 @@ pub struct VolumeInfo {
 impl VolumeInfo {
     /// Describes a PersistentVolume, which is null if it is encrypted.
     pub(crate) fn new(name: &str, volume: &Value) -> Self {
-        let claim = &volume["spec"]["claimRef"];
-        let claim = claim["namespace"].as_str().zip(claim["name"].as_str());
         let node = volume["metadata"]["annotations"][NODE_ANNOTATION].as_str().or(pinned_host(volume));
 
         Self {
             name: name.to_owned(),
-            claim: claim.map(|(namespace, name)| format!("{namespace}/{name}")),
+            claim: claim_ref(volume).map(|(namespace, name)| format!("{namespace}/{name}")),
             node: node.map(str::to_owned),
             location: location(volume).unwrap_or_else(|| "unknown".to_owned()),
         }
@@ -40,32 +38,47 @@ impl VolumeInfo {
 
     /// Formats volumes as `cluster volume list` prints them.
     pub fn table(volumes: &[Self]) -> String {
-        let cell = |text: Option<String>| text.unwrap_or_else(|| "<none>".to_owned());
-        let row = |volume: Self| [volume.name, cell(volume.claim), cell(volume.node), volume.location];
-        format_table(["VOLUME", "CLAIM", "NODE", "LOCATION"], volumes.iter().cloned().map(row))
+        format_table(["VOLUME", "CLAIM", "NODE", "LOCATION"], volumes.iter().map(Self::row))
+    }
+
+    fn row(&self) -> [String; 4] {
+        let claim = self.claim.as_deref().unwrap_or("<none>");
+        let node = self.node.as_deref().unwrap_or("<none>");
+        [self.name.clone(), claim.to_owned(), node.to_owned(), self.location.clone()]
     }
 }
 
+/// Whether the built-in provisioner has created the volume.
 pub(crate) fn is_built_in(volume: &Value) -> bool {
     volume["metadata"]["annotations"]["pv.kubernetes.io/provisioned-by"] == PROVISIONER
 }
 
+/// Whether the volume is a disk image of the built-in CSI driver, and not a plain directory.
 pub(crate) fn is_sized(volume: &Value) -> bool {
     volume["spec"]["csi"]["driver"] == DRIVER
 }
 
+/// Returns the namespace and the name of a volume's claim.
+pub(super) fn claim_ref(volume: &Value) -> Option<(&str, &str)> {
+    let claim = &volume["spec"]["claimRef"];
+    Some((claim["namespace"].as_str()?, claim["name"].as_str()?))
+}
+
 /// Returns the host name to which a volume's node affinity pins it, if there is exactly one.
 pub(crate) fn pinned_host(volume: &Value) -> Option<&str> {
-    let [term] = &volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"].as_array()?[..] else {
-        return None;
-    };
+    let term = only_item(&volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"])?;
+    let expressions = term["matchExpressions"].as_array()?;
+    let by_hostname = expressions
+        .iter()
+        .find(|expression| expression["key"] == HOSTNAME && expression["operator"] == "In")?;
+    only_item(&by_hostname["values"])?.as_str()
+}
 
-    let is_hostname = |expression: &&Value| expression["key"] == HOSTNAME && expression["operator"] == "In";
-    let [host] = &term["matchExpressions"].as_array()?.iter().find(is_hostname)?["values"].as_array()?[..]
-    else {
-        return None;
-    };
-    host.as_str()
+fn only_item(list: &Value) -> Option<&Value> {
+    match list.as_array()?.as_slice() {
+        [item] => Some(item),
+        _ => None,
+    }
 }
 
 fn location(volume: &Value) -> Option<String> {
@@ -83,9 +96,9 @@ fn location(volume: &Value) -> Option<String> {
     }
 
     let handle = spec["csi"]["volumeHandle"].as_str()?;
-    Some(match is_sized(volume) {
+    if is_sized(volume) {
         // Releases that did not annotate the file had no other directory.
-        true => format!("DATA_DIR/volumes/{handle}"),
-        false => format!("CSI {} {handle}", spec["csi"]["driver"].as_str()?),
-    })
+        return Some(format!("DATA_DIR/volumes/{handle}"));
+    }
+    Some(format!("CSI {} {handle}", spec["csi"]["driver"].as_str()?))
 }

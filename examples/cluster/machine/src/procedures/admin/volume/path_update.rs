@@ -17,7 +17,7 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use super::VolumeInfo;
-use super::driver::{apply, ask_kubelet, check_admission, observe_volumes, with_timeout};
+use super::driver::{apply, check_admission, observe_volumes, resolve_on_node, with_timeout};
 use super::plan::{ClusterFacts, plan_path_update};
 use crate::components::storage;
 use crate::host::local_node::LocalNode;
@@ -63,25 +63,29 @@ async fn update_own(client: Client, node: LocalNode) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Watches for Nodes with [`PENDING_LABEL`], and updates their volumes.
 async fn serve_workers(client: Client, own_name: String) {
     let source = Source::all::<Node>(client.clone(), seed_for(&own_name)).labels(PENDING_LABEL);
     let mut pending = WatchedMap::<Node, ()>::of(source, |_| Some(()));
     let mut retry = None;
 
     loop {
-        let nodes = Vec::from_iter(pending.changed(retry).await.keys().cloned());
-        retry = None;
+        let nodes: Vec<_> = pending.changed(retry).await.keys().cloned().collect();
+        if nodes.is_empty() {
+            retry = None;
+            continue;
+        }
 
-        if !nodes.is_empty() {
-            retry = Some(RETRY_INTERVAL);
-            if let Err(error) = update_as_leader(&client, &own_name, nodes).await {
-                tracing::debug!(%error, "failed to check the workers' volumes, retrying");
-            }
+        // A worker whose update fails keeps its label, which causes no further event.
+        retry = Some(RETRY_INTERVAL);
+        if let Err(error) = update_as_leader(&client, &own_name, nodes).await {
+            tracing::debug!(%error, "failed to check the workers' volumes, retrying");
         }
     }
 }
 
-/// Control plane nodes take turns, since one could take another's half-done replacement for a finished one.
+/// Updates the workers' volumes while this node holds the Lease. Control plane nodes take turns, since one could
+/// mistake another's half-done replacement for a finished one.
 async fn update_as_leader(client: &Client, own_name: &str, nodes: Vec<String>) -> Result<(), Failure> {
     let mut result = None;
     let outcome = &mut result;
@@ -106,7 +110,7 @@ async fn update_workers(client: &Client, nodes: Vec<String>) -> Result<(), Failu
 
 async fn update_worker(client: &Client, cluster: &ClusterFacts, node: &str) -> Result<(), Failure> {
     for VolumeInfo { name, location, .. } in volumes_of(cluster, node) {
-        if let Some(used) = with_timeout(ask_kubelet(client, node, &name, &location)).await? {
+        if let Some(used) = with_timeout(resolve_on_node(client, node, &name, &location)).await? {
             update(client, cluster, &name, &used).await?;
         }
     }
@@ -145,15 +149,25 @@ async fn check_unchanged(client: &Client, cluster: &ClusterFacts, name: &str) ->
 
 /// Returns a node's built-in volumes, with those that an interrupted update has deleted.
 fn volumes_of(cluster: &ClusterFacts, node: &str) -> Vec<VolumeInfo> {
-    let names = BTreeSet::from_iter(cluster.volumes.keys().chain(cluster.saved.keys()));
-    let volumes =
-        names.into_iter().filter_map(|name| Some(VolumeInfo::new(name, cluster.volume(name).ok()?)));
+    let names: BTreeSet<_> = cluster.volumes.keys().chain(cluster.saved.keys()).collect();
 
-    let is_provisioned = |volume: &VolumeInfo| Path::new(&volume.location).ends_with(&volume.name);
-    volumes.filter(|volume| volume.node.as_deref() == Some(node) && is_provisioned(volume)).collect()
+    let mut volumes = Vec::new();
+    for name in names {
+        // The volumes of other provisioners are refused.
+        let Ok(volume) = cluster.volume(name) else { continue };
+        let volume = VolumeInfo::new(name, volume);
+
+        let has_provisioned_path = Path::new(&volume.location).ends_with(name);
+        if volume.node.as_deref() == Some(node) && has_provisioned_path {
+            volumes.push(volume);
+        }
+    }
+    volumes
 }
 
+/// Sets [`PENDING_LABEL`] on a Node, or removes it for `None`.
 async fn set_label(client: Client, node: String, value: Option<&'static str>) -> Result<(), Failure> {
     let patch = Patch::Merge(json!({"metadata": {"labels": {PENDING_LABEL: value}}}));
-    Ok(objects::all::<Node>(&client).patch(&node, &PatchParams::default(), &patch).await.map(drop)?)
+    objects::all::<Node>(&client).patch(&node, &PatchParams::default(), &patch).await?;
+    Ok(())
 }

@@ -52,14 +52,22 @@ pub(super) struct MoveStep {
 
 #[derive(Debug)]
 pub(super) enum MoveAction {
+    /// Saves the original PersistentVolume in a ConfigMap.
     Save(Value),
-    Delete {
-        uid: Value,
-    },
+    /// Deletes the original, if it still has this UID.
+    Delete { uid: Value },
+    /// Creates the replacement.
     Create(Value),
+    /// Deletes the ConfigMap, which completes the move.
     DeleteSaved,
     /// Sets the path that a sized volume shows.
     AnnotateFile(String),
+}
+
+impl MoveStep {
+    fn new(name: &str, action: MoveAction) -> Self {
+        Self { name: name.to_owned(), action }
+    }
 }
 
 impl fmt::Display for MoveStep {
@@ -96,6 +104,7 @@ impl ClusterFacts {
         }
     }
 
+    /// Returns the names of the volumes to move, after checking that the target node exists.
     pub(super) fn select(&self, request: &VolumeMove) -> Result<BTreeSet<String>, Refusal> {
         self.host_name(&request.to)?;
         let node = match &request.volumes {
@@ -104,8 +113,10 @@ impl ClusterFacts {
         };
 
         let all = self.volumes.iter().chain(&self.saved);
-        let of_node = all.filter(|(_, volume)| volume["metadata"]["annotations"][NODE_ANNOTATION] == *node);
-        let names = BTreeSet::from_iter(of_node.map(|(name, _)| name.clone()));
+        let names: BTreeSet<_> = all
+            .filter(|(_, volume)| volume["metadata"]["annotations"][NODE_ANNOTATION] == *node)
+            .map(|(name, _)| name.clone())
+            .collect();
         if names.is_empty() {
             return Err(Refusal::Final(format!(
                 "the node {node} has no built-in volumes: see `cluster volume list`"
@@ -121,6 +132,7 @@ impl ClusterFacts {
     }
 }
 
+/// Plans the move of one volume, or the rest of an interrupted move.
 pub(super) fn plan(
     request: &VolumeMove,
     cluster: &ClusterFacts,
@@ -130,21 +142,27 @@ pub(super) fn plan(
     let volume = cluster.volume(name)?;
     let exists = cluster.volumes.contains_key(name);
     let is_resumed = cluster.saved.contains_key(name);
-    let is_terminating = !volume["metadata"]["deletionTimestamp"].is_null();
-    let step = |action| MoveStep { name: name.clone(), action };
 
     let moved = replacement(volume, facts, &request.to, cluster.host_name(&request.to)?);
     let is_same = VolumeInfo::new(name, volume) == VolumeInfo::new(name, &moved)
         && pinned_host(volume) == pinned_host(&moved);
-    if exists && is_same && !is_terminating && facts.copy.bytes.is_some() {
-        return Ok(Vec::from_iter(is_resumed.then(|| step(MoveAction::DeleteSaved))));
+    if exists && is_same && !is_terminating(volume) && facts.copy.bytes.is_some() {
+        // The volume is at its target already, so at most the ConfigMap is left to delete.
+        let steps = if is_resumed { vec![MoveStep::new(name, MoveAction::DeleteSaved)] } else { Vec::new() };
+        return Ok(steps);
     }
 
-    if is_terminating && !is_resumed {
+    // If the original is saved, it was the interrupted move that began the deletion.
+    if is_terminating(volume) && !is_resumed {
         return Err(Refusal::Final(format!("{name} is being deleted")));
     }
-    let abandon = format!("; to give up, delete the ConfigMap kube-system/{}", config_map_name(name));
-    check_claim(volume, facts).map_err(|it| if is_resumed { it.with_suffix(&abandon) } else { it })?;
+    if let Err(mut refusal) = check_claim(volume, facts) {
+        if is_resumed {
+            let advice = format!("; to give up, delete the ConfigMap kube-system/{}", config_map_name(name));
+            refusal = refusal.with_suffix(&advice);
+        }
+        return Err(refusal);
+    }
 
     // A pod may have started just before the interruption. Moving back to the original loses none of its writes.
     if !is_same {
@@ -152,21 +170,31 @@ pub(super) fn plan(
     }
     check_copy(request, volume, facts)?;
 
-    let mut actions = Vec::new();
-    if exists {
-        actions.push(MoveAction::Save(volume.clone()));
-        actions.push(MoveAction::Delete { uid: volume["metadata"]["uid"].clone() });
+    Ok(replacement_steps(cluster, name, moved))
+}
+
+/// Returns the steps that replace the PersistentVolume `name`, which an interrupted run may have deleted already.
+fn replacement_steps(cluster: &ClusterFacts, name: &str, replacement: Value) -> Vec<MoveStep> {
+    let mut steps = Vec::new();
+    if let Some(original) = cluster.volumes.get(name) {
+        steps.push(MoveStep::new(name, MoveAction::Save(original.clone())));
+        steps.push(MoveStep::new(name, MoveAction::Delete { uid: original["metadata"]["uid"].clone() }));
     }
-    actions.extend([MoveAction::Create(moved), MoveAction::DeleteSaved]);
-    Ok(actions.into_iter().map(step).collect())
+    steps.push(MoveStep::new(name, MoveAction::Create(replacement)));
+    steps.push(MoveStep::new(name, MoveAction::DeleteSaved));
+    steps
+}
+
+fn is_terminating(object: &Value) -> bool {
+    !object["metadata"]["deletionTimestamp"].is_null()
 }
 
 /// Refuses a volume whose copy the provisioner would delete right after the move.
 fn check_claim(volume: &Value, facts: &VolumeFacts) -> Result<(), Refusal> {
     let spec = &volume["spec"];
     let uid = &spec["claimRef"]["uid"];
-    let claim = &facts.claim["metadata"];
-    let is_released = !uid.is_null() && (claim["uid"] != *uid || !claim["deletionTimestamp"].is_null());
+    let claim = &facts.claim;
+    let is_released = !uid.is_null() && (claim["metadata"]["uid"] != *uid || is_terminating(claim));
 
     if is_released && spec["persistentVolumeReclaimPolicy"] != "Retain" {
         let name = &facts.name;
@@ -197,38 +225,53 @@ fn check_unused(cluster: &ClusterFacts, facts: &VolumeFacts) -> Result<(), Refus
 }
 
 fn uses_claim(pod_name: &str, pod: &Value, claim: &str) -> bool {
-    pod["spec"]["volumes"].as_array().into_iter().flatten().any(|volume| match volume.get("ephemeral") {
+    let Some(volumes) = pod["spec"]["volumes"].as_array() else { return false };
+    volumes.iter().any(|volume| match volume.get("ephemeral") {
+        // The claim of a generic ephemeral volume is named after the pod and the volume.
         Some(_) => claim == format!("{pod_name}-{}", volume["name"].as_str().unwrap_or_default()),
         None => volume["persistentVolumeClaim"]["claimName"] == claim,
     })
 }
 
+/// Refuses a copy that is missing, of the wrong kind, or apparently incomplete.
 fn check_copy(request: &VolumeMove, volume: &Value, facts: &VolumeFacts) -> Result<(), Refusal> {
     let copy = format!("{}:{}", request.to, facts.copy.path);
-    let kind = if is_sized(volume) { "disk image" } else { "directory" };
-    let expected = claim_capacity(&facts.claim).filter(|_| is_sized(volume)).unwrap_or(0);
+    let Some(bytes) = facts.copy.bytes else {
+        return Err(Refusal::Final(format!("{copy} does not exist: copy the volume there first")));
+    };
 
-    match facts.copy.bytes {
-        None => Err(Refusal::Final(format!("{copy} does not exist: copy the volume there first"))),
-        Some(bytes) if (bytes > 0) != is_sized(volume) => {
-            Err(Refusal::Final(format!("{copy} is not a {kind}")))
-        }
-        Some(_) if facts.copy.empty && !request.force => {
-            Err(Refusal::NeedsForce(format!("{copy} is empty: copy the data there first, or use --force")))
-        }
-        Some(bytes) if bytes < expected && !request.force => Err(Refusal::NeedsForce(format!(
-            "{copy} has {bytes} of {expected} bytes: copy it again, or use --force if it predates an expansion"
-        ))),
-        Some(_) => Ok(()),
+    let is_image = bytes > 0;
+    if is_image != is_sized(volume) {
+        let kind = if is_sized(volume) { "disk image" } else { "directory" };
+        return Err(Refusal::Final(format!("{copy} is not a {kind}")));
     }
+    if request.force {
+        return Ok(());
+    }
+
+    if facts.copy.empty {
+        return Err(Refusal::NeedsForce(format!(
+            "{copy} is empty: copy the data there first, or use --force"
+        )));
+    }
+    if is_image
+        && let Some(expected) = claim_capacity(&facts.claim)
+        && bytes < expected
+    {
+        return Err(Refusal::NeedsForce(format!(
+            "{copy} has {bytes} of {expected} bytes: copy it again, or use --force if it predates an expansion"
+        )));
+    }
+    Ok(())
 }
 
-/// Unlike its volume's capacity, that of a claim grows only after the image has.
+/// Returns a claim's capacity in bytes. Unlike that of its volume, it grows only after the image has.
 fn claim_capacity(claim: &Value) -> Option<u64> {
     let capacity: Quantity = claim["status"]["capacity"]["storage"].as_str()?.parse().ok()?;
     capacity.value().try_into().ok()
 }
 
+/// Returns the PersistentVolume that points at the copy on `node`, whose host name label is `host`.
 fn replacement(volume: &Value, facts: &VolumeFacts, node: &str, host: &str) -> Value {
     let mut metadata = kept_metadata(volume);
     let annotations = &mut metadata["annotations"];
@@ -242,9 +285,8 @@ fn replacement(volume: &Value, facts: &VolumeFacts, node: &str, host: &str) -> V
         annotations[FILE_ANNOTATION] = json!(facts.copy.path);
 
         // A claim that binds takes the capacity of its volume, so an unfinished expansion has to start over.
-        let actual =
-            facts.copy.bytes.filter(|_| facts.claim["status"]["allocatedResourceStatuses"].is_object());
-        if let Some(bytes) = actual {
+        let is_expanding = facts.claim["status"]["allocatedResourceStatuses"].is_object();
+        if is_expanding && let Some(bytes) = facts.copy.bytes {
             spec["capacity"]["storage"] = bytes.to_string().into();
         }
     } else {
@@ -254,44 +296,50 @@ fn replacement(volume: &Value, facts: &VolumeFacts, node: &str, host: &str) -> V
     json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec})
 }
 
+/// Returns the metadata that a replacement takes over from `volume`.
 fn kept_metadata(volume: &Value) -> Value {
     let kept = ["name", "labels", "annotations", "finalizers", "ownerReferences"];
-    Value::from_iter(kept.map(|field| (field, volume["metadata"][field].clone())))
+    kept.into_iter().map(|field| (field, volume["metadata"][field].clone())).collect()
 }
 
 /// Plans to put `path`, at which the node already uses a volume, into its PersistentVolume. Pods may run meanwhile,
 /// since their data stays the same.
 pub(super) fn plan_path_update(cluster: &ClusterFacts, name: &str, path: &str) -> Vec<MoveStep> {
     let Ok(volume) = cluster.volume(name) else { return Vec::new() };
-    let is_resumed = cluster.saved.contains_key(name);
-    let is_terminating = !volume["metadata"]["deletionTimestamp"].is_null();
+    let current = VolumeInfo::new(name, volume);
+    let saved = cluster.saved.get(name).map(|saved| VolumeInfo::new(name, saved));
+    let is_resumed = saved.is_some();
+
+    if current.location == path {
+        // A saved volume with another path on the same node is left from an interrupted update.
+        let is_left_over = saved.is_some_and(|saved| saved.location != path && saved.node == current.node);
+        if is_left_over && !is_terminating(volume) {
+            return vec![MoveStep::new(name, MoveAction::DeleteSaved)];
+        }
+        return Vec::new();
+    }
+
+    // A disk image has its path only in an annotation, which can change in place.
+    if is_sized(volume) {
+        if is_resumed {
+            return Vec::new();
+        }
+        return vec![MoveStep::new(name, MoveAction::AnnotateFile(path.to_owned()))];
+    }
+
+    // A replacement would bring back a volume that is about to be deleted.
     let is_released = matches!(volume["status"]["phase"].as_str(), Some("Released" | "Failed"));
     let is_reclaimed = is_released && volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete";
-
-    let mut actions = Vec::new();
-    if VolumeInfo::new(name, volume).location == path {
-        // A saved volume with another path on the same node is left from an interrupted update.
-        let is_updated = |saved: &Value| {
-            let saved = VolumeInfo::new(name, saved);
-            saved.location != path && saved.node == VolumeInfo::new(name, volume).node
-        };
-        if cluster.saved.get(name).is_some_and(is_updated) && !is_terminating {
-            actions.push(MoveAction::DeleteSaved);
-        }
-    } else if is_sized(volume) {
-        if !is_resumed {
-            actions.push(MoveAction::AnnotateFile(path.to_owned()));
-        }
-    } else if is_resumed || !(is_terminating || is_reclaimed) {
-        if cluster.volumes.contains_key(name) {
-            actions.push(MoveAction::Save(volume.clone()));
-            actions.push(MoveAction::Delete { uid: volume["metadata"]["uid"].clone() });
-        }
-
-        let mut updated = json!({"apiVersion": "v1", "kind": "PersistentVolume",
-            "metadata": kept_metadata(volume), "spec": volume["spec"]});
-        updated["spec"]["local"]["path"] = path.into();
-        actions.extend([MoveAction::Create(updated), MoveAction::DeleteSaved]);
+    if !is_resumed && (is_terminating(volume) || is_reclaimed) {
+        return Vec::new();
     }
-    actions.into_iter().map(|action| MoveStep { name: name.to_owned(), action }).collect()
+
+    let mut updated = json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolume",
+        "metadata": kept_metadata(volume),
+        "spec": volume["spec"],
+    });
+    updated["spec"]["local"]["path"] = path.into();
+    replacement_steps(cluster, name, updated)
 }

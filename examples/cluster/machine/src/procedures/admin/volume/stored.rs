@@ -20,12 +20,14 @@ pub(crate) async fn in_snapshot(file: PartialFile) -> Result<Vec<VolumeInfo>, Fa
 
 /// Returns the PersistentVolumes of a snapshot by name; encrypted ones are null.
 pub(crate) async fn read_snapshot(file: PartialFile) -> Result<BTreeMap<String, Value>, Failure> {
-    let read = move || snapshot::read_prefixes(file.path(), &PREFIXES);
+    let entries =
+        tokio::task::spawn_blocking(move || snapshot::read_prefixes(file.path(), &PREFIXES)).await??;
+
+    // The code that decodes stored objects reads from a store.
     let store = MemoryStore::new();
-    for (key, value) in tokio::task::spawn_blocking(read).await?? {
+    for (key, value) in entries {
         store.put(key, value).await?;
     }
-
     list(&store, "persistentvolumes", "persistentvolumes").await
 }
 
@@ -35,8 +37,12 @@ pub(crate) fn describe_all(volumes: &BTreeMap<String, Value>) -> Vec<VolumeInfo>
 
 /// Returns the note of a backup or a restore about the data that it leaves out, if there is any.
 pub(crate) fn omitted_note(volumes: &[VolumeInfo]) -> Option<String> {
+    if volumes.is_empty() {
+        return None;
+    }
+
     let table = VolumeInfo::table(volumes).replace('\n', "\n  ");
-    (!volumes.is_empty()).then(|| format!("the data of these volumes is not in the backup:\n  {table}"))
+    Some(format!("the data of these volumes is not in the backup:\n  {table}"))
 }
 
 /// Lists cluster-scoped objects of the core group by name; encrypted objects are null. Upstream's API server

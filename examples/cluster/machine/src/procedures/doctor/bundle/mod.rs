@@ -5,7 +5,7 @@
 
 mod redact;
 
-use std::fs::File;
+use std::fs::{DirEntry, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 use std::time::Duration;
@@ -36,23 +36,42 @@ const SECRETS_PER_PAGE: u32 = 100;
 const MAX_SECRET_BYTES: usize = 256 << 20;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A file's name in the archive, and its text.
-type BundleFile = (String, String);
+/// A file in the archive.
+struct BundleFile {
+    name: String,
+    text: String,
+}
+
+impl BundleFile {
+    fn new(name: impl Into<String>, text: String) -> Self {
+        Self { name: name.into(), text }
+    }
+}
 
 /// Writes the bundle to `file`, which must not exist. `doctor` is the output of the checks.
 pub(super) async fn write(machine: &MachineConfig, doctor: String, file: &Path) -> Result<(), Failure> {
     let dir = &machine.data_dir;
     let mut redactor = Redactor::default();
 
-    let status = StatusReport::gather(dir).await.and_then(|it| Ok(serde_json::to_string_pretty(&it)?));
-    let status = status.unwrap_or_else(|error| serde_json::json!({"error": error.to_string()}).to_string());
+    // A bundle is for a machine that has a problem, so it records an error and goes on.
+    let status = match status_json(dir).await {
+        Ok(status) => status,
+        Err(error) => serde_json::json!({"error": error.to_string()}).to_string(),
+    };
     let mut files = vec![
-        ("doctor.txt".to_owned(), doctor),
-        ("status.json".to_owned(), status),
-        ("host.txt".to_owned(), host()),
-        ("settings.txt".to_owned(), settings(machine, &mut redactor).await),
+        BundleFile::new("doctor.txt", doctor),
+        BundleFile::new("status.json", status),
+        BundleFile::new("host.txt", host()),
+        BundleFile::new("settings.txt", settings(machine, &mut redactor).await),
     ];
-    let logs = Vec::from_iter(journal().await.into_iter().chain(component_logs(machine)));
+
+    let mut logs = Vec::new();
+    if let Some(journal) = journal().await {
+        logs.push(BundleFile::new("logs/cluster.log", journal));
+    }
+    for role in ROLES {
+        logs.extend(component_logs(machine, role));
+    }
 
     learn_local_secrets(machine, &mut redactor);
     match observe::within(TIMEOUT, learn_cluster_secrets(dir, &mut redactor)).await {
@@ -61,32 +80,38 @@ pub(super) async fn write(machine: &MachineConfig, doctor: String, file: &Path) 
             let note =
                 format!("the logs are left out, since the Secrets cannot be read to redact them: {error}");
             Progress::new().say(&note);
-            files.push(("logs.txt".to_owned(), note));
+            files.push(BundleFile::new("logs.txt", note));
         }
     }
-    files.iter_mut().for_each(|(_, text)| *text = redactor.redact(text));
 
+    for entry in &mut files {
+        entry.text = redactor.redact(&entry.text);
+    }
     archive(&files, file).map_err(|error| format!("{}: {error}", file.display()).into())
 }
 
+async fn status_json(dir: &Path) -> Result<String, Failure> {
+    let report = StatusReport::gather(dir).await?;
+    Ok(serde_json::to_string_pretty(&report)?)
+}
+
+/// Describes the build, and the kernel and the distribution as far as the host tells them.
 fn host() -> String {
-    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let build = health::build();
     let architecture = std::env::consts::ARCH;
     let now = Timestamp::now();
+    let kernel = std::fs::read_to_string("/proc/version").unwrap_or_default();
+    let distribution = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
 
-    format!(
-        "build {build} for {architecture}, at {now}\n{}{}",
-        read("/proc/version"),
-        read("/etc/os-release")
-    )
+    format!("build {build} for {architecture}, at {now}\n{kernel}{distribution}")
 }
 
-/// Returns the NUL-separated words of a file in the running process's `/proc` directory.
+/// Returns the NUL-separated words of a file in the running process's `/proc` directory. There are none if the
+/// machine is stopped, or the file cannot be read.
 fn process_words(dir: &Path, file: &str) -> Vec<String> {
-    let bytes = state_dir::holder(dir)
-        .and_then(|pid| std::fs::read(format!("/proc/{}/{file}", pid.as_raw_nonzero())).ok());
-    String::from_utf8_lossy(&bytes.unwrap_or_default()).split_terminator('\0').map(str::to_owned).collect()
+    let Some(pid) = state_dir::holder(dir) else { return Vec::new() };
+    let bytes = std::fs::read(format!("/proc/{}/{file}", pid.as_raw_nonzero())).unwrap_or_default();
+    String::from_utf8_lossy(&bytes).split_terminator('\0').map(str::to_owned).collect()
 }
 
 async fn settings(machine: &MachineConfig, redactor: &mut Redactor) -> String {
@@ -96,11 +121,8 @@ async fn settings(machine: &MachineConfig, redactor: &mut Redactor) -> String {
     match admin::effective_settings(machine.clone()).await {
         Ok(settings) => {
             for (key, setting) in settings.iter().filter(|(_, setting)| !setting.value.is_empty()) {
-                text += &format!(
-                    "{key}   {}   ({})\n",
-                    redact::setting(redactor, key, &setting.value),
-                    setting.origin
-                );
+                let value = redact::setting(redactor, key, &setting.value);
+                text += &format!("{key}   {value}   ({})\n", setting.origin);
             }
         }
         Err(error) => text += &error.to_string(),
@@ -108,50 +130,73 @@ async fn settings(machine: &MachineConfig, redactor: &mut Redactor) -> String {
     text
 }
 
-async fn journal() -> Option<BundleFile> {
+/// Returns the end of the systemd unit's log, or `None` if the host has no journal or no entries for the unit.
+async fn journal() -> Option<String> {
     let arguments = ["--unit=cluster", "--lines=10000", "--output=short-iso", "--no-pager", "--quiet"];
-    let output = Command::new("journalctl").args(arguments).kill_on_drop(true).output();
-    let log = tokio::time::timeout(TIMEOUT, output).await.ok()?.ok()?.stdout;
-    (!log.is_empty()).then(|| ("logs/cluster.log".to_owned(), tail(io::Cursor::new(log)).unwrap_or_default()))
+    let command = Command::new("journalctl").args(arguments).kill_on_drop(true).output();
+
+    match tokio::time::timeout(TIMEOUT, command).await {
+        Ok(Ok(output)) if !output.stdout.is_empty() => tail(io::Cursor::new(output.stdout)).ok(),
+        _ => None,
+    }
 }
 
-/// Returns the newest logs of this machine's control plane components.
-fn component_logs(machine: &MachineConfig) -> Vec<BundleFile> {
-    let entries = |dir: &Path| dir.read_dir().into_iter().flatten().flatten();
-    let of_role = |role: &str| {
-        let prefix = format!("kube-system_{role}-{}_", machine.node_name());
-        let pods = entries(&machine.data_dir.join("logs"));
-        let pods = pods.filter(|pod| pod.file_name().to_string_lossy().starts_with(&prefix));
-        let mut logs = Vec::from_iter(pods.flat_map(|pod| entries(&pod.path().join(role))));
+/// Returns the newest logs of one of this machine's control plane components.
+fn component_logs(machine: &MachineConfig, role: &str) -> Vec<BundleFile> {
+    // A pod's directory is named NAMESPACE_NAME_UID, so a component may have several.
+    let prefix = format!("kube-system_{role}-{}_", machine.node_name());
+    let mut logs = Vec::new();
+    for pod in readable_entries(&machine.data_dir.join("logs")) {
+        if pod.file_name().to_string_lossy().starts_with(&prefix) {
+            logs.extend(readable_entries(&pod.path().join(role)).into_iter().filter(is_log_file));
+        }
+    }
+    logs.sort_by_key(|log| log.metadata().and_then(|file| file.modified()).ok());
 
-        logs.retain(|log| {
-            log.file_type().is_ok_and(|kind| kind.is_file())
-                && log.path().extension().is_some_and(|it| it == "log")
-        });
-        logs.sort_by_key(|log| log.metadata().and_then(|file| file.modified()).ok());
-
-        let newest = logs.iter().rev().take(LOGS_PER_COMPONENT).enumerate();
-        Vec::from_iter(newest.filter_map(|(age, log)| {
-            Some((format!("logs/{role}.{age}.log"), File::open(log.path()).and_then(tail).ok()?))
-        }))
-    };
-
-    ROLES.into_iter().flat_map(of_role).collect()
+    let mut files = Vec::new();
+    for (age, log) in logs.iter().rev().take(LOGS_PER_COMPONENT).enumerate() {
+        match File::open(log.path()).and_then(tail) {
+            Ok(text) => files.push(BundleFile::new(format!("logs/{role}.{age}.log"), text)),
+            Err(error) => tracing::debug!(%error, role, "failed to read a log, which the bundle leaves out"),
+        }
+    }
+    files
 }
 
-/// Returns the last whole lines. A partial line could hold the unrecognizable end of a secret.
+fn readable_entries(dir: &Path) -> Vec<DirEntry> {
+    let Ok(entries) = dir.read_dir() else { return Vec::new() };
+    entries.flatten().collect()
+}
+
+fn is_log_file(entry: &DirEntry) -> bool {
+    entry.file_type().is_ok_and(|kind| kind.is_file())
+        && entry.path().extension().is_some_and(|extension| extension == "log")
+}
+
+/// Returns the last whole lines of a log.
 fn tail(mut log: impl Read + Seek) -> io::Result<String> {
     let start = log.seek(SeekFrom::End(0))?.saturating_sub(MAX_LOG_BYTES);
     let mut bytes = Vec::new();
     log.seek(SeekFrom::Start(start))?;
     log.take(MAX_LOG_BYTES).read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).split_inclusive('\n').skip(usize::from(start > 0)).collect())
+
+    let text = String::from_utf8_lossy_owned(bytes);
+    if start == 0 {
+        return Ok(text);
+    }
+    // A partial line could hold the unrecognizable end of a secret.
+    Ok(text.split_inclusive('\n').skip(1).collect())
 }
 
+/// Reads the credentials in the machine's config files, each of which is optional, and in its environment.
 fn learn_local_secrets(machine: &MachineConfig, redactor: &mut Redactor) {
     let dir = &machine.data_dir;
-    let files = ["config.yaml", "registries.yaml"].map(|name| dir.join(name));
-    for file in files.iter().chain(&machine.node.images.private_registry) {
+    let mut files = vec![dir.join("config.yaml"), dir.join("registries.yaml")];
+    if let Some(registries) = &machine.node.images.private_registry {
+        files.push(registries.clone());
+    }
+
+    for file in files {
         redactor.learn_from(&kube_shared_base::text::read(file).unwrap_or_default());
     }
     redactor.learn_from(&process_words(dir, "environ").join("\n"));
@@ -187,7 +232,7 @@ fn archive(files: &[BundleFile], path: &Path) -> io::Result<()> {
     let temporary = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(&path))?;
     let mut archive = tar::Builder::new(GzEncoder::new(temporary, flate2::Compression::default()));
 
-    for (name, text) in files {
+    for BundleFile { name, text } in files {
         let mut header = tar::Header::new_gnu();
         header.set_size(text.len() as u64);
         header.set_mode(0o600);

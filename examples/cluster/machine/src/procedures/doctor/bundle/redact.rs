@@ -3,51 +3,115 @@
 use kube_cluster_redact::{REDACTED, Redactor};
 
 /// The settings whose values are shown. A setting that is added later is hidden until it is listed here.
-const PUBLIC_SETTINGS: &str = "addons-dir advertise-address authorization-mode backup-dir backup-interval \
-    backup-retention cgroup-driver cluster-cidr cluster-domain cni config data-dir disable emulated-version eviction-hard \
-    cni-chaining dns-pods \
-    feature-gates gateway-api image-gc-high-threshold image-gc-low-threshold ingress-class ingress-http-port \
-    ingress-https-port kubeconfig kubelet-port local-storage-path load-balancer-on-nodes metrics-bind-address \
-    load-balancer-cidr load-balancer-range log-format log-level maintenance-metrics-address no-firewall-rules node-ip \
-    node-name pod-network private-registry runtime secure-port service-cidr shutdown-grace-period static-pods \
-    node-external-ip node-tunnel store-quota tls-san virtual-ip";
+const PUBLIC_SETTINGS: &[&str] = &[
+    "addons-dir",
+    "advertise-address",
+    "authorization-mode",
+    "backup-dir",
+    "backup-interval",
+    "backup-retention",
+    "cgroup-driver",
+    "cluster-cidr",
+    "cluster-domain",
+    "cni",
+    "cni-chaining",
+    "config",
+    "data-dir",
+    "disable",
+    "dns-pods",
+    "emulated-version",
+    "eviction-hard",
+    "feature-gates",
+    "gateway-api",
+    "image-gc-high-threshold",
+    "image-gc-low-threshold",
+    "ingress-class",
+    "ingress-http-port",
+    "ingress-https-port",
+    "kubeconfig",
+    "kubelet-port",
+    "load-balancer-cidr",
+    "load-balancer-on-nodes",
+    "load-balancer-range",
+    "local-storage-path",
+    "log-format",
+    "log-level",
+    "maintenance-metrics-address",
+    "metrics-bind-address",
+    "no-firewall-rules",
+    "node-external-ip",
+    "node-ip",
+    "node-name",
+    "node-tunnel",
+    "pod-network",
+    "private-registry",
+    "runtime",
+    "secure-port",
+    "service-cidr",
+    "shutdown-grace-period",
+    "static-pods",
+    "store-quota",
+    "tls-san",
+    "virtual-ip",
+];
 
 /// Returns a setting's value if it is public. Of a component's arguments, only the names are.
 pub(super) fn setting(redactor: &mut Redactor, key: &str, value: &str) -> String {
-    if PUBLIC_SETTINGS.split_whitespace().any(|public| public == key) {
+    if PUBLIC_SETTINGS.contains(&key) {
         return value.to_owned();
     }
 
+    // A secret in the value may also appear in the logs.
     redactor.learn_from(&format!("{key}={value}"));
     redactor.learn_from(value);
-
-    let names = value.split(' ').filter_map(|word| word.split_once('=')).map(|(name, _)| name);
-    let names = names.filter(|name| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-'));
-    match key.ends_with("-arg") {
-        true => format!("{} with values {REDACTED}", Vec::from_iter(names).join(" ")),
-        false => REDACTED.to_owned(),
+    if !takes_component_argument(key) {
+        return REDACTED.to_owned();
     }
+
+    // A value may contain spaces and `=` itself, so only words that look like a flag's name are shown.
+    let names: Vec<_> = value
+        .split(' ')
+        .filter_map(|word| word.split_once('='))
+        .map(|(name, _)| name)
+        .filter(|name| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-'))
+        .collect();
+    format!("{} with values {REDACTED}", names.join(" "))
+}
+
+/// Whether a flag, such as `kubelet-arg`, passes its value on to a component.
+fn takes_component_argument(flag: &str) -> bool {
+    flag.ends_with("-arg")
 }
 
 /// Returns the arguments of a command line, with only the values of public settings.
 pub(super) fn command_line(redactor: &mut Redactor, words: &[String]) -> String {
+    // The flag to which the next value belongs, or an empty string if there is none.
     let mut flag = "";
     let mut shown = Vec::new();
 
     for word in words.iter().skip(1) {
-        let is_value = flag.ends_with("-arg");
-        let (name, value) = match word.strip_prefix("--").filter(|_| !is_value) {
-            Some(rest) => rest.split_once('=').map_or((rest, None), |(name, value)| (name, Some(value))),
-            None if word == "join" && shown.is_empty() => ("join", None),
-            None => ("", Some(word.as_str())),
-        };
-
-        if !name.is_empty() {
-            flag = name;
-            shown.push(word.split('=').next().unwrap_or_default().to_owned());
-        }
-        if let Some(value) = value {
-            shown.push(setting(redactor, std::mem::take(&mut flag), value));
+        // A component's argument may start with `--` too, and is still a value.
+        if !takes_component_argument(flag)
+            && let Some(option) = word.strip_prefix("--")
+        {
+            let (name, value) = match option.split_once('=') {
+                Some((name, value)) => (name, Some(value)),
+                None => (option, None),
+            };
+            if !name.is_empty() {
+                flag = name;
+                shown.push(format!("--{name}"));
+            }
+            if let Some(value) = value {
+                shown.push(setting(redactor, flag, value));
+                flag = "";
+            }
+        } else if word == "join" && shown.is_empty() {
+            flag = "join";
+            shown.push(word.clone());
+        } else {
+            shown.push(setting(redactor, flag, word));
+            flag = "";
         }
     }
 

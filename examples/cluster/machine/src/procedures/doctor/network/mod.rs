@@ -9,6 +9,8 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener};
 
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::failure::Error;
 use kube_cluster_programs::host;
 use kube_node::internal::network::firewall::{Firewall, FirewallState};
 use kube_node::internal::network::host::HostNetwork;
@@ -19,19 +21,20 @@ use crate::config::BuiltinComponent;
 use crate::host::local_node::LocalNode;
 use crate::host::preflight::PreflightCheckResult;
 use crate::host::{addresses, rootless};
-use crate::resolve::ranges;
+use crate::resolve::ranges::{self, CidrError};
 use crate::resolve::specs::{FirewallSpec, NodeKind};
+use crate::state::membership::CLIENT_PORT;
 use sources::Sources;
 
 pub(super) async fn firewall(
     target: &PreflightCheckContext,
     options: &DoctorOptions,
 ) -> Vec<PreflightCheckResult> {
-    let PreflightCheckContext { machine, is_running: runs, .. } = target;
     if !host::is_root() {
         return vec![PreflightCheckResult::warning("only root can read it", "run as root")];
     }
 
+    let machine = &target.machine;
     let kind = if target.is_worker { NodeKind::Worker } else { NodeKind::ControlPlane };
     let spec = FirewallSpec::new(machine, &LocalNode::detect(machine), kind);
     let found = match Firewall::with_config(host_setup::firewall::config(&spec)).inspect().await {
@@ -41,10 +44,10 @@ pub(super) async fn firewall(
         }
     };
 
-    let findings = found.iter().map(|finding| match finding {
-        FirewallState::Blocked { firewall, can_open: true, .. }
-            if spec.network.manages_firewall() && !runs =>
-        {
+    // A machine that is running should have opened the firewall already.
+    let opens_at_start = spec.network.manages_firewall() && !target.is_running;
+    let findings = found.iter().map(|state| match state {
+        FirewallState::Blocked { firewall, can_open: true, .. } if opens_at_start => {
             PreflightCheckResult::ok(format!("{firewall} gets rules for the cluster's traffic at the start"))
         }
         FirewallState::Blocked { firewall, remedy, .. } => {
@@ -63,23 +66,32 @@ fn open_ports_hints(
     target: &PreflightCheckContext,
     options: &DoctorOptions,
 ) -> Vec<PreflightCheckResult> {
-    let firewalls = BTreeSet::from_iter(found.iter().filter_map(|finding| match finding {
-        FirewallState::Open { firewall, .. } | FirewallState::Blocked { firewall, .. } => Some(firewall),
-        _ => None,
-    }));
-    let sources = Sources::new(options, &target.machine.node_ips(), &HostNetwork::read().unwrap_or_default());
+    let firewalls: BTreeSet<_> = found
+        .iter()
+        .filter_map(|state| match state {
+            FirewallState::Open { firewall, .. } | FirewallState::Blocked { firewall, .. } => {
+                Some(firewall.as_str())
+            }
+            _ => None,
+        })
+        .collect();
+    // If the host's networks cannot be read, no subnet is assumed, and a warning asks for the nodes' addresses.
+    let host = HostNetwork::read().unwrap_or_default();
+    let sources = Sources::new(options, &target.machine.node_ips(), &host);
 
-    let commands = firewalls.iter().filter_map(|firewall| open_ports::commands(firewall, target, &sources));
-    let mut hints = Vec::from_iter(
-        commands.map(|commands| PreflightCheckResult::ok(format!("for other machines: {commands}"))),
-    );
-
+    let mut hints: Vec<_> = firewalls
+        .iter()
+        .filter_map(|firewall| open_ports::commands(firewall, target, &sources))
+        .map(|commands| PreflightCheckResult::ok(format!("for other machines: {commands}")))
+        .collect();
     if !hints.is_empty() {
         hints.extend(source_warnings(target, &sources));
     }
 
-    let has_firewalld = firewalls.iter().any(|firewall| *firewall == "firewalld");
-    if has_firewalld && !open_ports::has_tunnel(&target.machine) && !sources.assumed.is_empty() {
+    if firewalls.contains("firewalld")
+        && !open_ports::has_tunnel(&target.machine)
+        && !sources.assumed.is_empty()
+    {
         hints.push(PreflightCheckResult::warning(
             "these commands admit no other node to this one's pods",
             "if there are any, name them with --allow-nodes",
@@ -90,87 +102,144 @@ fn open_ports_hints(
 
 /// Warns if the commands admit too few machines, or too many.
 fn source_warnings(target: &PreflightCheckContext, sources: &Sources) -> Vec<PreflightCheckResult> {
-    let too_few = sources.uncovered.iter().map(|ip| {
-        PreflightCheckResult::warning(
+    let mut warnings = Vec::new();
+    for ip in &sources.uncovered {
+        warnings.push(PreflightCheckResult::warning(
             format!("these commands admit no worker to {ip}"),
             "if there are any, name their addresses or private networks with --allow-nodes",
-        )
-    });
-    let too_many = sources.assumed.iter().filter(|_| open_ports::serves_gateways(target)).map(|subnet| {
-        PreflightCheckResult::warning(
-            format!("these commands let all of {subnet} reach Gateways, past loadBalancerSourceRanges"),
-            "if it has hosts other than nodes, name the nodes with --allow-nodes",
-        )
-    });
-    too_few.chain(too_many).collect()
-}
-
-pub(super) fn ports(
-    PreflightCheckContext { machine, is_running: runs, is_worker, .. }: &PreflightCheckContext,
-) -> Vec<PreflightCheckResult> {
-    if *runs {
-        return vec![PreflightCheckResult::ok("the cluster is running")];
+        ));
     }
 
-    let shares_network = !rootless::is_requested(machine);
-    let if_enabled = |component, port| if machine.settings().has(component) { port } else { 0 };
-    let dns_port = if dns::has_standby() { 0 } else { if_enabled(BuiltinComponent::Dns, dns::PORT) };
-    let http_port = if_enabled(BuiltinComponent::Ingress, machine.settings().ingress_http_port);
-    let https_port = if_enabled(BuiltinComponent::Ingress, machine.settings().ingress_https_port);
+    if open_ports::serves_gateways(target) {
+        for subnet in &sources.assumed {
+            warnings.push(PreflightCheckResult::warning(
+                format!("these commands let all of {subnet} reach Gateways, past loadBalancerSourceRanges"),
+                "if it has hosts other than nodes, name the nodes with --allow-nodes",
+            ));
+        }
+    }
+    warnings
+}
 
-    // Each entry: the port, the component that uses it, its flag, and whether startup fails without it.
-    let ports = [
-        (machine.kubelet_port(), "the kubelet", Some("kubelet-port"), shares_network),
-        (dns_port, "cluster DNS", None, shares_network),
-        (machine.control_plane.secure_port(), "the API server", Some("secure-port"), true),
-        (http_port, "Ingresses", Some("ingress-http-port"), false),
-        (https_port, "Ingresses", Some("ingress-https-port"), false),
-        (2379, "etcdctl", None, false),
-    ];
-    let ports = ports.iter().take(if *is_worker { 2 } else { ports.len() }).filter(|(port, ..)| *port != 0);
+/// A TCP port on which the machine will listen.
+struct ListenPort {
+    number: u16,
+    /// The component or the clients that need the port.
+    purpose: &'static str,
+    /// The flag that chooses another port, if there is one.
+    flag: Option<&'static str>,
+    /// Whether the start fails if the port is in use.
+    is_required: bool,
+}
 
-    let is_in_use = |port| {
-        TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
+impl ListenPort {
+    fn is_in_use(&self) -> bool {
+        TcpListener::bind((Ipv4Addr::UNSPECIFIED, self.number))
             .is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
-    };
-    let taken = ports.clone().filter(|(port, ..)| is_in_use(*port)).map(|(port, user, flag, is_required)| {
-        let other = flag.map(|flag| format!(", or name another with --{flag}")).unwrap_or_default();
-        let message = format!("{port}, for {user}, is in use");
-        let remedy = format!("stop what `ss -ltnp sport = {port}` shows{other}");
-        if *is_required {
+    }
+
+    fn describe_conflict(&self) -> PreflightCheckResult {
+        let message = format!("{}, for {}, is in use", self.number, self.purpose);
+        let mut remedy = format!("stop what `ss -ltnp sport = {}` shows", self.number);
+        if let Some(flag) = self.flag {
+            remedy += &format!(", or name another with --{flag}");
+        }
+
+        if self.is_required {
             PreflightCheckResult::failure(message, remedy)
         } else {
             PreflightCheckResult::warning(message, remedy)
         }
-    });
-
-    let numbers: Vec<_> = ports.map(|(port, ..)| port.to_string()).collect();
-    PreflightCheckResult::problems_or_ok(taken, format!("{} are free", numbers.join(", ")))
+    }
 }
 
-pub(super) fn address_ranges(
-    PreflightCheckContext { machine, is_new, .. }: &PreflightCheckContext,
-) -> Vec<PreflightCheckResult> {
-    let checked = || {
-        let chosen = if *is_new { ranges::choose_initial(machine, drop)? } else { machine.cidrs().primary() };
-        let remedy = "move the machine to another network, or narrow the range with its flag";
-        let conflicts = ranges::conflicts(
-            chosen,
-            &addresses::host_networks(&machine.cidrs(), machine.settings().pod_network)?,
-        )
-        .into_iter();
+pub(super) fn ports(target: &PreflightCheckContext) -> Vec<PreflightCheckResult> {
+    if target.is_running {
+        return vec![PreflightCheckResult::ok("the cluster is running")];
+    }
 
-        let [services, pods, balancers] = chosen;
-        let ok_message = format!("Services {services}, pods {pods}, load balancers {balancers}");
-        Ok(PreflightCheckResult::problems_or_ok(
-            conflicts.map(|conflict| PreflightCheckResult::warning(conflict, remedy)),
-            ok_message,
-        ))
+    let ports = listen_ports(target);
+    let conflicts = ports.iter().filter(|port| port.is_in_use()).map(ListenPort::describe_conflict);
+    let numbers: Vec<_> = ports.iter().map(|port| port.number.to_string()).collect();
+    PreflightCheckResult::problems_or_ok(conflicts, format!("{} are free", numbers.join(", ")))
+}
+
+fn listen_ports(target: &PreflightCheckContext) -> Vec<ListenPort> {
+    let machine = &target.machine;
+    let settings = machine.settings();
+    // A rootless node has a network namespace of its own.
+    let shares_network = !rootless::is_requested(machine);
+
+    let mut ports = vec![ListenPort {
+        number: machine.kubelet_port(),
+        purpose: "the kubelet",
+        flag: Some("kubelet-port"),
+        is_required: shares_network,
+    }];
+    if !dns::has_standby() && settings.has(BuiltinComponent::Dns) {
+        ports.push(ListenPort {
+            number: dns::PORT,
+            purpose: "cluster DNS",
+            flag: None,
+            is_required: shares_network,
+        });
+    }
+
+    if !target.is_worker {
+        ports.push(ListenPort {
+            number: machine.control_plane.secure_port(),
+            purpose: "the API server",
+            flag: Some("secure-port"),
+            is_required: true,
+        });
+        if settings.has(BuiltinComponent::Ingress) {
+            ports.push(ListenPort {
+                number: settings.ingress_http_port,
+                purpose: "Ingresses",
+                flag: Some("ingress-http-port"),
+                is_required: false,
+            });
+            ports.push(ListenPort {
+                number: settings.ingress_https_port,
+                purpose: "Ingresses",
+                flag: Some("ingress-https-port"),
+                is_required: false,
+            });
+        }
+        ports.push(ListenPort { number: CLIENT_PORT, purpose: "etcdctl", flag: None, is_required: false });
+    }
+
+    // The number 0 stands for no fixed port, so nothing can be in its way.
+    ports.retain(|port| port.number != 0);
+    ports
+}
+
+/// Checks the cluster's CIDRs, or those that a first start would choose, against the host's networks.
+pub(super) fn address_ranges(target: &PreflightCheckContext) -> Vec<PreflightCheckResult> {
+    let error = match check_cidrs(target) {
+        Ok(results) => return results,
+        Err(failure) => Error::from(failure),
     };
 
-    checked().unwrap_or_else(|error: kube_cluster_compose::Failure| {
-        let error = error.to_string();
-        let (message, remedy) = error.rsplit_once(": ").unwrap_or((&error, ""));
-        vec![PreflightCheckResult::failure(message, remedy)]
-    })
+    let result = match error.get_ref().downcast_ref::<CidrError>() {
+        Some(CidrError { problem, remedy }) => PreflightCheckResult::failure(problem, remedy),
+        None => PreflightCheckResult::failure(error.to_string(), ""),
+    };
+    vec![result]
+}
+
+fn check_cidrs(target: &PreflightCheckContext) -> Result<Vec<PreflightCheckResult>, Failure> {
+    let machine = &target.machine;
+    let cidrs =
+        if target.is_new { ranges::choose_initial(machine, drop)? } else { machine.cidrs().primary() };
+    let host = addresses::host_networks(&machine.cidrs(), machine.settings().pod_network)?;
+
+    let remedy = "move the machine to another network, or narrow the range with its flag";
+    let warnings = ranges::conflicts(cidrs, &host)
+        .into_iter()
+        .map(|conflict| PreflightCheckResult::warning(conflict, remedy));
+
+    let [services, pods, balancers] = cidrs;
+    let ok_message = format!("Services {services}, pods {pods}, load balancers {balancers}");
+    Ok(PreflightCheckResult::problems_or_ok(warnings, ok_message))
 }

@@ -29,21 +29,30 @@ pub(super) fn commands(firewall: &str, target: &PreflightCheckContext, sources: 
 
     let commands: Vec<_> = match firewall {
         "ufw" => rules.iter().map(Rule::ufw_command).chain(ufw_gateway_commands(target)).collect(),
-        "firewalld" => {
-            // One call of firewall-cmd takes either ports or rich rules.
-            let groups = rules.chunk_by(|one, next| one.source.is_some() == next.source.is_some());
-            let ports =
-                groups.map(|group| Vec::from_iter(group.iter().map(Rule::firewalld_option)).join(" "));
-            let changes = ports.chain(firewalld_pod_changes(&target.machine, sources));
-            let commands = changes.map(|change| format!("firewall-cmd --permanent {change}"));
-            commands.chain(["firewall-cmd --reload".to_owned()]).collect()
-        }
+        "firewalld" => firewalld_commands(&rules, &target.machine, sources),
         _ => return None,
     };
 
     Some(commands.join("; "))
 }
 
+fn firewalld_commands(rules: &[Rule], machine: &MachineConfig, sources: &Sources) -> Vec<String> {
+    let mut commands = Vec::new();
+
+    // One call of firewall-cmd takes either ports or rich rules.
+    for group in rules.chunk_by(|one, next| one.source.is_some() == next.source.is_some()) {
+        let options: Vec<_> = group.iter().map(Rule::firewalld_option).collect();
+        commands.push(format!("firewall-cmd --permanent {}", options.join(" ")));
+    }
+    for change in firewalld_pod_changes(machine, sources) {
+        commands.push(format!("firewall-cmd --permanent {change}"));
+    }
+
+    commands.push("firewall-cmd --reload".to_owned());
+    commands
+}
+
+/// Returns the rules for the ports that only the cluster's own machines and pods need.
 fn internal_rules(target: &PreflightCheckContext, sources: &Sources) -> Vec<Rule> {
     let machine = &target.machine;
     // Pods call the API server, and those of monitoring systems call the kubelet.
@@ -116,12 +125,15 @@ fn ufw_gateway_commands(target: &PreflightCheckContext) -> Vec<String> {
     let file = format!("/etc/ufw/before{suffix}.rules");
     let (first, last) = GATEWAY_PORTS.into_inner();
 
-    let insert = |protocol| {
+    let mut commands = Vec::new();
+    for protocol in ["tcp", "udp"] {
         let condition = format!("-p {protocol} --dport {first}:{last} -m conntrack --ctstate DNAT");
         let rule = format!("-A ufw{suffix}-before-input {condition} -j ACCEPT");
-        format!("sed -i -e '/^{rule}$/d' -e '/^:ufw{suffix}-before-input /a {rule}' {file}")
-    };
-    vec![insert("tcp"), insert("udp"), "ufw reload".to_owned()]
+        // The command first deletes an earlier copy of the rule, so that it can be run again.
+        commands.push(format!("sed -i -e '/^{rule}$/d' -e '/^:ufw{suffix}-before-input /a {rule}' {file}"));
+    }
+    commands.push("ufw reload".to_owned());
+    commands
 }
 
 fn nodes_and_pods(machine: &MachineConfig, sources: &Sources) -> Vec<IpNet> {
@@ -151,8 +163,9 @@ fn firewalld_pod_changes(machine: &MachineConfig, sources: &Sources) -> Vec<Stri
 
     // Creating a policy fails if it exists, and the commands are run again for each new node.
     let create = "--path-policy=kube-pods 2>/dev/null || firewall-cmd --permanent --new-policy=kube-pods";
-    let settings = settings.into_iter().map(|setting| format!("--policy=kube-pods {setting}"));
-    [create.to_owned()].into_iter().chain(settings).collect()
+    let mut changes = vec![create.to_owned()];
+    changes.extend(settings.iter().map(|setting| format!("--policy=kube-pods {setting}")));
+    changes
 }
 
 impl Rule {

@@ -25,14 +25,17 @@ impl Sources {
         let workers = [&assumed[..], &options.allow_nodes].concat();
         let nodes = [&workers[..], &options.allow_control_plane].concat();
 
-        let is_covered = |ip: &IpAddr| workers.iter().any(|network| network.addr().is_ipv4() == ip.is_ipv4());
         Self {
-            uncovered: node_ips.iter().copied().filter(|ip| !is_covered(ip)).collect(),
+            uncovered: node_ips.iter().copied().filter(|ip| !has_family_of(&workers, *ip)).collect(),
             nodes: without_overlaps(&nodes),
             assumed: without_overlaps(&assumed),
             control_plane: without_overlaps(&options.allow_control_plane),
         }
     }
+}
+
+fn has_family_of(networks: &[IpNet], ip: IpAddr) -> bool {
+    networks.iter().any(|network| network.addr().is_ipv4() == ip.is_ipv4())
 }
 
 /// Returns the subnet of a private address. That of a public one may hold a provider's other customers.
@@ -41,16 +44,21 @@ fn private_subnet(ip: IpAddr, host: &HostNetwork) -> Option<IpNet> {
         IpAddr::V4(ip) => ip.is_private(),
         IpAddr::V6(ip) => ip.is_unique_local(),
     };
+    if !is_private {
+        return None;
+    }
+
     let subnet = host.networks.iter().find_map(|network| match network {
         Network::Address(subnet, _) if subnet.addr() == ip => Some(*subnet),
         _ => None,
     });
-    subnet.filter(|subnet| is_private && subnet.prefix_len() < subnet.max_prefix_len())
+    // A subnet of one address has no other machines.
+    subnet.filter(|subnet| subnet.prefix_len() < subnet.max_prefix_len())
 }
 
 /// Drops the networks that others contain. Adjacent ones are not merged, so that a machine's rule can be deleted alone.
 fn without_overlaps(networks: &[IpNet]) -> Vec<IpNet> {
-    let mut networks = Vec::from_iter(networks.iter().map(IpNet::trunc));
+    let mut networks: Vec<_> = networks.iter().map(IpNet::trunc).collect();
     networks.sort();
     networks.dedup_by(|next, kept| kept.contains(&*next));
     networks

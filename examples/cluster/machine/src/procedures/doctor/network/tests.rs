@@ -38,6 +38,17 @@ impl Fixture {
 }
 
 #[test]
+fn doctor_shows_remedy_of_unusable_cidrs_apart_from_problem() {
+    let mut fixture = Fixture::new("192.168.1.5/24");
+    fixture.target.machine.ranges.pods = vec!["fd00:1::/56".parse().unwrap()];
+
+    let results = address_ranges(&fixture.target);
+    let [result] = &results[..] else { panic!("{results:?}") };
+    assert_eq!(result.message, "--cluster-cidr and --service-cidr differ in their IP families");
+    assert_eq!(result.remedy, "give both the same ones, in the same order");
+}
+
+#[test]
 fn firewall_commands_open_only_the_ingress_to_every_source() {
     let mut fixture = Fixture::new("192.168.1.5/24");
     fixture.become_etcd_member();
