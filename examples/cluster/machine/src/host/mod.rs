@@ -4,6 +4,7 @@ pub(crate) mod addresses;
 pub(crate) mod cni_plugin;
 pub(crate) mod copied_mounts;
 mod defaults;
+pub(crate) mod directory;
 pub(crate) mod dns_standby;
 pub(crate) mod executable;
 pub(crate) mod headroom;

@@ -31,25 +31,17 @@ pub(super) struct AppliedObject {
     pub(super) directory: String,
     #[serde(default)]
     pub(super) origin: Origin,
-    /// Whether the object has left the files, and the user has to decide whether it stays.
+    /// Whether the object is in no manifest any more, and the user has to decide whether it stays.
     #[serde(default)]
     pub(super) is_undecided: bool,
 }
 
 impl AppliedObject {
-    /// Clears the directory too, so that an earlier release does not prune the object after a rollback.
+    /// Marks the object as undecided.
     pub(super) fn into_undecided(self) -> Self {
+        // Clears the directory too, so that an earlier release does not prune the object after a rollback.
         Self { directory: String::new(), is_undecided: true, ..self }
     }
-}
-
-/// The outcome of pruning an object.
-#[derive(Debug, PartialEq)]
-pub(super) enum Pruning {
-    /// The object is deleted, or no longer managed.
-    Finished,
-    /// The object stays, because nothing shows who has created it.
-    Undecided,
 }
 
 impl fmt::Display for AppliedObject {
@@ -58,9 +50,19 @@ impl fmt::Display for AppliedObject {
     }
 }
 
+/// The outcome of pruning an object.
+#[derive(Debug, PartialEq)]
+pub(super) enum Pruning {
+    /// The object is deleted, or no longer managed.
+    Finished,
+    /// The object stays, because its creator is unknown.
+    Undecided,
+}
+
 /// Applies and prunes addon objects during one sync pass.
 pub(super) struct AddonApplier<'a> {
     client: &'a Client,
+    /// The identity of the addons directory.
     directory: &'a str,
     /// The discovery cache, by API version.
     discovered: HashMap<String, Vec<APIResource>>,
@@ -73,24 +75,23 @@ impl<'a> AddonApplier<'a> {
 
     /// Applies an object, and returns its UID and a reference to it.
     pub(super) async fn apply(&mut self, object: &Value) -> Result<(String, AppliedObject), Failure> {
-        let text =
-            |pointer: &str| object.pointer(pointer).and_then(Value::as_str).filter(|text| !text.is_empty());
-        let required = |pointer: &str| {
-            text(pointer).ok_or_else(|| format!("{} is not set", pointer[1..].replace('/', ".")))
+        let version = non_empty_str(&object["apiVersion"]).ok_or("apiVersion is not set")?;
+        let kind = non_empty_str(&object["kind"]).ok_or("kind is not set")?;
+        let name = non_empty_str(&object["metadata"]["name"]).ok_or("metadata.name is not set")?;
+        let namespace = non_empty_str(&object["metadata"]["namespace"]).unwrap_or("default");
+
+        let Some(path) = self.collection(version, kind, namespace).await? else {
+            return Err(unknown_kind_error(version));
         };
 
-        let version = required("/apiVersion")?;
-        let kind = required("/kind")?;
-        let name = required("/metadata/name")?;
+        // The origin must be read first, because the write makes the addon manager a field manager of the object.
+        let existing = self.metadata(&path, name).await?;
+        let origin = Origin::of(existing.as_ref());
 
-        let namespace = text("/metadata/namespace").unwrap_or("default");
-        let path = self.collection(version, kind, namespace).await?;
-        let path = path.ok_or_else(|| unknown_kind_error(version))?;
-
-        let origin = Origin::of(self.metadata(&path, name).await?.as_ref());
         let stored = match self.write(&Request::new(&path), name, object).await {
+            Ok(stored) => stored,
             Err(kube::Error::Api(status)) => return Err(status.message.into()),
-            stored => stored?,
+            Err(error) => return Err(error.into()),
         };
 
         let directory = self.directory.to_owned();
@@ -106,14 +107,17 @@ impl<'a> AddonApplier<'a> {
         namespace: &str,
     ) -> Result<Option<String>, Failure> {
         let Some(resource) = self.discover_resource(version, kind).await? else { return Ok(None) };
-        let root = format!("/{}/{version}", if version.contains('/') { "apis" } else { "api" });
+        let root = if is_core_group(version) { "api" } else { "apis" };
 
-        if resource.namespaced {
-            return Ok(Some(format!("{root}/namespaces/{namespace}/{}", resource.name)));
-        }
-        Ok(Some(format!("{root}/{}", resource.name)))
+        let path = if resource.namespaced {
+            format!("/{root}/{version}/namespaces/{namespace}/{}", resource.name)
+        } else {
+            format!("/{root}/{version}/{}", resource.name)
+        };
+        Ok(Some(path))
     }
 
+    /// Returns an object's metadata, or `None` if the object does not exist.
     async fn metadata(&self, path: &str, name: &str) -> Result<Option<ObjectMeta>, Failure> {
         let request = Request::new(path).get_metadata(name, &GetParams::default())?;
         match self.client.request::<PartialObjectMeta>(request).await {
@@ -123,6 +127,7 @@ impl<'a> AddonApplier<'a> {
         }
     }
 
+    /// Writes an object with server-side apply. Falls back to a merge patch, and then to a create.
     async fn write(
         &self,
         collection: &Request,
@@ -143,6 +148,7 @@ impl<'a> AddonApplier<'a> {
             merged => return merged,
         }
 
+        // Unlike server-side apply, a merge patch cannot create the object.
         let params = PostParams { field_manager: params.field_manager, dry_run: false };
         let create = collection.create(&params, object.to_string().into_bytes());
         self.client.request(create.map_err(BuildRequest)?).await
@@ -150,18 +156,22 @@ impl<'a> AddonApplier<'a> {
 
     async fn discover_resource(&mut self, version: &str, kind: &str) -> Result<Option<APIResource>, Failure> {
         if !self.discovered.contains_key(version) {
-            let listed = match version.contains('/') {
-                true => self.client.list_api_group_resources(version).await,
-                false => self.client.list_core_api_resources(version).await,
+            let listed = if is_core_group(version) {
+                self.client.list_core_api_resources(version).await
+            } else {
+                self.client.list_api_group_resources(version).await
             };
-            match listed {
+            let resources = match listed {
+                Ok(list) => list.resources,
                 Err(kube::Error::Api(status)) if status.code == 404 => return Ok(None),
-                listed => self.discovered.insert(version.to_owned(), listed?.resources),
+                Err(error) => return Err(error.into()),
             };
+            self.discovered.insert(version.to_owned(), resources);
         }
 
-        let mut resources = self.discovered.get(version).into_iter().flatten();
-        Ok(resources.find(|resource| resource.kind == kind && !resource.name.contains('/')).cloned())
+        // A subresource, such as `pods/status`, may have the kind of its parent.
+        let resources = self.discovered.get(version).map_or_default(Vec::as_slice);
+        Ok(resources.iter().find(|resource| resource.kind == kind && !resource.name.contains('/')).cloned())
     }
 
     /// Lists the objects that are never pruned, but that the garbage collector would delete with an owner.
@@ -211,7 +221,10 @@ impl<'a> AddonApplier<'a> {
             );
             return Ok(Pruning::Finished);
         }
-        if NEVER_PRUNED.iter().any(|kind| path.rsplit('/').next() == Some(kind.plural)) {
+
+        let plural = path.rsplit('/').next();
+        if NEVER_PRUNED.iter().any(|resource| plural == Some(resource.plural)) {
+            tracing::debug!("addon {applied} stays, because objects of its kind are never pruned");
             return Ok(Pruning::Finished);
         }
 
@@ -236,6 +249,7 @@ impl<'a> AddonApplier<'a> {
         let request = Request::new(path).delete(name, &params)?;
         match self.client.request_text(request).await {
             Ok(_) => tracing::info!("deleted addon {applied}: it is gone from {file}"),
+            // The object was deleted or replaced in the meantime.
             Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
             Err(error) => return Err(error.into()),
         }
@@ -247,6 +261,7 @@ impl<'a> AddonApplier<'a> {
         match self.current(uid, applied).await {
             Ok(Some(metadata)) => metadata.annotations.unwrap_or_default().contains_key(KEEP_ANNOTATION),
             Ok(None) => true,
+            // The next sync asks again.
             Err(_) => false,
         }
     }
@@ -258,7 +273,16 @@ impl<'a> AddonApplier<'a> {
     }
 }
 
-fn unknown_kind_error(version: &str) -> String {
+fn non_empty_str(value: &Value) -> Option<&str> {
+    value.as_str().filter(|text| !text.is_empty())
+}
+
+fn is_core_group(api_version: &str) -> bool {
+    !api_version.contains('/')
+}
+
+/// Returns the error for a kind that the cluster does not serve, with advice for the API groups that k3s ships.
+fn unknown_kind_error(version: &str) -> Failure {
     let advice = match version.split('/').next() {
         Some("helm.cattle.io") => {
             ": k3s's Helm controller is not built in, so use helm, or put the output of `helm template` here"
@@ -268,5 +292,5 @@ fn unknown_kind_error(version: &str) -> String {
         }
         _ => "",
     };
-    format!("no such kind in {version}{advice}")
+    format!("no such kind in {version}{advice}").into()
 }

@@ -14,9 +14,7 @@ use serde_json::Value;
 const MAX_FILE_BYTES: u64 = 32 << 20;
 /// The maximum directory depth to read, because symlinks may form a cycle.
 const MAX_DEPTH: usize = 4;
-
-/// The size and modification time of each file, by relative path, for change detection.
-pub(super) type FileSizesAndMtimes = BTreeMap<String, (u64, SystemTime)>;
+const MANIFEST_EXTENSIONS: [&str; 3] = [".yaml", ".yml", ".json"];
 
 /// The manifest files in an addons directory.
 #[derive(Clone, PartialEq)]
@@ -24,46 +22,68 @@ pub(super) struct ManifestListing {
     /// Identifies the directory. It changes with the path, and when another directory takes the same path,
     /// such as a recreated directory or the mount point of a missing disk.
     pub(super) identity: String,
-    pub(super) files: FileSizesAndMtimes,
+    /// The files, by their path relative to the directory.
+    pub(super) files: BTreeMap<String, FileStamp>,
 }
 
+/// The metadata by which a change of a file is detected.
+#[derive(Clone, PartialEq)]
+pub(super) struct FileStamp {
+    size: u64,
+    modified: SystemTime,
+}
+
+/// Lists the manifests in `dir` and in its subdirectories.
 pub(super) fn list(dir: &Path) -> io::Result<ManifestListing> {
-    let metadata = fs::metadata(dir)?;
-    let mut files = FileSizesAndMtimes::new();
     // The directory's identity includes its creation time, because inode numbers are reused and device
-    // numbers change on reboot.
-    let created = metadata.created().ok().and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
-    let identity = format!("{}:{}:{}", metadata.ino(), created.unwrap_or_default().as_nanos(), dir.display());
-    collect_manifests(dir, "", &mut files).map(|()| ManifestListing { identity, files })
+    // numbers change on reboot. Not every file system records that time.
+    let metadata = fs::metadata(dir)?;
+    let created = metadata.created().unwrap_or(SystemTime::UNIX_EPOCH);
+    let created_nanos = created.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos();
+    let identity = format!("{}:{created_nanos}:{}", metadata.ino(), dir.display());
+
+    let mut files = BTreeMap::new();
+    collect_manifests(dir, "", &mut files)?;
+    Ok(ManifestListing { identity, files })
 }
 
-fn collect_manifests(dir: &Path, prefix: &str, files: &mut FileSizesAndMtimes) -> io::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let (path, name) =
-            entry.map(|entry| (entry.path(), entry.file_name().to_string_lossy().into_owned()))?;
-        let is_manifest =
-            [".yaml", ".yml", ".json"].iter().any(|extension| name.to_lowercase().ends_with(extension));
+/// Adds the manifests below `dir` to `files`. `prefix` is the relative path of `dir`, with a trailing slash.
+fn collect_manifests(dir: &Path, prefix: &str, files: &mut BTreeMap<String, FileStamp>) -> io::Result<()> {
+    let depth = prefix.matches('/').count();
 
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
         if name.starts_with('.') {
             continue;
-        } else if path.is_dir() && prefix.matches('/').count() < MAX_DEPTH {
-            collect_manifests(&path, &format!("{prefix}{name}/"), files)?;
+        }
+
+        let path = entry.path();
+        let relative_path = format!("{prefix}{name}");
+        if path.is_dir() && depth < MAX_DEPTH {
+            collect_manifests(&path, &format!("{relative_path}/"), files)?;
         } else if path.is_symlink() && !path.exists() {
             // A dangling symlink may point to a directory of manifests. Listing it as an unreadable file
             // prevents pruning.
-            files.insert(format!("{prefix}{name}"), (0, SystemTime::UNIX_EPOCH));
-        } else if is_manifest {
+            files.insert(relative_path, FileStamp { size: 0, modified: SystemTime::UNIX_EPOCH });
+        } else if has_manifest_extension(&name) {
             let metadata =
-                fs::metadata(&path).map_err(|error| io::Error::other(format!("{prefix}{name}: {error}")))?;
-            files.insert(format!("{prefix}{name}"), (metadata.len(), metadata.modified()?));
+                fs::metadata(&path).map_err(|error| io::Error::other(format!("{relative_path}: {error}")))?;
+            files.insert(relative_path, FileStamp { size: metadata.len(), modified: metadata.modified()? });
         }
     }
     Ok(())
 }
 
+fn has_manifest_extension(name: &str) -> bool {
+    let name = name.to_lowercase();
+    MANIFEST_EXTENSIONS.iter().any(|extension| name.ends_with(extension))
+}
+
 /// Reads a file's objects. Returns `None` if it has only comments and empty documents.
 pub(super) fn read_objects(path: &Path) -> Result<Option<Vec<Value>>, Failure> {
-    parse(&text::decode(bounded::read_regular(path, MAX_FILE_BYTES)?)?)
+    let bytes = bounded::read_regular(path, MAX_FILE_BYTES)?;
+    parse(&text::decode(bytes)?)
 }
 
 /// Parses YAML or JSON documents into objects, flattening lists. Errors never quote the file, which may
@@ -85,8 +105,11 @@ fn parse(text: &str) -> Result<Option<Vec<Value>>, Failure> {
     Ok(Some(documents.into_iter().flat_map(super::manifest::objects).collect()))
 }
 
+/// Returns an object's `KIND/NAME`, for messages.
 pub(super) fn describe(object: &Value) -> String {
-    [&object["kind"], &object["metadata"]["name"]].map(|part| part.as_str().unwrap_or("?")).join("/")
+    let kind = object["kind"].as_str().unwrap_or("?");
+    let name = object["metadata"]["name"].as_str().unwrap_or("?");
+    format!("{kind}/{name}")
 }
 
 #[cfg(test)]

@@ -27,16 +27,21 @@ pub(super) fn is_blank(document: &Value) -> bool {
 
 /// Returns the objects of a document, which is an object or a list.
 pub(super) fn objects(mut document: Value) -> Vec<Value> {
-    let item_kind = document["kind"].as_str().and_then(|kind| kind.strip_suffix("List")).map(str::to_owned);
-    let mut items = match document.get_mut("items").filter(|_| item_kind.is_some()) {
-        Some(Value::Array(items)) => std::mem::take(items),
-        _ => return vec![without_server_fields(document)],
+    let kind = document["kind"].as_str().unwrap_or_default();
+    let Some(item_kind) = kind.strip_suffix("List").map(str::to_owned) else {
+        return vec![without_server_fields(document)];
     };
 
+    // The kind of an ordinary object may end in `List` too.
+    let Some(Value::Array(items)) = document.get_mut("items") else {
+        return vec![without_server_fields(document)];
+    };
+    let mut items = std::mem::take(items);
+
     // The API omits the type from the items of a list such as `ConfigMapList`.
-    if let Some(kind) = item_kind.filter(|kind| !kind.is_empty()) {
+    if !item_kind.is_empty() {
         for item in items.iter_mut().filter_map(Value::as_object_mut) {
-            item.entry("kind").or_insert_with(|| kind.clone().into());
+            item.entry("kind").or_insert_with(|| item_kind.clone().into());
             item.entry("apiVersion").or_insert_with(|| document["apiVersion"].clone());
         }
     }
@@ -45,12 +50,14 @@ pub(super) fn objects(mut document: Value) -> Vec<Value> {
 }
 
 fn without_server_fields(mut object: Value) -> Value {
-    for (pointer, keys) in
-        [("/metadata", &SERVER_METADATA[..]), ("/metadata/annotations", &COUNTER_ANNOTATIONS)]
-    {
-        if let Some(map) = object.pointer_mut(pointer).and_then(Value::as_object_mut) {
-            map.retain(|key, _| !keys.contains(&key.as_str()));
-        }
-    }
+    remove_keys(&mut object, "/metadata", &SERVER_METADATA);
+    remove_keys(&mut object, "/metadata/annotations", &COUNTER_ANNOTATIONS);
     object
+}
+
+/// Removes `keys` from the map at the JSON pointer, if there is one.
+fn remove_keys(object: &mut Value, pointer: &str, keys: &[&str]) {
+    if let Some(Value::Object(map)) = object.pointer_mut(pointer) {
+        map.retain(|key, _| !keys.contains(&key.as_str()));
+    }
 }

@@ -39,6 +39,7 @@ const PRUNE_DELAY: Duration = Duration::from_secs(10);
 /// The applied objects by UID, each with the name of its manifest file.
 type AddonInventory = BTreeMap<String, (String, AppliedObject)>;
 
+/// Starts the addon manager in the background.
 pub(crate) fn start(
     spec: &AddonsSpec,
     admin: Client,
@@ -68,12 +69,30 @@ pub(crate) fn start(
 
 /// Returns the manifests in `--addons-dir` by relative path, for a backup. Returns `None` if there are none.
 pub(super) fn files_for_backup(dir: &Path) -> Option<BTreeMap<String, PathBuf>> {
-    let listing = directory::list(dir)
-        .inspect_err(|error| tracing::warn!("the backup lacks the addons of {}: {error}", dir.display()));
-    let paths = listing.ok()?.files.into_keys().map(|name| (name.clone(), dir.join(name)));
-    Some(BTreeMap::from_iter(paths.filter(|(_, path)| path.is_file()))).filter(|files| !files.is_empty())
+    let listing = match directory::list(dir) {
+        Ok(listing) => listing,
+        Err(error) => {
+            tracing::warn!("the backup lacks the addons of {}: {error}", dir.display());
+            return None;
+        }
+    };
+
+    let mut files = BTreeMap::new();
+    for name in listing.files.into_keys() {
+        // The listing also has dangling symlinks.
+        let path = dir.join(&name);
+        if path.is_file() {
+            files.insert(name, path);
+        }
+    }
+
+    if files.is_empty() { None } else { Some(files) }
 }
 
+/// Polls the addons directory, and keeps the cluster in sync with it.
+///
+/// A sync does not stop at an error. It collects each one as a "problem", which is the text for the log and for the
+/// machine's health.
 struct AddonManager {
     admin: Client,
     health: HealthBoard,
@@ -88,9 +107,10 @@ impl AddonManager {
     async fn run(mut self) {
         let mut last_listing = None;
         let mut next_sync = Instant::now();
-        let mut logged = BTreeSet::new();
+        let mut previous_problems = BTreeSet::new();
 
         loop {
+            // An error becomes text, because `io::Error` cannot be compared with the previous one.
             let listing = directory::list(&self.dir).map_err(|error| error.to_string());
 
             // Syncs only after two identical listings in a row, because a file may be in the middle of a save.
@@ -100,52 +120,42 @@ impl AddonManager {
                 next_sync = self.changed_at;
             } else if Instant::now() >= next_sync {
                 let mut problems = BTreeSet::new();
-                let mut is_in_sync = false;
-                match listing {
-                    Ok(listing) => is_in_sync = self.sync(&listing, &mut problems).await,
-                    Err(error) => _ = problems.insert(error),
-                }
+                let is_in_sync = match listing {
+                    Ok(listing) => self.sync(&listing, &mut problems).await,
+                    Err(error) => {
+                        problems.insert(error);
+                        false
+                    }
+                };
 
-                next_sync = Instant::now() + if is_in_sync { RESYNC_PERIOD } else { RETRY_INTERVAL };
+                let delay = if is_in_sync { RESYNC_PERIOD } else { RETRY_INTERVAL };
+                next_sync = Instant::now() + delay;
 
-                for problem in problems.difference(&logged) {
-                    tracing::warn!("{}: {problem}", self.dir.display());
-                }
-
-                self.health
-                    .report(Reason::AddonFailed, problems.iter().map(|problem| format!("addon {problem}")));
-                self.health.report(Reason::AddonNotPruned, self.undecided());
-                logged = problems;
+                self.report(&problems, &previous_problems);
+                previous_problems = problems;
             }
+
             sleep_until(next_poll(host::POLL)).await;
         }
+    }
+
+    /// Logs the problems that are new, and reports all of them to the machine's health.
+    fn report(&self, problems: &BTreeSet<String>, previous_problems: &BTreeSet<String>) {
+        for problem in problems.difference(previous_problems) {
+            tracing::warn!("{}: {problem}", self.dir.display());
+        }
+
+        let causes = problems.iter().map(|problem| format!("addon {problem}"));
+        self.health.report(Reason::AddonFailed, causes);
+        self.health.report(Reason::AddonNotPruned, self.undecided());
     }
 
     /// Applies all manifests and prunes the objects that are no longer in any. Returns whether nothing is left to do.
     async fn sync(&mut self, listing: &ManifestListing, problems: &mut BTreeSet<String>) -> bool {
         let mut applier = AddonApplier::new(&self.admin, &listing.identity);
-        let mut current = AddonInventory::new();
+        let mut current = self.apply_all(&mut applier, listing, problems).await;
 
-        for file in listing.files.keys() {
-            let objects =
-                self.read_objects(file).map_err(|error| problems.insert(format!("{file}: {error}")));
-            for object in objects.unwrap_or_default() {
-                match applier.apply(&object).await {
-                    Ok((uid, mut applied)) => {
-                        // Only the first apply can tell whether the object existed before.
-                        if let Some((_, earlier)) = current.get(&uid).or(self.applied.get(&uid)) {
-                            applied.origin = earlier.origin;
-                        }
-                        current.insert(uid, (file.clone(), applied));
-                    }
-                    Err(error) => {
-                        let name = directory::describe(&object);
-                        problems.insert(format!("{file}: {name}: {}", reach::explained(&*error)));
-                    }
-                }
-            }
-        }
-
+        // An undecided object is never pruned. It stays in the inventory until the user decides.
         let mut obsolete = AddonInventory::new();
         for (uid, (file, applied)) in self.applied.clone() {
             if current.contains_key(&uid) {
@@ -166,35 +176,78 @@ impl AddonManager {
             }
         }
 
+        // Objects that are not pruned yet stay in the inventory, so that the next sync tries again.
         let is_pruned = obsolete.values().all(|(_, applied)| applied.is_undecided);
         current.append(&mut obsolete);
 
         if current != self.applied {
-            problems.extend(
-                json_file::write(&self.inventory_path, &current).err().map(|error| error.to_string()),
-            );
+            if let Err(error) = json_file::write(&self.inventory_path, &current) {
+                problems.insert(error.to_string());
+            }
             self.applied = current;
         }
 
         is_pruned && problems.is_empty()
     }
 
-    /// Describes the objects that have left the files, and may not be an addon's own.
+    /// Applies the objects of all listed files, and returns those for which that succeeded.
+    async fn apply_all(
+        &self,
+        applier: &mut AddonApplier<'_>,
+        listing: &ManifestListing,
+        problems: &mut BTreeSet<String>,
+    ) -> AddonInventory {
+        let mut current = AddonInventory::new();
+
+        for file in listing.files.keys() {
+            let objects = match self.read_objects(file) {
+                Ok(objects) => objects,
+                Err(error) => {
+                    problems.insert(format!("{file}: {error}"));
+                    continue;
+                }
+            };
+
+            for object in objects {
+                match applier.apply(&object).await {
+                    Ok((uid, mut applied)) => {
+                        // Only the first apply can tell whether the object existed before.
+                        if let Some((_, earlier)) = current.get(&uid).or(self.applied.get(&uid)) {
+                            applied.origin = earlier.origin;
+                        }
+                        current.insert(uid, (file.clone(), applied));
+                    }
+                    Err(error) => {
+                        let name = directory::describe(&object);
+                        problems.insert(format!("{file}: {name}: {}", reach::explained(&*error)));
+                    }
+                }
+            }
+        }
+
+        current
+    }
+
+    /// Describes the objects that are in no manifest any more, but that no addon is known to have created.
     fn undecided(&self) -> Vec<String> {
-        let undecided = self.applied.values().filter(|(_, applied)| applied.is_undecided);
-        undecided
+        self.applied
+            .values()
+            .filter(|(_, applied)| applied.is_undecided)
             .map(|(file, applied)| format!("{applied} is gone from {file}, which may not have created it"))
             .collect()
     }
 
     fn read_objects(&self, file: &str) -> Result<Vec<Value>, Failure> {
-        match directory::read_objects(&self.dir.join(file))? {
-            // A generator may have failed after printing its header.
-            None if self.applied.values().any(|(source, _)| source == file) => {
-                Err("the file has no document left: delete it to prune its objects".into())
-            }
-            objects => Ok(objects.unwrap_or_default()),
+        if let Some(objects) = directory::read_objects(&self.dir.join(file))? {
+            return Ok(objects);
         }
+
+        // A generator may have failed after printing its header.
+        let had_objects = self.applied.values().any(|(source, _)| source == file);
+        if had_objects {
+            return Err("the file has no document left: delete it to prune its objects".into());
+        }
+        Ok(Vec::new())
     }
 
     /// Returns whether the files in `listing` are completely written, and have not changed since.
@@ -211,8 +264,13 @@ impl AddonManager {
             return false;
         }
 
-        self.changed_at.elapsed() >= PRUNE_DELAY
-            && directory::list(&self.dir).is_ok_and(|now| now == *listing)
+        if self.changed_at.elapsed() < PRUNE_DELAY {
+            tracing::debug!("the addon manifests have changed recently, deferring pruning");
+            return false;
+        }
+
+        // A file may have changed while this sync was applying the objects.
+        directory::list(&self.dir).is_ok_and(|latest| latest == *listing)
     }
 }
 

@@ -5,13 +5,14 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::FIELD_MANAGER;
 
-/// Who has created an addon's object.
+/// The origin of an addon's object, which decides whether it may be pruned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Origin {
     /// An earlier release or another machine applied the object first.
     #[default]
     Unknown,
+    /// The first apply of the manifest created the object.
     Created,
     /// The object existed before its manifest.
     Adopted,
@@ -28,10 +29,11 @@ impl Origin {
     }
 }
 
-/// Whether addons alone have written the object's content, or its metadata if it has no content. Controllers
-/// write the status, the scale and annotations of any object, so those show nothing.
+/// Returns whether the addon manager is the only field manager of the object's content, or of its metadata if it
+/// has no content.
 pub(super) fn is_managed_by_addons_alone(metadata: &ObjectMeta) -> bool {
-    let mut entries = Vec::from_iter(metadata.managed_fields.iter().flatten());
+    // Controllers write the status, the scale and annotations of any object, so those do not show its creator.
+    let mut entries: Vec<_> = metadata.managed_fields.iter().flatten().collect();
     entries.retain(|entry| entry.subresource.as_deref().is_none_or(str::is_empty));
     if entries.iter().any(|entry| has_content(entry)) {
         entries.retain(|entry| has_content(entry));
@@ -40,6 +42,7 @@ pub(super) fn is_managed_by_addons_alone(metadata: &ObjectMeta) -> bool {
     !entries.is_empty() && entries.iter().all(|entry| entry.manager.as_deref() == Some(FIELD_MANAGER))
 }
 
+/// Returns whether the entry owns any field outside `metadata` and `status`.
 fn has_content(entry: &ManagedFieldsEntry) -> bool {
     let Some(fields) = entry.fields_v1.as_ref().and_then(|fields| fields.0.as_object()) else { return false };
     fields.keys().any(|key| key != "f:metadata" && key != "f:status")

@@ -2,25 +2,33 @@
 //! documents, so an unchanged size and modification time do not show that it has finished.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirEntry};
 use std::path::Path;
 
 use super::directory::ManifestListing;
+use crate::host::directory::readable_entries;
 
 /// Returns a listed file that a process has open for writing, as far as `/proc` shows. Blocks the thread.
 pub(super) fn find_open_file(dir: &Path, listing: &ManifestListing) -> Option<String> {
-    let resolved = listing.files.keys().filter_map(|name| Some((dir.join(name).canonicalize().ok()?, name)));
-    let names = BTreeMap::from_iter(resolved);
+    // The links in `/proc` name canonical paths.
+    let mut names_by_path = BTreeMap::new();
+    for name in listing.files.keys() {
+        if let Ok(path) = dir.join(name).canonicalize() {
+            names_by_path.insert(path, name);
+        }
+    }
 
-    let mut descriptors = entries(Path::new("/proc")).flat_map(|process| entries(&process.path().join("fd")));
-    descriptors.find_map(|descriptor| {
-        // The link is not followed, since its target may be on a hung disk. Its own mode is the access mode.
-        let name = *names.get(&descriptor.path().read_link().ok()?)?;
-        let is_read_only = descriptor.metadata().ok()?.permissions().readonly();
-        (!is_read_only).then(|| name.clone())
-    })
-}
-
-fn entries(dir: &Path) -> impl Iterator<Item = DirEntry> + use<> {
-    fs::read_dir(dir).into_iter().flatten().flatten()
+    // Errors are skipped, because a process may have exited, or may belong to another user.
+    for process in readable_entries(Path::new("/proc")) {
+        for descriptor in readable_entries(&process.path().join("fd")) {
+            // The link is not followed, since its target may be on a hung disk. Its own mode is the access mode.
+            if let Ok(target) = descriptor.path().read_link()
+                && let Some(&name) = names_by_path.get(&target)
+                && let Ok(link) = descriptor.metadata()
+                && !link.permissions().readonly()
+            {
+                return Some(name.clone());
+            }
+        }
+    }
+    None
 }

@@ -1,4 +1,7 @@
 //! Makes a worker follow a rotation of the cluster CA.
+//!
+//! The worker polls the published CA bundle, whose first CA is the one that signs. It saves a changed bundle, requests
+//! new certificates if its own are from another CA of the bundle, and reports the CAs that it trusts on its Node.
 
 use std::path::Path;
 use std::time::Duration;
@@ -22,17 +25,16 @@ const SERVING_CERT_FILE: &str = "kubelet/pki/kubelet-server-current.pem";
 /// Waits until the node's CA bundle has changed or its certificates were reissued by a new CA, then returns
 /// the reason for a restart.
 pub(crate) async fn wait_for_ca_change(dir: &Path) -> String {
-    let mut follower = CaRotationWatcher { dir, client: None };
+    let mut watcher = CaRotationWatcher { dir, client: None };
     loop {
-        match tokio::time::timeout(TIMEOUT, follower.sync())
-            .await
-            .unwrap_or_else(|elapsed| Err(elapsed.into()))
-        {
+        let synced = tokio::time::timeout(TIMEOUT, watcher.sync()).await;
+        match synced.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(Some(reason)) => return reason.to_owned(),
             Ok(None) => {}
             Err(error) => {
                 tracing::debug!(%error, "failed to read the cluster's CAs, retrying");
-                follower.client = None;
+                // A new client looks for a ready API server again.
+                watcher.client = None;
             }
         }
 
@@ -46,41 +48,47 @@ struct CaRotationWatcher<'d> {
 }
 
 impl CaRotationWatcher<'_> {
+    /// Performs the next step of a rotation, if any. Returns the reason if that step needs a restart.
     async fn sync(&mut self) -> Result<Option<&'static str>, Failure> {
         let mut joined = JoinRecord::read(self.dir)?.ok_or("the node has left")?;
 
         let client = self.client(&joined).await?;
         let published = objects::namespaced::<ConfigMap>(&client, "kube-system").get(CONFIG_MAP).await?;
-        let ca = published.data["data"]["ca.crt"].as_str().unwrap_or_default();
-        let client_file = discover::config(&joined, self.dir).client_file();
+        let bundle = published.data["data"]["ca.crt"].as_str().unwrap_or_default();
 
-        if TrustedKeys::cas(ca) != TrustedKeys::cas(&joined.ca) {
+        let config = discover::config(&joined, self.dir);
+        let client_file = config.client_file();
+        let serving_file = self.dir.join(SERVING_CERT_FILE);
+
+        if TrustedKeys::cas(bundle) != TrustedKeys::cas(&joined.ca) {
             // Reject a bundle that lacks the CA of this node's certificate, which would lock the node out.
-            signing_ca_index(&client_file, ca).ok_or("the published CAs do not vouch for this node")?;
-            ca.clone_into(&mut joined.ca);
+            if signing_ca_index(&client_file, bundle).is_none() {
+                return Err("the published CAs do not vouch for this node".into());
+            }
+
+            bundle.clone_into(&mut joined.ca);
             joined.write(self.dir)?;
             return Ok(Some("the cluster's CAs have changed"));
         }
 
-        let is_outdated = |file: &Path| signing_ca_index(file, ca).is_some_and(|position| position > 0);
-        if is_outdated(&client_file) || is_outdated(&self.dir.join(SERVING_CERT_FILE)) {
-            let unused = client.clone();
-            ClientIdentity::request(&discover::config(&joined, self.dir), &client, move |_| {
-                Ok(unused.clone())
-            })
-            .await?;
+        if is_from_old_ca(&client_file, bundle) || is_from_old_ca(&serving_file, bundle) {
+            // Only the certificate's file is needed, so the new identity's client is a placeholder.
+            let placeholder = client.clone();
+            ClientIdentity::request(&config, &client, move |_| Ok(placeholder.clone())).await?;
 
             // The leading controller manager may not have switched to the new CA yet.
-            if is_outdated(&client_file) {
+            if is_from_old_ca(&client_file, bundle) {
+                tracing::debug!("the node's new client certificate is still from the old CA, retrying");
                 return Ok(None);
             }
 
-            json_file::remove(&self.dir.join(SERVING_CERT_FILE))?;
+            // The kubelet requests a new serving certificate when it starts without one.
+            json_file::remove(&serving_file)?;
             return Ok(Some("the node's certificates are now of the new CA"));
         }
 
-        if self.dir.join(SERVING_CERT_FILE).exists() {
-            TrustedKeys::cas(ca).annotate(&client, &joined.node_name).await?;
+        if serving_file.exists() {
+            TrustedKeys::cas(bundle).annotate(&client, &joined.node_name).await?;
         }
         Ok(None)
     }
@@ -89,12 +97,20 @@ impl CaRotationWatcher<'_> {
         if let Some(client) = &self.client {
             return Ok(client.clone());
         }
-        Ok(self.client.insert(joined.node_client(self.dir).await?).clone())
+
+        let client = joined.node_client(self.dir).await?;
+        self.client = Some(client.clone());
+        Ok(client)
     }
 }
 
-/// Returns the index in the bundle `cas` of the CA that signed the certificate in `file`.
-fn signing_ca_index(file: &Path, cas: &str) -> Option<usize> {
+/// Returns whether the certificate in `file` was signed by a CA of the bundle other than the first.
+fn is_from_old_ca(file: &Path, bundle: &str) -> bool {
+    signing_ca_index(file, bundle).is_some_and(|index| index > 0)
+}
+
+/// Returns the index in `bundle` of the CA that signed the certificate in `file`, if that file can be read.
+fn signing_ca_index(file: &Path, bundle: &str) -> Option<usize> {
     let certificate = kube_shared_base::text::read(file).ok()?;
-    split_certificates(cas).position(|ca| is_signed_by(&certificate, ca))
+    split_certificates(bundle).position(|ca| is_signed_by(&certificate, ca))
 }

@@ -11,9 +11,18 @@ pub(crate) fn watch(client: kube::Client, node_name: &str) -> WatchedMap<Endpoin
     WatchedMap::of(slices.fields("metadata.namespace=default,metadata.name=kubernetes"), urls)
 }
 
+/// Returns the URL of each endpoint, or `None` if the slice has no valid port.
 fn urls(slice: &EndpointSlice) -> Option<Vec<String>> {
-    let port = u16::try_from(slice.ports.as_ref()?.first()?.port?).ok()?;
-    let addresses =
-        slice.endpoints.items().iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok());
-    Some(addresses.map(|address| format!("https://{}", SocketAddr::new(address, port))).collect())
+    let first_port = slice.ports.as_ref()?.first()?;
+    let port = u16::try_from(first_port.port?).ok()?;
+
+    let mut urls = Vec::new();
+    for endpoint in slice.endpoints.items() {
+        if let Some(address) = endpoint.addresses.first()
+            && let Ok(ip) = address.parse()
+        {
+            urls.push(format!("https://{}", SocketAddr::new(ip, port)));
+        }
+    }
+    Some(urls)
 }

@@ -20,8 +20,15 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) async fn fetch_epochs(address: &str, ca_pem: &str) -> Result<Vec<RecoveryEpoch>, Failure> {
     let connector = TlsConnector::from(Arc::new(etcd_member::client_tls(None, ca_pem)?));
     let name = ServerName::try_from(API_SERVER_NAME)?;
-    let handshake = async { connector.connect(name, kube_shared_transport::connect(address).await?).await };
+
+    let handshake = async {
+        let tcp = kube_shared_transport::connect(address).await?;
+        connector.connect(name, tcp).await
+    };
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
-    let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    Ok(leaf.and_then(SubjectAltNames::from_certificate).unwrap_or_default().epochs())
+
+    let (_, session) = stream.get_ref();
+    let leaf = session.peer_certificates().and_then(|chain| chain.first());
+    let names = leaf.and_then(SubjectAltNames::from_certificate).unwrap_or_default();
+    Ok(names.epochs())
 }

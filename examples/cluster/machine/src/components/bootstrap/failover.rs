@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::OptionFuture;
 use futures::stream::FuturesUnordered;
 use http::{Request, Uri};
 use http_body_util::{BodyStream, StreamBody};
@@ -40,34 +39,63 @@ const EPOCH_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct ApiServerFailover {
     /// The client config of the API server through which the node joined.
     initial_config: Arc<Config>,
-    /// The URL of the server in use, and the token that cancels the requests to it.
-    current: Arc<Mutex<(Uri, CancellationToken)>>,
+    current: Arc<Mutex<CurrentServer>>,
     /// The number of consecutive failed readiness probes of the current server.
     failed_probes: Arc<AtomicU8>,
-    probe: Arc<Mutex<Option<ProbeClient>>>,
+    /// The client of the last successful readiness probe.
+    probe: Arc<Mutex<Option<ServerClient>>>,
     ca_pem: Arc<str>,
     /// The epoch of the latest quorum recovery or restore seen. Every TLS connection requires the SAN that
     /// encodes this epoch, which fences off stale API servers.
     epoch: Arc<Mutex<Option<RecoveryEpoch>>>,
     /// The servers that have already been logged as predating the latest recovery.
     fenced: Arc<Mutex<HashSet<Uri>>>,
-    /// The check that keeps the node from servers of other clusters, and the node's credentials for it.
-    cluster: Option<Arc<(ClusterCheck, Config)>>,
+    cluster: Option<Arc<OwnCluster>>,
 }
 
-/// A cached client, with its open connection, whose last readiness probe succeeded.
-struct ProbeClient {
+/// The API server in use.
+#[derive(Clone)]
+struct CurrentServer {
     url: Uri,
-    client: Client,
+    /// Cancels the requests that are in flight to this server.
+    cancel: CancellationToken,
+}
+
+impl CurrentServer {
+    fn new(url: Uri) -> Self {
+        Self { url, cancel: CancellationToken::new() }
+    }
+
+    /// Cancels the requests in flight, which makes their callers reconnect.
+    fn cancel_requests(&mut self) {
+        std::mem::take(&mut self.cancel).cancel();
+    }
+
+    fn switch_to(&mut self, url: Uri) {
+        self.url = url;
+        self.cancel_requests();
+    }
+}
+
+/// The check that keeps the node from servers of other clusters, and the node's credentials for it.
+struct OwnCluster {
+    check: ClusterCheck,
+    credentials: Config,
+}
+
+/// A client of one server at one epoch. It is cached to keep its connection open.
+struct ServerClient {
+    url: Uri,
     epoch: Option<RecoveryEpoch>,
-    since: Instant,
+    client: Client,
+    created_at: Instant,
 }
 
 impl ApiServerFailover {
     /// Uses `first` until a [health check](Self::check_and_fail_over) finds it not ready.
     pub(crate) fn new(first: Config, ca_pem: &str, epoch: Option<RecoveryEpoch>) -> Self {
         Self {
-            current: Arc::new(Mutex::new((first.cluster_url.clone(), CancellationToken::new()))),
+            current: Arc::new(Mutex::new(CurrentServer::new(first.cluster_url.clone()))),
             initial_config: Arc::new(first),
             failed_probes: Arc::default(),
             probe: Arc::default(),
@@ -80,9 +108,10 @@ impl ApiServerFailover {
 
     /// Makes a server of another cluster count as not ready.
     pub(crate) fn within_cluster(self, check: ClusterCheck, credentials: Config) -> Self {
-        Self { cluster: Some(Arc::new((check, credentials))), ..self }
+        Self { cluster: Some(Arc::new(OwnCluster { check, credentials })), ..self }
     }
 
+    /// Returns the epoch of the latest quorum recovery or restore seen.
     pub(crate) fn epoch(&self) -> Option<RecoveryEpoch> {
         *self.epoch.lock()
     }
@@ -91,24 +120,23 @@ impl ApiServerFailover {
     /// cancelled and not retried.
     pub(crate) fn client(&self, config: Config) -> Client {
         let servers = self.clone();
-        let mut cached = None::<((Uri, Option<RecoveryEpoch>), Client)>;
+        let mut cached = None;
 
-        let send = move |request: Request<Body>| {
-            let (url, cancel) = servers.current.lock().clone();
-            let target = (url.clone(), servers.epoch());
-            let reusable = cached.take().filter(|(key, _)| *key == target);
-            let client = reusable.map_or_else(|| connect(&config, &url, target.1), |(_, client)| Ok(client));
-            cached = client.as_ref().ok().map(|client| (target, client.clone()));
+        let service = tower::service_fn(move |request: Request<Body>| {
+            let CurrentServer { url, cancel } = servers.current.lock().clone();
+            let client = reuse_or_connect(&mut cached, &config, &url, servers.epoch());
 
             async move {
                 let response = cancel.run_until_cancelled(client?.send(request)).await;
                 let response = response.ok_or_else(|| format!("no answer from {url}: reconnecting"))??;
+
+                // The body ends at a failover too, since a watch would otherwise stay on the old server.
                 let end = Box::pin(cancel.cancelled_owned());
                 Ok::<_, Failure>(response.map(|body| StreamBody::new(BodyStream::new(body).take_until(end))))
             }
-        };
+        });
 
-        Client::new(tower::service_fn(send), "default")
+        Client::new(service, "default")
     }
 
     /// Returns a client of one server, which must not predate the latest recovery.
@@ -119,90 +147,142 @@ impl ApiServerFailover {
     /// Fails over if the current server is not ready and another one is. Reconnects to a server that has
     /// recovered from an outage.
     pub(crate) async fn check_and_fail_over(&self, others: &[String]) {
-        let current = self.current.lock().0.clone();
+        let current = self.current.lock().url.clone();
         let mut others: Vec<Uri> = others.iter().filter_map(|url| url.parse().ok()).collect();
         others.push(self.initial_config.cluster_url.clone());
-        self.fenced.lock().retain(|url| *url == current || others.contains(url));
         others.retain(|url| *url != current);
+        self.fenced.lock().retain(|url| *url == current || others.contains(url));
 
         if self.probe_ready(current.clone()).await.is_some() {
             // Reconnect, because after an outage TCP may take minutes to deliver the missed watch events.
-            if self.failed_probes.swap(0, Ordering::Relaxed) >= RECONNECT_THRESHOLD {
-                std::mem::take(&mut self.current.lock().1).cancel();
+            let failures = self.failed_probes.swap(0, Ordering::Relaxed);
+            if failures >= RECONNECT_THRESHOLD {
+                tracing::debug!("the API server at {current} is ready again, reconnecting");
+                self.current.lock().cancel_requests();
             }
             return;
         }
 
-        self.failed_probes
-            .store(self.failed_probes.load(Ordering::Relaxed).saturating_add(1), Ordering::Relaxed);
+        let failures = self.failed_probes.load(Ordering::Relaxed);
+        self.failed_probes.store(failures.saturating_add(1), Ordering::Relaxed);
 
+        // The first server that turns out to be ready wins.
         let probes: FuturesUnordered<_> = others.into_iter().map(|url| self.probe_ready(url)).collect();
         if let Some(next) = probes.filter_map(std::future::ready).next().await {
             self.failed_probes.store(0, Ordering::Relaxed);
             tracing::info!("the API server at {current} is not ready: failing over to {next}");
-            std::mem::replace(&mut *self.current.lock(), (next, CancellationToken::new())).1.cancel();
+            self.current.lock().switch_to(next);
         }
     }
 
+    /// Returns `url` if its server is ready, and adopts that server's epoch.
     async fn probe_ready(&self, url: Uri) -> Option<Uri> {
         let cached = self.probe.lock().take_if(|probe| probe.url == url);
-        let probe = match cached.filter(|probe| probe.since.elapsed() < EPOCH_CHECK_INTERVAL) {
-            Some(probe) => is_ready(&probe.client).await.then_some(probe)?,
+        let probe = match cached.filter(|probe| probe.created_at.elapsed() < EPOCH_CHECK_INTERVAL) {
+            Some(probe) => {
+                if !is_ready(&probe.client).await {
+                    return None;
+                }
+                probe
+            }
             None => self.first_probe(&url).await?,
         };
 
+        // The probe of another server may have found a newer epoch in the meantime.
         if probe.epoch < self.epoch() {
             return None;
         }
 
-        if std::mem::replace(&mut *self.epoch.lock(), probe.epoch) != probe.epoch {
+        let previous_epoch = std::mem::replace(&mut *self.epoch.lock(), probe.epoch);
+        if previous_epoch != probe.epoch {
             // Close open connections, which may lead to a server that predates the recovery.
-            std::mem::take(&mut self.current.lock().1).cancel();
+            self.current.lock().cancel_requests();
         }
+
         *self.probe.lock() = Some(probe);
         Some(url)
     }
 
     /// Connects to a server, and returns the client if the server is ready and belongs to this cluster.
-    async fn first_probe(&self, url: &Uri) -> Option<ProbeClient> {
+    async fn first_probe(&self, url: &Uri) -> Option<ServerClient> {
         let epoch = self.epoch_for(url).await;
         let client = connect(&self.initial_config, url, epoch).ok()?;
+        if !is_ready(&client).await {
+            return None;
+        }
 
-        // Readiness comes first, since a recovery may end while that request waits.
-        let is_usable = is_ready(&client).await
-            && self.epoch_for(url).await == epoch
-            && !self.is_foreign(url, epoch).await;
-        is_usable.then(|| ProbeClient { url: url.clone(), client, epoch, since: Instant::now() })
+        // The epoch is read again, since a recovery may have ended while the readiness request waited.
+        if self.epoch_for(url).await != epoch {
+            return None;
+        }
+
+        if self.is_foreign(url, epoch).await {
+            tracing::debug!("the API server at {url} belongs to another cluster, and is not used");
+            return None;
+        }
+        Some(ServerClient { url: url.clone(), epoch, client, created_at: Instant::now() })
     }
 
+    /// Returns whether a server is known to belong to another cluster.
+    ///
     /// A server that cannot be asked is not foreign, so that a node with an expired certificate still finds one.
     async fn is_foreign(&self, url: &Uri, epoch: Option<RecoveryEpoch>) -> bool {
-        let Some((check, credentials)) = self.cluster.as_deref() else { return false };
-        let Ok(client) = connect(credentials, url, epoch) else { return false };
+        let Some(cluster) = &self.cluster else { return false };
+        let Ok(client) = connect(&cluster.credentials, url, epoch) else { return false };
 
-        let outcome = within(TIMEOUT, check.run(&client)).await;
+        let outcome = within(TIMEOUT, cluster.check.run(&client)).await;
         outcome.is_err_and(|error| ClusterMismatch::in_error(&*error).is_some())
     }
 
     /// Returns the recovery epoch (a fencing timestamp) that an API server's certificate must contain: the
     /// newer of that server's own epoch and the latest epoch seen.
     async fn epoch_for(&self, url: &Uri) -> Option<RecoveryEpoch> {
+        if self.ca_pem.is_empty() {
+            return self.epoch();
+        }
+
         let address = format!("{}:{}", url.host().unwrap_or_default(), url.port_u16().unwrap_or(443));
-        let handshake = OptionFuture::from(
-            (!self.ca_pem.is_empty()).then(|| epochs::fetch_epochs(&address, &self.ca_pem)),
-        );
-        let Some(Ok(mut offered)) = handshake.await else { return self.epoch() };
-        let offered = offered.pop();
+        let Ok(mut epochs) = epochs::fetch_epochs(&address, &self.ca_pem).await else { return self.epoch() };
+        let offered = epochs.pop();
 
         let seen = self.epoch();
-        if offered < seen && self.fenced.lock().insert(url.clone()) {
+        if offered < seen {
+            self.warn_once_about_fenced(url);
+        }
+        offered.max(seen)
+    }
+
+    fn warn_once_about_fenced(&self, url: &Uri) {
+        let is_new = self.fenced.lock().insert(url.clone());
+        if is_new {
             tracing::warn!(
                 "the API server at {url} is from before the cluster's last recovery or restore, and is not used; if \
                  that recovery was a mistake, stop this node and delete `recovery` from its joined.json"
             );
         }
-        offered.max(seen)
     }
+}
+
+/// Returns the cached client if it is for this server and epoch. Otherwise replaces it with a new one.
+fn reuse_or_connect(
+    cache: &mut Option<ServerClient>,
+    config: &Config,
+    url: &Uri,
+    epoch: Option<RecoveryEpoch>,
+) -> kube::Result<Client> {
+    if let Some(cached) = cache.as_ref()
+        && cached.url == *url
+        && cached.epoch == epoch
+    {
+        return Ok(cached.client.clone());
+    }
+
+    // The old client is dropped even if there is no new one.
+    *cache = None;
+    let client = connect(config, url, epoch)?;
+    *cache =
+        Some(ServerClient { url: url.clone(), epoch, client: client.clone(), created_at: Instant::now() });
+    Ok(client)
 }
 
 async fn is_ready(client: &Client) -> bool {
@@ -217,12 +297,15 @@ fn connect(config: &Config, url: &Uri, epoch: Option<RecoveryEpoch>) -> kube::Re
     config.headers.retain(|(name, _)| name != http::header::USER_AGENT);
     config.headers.push(reach::user_agent("kubelet"));
 
-    // Verify the certificate against `kubernetes.default.svc`, which no node can get a certificate for. A
-    // node may have taken over a former API server's IP and hold a certificate for that IP.
-    if url.authority().is_some_and(|address| address.as_str().parse::<SocketAddr>().is_ok()) {
+    let is_ip_address = url.authority().is_some_and(|address| address.as_str().parse::<SocketAddr>().is_ok());
+    if let Some(epoch) = epoch {
+        config.tls_server_name = Some(epoch.server_name());
+    } else if is_ip_address {
+        // Verify the certificate against `kubernetes.default.svc`, which no node can get a certificate for. A
+        // node may have taken over a former API server's IP and hold a certificate for that IP.
         config.tls_server_name = Some(fence::API_SERVER_NAME.into());
     }
-    config.tls_server_name = epoch.map(RecoveryEpoch::server_name).or(config.tls_server_name);
+
     reach::client(config)
 }
 
@@ -303,7 +386,7 @@ mod tests {
         for _ in 0..2 {
             servers.check_and_fail_over(&others).await;
         }
-        assert_eq!(servers.current.lock().0, *others[0]);
+        assert_eq!(servers.current.lock().url, *others[0]);
         assert_eq!(servers.epoch(), Some(epoch));
     }
 

@@ -29,9 +29,11 @@ const IMPORTED: &str = "cluster-prepared-tokens";
 /// The annotation of a token's Secret until the token is enabled.
 const PENDING: &str = "cluster.local/import-pending";
 
+/// The tokens that `cluster prepare` leaves for the first machine.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PreparedTokens {
+    /// The hash of the CA for which the tokens were made.
     pub(crate) ca_hash: String,
     pub(crate) expires: Timestamp,
     pub(crate) worker: PreparedToken,
@@ -42,6 +44,7 @@ pub(crate) struct PreparedTokens {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PreparedToken {
     pub(crate) token: String,
+    /// The key that encrypts the cluster's shared keys, if the token is for control plane nodes.
     pub(crate) certificate_key: Option<String>,
 }
 
@@ -62,28 +65,35 @@ async fn import_file(dir: PathBuf, admin: Client) -> Result<(), Failure> {
         tracing::warn!("{} is not imported, since {reason}: use `cluster token create`", path.display());
         return Ok(());
     }
-    if KeyHash::of_certificate(pki::open(&dir)?.ca_pem())?.to_string() != prepared.ca_hash {
+
+    let ca_hash = KeyHash::of_certificate(pki::open(&dir)?.ca_pem())?;
+    if ca_hash.to_string() != prepared.ca_hash {
         return Err("the tokens were prepared for another CA than pki/ca.crt".into());
     }
 
-    // The workers' token comes last, because the other one restarts the control plane.
+    // The workers' token comes last, because the other one restarts the control plane. It is imported even if the
+    // other one fails.
     let importer = TokenImporter { dir, admin, expires };
-    let mut outcome = Ok(());
-    if let Some(token) = &prepared.control_plane {
-        outcome = importer.import(token, "prepared for control plane nodes").await;
-    }
+    let control_plane_import = match &prepared.control_plane {
+        Some(token) => importer.import(token, "prepared for control plane nodes").await,
+        None => Ok(()),
+    };
     importer.import(&prepared.worker, "prepared for workers").await?;
+    control_plane_import?;
 
-    outcome.and_then(|()| json_file::remove(&path))
+    json_file::remove(&path)
 }
 
+/// Returns the reason why the prepared tokens must not be imported, if there is one.
 fn skip_reason(dir: &Path, expires: Timestamp, now: Timestamp) -> Result<Option<String>, Failure> {
     // The restored store may predate the import, and so not know that a token has been deleted.
     if !fence::read_epochs(dir)?.is_empty() {
         return Ok(Some("the cluster has been restored or recovered".to_owned()));
     }
-
-    Ok((expires <= now).then(|| format!("its tokens expired at {expires}")))
+    if expires <= now {
+        return Ok(Some(format!("its tokens expired at {expires}")));
+    }
+    Ok(None)
 }
 
 struct TokenImporter {
@@ -97,9 +107,12 @@ impl TokenImporter {
         let token: BootstrapToken = prepared.token.parse()?;
         self.create_once(&token, description).await?;
 
+        // A token that is not pending was enabled earlier, and may have been deleted since.
         let name = token_secret::name(token.id());
         let secrets = objects::namespaced::<Secret>(&self.admin, "kube-system");
-        if !secrets.get_opt(&name).await?.is_some_and(|secret| secret.annotations().contains_key(PENDING)) {
+        let secret = secrets.get_opt(&name).await?;
+        let is_pending = secret.is_some_and(|secret| secret.annotations().contains_key(PENDING));
+        if !is_pending {
             return Ok(());
         }
 
@@ -114,9 +127,11 @@ impl TokenImporter {
         Ok(())
     }
 
+    /// Creates the token's Secret in its disabled state and records the import, unless that is already recorded.
     async fn create_once(&self, token: &BootstrapToken, description: &str) -> Result<(), Failure> {
         let maps = objects::namespaced::<ConfigMap>(&self.admin, "kube-system");
-        if maps.get_opt(IMPORTED).await?.is_some_and(|map| map.data["data"][token.id()].is_string()) {
+        let imported = maps.get_opt(IMPORTED).await?;
+        if imported.is_some_and(|map| map.data["data"][token.id()].is_string()) {
             return Ok(());
         }
 
@@ -124,11 +139,13 @@ impl TokenImporter {
         secret["metadata"]["annotations"] = json!({PENDING: "true"});
         objects::create(&objects::namespaced::<Secret>(&self.admin, "kube-system"), secret).await?;
 
-        objects::put(&maps, json!({"metadata": {"name": IMPORTED}, "data": {token.id(): self.expires}})).await
+        let record = json!({"metadata": {"name": IMPORTED}, "data": {token.id(): self.expires}});
+        objects::put(&maps, record).await
     }
 
-    /// The promotion restarts the machine and so ends this task. The next start goes on from here.
+    /// Makes the control plane highly available, and uploads its keys for the token whose Secret is `owner`.
     async fn share_keys(&self, key: &CertificateKey, owner: &str) -> Result<(), Failure> {
+        // The promotion restarts the machine and so ends this task. The next start goes on from here.
         let membership = ha::request_promotion(&self.dir, &self.admin).await?;
         if membership.shared_store.is_some() {
             rbac::allow_store_check(&self.admin).await?;

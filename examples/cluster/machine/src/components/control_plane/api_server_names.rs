@@ -17,12 +17,14 @@ use serde_json::{Map, Value, json};
 /// The name of the ConfigMap in `kube-system`, which has one key per control plane node.
 pub(crate) const CONFIG_MAP: &str = "api-server-names";
 
+/// Returns the constructor of a CSR approver that reserves `names` and all names in the ConfigMap.
 pub(super) fn approver(names: Vec<String>) -> impl FnOnce(&Arc<Informers>) -> ServingApprover + Send + use<> {
     move |informers| {
         ServingApprover::new(informers).reserving(names).reserving_from("kube-system", CONFIG_MAP)
     }
 }
 
+/// Keeps this machine's reserved names in the ConfigMap, in the background.
 pub(crate) async fn publish(node_name: &str, names: &[String], assembly: &ComponentAssembler) {
     let node = node_name.to_owned();
     let names = names.join("\n");
@@ -38,11 +40,17 @@ async fn sync_config_map(admin: Client, local_node: String, names: String) -> Re
     let maps = objects::namespaced::<ConfigMap>(&admin, "kube-system");
     let stored = maps.get_opt(CONFIG_MAP).await?.map(|map| map.data["data"].clone()).unwrap_or_default();
 
-    let mut changes =
-        Map::from_iter((stored[&local_node] != names).then(|| (local_node.clone(), names.into())));
-    for node in stored.as_object().into_iter().flat_map(Map::keys).filter(|node| **node != local_node) {
-        if objects::all::<Node>(&admin).get_metadata_opt(node).await?.is_none() {
-            changes.insert(node.clone(), Value::Null);
+    // Only the changed keys are written, because the other machines write theirs at the same time.
+    let mut changes = Map::new();
+    if stored[&local_node] != names {
+        changes.insert(local_node.clone(), names.into());
+    }
+    if let Some(stored) = stored.as_object() {
+        let nodes = objects::all::<Node>(&admin);
+        for node in stored.keys() {
+            if *node != local_node && nodes.get_metadata_opt(node).await?.is_none() {
+                changes.insert(node.clone(), Value::Null);
+            }
         }
     }
     if changes.is_empty() {
@@ -50,10 +58,10 @@ async fn sync_config_map(admin: Client, local_node: String, names: String) -> Re
     }
 
     let object = json!({"metadata": {"name": CONFIG_MAP}, "data": changes});
-    match stored.is_null() {
-        true => objects::put(&maps, object).await,
-        false => {
-            Ok(maps.patch(CONFIG_MAP, &PatchParams::default(), &Patch::Merge(object)).await.map(drop)?)
-        }
+    if stored.is_null() {
+        objects::put(&maps, object).await?;
+    } else {
+        maps.patch(CONFIG_MAP, &PatchParams::default(), &Patch::Merge(object)).await?;
     }
+    Ok(())
 }

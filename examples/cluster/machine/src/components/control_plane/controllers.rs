@@ -1,4 +1,9 @@
 //! The controller manager and the scheduler of an in-process control plane.
+//!
+//! A single control plane node starts both directly. Nodes that share a store elect a leader, which builds both anew
+//! for each term. Their metrics and health endpoints outlive the terms.
+
+use std::net::SocketAddr;
 
 use futures::FutureExt;
 use kube_cluster_compose::{Builder, Cluster, Failure, StartingCluster};
@@ -18,7 +23,7 @@ use crate::state::pki;
 #[derive(Clone)]
 pub(super) struct InProcessControllers {
     spec: ControlPlaneSpec,
-    /// Whether other control plane nodes may share the store.
+    /// Whether they run only on an elected leader, because other control plane nodes may share the store.
     pub(super) is_elected: bool,
     controller_metrics: kube_ctrl::Metrics,
     scheduler_metrics: kube_sched::Metrics,
@@ -36,24 +41,27 @@ impl InProcessControllers {
 
     /// Adds both components' settings. Invalid ones fail the start, even of a node that does not become the leader.
     pub(super) async fn configure(&self, builder: Builder) -> Result<Builder, Failure> {
-        let builder = self.with_scheduler(self.with_controllers(builder)?).await?;
+        let builder = self.with_controllers(builder)?;
+        let builder = self.with_scheduler(builder).await?;
 
         if self.is_elected {
+            let candidate = self.spec.node.name.clone();
             let this = self.clone();
-            return Ok(
-                builder.leader_election(self.spec.node.name.clone(), move || this.clone().for_term().boxed())
-            );
+            return Ok(builder.leader_election(candidate, move || this.clone().builder_for_term().boxed()));
         }
 
         // Without an election, the machine's own controllers can share these informers.
         let extra = self.spec.controllers.clone();
         Ok(builder.controller_manager(move |manager| {
-            with_local_provisioners(&extra.storage, with_cluster_controllers(&extra, manager))
+            let manager = with_cluster_controllers(&extra, manager);
+            with_local_provisioners(&extra.storage, manager)
         }))
     }
 
-    async fn for_term(self) -> Result<Builder, Failure> {
-        let builder = self.with_scheduler(self.with_controllers(Cluster::builder())?).await?;
+    /// Returns the settings of both components for one term as the leader.
+    async fn builder_for_term(self) -> Result<Builder, Failure> {
+        let builder = self.with_controllers(Cluster::builder())?;
+        let builder = self.with_scheduler(builder).await?;
         Ok(self.spec.customize.apply(builder))
     }
 
@@ -61,15 +69,23 @@ impl InProcessControllers {
         let pki = pki::open(&self.spec.node.data_dir)?;
         let settings = self.spec.arguments.controller_options()?.settings;
         let config = kube_ctrl::Config { root_ca: pki.ca_pem().into(), ..settings.config()? };
+
+        // A candidate would otherwise notice invalid settings only when it becomes the leader.
         if self.is_elected {
             config.validate()?;
         }
 
         let signer = pki::signer(&pki)?;
         let metrics = self.controller_metrics.clone();
-        Ok(builder.controller_config(|controllers| *controllers = config).controller_manager(
-            move |manager| signer.into_iter().fold(manager.counting(metrics), ControllerManager::signing),
-        ))
+        let builder = builder.controller_config(|controllers| *controllers = config);
+        Ok(builder.controller_manager(move |manager| {
+            let manager = manager.counting(metrics);
+            match signer {
+                Some(authority) => manager.signing(authority),
+                // The CA's key is not on this machine.
+                None => manager,
+            }
+        }))
     }
 
     async fn with_scheduler(&self, builder: Builder) -> Result<Builder, Failure> {
@@ -87,44 +103,60 @@ impl InProcessControllers {
     pub(super) async fn start(
         &self,
         startup: &mut StartingCluster,
-        ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
+        control_plane: &ControlPlaneHandle,
         progress: &mut Progress,
     ) -> Result<(), Failure> {
         let ips = MetricsSpec::new(&self.spec.arguments.roles);
-        let controllers =
-            ("kube-controller-manager", (ips.controller_manager, CONTROLLER_MANAGER_PORT).into());
-        let scheduler = ("kube-scheduler", (ips.scheduler, scheduler::PORT).into());
 
-        let serve = |component, ready, metrics| {
-            health_endpoint::serve(component, ready, metrics, assembly, pki.ca_pem())
-        };
-        let mut controller_metrics = Registry::default();
-        self.controller_metrics.register(&mut controller_metrics);
-        let mut scheduler_metrics = Registry::default();
-        self.scheduler_metrics.register(&mut scheduler_metrics);
+        let address = SocketAddr::from((ips.controller_manager, CONTROLLER_MANAGER_PORT));
+        let mut controller_endpoint = ComponentEndpoint::new("kube-controller-manager", address);
+        self.controller_metrics.register(&mut controller_endpoint.metrics);
+
+        let address = SocketAddr::from((ips.scheduler, scheduler::PORT));
+        let mut scheduler_endpoint = ComponentEndpoint::new("kube-scheduler", address);
+        self.scheduler_metrics.register(&mut scheduler_endpoint.metrics);
 
         if self.is_elected {
             // As upstream, a candidate that waits for the Lease is ready.
             let (_, ready) = watch::channel(true);
-            serve(controllers, ready.clone(), controller_metrics);
-            serve(scheduler, ready, scheduler_metrics);
+            controller_endpoint.serve(ready.clone(), control_plane);
+            scheduler_endpoint.serve(ready, control_plane);
             progress.ready("leader election", "for the controllers and the scheduler");
             return Ok(());
         }
 
         startup.spawn_scheduler()?;
-        let observe = |manager: ControllerManager| {
-            serve(controllers, manager.ready(), controller_metrics);
+
+        let starting = startup.start_controllers(|manager: ControllerManager| {
+            controller_endpoint.serve(manager.ready(), control_plane);
             manager
-        };
-        if is_ready_in_time("kube-controller-manager", startup.start_controllers(observe)).await? {
+        });
+        if is_ready_in_time("kube-controller-manager", starting).await? {
             progress.ready("kube-controllers", &format!("{} controllers", kube_ctrl::controllers().len()));
         }
 
         if let Some(ready) = startup.start_scheduler().await? {
-            serve(scheduler, ready, scheduler_metrics);
+            scheduler_endpoint.serve(ready, control_plane);
             progress.ready("kube-scheduler", "default-scheduler");
         }
         Ok(())
+    }
+}
+
+/// The health and metrics endpoint of one component, before it is served.
+struct ComponentEndpoint {
+    name: &'static str,
+    address: SocketAddr,
+    metrics: Registry,
+}
+
+impl ComponentEndpoint {
+    fn new(name: &'static str, address: SocketAddr) -> Self {
+        Self { name, address, metrics: Registry::default() }
+    }
+
+    fn serve(self, ready: watch::Receiver<bool>, control_plane: &ControlPlaneHandle) {
+        let ControlPlaneHandle { assembly, pki } = control_plane;
+        health_endpoint::serve((self.name, self.address), ready, self.metrics, assembly, pki.ca_pem());
     }
 }

@@ -24,10 +24,12 @@ use crate::state::membership::ControlPlaneMembership;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Starts the controllers, and waits until this machine's volume provisioner is ready.
 pub(crate) async fn start(
     spec: &ControlPlaneSpec,
-    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
+    control_plane: &ControlPlaneHandle,
 ) -> Result<(), Failure> {
+    let ControlPlaneHandle { assembly, pki } = control_plane;
     let supervisor = assembly.supervisor();
     let membership = ControlPlaneMembership::read(&spec.node.data_dir)?;
 
@@ -44,22 +46,29 @@ pub(crate) async fn start(
             member_removal::protect_own_member(dir.clone(), assembly.admin(), spec.node.name.clone());
         supervisor.spawn_until_shutdown("etcd member protection", protect);
 
-        let record = move |admin| member_removal::record(dir.clone(), admin);
-        assembly.reconcile_once("the record of the etcd members' Nodes", record).await;
+        assembly
+            .reconcile_once("the record of the etcd members' Nodes", move |admin| {
+                member_removal::record(dir.clone(), admin)
+            })
+            .await;
     }
 
     let info = ClusterInfo::new(spec.endpoint.url(), pki.ca_pem());
     let controllers = LeaderElectedControllers { api: assembly.clone(), info, spec: spec.clone() };
     supervisor.spawn("controllers of the machine", controllers.run(membership, supervisor.shutdown()));
 
-    is_ready_in_time("the volume provisioner", wait_until_ready(ready)).await.map(drop)
+    is_ready_in_time("the volume provisioner", wait_until_ready(ready)).await?;
+    Ok(())
 }
 
 /// Keeps the control plane label on this machine's Node.
 pub(crate) async fn label_node(spec: &ControlPlaneSpec, assembly: &ComponentAssembler) {
     let node = spec.node.name.clone();
-    let label = move |admin| label_control_plane_node(admin, node.clone());
-    assembly.reconcile("the node's control plane label", label).await;
+    assembly
+        .reconcile("the node's control plane label", move |admin| {
+            label_control_plane_node(admin, node.clone())
+        })
+        .await;
 }
 
 async fn label_control_plane_node(admin: Client, node: String) -> Result<(), Failure> {
@@ -92,52 +101,56 @@ impl LeaderElectedControllers {
         membership: Option<ControlPlaneMembership>,
         shutdown: CancellationToken,
     ) -> Result<(), Failure> {
+        // A single control plane node needs no election.
         let Some(membership) = membership else { return self.run_controllers(shutdown).await };
 
-        let mut result = Ok(());
-        while result.is_ok() && !shutdown.is_cancelled() {
-            let this = &self;
-            let result = &mut result;
-            let lead = move |cancel| async move { *result = this.lead(cancel).await };
-            leader::run(
-                self.api.admin_without_retries(),
-                ElectionConfig::new(LEASE, &membership.node),
-                shutdown.clone(),
-                lead,
-            )
-            .await?;
+        // A node that loses the Lease becomes a candidate again.
+        while !shutdown.is_cancelled() {
+            self.run_term(&membership.node, shutdown.clone()).await?;
         }
+        Ok(())
+    }
+
+    /// Waits for the Lease, and then leads until it is lost.
+    async fn run_term(&self, candidate: &str, shutdown: CancellationToken) -> Result<(), Failure> {
+        let client = self.api.admin_without_retries();
+        let config = ElectionConfig::new(LEASE, candidate);
+
+        let mut result = Ok(());
+        let slot = &mut result;
+        leader::run(client, config, shutdown, move |cancel| async move { *slot = self.lead(cancel).await })
+            .await?;
         result
     }
 
-    /// Runs the leader's tasks. Publishes the leader's address in `cluster-info` for joining nodes, because
-    /// the leader is known to be running.
+    /// Runs the leader's tasks until `cancel`.
     async fn lead(&self, cancel: CancellationToken) -> Result<(), Failure> {
         let admin = self.api.admin();
-        let publish =
-            cancel.run_until_cancelled(retry_until_ok(|| rbac::publish_cluster_info(&admin, &self.info)));
-        let members = cancel.run_until_cancelled(async {
+        let publish = cancel.run_until_cancelled(self.publish_cluster_info(&admin));
+        let remove_members = cancel.run_until_cancelled(async {
             if !self.spec.store.is_external {
                 member_removal::run(&self.spec.node.data_dir, &admin).await;
             }
         });
 
-        tokio::join!(publish, members, self.run_controllers(cancel.clone())).2
+        let (_, _, result) = tokio::join!(publish, remove_members, self.run_controllers(cancel.clone()));
+        result
+    }
+
+    /// Publishes the leader's address in `cluster-info` for joining nodes, because the leader is known to be running.
+    async fn publish_cluster_info(&self, admin: &Client) {
+        while let Err(error) = rbac::publish_cluster_info(admin, &self.info).await {
+            tracing::warn!(
+                "failed to publish this machine's cluster configuration, retrying: {}",
+                reach::explained(&*error)
+            );
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
     }
 
     async fn run_controllers(&self, cancel: CancellationToken) -> Result<(), Failure> {
         let controllers =
             control_plane::with_cluster_controllers(&self.spec.controllers, empty_manager(&self.api));
         Ok(controllers.run(cancel).await?)
-    }
-}
-
-async fn retry_until_ok<F: Future<Output = Result<(), Failure>>>(write: impl Fn() -> F) {
-    while let Err(error) = write().await {
-        tracing::warn!(
-            "failed to publish this machine's cluster configuration: {}",
-            reach::explained(&*error)
-        );
-        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }

@@ -17,10 +17,7 @@ const LEGACY_SERVICE: &str = "metrics-server";
 /// Reconciles the metrics API's objects and roles. The API itself is enabled elsewhere: by the builder
 /// in-process, or by a flag in a static pod.
 pub(crate) async fn start(spec: &ControlPlaneSpec, assembly: &ComponentAssembler, progress: &mut Progress) {
-    let remove = |admin| async move {
-        remove_legacy_objects(&admin).await.and(rbac::revoke_old_metrics(&admin).await)
-    };
-    assembly.reconcile_once("former objects of the metrics API", remove).await;
+    assembly.reconcile_once("former objects of the metrics API", remove_legacy_objects).await;
 
     if !spec.arguments.has_metrics_api {
         return;
@@ -38,20 +35,35 @@ pub(crate) async fn start(spec: &ControlPlaneSpec, assembly: &ComponentAssembler
     progress.ready("metrics", "for kubectl top and autoscalers");
 }
 
-/// Removes the legacy metrics Service and its APIService, unless they belong to an installed metrics-server.
-async fn remove_legacy_objects(admin: &Client) -> Result<(), Failure> {
-    let services = objects::namespaced::<Service>(admin, "kube-system");
-    let slices = objects::namespaced::<EndpointSlice>(admin, "kube-system");
-    let is_managed = |slice: &DynamicObject| {
-        slice.labels().get("endpointslice.kubernetes.io/managed-by").is_some_and(|by| by == "cluster")
-    };
+/// Removes the Service and the roles of earlier releases. Tries both, and returns the first error.
+async fn remove_legacy_objects(admin: Client) -> Result<(), Failure> {
+    let service_removal = remove_legacy_service(&admin).await;
+    let role_removal = rbac::revoke_old_metrics(&admin).await;
+    service_removal.and(role_removal)
+}
 
-    if slices.get_opt(LEGACY_SERVICE).await?.as_ref().is_some_and(is_managed) {
-        let is_unlabelled = |object: &DynamicObject| object.labels().is_empty();
-        objects::delete_if(&objects::all::<APIService>(admin), "v1beta1.metrics.k8s.io", is_unlabelled)
-            .await?;
-        objects::delete_if(&services, LEGACY_SERVICE, is_unlabelled).await?;
-        objects::delete_if(&slices, LEGACY_SERVICE, is_managed).await?;
+/// Removes the legacy metrics Service and its APIService, unless they belong to an installed metrics-server.
+async fn remove_legacy_service(admin: &Client) -> Result<(), Failure> {
+    let slices = objects::namespaced::<EndpointSlice>(admin, "kube-system");
+    let slice = slices.get_opt(LEGACY_SERVICE).await?;
+    if !slice.as_ref().is_some_and(is_managed_by_cluster) {
+        return Ok(());
     }
-    Ok(())
+
+    let api_services = objects::all::<APIService>(admin);
+    objects::delete_if(&api_services, "v1beta1.metrics.k8s.io", has_no_labels).await?;
+
+    let services = objects::namespaced::<Service>(admin, "kube-system");
+    objects::delete_if(&services, LEGACY_SERVICE, has_no_labels).await?;
+
+    // The slice goes last, because a retry needs it to recognize the other objects.
+    objects::delete_if(&slices, LEGACY_SERVICE, is_managed_by_cluster).await
+}
+
+fn is_managed_by_cluster(slice: &DynamicObject) -> bool {
+    slice.labels().get("endpointslice.kubernetes.io/managed-by").is_some_and(|manager| manager == "cluster")
+}
+
+fn has_no_labels(object: &DynamicObject) -> bool {
+    object.labels().is_empty()
 }

@@ -11,10 +11,12 @@ use kube::ResourceExt;
 use kube_ctrl::runner::{EventToRecord, Informer, Informers, Key, Plan, Reconcile, Wiring};
 
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
+/// The index of Nodes by the addresses in their status.
 const BY_ADDRESS: &str = "reported address";
-/// Events expire after an hour.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1800);
+/// The interval at which a warning is repeated, because Events expire after an hour.
+const REPORT_INTERVAL: Duration = Duration::from_mins(30);
 
+/// Records a warning Event for each Ingress that no controller serves.
 pub(super) struct MissingIngressClassController {
     ingresses: Informer<Ingress>,
     classes: Informer<IngressClass>,
@@ -25,8 +27,8 @@ impl MissingIngressClassController {
     pub(super) fn new(informers: &Arc<Informers>) -> Self {
         let nodes = informers.get::<Node>();
         nodes.index(BY_ADDRESS, |node| {
-            let reported = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
-            reported.map(|reported| reported.address.clone()).collect()
+            let addresses = node.status.as_ref().and_then(|status| status.addresses.as_deref());
+            addresses.unwrap_or_default().iter().map(|entry| entry.address.clone()).collect()
         });
 
         Self { ingresses: informers.get(), classes: informers.get(), nodes }
@@ -42,6 +44,8 @@ impl Reconcile for MissingIngressClassController {
 
     fn wire(&self, wiring: &Wiring) {
         let ingresses = wiring.primary::<Ingress>();
+
+        // Only the deletion of a class can leave an Ingress without one.
         wiring.watch::<IngressClass>(move |change| match change.new {
             Some(_) => Vec::new(),
             None => ingresses.list().iter().map(|ingress| Key::of(ingress.as_ref())).collect(),
@@ -50,8 +54,8 @@ impl Reconcile for MissingIngressClassController {
 
     async fn observe(&self, key: &Key) -> kube_ctrl::Result<Option<EventToRecord>> {
         let classes = self.classes.list().iter().map(|class| class.name_any()).collect();
-        let is_node = |ip: &str| self.nodes.count_by_index(BY_ADDRESS, ip) > 0;
-        Ok(self.ingresses.get(key).and_then(|ingress| warning(&ingress, &classes, is_node)))
+        let Some(ingress) = self.ingresses.get(key) else { return Ok(None) };
+        Ok(warning(&ingress, &classes, |ip| self.nodes.count_by_index(BY_ADDRESS, ip) > 0))
     }
 
     fn plan(&self, warning: &EventToRecord, _: Timestamp) -> Plan {
@@ -59,15 +63,18 @@ impl Reconcile for MissingIngressClassController {
     }
 }
 
-/// Some controllers need no IngressClass, so an address in the status counts as proof that one serves the Ingress. A
-/// node's address does not, since the built-in controller may have left it behind.
+/// Returns the warning for an Ingress whose class is not among `classes`, unless a controller serves it anyway.
 fn warning(
     ingress: &Ingress,
     classes: &BTreeSet<String>,
-    is_node: impl Fn(&str) -> bool,
+    is_node_ip: impl Fn(&str) -> bool,
 ) -> Option<EventToRecord> {
-    let status = ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
-    if status.into_iter().flatten().any(|entry| !entry.ip.as_deref().is_some_and(&is_node)) {
+    // Some controllers need no IngressClass, so an address in the status counts as proof that one serves the Ingress.
+    // A node's address does not, since the built-in controller may have left it behind.
+    let load_balancer = ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref());
+    let addresses = load_balancer.and_then(|balancer| balancer.ingress.as_deref()).unwrap_or_default();
+    let is_served = addresses.iter().any(|entry| !entry.ip.as_deref().is_some_and(&is_node_ip));
+    if is_served {
         return None;
     }
 
@@ -81,7 +88,8 @@ fn warning(
     };
 
     if !classes.is_empty() {
-        message += &format!(", or use one of: {}", Vec::from_iter(classes.iter().cloned()).join(", "));
+        let names: Vec<_> = classes.iter().map(String::as_str).collect();
+        message += &format!(", or use one of: {}", names.join(", "));
     }
     Some(EventToRecord::warning(ingress, "IngressClassNotFound", message))
 }

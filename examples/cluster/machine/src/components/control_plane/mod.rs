@@ -10,6 +10,7 @@ mod options;
 pub(crate) mod version;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kube_api::auth::RequestHeaders;
 use kube_api::internal::BuilderExt;
@@ -45,7 +46,12 @@ pub(crate) async fn prepare(spec: &ControlPlaneSpec, supervisor: &TaskSupervisor
     if !spec.store.is_external {
         supervisor.spawn_until_shutdown("store quota", quota::run(spec.node.data_dir.clone()));
     }
-    if spec.static_pods { spec.arguments.check().await.with_kind(ErrorKind::InvalidConfig) } else { Ok(()) }
+
+    // An in-process control plane reports invalid arguments when it starts, but a static pod would only crash.
+    if spec.static_pods {
+        spec.arguments.check().await.with_kind(ErrorKind::InvalidConfig)?;
+    }
+    Ok(())
 }
 
 /// Starts the in-process control plane. The returned cluster has no nodes yet.
@@ -67,11 +73,14 @@ pub(crate) async fn start(
     let pki = pki::open(&spec.node.data_dir)?;
     let controllers = InProcessControllers::new(spec)?;
 
-    let (proxies, builder) =
-        with_api_server(Cluster::builder().store(store.wrapped.clone()), spec, &pki, supervisor)?;
-    let builder = controllers.configure(builder).await.with_kind(ErrorKind::InvalidConfig)?;
-    let builder = if spec.arguments.has_metrics_api { builder.metrics_api() } else { builder };
+    let builder = Cluster::builder().store(store.wrapped.clone());
+    let (proxies, builder) = with_api_server(builder, spec, &pki, supervisor)?;
+    let mut builder = controllers.configure(builder).await.with_kind(ErrorKind::InvalidConfig)?;
+    if spec.arguments.has_metrics_api {
+        builder = builder.metrics_api();
+    }
 
+    // The caller's changes come after the machine's, so that they can override those.
     let builder = spec.customize.apply(builder).supervisor(with_controller_threads(supervisor)?);
 
     let mut startup = builder.start_api_server().await?;
@@ -99,7 +108,7 @@ fn drain_on_shutdown(api: kube_api::ApiServer, supervisor: &TaskSupervisor) {
     let shutdown = supervisor.shutdown();
     supervisor.spawn_infallible("API server endpoint", async move {
         shutdown.cancelled().await;
-        api.drain(std::time::Duration::ZERO).await;
+        api.drain(Duration::ZERO).await;
     });
 }
 
@@ -107,24 +116,30 @@ fn drain_on_shutdown(api: kube_api::ApiServer, supervisor: &TaskSupervisor) {
 /// needs it. After a restart, the nodes' connections and Leases are more urgent than the controllers' lists.
 fn with_controller_threads(supervisor: &TaskSupervisor) -> std::io::Result<TaskSupervisor> {
     const NICE_INCREMENT: i32 = 5;
-    // On Linux, both calls apply to the calling thread. A thread whose priority stays as it is still works.
+
+    // On Linux, both calls apply to the calling thread.
     let nice = getpriority_process(None)? + NICE_INCREMENT;
-    let runtime = BackgroundRuntime::start("controllers", move || _ = setpriority_process(None, nice))?;
+    let runtime = BackgroundRuntime::start("controllers", move || {
+        // A thread whose priority stays as it is still works.
+        let _ = setpriority_process(None, nice);
+    })?;
+
     runtime.handle().spawn(kube_cluster_programs::collect_periodically());
     Ok(supervisor.with_background_runtime(runtime))
 }
 
-fn compaction_interval(store: &StoreSpec) -> std::time::Duration {
+fn compaction_interval(store: &StoreSpec) -> Duration {
     if store.custom.is_some() {
         kube_api::Config::default().compaction_interval
     } else if store.is_external {
         store.etcd.compaction_interval()
     } else {
         // The built-in stores compact themselves.
-        std::time::Duration::ZERO
+        Duration::ZERO
     }
 }
 
+/// Adds the API server's settings to `builder`. Also returns the trusted front proxies, which its listener needs.
 fn with_api_server(
     builder: Builder,
     spec: &ControlPlaneSpec,
@@ -133,9 +148,9 @@ fn with_api_server(
 ) -> Result<(FrontProxies, Builder), Failure> {
     let (proxies, proxy_client) = pki::front_proxy(pki)?;
     let mut headers = RequestHeaders::default();
-    let options = spec.arguments.api_server_options()?;
     headers.allowed_names.push(pki::FRONT_PROXY.into());
 
+    let options = spec.arguments.api_server_options()?;
     let config = kube_api::Config {
         service_cidr: spec.node.ranges.services,
         secondary_service_cidr: spec.node.ranges.second_services,
@@ -155,7 +170,8 @@ fn with_api_server(
         let api = applied.builder;
         let audit = applied.audit;
 
-        if let Some((sink, shutdown)) = audit.zip(Some(supervisor.shutdown())) {
+        if let Some(sink) = audit {
+            let shutdown = supervisor.shutdown();
             supervisor.spawn_infallible("audit", async move {
                 shutdown.cancelled().await;
                 sink.flush().await;
@@ -164,16 +180,19 @@ fn with_api_server(
         Ok(api.client_authority(ca).front_proxies(&trusted, headers).proxy_client_files(proxy_client))
     });
 
-    Ok((proxies, builder.node_connector(Arc::new(pki::kubelet_connector(pki)?))))
+    let builder = builder.node_connector(Arc::new(pki::kubelet_connector(pki)?));
+    Ok((proxies, builder))
 }
 
 /// Serves the API over TLS and writes the admin kubeconfig.
 async fn listen(
     spec: &ControlPlaneSpec,
-    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
+    control_plane: &ControlPlaneHandle,
     proxies: FrontProxies,
     api: &kube_api::ApiServer,
 ) -> Result<(), Failure> {
+    let ControlPlaneHandle { assembly, pki } = control_plane;
+
     let tls = proxies.tls_config(&certificates::api_server(&spec.certificates, pki)?)?;
     let mut config = ServeConfig::default();
     pki::reload_api_server_certificate(pki, &mut config)?;
@@ -211,25 +230,30 @@ pub(crate) fn with_cluster_controllers(
     spec: &ControllersSpec,
     mut manager: ControllerManager,
 ) -> ControllerManager {
-    let range = spec.load_balancers.cidr;
-    let explicit_range = spec.load_balancers.range;
-    let mut cloud = CloudConfig::default();
-    cloud.load_balancers_on_nodes = spec.load_balancers.on_nodes;
-
     if spec.load_balancers.is_enabled {
+        let cidr = spec.load_balancers.cidr;
+        let explicit_range = spec.load_balancers.range;
+        let mut cloud = CloudConfig::default();
+        cloud.load_balancers_on_nodes = spec.load_balancers.on_nodes;
+
         manager = with_built_in(manager, "service-controller", move |informers| {
             let balancers = match explicit_range {
                 Some((first, last)) => LocalBalancers::between(informers.get(), first, last),
-                None => LocalBalancers::new(informers.get(), range),
+                None => LocalBalancers::new(informers.get(), cidr),
             };
             ServiceController::new(informers, Arc::new(balancers), &cloud)
         });
     }
 
-    let approver = api_server_names::approver(spec.reserved_names.clone());
     manager = with_built_in(manager, "", MissingIngressClassController::new);
+
+    let approver = api_server_names::approver(spec.reserved_names.clone());
     manager = with_built_in(manager, bootstrap::rbac::APPROVER, approver);
-    if spec.storage.is_enabled { storage::with_worker_provisioner(manager) } else { manager }
+
+    if spec.storage.is_enabled {
+        manager = storage::with_worker_provisioner(manager);
+    }
+    manager
 }
 
 /// Adds this machine's local volume provisioners, unless local storage is disabled.

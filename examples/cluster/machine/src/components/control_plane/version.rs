@@ -38,7 +38,8 @@ pub(crate) struct LocalStoreClient {
 impl LocalStoreClient {
     pub(crate) async fn open(dir: &Path) -> Result<Self, Failure> {
         let socket = StoreSocket::open(dir)?;
-        Ok(Self { store: EtcdStore::open(EtcdConfig::new([socket.url()])).await?, _socket: socket })
+        let store = EtcdStore::open(EtcdConfig::new([socket.url()])).await?;
+        Ok(Self { store, _socket: socket })
     }
 }
 
@@ -58,12 +59,10 @@ pub(crate) async fn follow(spec: &VersionSpec, assembly: &ComponentAssembler) ->
 
     loop {
         sleep_until(next_poll(POLL_INTERVAL)).await;
-        let versions = served_and_stored_versions(spec.data_dir.clone(), assembly.admin_without_retries());
-        let Ok(Ok((served, Some(stored)))) = timeout(TIMEOUT, in_task(versions)).await else { continue };
 
-        if stored <= served {
-            continue;
-        }
+        // After an error or a timeout, the next poll asks again.
+        let check = newer_stored_version(spec.data_dir.clone(), assembly.admin_without_retries());
+        let Ok(Ok(Some(stored))) = timeout(TIMEOUT, in_task(check)).await else { continue };
 
         sleep(settings::restart_delay(&spec.data_dir, &spec.node_name)).await;
         if !spec.static_pods {
@@ -82,29 +81,31 @@ fn replace_static_pods(spec: &VersionSpec, stored: Level) -> Result<(), Failure>
     static_pods::refresh(&spec.data_dir)
 }
 
-/// Returns the served version and the stored version.
-async fn served_and_stored_versions(
-    data_dir: PathBuf,
-    client: Client,
-) -> Result<(Level, Option<Level>), Failure> {
+/// Returns the version in the store, if it is newer than the one that the API server of `client` serves.
+async fn newer_stored_version(data_dir: PathBuf, client: Client) -> Result<Option<Level>, Failure> {
     let local = LocalStoreClient::open(&data_dir).await?;
-    Ok((served_version(&client).await?, ClusterVersionRecord::read(&local.store).await?.level()))
-}
-
-fn target(spec: &VersionSpec) -> Option<Level> {
-    std::fs::read_to_string(spec.data_dir.join(FILE)).ok()?.trim_start_matches(STORED_PREFIX).parse().ok()
+    let served = served_version(&client).await?;
+    let stored = ClusterVersionRecord::read(&local.store).await?.level();
+    Ok(stored.filter(|stored| *stored > served))
 }
 
 /// Saves `--emulated-version` to the version file before the manifests are written, so that a change also
 /// replaces the static pods of the controller manager and the scheduler.
 pub(crate) fn prepare(spec: &VersionSpec) -> Result<(), Failure> {
-    let requested = spec.requested.as_deref().filter(|_| spec.static_pods);
-    requested.map_or(Ok(()), |version| set_target(spec, version.trim_start_matches("kube=").parse()?))
-}
+    if !spec.static_pods {
+        return Ok(());
+    }
+    let Some(requested) = spec.requested.as_deref() else { return Ok(()) };
 
-fn set_target(spec: &VersionSpec, level: Level) -> Result<(), Failure> {
-    if target(spec) < Some(level) {
-        kubeconfig::replace(&spec.data_dir.join(FILE), &level.to_string())?;
+    let requested: Level = requested.trim_start_matches("kube=").parse()?;
+    if read_target(spec).is_none_or(|target| target < requested) {
+        kubeconfig::replace(&spec.data_dir.join(FILE), &requested.to_string())?;
     }
     Ok(())
+}
+
+/// Reads the version file. Returns `None` if it is missing or invalid.
+fn read_target(spec: &VersionSpec) -> Option<Level> {
+    let text = std::fs::read_to_string(spec.data_dir.join(FILE)).ok()?;
+    text.trim_start_matches(STORED_PREFIX).parse().ok()
 }

@@ -47,11 +47,14 @@ pub(crate) async fn add(
     }
 
     let reason = unavailable_reason(&spec.node);
-    if let Some(reason) = reason.filter(|_| spec.is_enabled) {
+    if spec.is_enabled
+        && let Some(reason) = reason
+    {
         progress.say(&format!("  {reason}: pods get no cluster DNS (see --node-ip)"));
     }
 
     if !spec.is_enabled || reason.is_some() {
+        // The standby of an earlier process would otherwise keep answering from its last snapshot.
         if spec.node.runs_pods() {
             stop_standby().await?;
         }
@@ -61,8 +64,11 @@ pub(crate) async fn add(
     let service_ip = address(&spec.node)
         .ok_or("the Service CIDR is too small for cluster DNS")
         .with_kind(ErrorKind::InvalidConfig)?;
+
     // Answer only cluster clients, so that the node is not an open resolver for the whole network.
-    let clients = [spec.node.ranges.cluster_cidrs(), vec![spec.node.ip.into(), LOOPBACK]].concat();
+    let mut clients = spec.node.ranges.cluster_cidrs();
+    clients.push(spec.node.ip.into());
+    clients.push(LOOPBACK);
     let config = Config { clients, cluster_domain: spec.cluster_domain.clone(), ..Config::default() };
 
     let mut dns = bind(spec, config).await?;
@@ -76,10 +82,10 @@ pub(crate) async fn add(
     }
 
     let upstreams = host::follow(move || Some(host_upstreams(service_ip)));
-    Ok(node.dns(
-        dns.service_ip(service_ip)
-            .configure(|server| with_upstreams(server.with_clients(other_nodes), upstreams)),
-    ))
+    let dns = dns
+        .service_ip(service_ip)
+        .configure(|server| with_upstreams(server.with_clients(other_nodes), upstreams));
+    Ok(node.dns(dns))
 }
 
 fn serve_metrics(address: SocketAddr, supervisor: &TaskSupervisor) -> Metrics {
@@ -100,22 +106,31 @@ async fn bind(spec: &DnsSpec, config: Config) -> Result<ClusterDnsServer, Failur
     }
 
     let address = SocketAddr::new(spec.node.ip, PORT);
-    let handover = match spec.node.runs_pods() && helper_hook::is_installed() {
-        true => Handover::open(address)
-            .await
-            .inspect_err(|error| tracing::warn!(%error, "cluster DNS has no standby"))
-            .ok(),
-        false => stop_standby().await.map(|()| None)?,
-    };
+    if spec.node.runs_pods() && helper_hook::is_installed() {
+        match Handover::open(address).await {
+            Ok(handover) => return with_standby(handover, spec, config),
+            Err(error) => {
+                tracing::warn!(%error, "cluster DNS has no standby, and answers only while this process runs");
+            }
+        }
+    } else {
+        stop_standby().await?;
+    }
 
-    let Some(handover) = handover else { return Ok(ClusterDnsServer::bind(address, config).await?) };
+    Ok(ClusterDnsServer::bind(address, config).await?)
+}
 
+/// Returns a server on the sockets of `handover`, and starts the task that keeps its standby up to date.
+fn with_standby(handover: Handover, spec: &DnsSpec, config: Config) -> Result<ClusterDnsServer, Failure> {
     let (udp, tcp) = handover.sockets.register()?;
-    let (sender, snapshots) = watch::channel(Vec::new());
     let has_predecessor = handover.predecessor.is_some();
+
+    let (sender, snapshots) = watch::channel(Vec::new());
     tokio::spawn(handover.run(snapshots, spec.node.data_dir.clone()));
+
     Ok(ClusterDnsServer::from_sockets(udp, tcp, config)?.configure(move |server| {
         let server = with_snapshots(server, sender);
+        // The previous standby keeps answering until this server is ready.
         if has_predecessor { with_deferred_start(server) } else { server }
     }))
 }

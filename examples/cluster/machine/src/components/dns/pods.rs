@@ -17,21 +17,26 @@ use crate::resolve::specs::DnsSpec;
 const NAME: &str = "kube-dns";
 const NAMESPACE: &str = "kube-system";
 const ACCOUNT: &str = "coredns";
-const LABEL: (&str, &str) = ("cluster.local/dns-pod", "true");
+/// The label that tells this DaemonSet and its pods from a user's own `kube-dns`.
+const LABEL: &str = "cluster.local/dns-pod";
+/// The conventional user ID of `nobody`.
+const UNPRIVILEGED_USER: u32 = 65534;
 
 /// Returns the label selector of the pods.
 pub(super) fn selector() -> String {
-    format!("{}={}", LABEL.0, LABEL.1)
+    format!("{LABEL}=true")
 }
 
 /// Creates or deletes the DaemonSet, in the background.
 pub(super) async fn reconcile(spec: &DnsSpec, assembly: &ComponentAssembler) {
-    let Some(service_ip) = cluster_dns::address(&spec.node).filter(|_| spec.has_pods) else {
-        return assembly.reconcile_once("the pods of cluster DNS", remove).await;
-    };
-
-    let daemon_set = daemon_set(&spec.cluster_domain, service_ip);
-    assembly.reconcile("the pods of cluster DNS", move |admin| install(admin, daemon_set.clone())).await;
+    if spec.has_pods
+        && let Some(service_ip) = cluster_dns::address(&spec.node)
+    {
+        let daemon_set = daemon_set(&spec.cluster_domain, service_ip);
+        assembly.reconcile("the pods of cluster DNS", move |admin| install(admin, daemon_set.clone())).await;
+    } else {
+        assembly.reconcile_once("the pods of cluster DNS", remove).await;
+    }
 }
 
 async fn install(admin: Client, daemon_set: Value) -> Result<(), Failure> {
@@ -42,29 +47,38 @@ async fn install(admin: Client, daemon_set: Value) -> Result<(), Failure> {
 
 async fn remove(admin: Client) -> Result<(), Failure> {
     let daemon_sets = objects::namespaced::<DaemonSet>(&admin, NAMESPACE);
-    objects::delete_if(&daemon_sets, NAME, |found| found.labels().contains_key(LABEL.0)).await
+    objects::delete_if(&daemon_sets, NAME, |found| found.labels().contains_key(LABEL)).await
 }
 
 fn daemon_set(cluster_domain: &str, service_ip: IpAddr) -> Value {
-    let labels = json!({"k8s-app": NAME, LABEL.0: LABEL.1});
-    let pod = json!({
+    let labels = json!({"k8s-app": NAME, LABEL: "true"});
+    let pod_spec = json!({
         "serviceAccountName": ACCOUNT,
         "priorityClassName": "system-cluster-critical",
         "dnsPolicy": "Default",
         "tolerations": [{"operator": "Exists", "effect": "NoSchedule"}],
         "securityContext": {
             "runAsNonRoot": true,
-            "runAsUser": 65534,
+            "runAsUser": UNPRIVILEGED_USER,
             "seccompProfile": {"type": "RuntimeDefault"},
+            // Lets the container bind port 53 without any capability.
             "sysctls": [{"name": "net.ipv4.ip_unprivileged_port_start", "value": "53"}],
         },
         "containers": [container(cluster_domain, service_ip)],
     });
 
-    // The image's name stays the same in a new build.
-    let metadata = json!({"labels": labels, "annotations": {"cluster.local/build": build()}});
-    json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": NAME, "labels": labels},
-        "spec": {"selector": {"matchLabels": labels}, "template": {"metadata": metadata, "spec": pod}}})
+    // The image's name stays the same in a new build, so this annotation is what replaces the pods.
+    let pod_metadata = json!({"labels": labels, "annotations": {"cluster.local/build": build()}});
+
+    json!({
+        "apiVersion": "apps/v1",
+        "kind": "DaemonSet",
+        "metadata": {"name": NAME, "labels": labels},
+        "spec": {
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": pod_metadata, "spec": pod_spec},
+        },
+    })
 }
 
 fn container(cluster_domain: &str, service_ip: IpAddr) -> Value {
@@ -72,7 +86,12 @@ fn container(cluster_domain: &str, service_ip: IpAddr) -> Value {
         "name": "dns",
         "image": demo_image::ROLES,
         "imagePullPolicy": "Never",
-        "command": [NAME, "--node=$(NODE)", format!("--cluster-domain={cluster_domain}"), format!("--service-ip={service_ip}")],
+        "command": [
+            NAME,
+            "--node=$(NODE)",
+            format!("--cluster-domain={cluster_domain}"),
+            format!("--service-ip={service_ip}"),
+        ],
         "env": [{"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}],
         "ports": [
             {"name": "dns", "containerPort": 53, "protocol": "UDP"},

@@ -31,8 +31,11 @@ pub(super) fn control_address() -> io::Result<UnixAddress> {
 
 /// Fails unless the peer runs as this process's user. An abstract socket has no file permissions.
 pub(super) fn check_peer(stream: &UnixStream) -> io::Result<()> {
-    let is_same_user = rustix::net::sockopt::socket_peercred(stream)?.uid == rustix::process::geteuid();
-    is_same_user.ok_or_else(|| io::Error::other("the peer runs as another user"))
+    let peer = rustix::net::sockopt::socket_peercred(stream)?;
+    if peer.uid != rustix::process::geteuid() {
+        return Err(io::Error::other("the peer runs as another user"));
+    }
+    Ok(())
 }
 
 impl DnsSockets {
@@ -46,18 +49,24 @@ impl DnsSockets {
 
     /// Duplicates the DNS sockets for the current runtime.
     pub(super) fn register(&self) -> io::Result<(tokio::net::UdpSocket, tokio::net::TcpListener)> {
-        Ok((self.udp.try_clone()?.try_into()?, self.tcp.try_clone()?.try_into()?))
+        let udp = tokio::net::UdpSocket::from_std(self.udp.try_clone()?)?;
+        let tcp = tokio::net::TcpListener::from_std(self.tcp.try_clone()?)?;
+        Ok((udp, tcp))
     }
 
+    /// Sends duplicates of the sockets to the peer of `stream`.
     pub(super) fn send(&self, stream: &UnixStream) -> io::Result<()> {
         let descriptors = [self.udp.as_fd(), self.tcp.as_fd(), self.control.as_fd()];
         let mut space = [MaybeUninit::uninit(); CONTROL_MESSAGE_BYTES];
         let mut message = SendAncillaryBuffer::new(&mut space);
         message.push(SendAncillaryMessage::ScmRights(&descriptors));
+
+        // A stream socket carries descriptors only together with at least one byte of data.
         rustix::net::sendmsg(stream, &[IoSlice::new(&[0])], &mut message, SendFlags::NOSIGNAL)?;
         Ok(())
     }
 
+    /// Receives the sockets that the peer of `stream` has [sent](Self::send).
     pub(super) fn receive(stream: &UnixStream) -> io::Result<Self> {
         let mut space = [MaybeUninit::uninit(); CONTROL_MESSAGE_BYTES];
         let mut message = RecvAncillaryBuffer::new(&mut space);

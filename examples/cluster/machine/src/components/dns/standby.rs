@@ -20,6 +20,7 @@ use tokio::net::UnixListener;
 use tokio::time::{Instant, sleep};
 
 use super::sockets::{DnsSockets, check_peer};
+use crate::host::directory::readable_entries;
 use crate::host::dns_standby::PROGRAM;
 
 /// The first process only starts the second and exits, so that `cluster` has no child to reap after an `exec`.
@@ -37,13 +38,20 @@ const STATE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Runs the standby, if this process was started as one.
 pub(crate) fn maybe_run() -> Option<ExitCode> {
     let mut arguments = std::env::args_os();
-    arguments.next().filter(|name| name == PROGRAM)?;
+    let program = arguments.next()?;
+    if program != PROGRAM {
+        return None;
+    }
+
     let stage = arguments.next()?;
     let data_dir = arguments.next()?;
     let result = if stage == DETACH { detach(&data_dir) } else { run(data_dir.as_ref()) };
+
+    // The error is not printed, because the standby's output goes to `/dev/null`.
     Some(if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
+/// Returns the command that runs this executable as the given stage of the standby.
 pub(super) fn command(stage: &str, data_dir: &OsStr) -> Command {
     let mut command = Command::new("/proc/self/exe");
     close_inherited_files(&mut command)
@@ -58,20 +66,24 @@ pub(super) fn command(stage: &str, data_dir: &OsStr) -> Command {
 
 fn detach(data_dir: &OsStr) -> Result<(), Failure> {
     rustix::process::setsid()?;
-    Ok(command(SERVE, data_dir).spawn().map(drop)?)
+    command(SERVE, data_dir).spawn()?;
+    Ok(())
 }
 
 fn run(data_dir: &Path) -> Result<(), Failure> {
     rustix::thread::set_name(c"cluster-dns")?;
     let feed = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let sockets = DnsSockets::receive(&feed)?;
+
+    // This blocks for as long as `cluster` serves DNS itself.
     let snapshot = last_snapshot(&feed).ok_or("no snapshot received")?;
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let connection = runtime.block_on(serve(&snapshot, &sockets, data_dir))?;
 
-    // The peer binds the port as soon as its connection closes.
-    drop((runtime, sockets));
+    // The peer binds the port as soon as its connection closes, so that is closed last.
+    drop(runtime);
+    drop(sockets);
     drop(connection);
     Ok(())
 }
@@ -106,40 +118,60 @@ fn is_needed(data_dir: &Path, downtime: Duration) -> bool {
     data_dir.exists() && (downtime < RESTART_PERIOD || has_pods(data_dir))
 }
 
-/// The in-process components have pod directories too, but no sandbox, and UIDs without hyphens like all static pods.
+/// Returns whether the node has pods that may send queries.
 fn has_pods(data_dir: &Path) -> bool {
-    let entries = |dir| std::fs::read_dir(data_dir.join(dir)).into_iter().flatten().flatten();
-    entries("sandboxes").next().is_some()
-        || entries("kubelet/pods").any(|pod| pod.file_name().as_encoded_bytes().contains(&b'-'))
+    if readable_entries(&data_dir.join("sandboxes")).next().is_some() {
+        return true;
+    }
+
+    // The in-process components have pod directories too, but no sandbox, and UIDs without hyphens like all static
+    // pods.
+    readable_entries(&data_dir.join("kubelet/pods"))
+        .any(|pod| pod.file_name().as_encoded_bytes().contains(&b'-'))
 }
 
-/// Reads snapshots, each preceded by its length, and returns the last complete one.
+/// Reads snapshots until the stream ends, and returns the last complete one.
 fn last_snapshot(mut feed: impl Read) -> Option<Vec<u8>> {
-    let next = || {
-        let mut length = [0; 4];
-        let mut snapshot = Vec::new();
-
-        feed.read_exact(&mut length).ok()?;
-        let length = u32::from_be_bytes(length);
-        feed.by_ref().take(length.into()).read_to_end(&mut snapshot).ok()?;
-        (u32::try_from(snapshot.len()) == Ok(length)).then_some(snapshot)
-    };
-
-    std::iter::from_fn(next).last()
+    let mut last = None;
+    while let Ok(snapshot) = read_snapshot(&mut feed) {
+        last = Some(snapshot);
+    }
+    last
 }
 
-/// Sends the sockets to each process that connects, until one replies. A process that ends without a reply has
-/// failed to start.
+/// Reads one snapshot, which is preceded by its length.
+fn read_snapshot(feed: &mut impl Read) -> io::Result<Vec<u8>> {
+    let mut length = [0; size_of::<u32>()];
+    feed.read_exact(&mut length)?;
+    let length = u32::from_be_bytes(length);
+
+    let mut snapshot = Vec::new();
+    feed.by_ref().take(length.into()).read_to_end(&mut snapshot)?;
+
+    // The sender may have crashed in the middle of a snapshot.
+    if u32::try_from(snapshot.len()) != Ok(length) {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(snapshot)
+}
+
+/// Sends the sockets to each process that connects, until one replies. Returns the reply and the connection.
 async fn hand_over(sockets: &DnsSockets) -> io::Result<(u8, tokio::net::UnixStream)> {
     let listener = UnixListener::from_std(sockets.control.try_clone()?)?;
 
     loop {
-        let stream = listener.accept().await?.0.into_std()?;
-        if check_peer(&stream).and_then(|()| sockets.send(&stream)).is_ok() {
-            let mut stream = tokio::net::UnixStream::from_std(stream)?;
-            if let Ok(message) = stream.read_u8().await {
-                return Ok((message, stream));
-            }
+        let (stream, _) = listener.accept().await?;
+        let stream = stream.into_std()?;
+
+        // A peer of another user, or one that has already left, must not end the standby.
+        if check_peer(&stream).is_err() || sockets.send(&stream).is_err() {
+            continue;
+        }
+
+        // A process that ends without a reply has failed to start.
+        let mut stream = tokio::net::UnixStream::from_std(stream)?;
+        if let Ok(message) = stream.read_u8().await {
+            return Ok((message, stream));
         }
     }
 }

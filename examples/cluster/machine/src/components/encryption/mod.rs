@@ -24,8 +24,9 @@ use crate::resolve::specs::EncryptionSpec;
 use crate::state::keyring::{CONFIGURATION, Keyring};
 use published::PublishedKeyring;
 
-/// The poll intervals while a key change is in progress, and when idle.
-const POLL_INTERVAL: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(60)];
+/// The poll interval while a key change is in progress.
+const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(500);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns the encryption flags for an API server whose PKI directory is `pki`.
 pub(super) fn arguments(pki: &Path) -> Vec<String> {
@@ -37,9 +38,13 @@ pub(super) fn arguments(pki: &Path) -> Vec<String> {
 pub(crate) fn prepare(spec: &EncryptionSpec) -> Result<(), Failure> {
     let pki = spec.data_dir.join("pki");
     if !spec.is_managed {
+        // The user's own flag may name the generated file, which must then stay.
         let configured = spec.configured_file.as_ref().and_then(|file| file.canonicalize().ok());
-        let is_in_use = configured == pki.join(CONFIGURATION).canonicalize().ok();
-        return if is_in_use { Ok(()) } else { Keyring::remove_configuration(&pki) };
+        let generated = pki.join(CONFIGURATION).canonicalize().ok();
+        if configured != generated {
+            Keyring::remove_configuration(&pki)?;
+        }
+        return Ok(());
     }
 
     DirBuilder::new().recursive(true).mode(0o700).create(&pki)?;
@@ -53,8 +58,10 @@ pub(crate) async fn fetch(spec: &EncryptionSpec, admin: &Client) -> Result<(), F
     }
 
     let pki = spec.data_dir.join("pki");
-    let published = PublishedKeyring::get(admin).await?;
-    published.map_or(Ok(()), |published| published.open(&pki)?.write(&pki))
+    if let Some(published) = PublishedKeyring::get(admin).await? {
+        published.open(&pki)?.write(&pki)?;
+    }
+    Ok(())
 }
 
 /// Starts the task that keeps the local encryption keyring in sync with the keyring in the cluster's ConfigMap.
@@ -63,80 +70,100 @@ pub(crate) fn start(spec: &EncryptionSpec, admin: Client, supervisor: &TaskSuper
         return;
     }
 
-    let pki = spec.data_dir.join("pki");
     let node = spec.node_name.clone();
-    let mut embedded_store = (!spec.has_external_store)
-        .then(|| EmbeddedStore { data_dir: spec.data_dir.clone(), erased_for: None });
+    let source = Source::new(admin.clone(), "/api/v1/namespaces/kube-system/configmaps", seed_for(&node))
+        .fields(format!("metadata.name={}", published::NAME));
+    let cache = WatchedMap::<ConfigMap, _>::of(source, PublishedKeyring::from_config_map);
 
-    let source = Source::new(admin.clone(), "/api/v1/namespaces/kube-system/configmaps", seed_for(&node));
-    let mut cache = WatchedMap::<ConfigMap, _>::of(
-        source.fields(format!("metadata.name={}", published::NAME)),
-        PublishedKeyring::from_config_map,
-    );
-
-    supervisor.spawn_until_shutdown("encryption", async move {
-        let mut is_settled = true;
-        let mut outage = Outage::default();
-
-        loop {
-            let published = cache.changed(Some(POLL_INTERVAL[usize::from(is_settled)])).await.values().next();
-            let result = sync_keyring(published, &pki, embedded_store.as_mut(), &node, &admin).await;
-            is_settled = matches!(result, Ok(true));
-
-            match result {
-                Ok(_) => outage.recovered(),
-                Err(error) => outage::record_failure(&mut outage, "follow the encryption keys", &*error),
-            }
-        }
-    });
+    let follower = KeyringFollower {
+        admin,
+        node,
+        data_dir: spec.data_dir.clone(),
+        pki: spec.data_dir.join("pki"),
+        has_external_store: spec.has_external_store,
+        erased_for: None,
+    };
+    supervisor.spawn_until_shutdown("encryption", follower.run(cache));
 }
 
-/// This machine's embedded store, as opposed to an external etcd.
-struct EmbeddedStore {
+/// Reconciles the local encryption keyring with the keyring in the cluster's ConfigMap.
+struct KeyringFollower {
+    admin: Client,
+    node: String,
     data_dir: PathBuf,
+    pki: PathBuf,
+    has_external_store: bool,
     /// The keyring generation for which the store's history was erased, so that a failed acknowledgement does
     /// not repeat the erasure.
     erased_for: Option<u64>,
 }
 
-/// Reconciles the local encryption keyring with the keyring in the cluster's ConfigMap. Returns `true` if
-/// nothing is left to do.
-async fn sync_keyring(
-    published: Option<&PublishedKeyring>,
-    pki: &Path,
-    embedded_store: Option<&mut EmbeddedStore>,
-    node: &str,
-    admin: &Client,
-) -> Result<bool, Failure> {
-    let local = Keyring::read(pki)?;
-    let (published, local) = match published.map(|published| (published, published.open(pki))) {
-        None if local.generation == 0 => return Ok(true),
-        Some((published, Ok(keyring))) if keyring.generation >= local.generation => (published, keyring),
-        Some((published, Err(error))) if published.generation() > local.generation => return Err(error),
-        // The ConfigMap was deleted, the store was restored, or the CA was rotated. Republish the keyring,
-        // because joining nodes depend on it.
-        _ => return PublishedKeyring::put(admin, published, &local, pki).await.map(|()| true),
-    };
+impl KeyringFollower {
+    async fn run(mut self, mut cache: WatchedMap<ConfigMap, PublishedKeyring>) {
+        let mut is_settled = true;
+        let mut outage = Outage::default();
 
-    local.write(pki)?;
-    if published.confirmed_by(node) == local.generation {
-        return Ok(true);
+        loop {
+            let interval = if is_settled { IDLE_POLL_INTERVAL } else { BUSY_POLL_INTERVAL };
+            let published = cache.changed(Some(interval)).await.values().next();
+
+            let result = self.sync(published).await;
+            is_settled = matches!(result, Ok(true));
+            match result {
+                Ok(_) => outage.recovered(),
+                Err(error) => outage::record_failure(&mut outage, "follow the encryption keys", &*error),
+            }
+        }
     }
 
-    let metrics = admin.request_text(http::Request::get("/metrics").body(Vec::new())?).await?;
-    let is_loaded = metrics.contains(&local.digest());
-    if is_loaded {
-        let is_due = |store: &&mut EmbeddedStore| {
-            local.is_rewritten && local.active.is_some() && store.erased_for != Some(local.generation)
+    /// Adopts the published keyring, unless the local one is newer. Returns `true` if nothing is left to do.
+    async fn sync(&mut self, published: Option<&PublishedKeyring>) -> Result<bool, Failure> {
+        let local = Keyring::read(&self.pki)?;
+        let Some(published) = published else {
+            // The ConfigMap was deleted or the store was restored. Republish the keyring, because joining nodes
+            // depend on it.
+            if local.generation > 0 {
+                PublishedKeyring::put(&self.admin, None, &local, &self.pki).await?;
+            }
+            return Ok(true);
         };
-        if let Some(store) = embedded_store.filter(is_due) {
-            local_store::erase_history(&store.data_dir).await?;
-            store.erased_for = Some(local.generation);
+
+        let keyring = match published.open(&self.pki) {
+            Ok(keyring) if keyring.generation >= local.generation => keyring,
+            Err(error) if published.generation() > local.generation => return Err(error),
+            // The published keyring is outdated after a restore, or unreadable after a rotation of the CA.
+            _ => {
+                PublishedKeyring::put(&self.admin, Some(published), &local, &self.pki).await?;
+                return Ok(true);
+            }
+        };
+
+        keyring.write(&self.pki)?;
+        if published.confirmed_by(&self.node) == keyring.generation {
+            return Ok(true);
         }
 
-        PublishedKeyring::confirm(admin, node, local.generation).await?;
+        // The API server shows the digest of the configuration that it has loaded in its metrics.
+        let request = http::Request::get("/metrics").body(Vec::new())?;
+        let metrics = self.admin.request_text(request).await?;
+        if !metrics.contains(&keyring.digest()) {
+            return Ok(false);
+        }
+
+        self.erase_history_if_due(&keyring).await?;
+        PublishedKeyring::confirm(&self.admin, &self.node, keyring.generation).await?;
+        Ok(true)
     }
-    Ok(is_loaded)
+
+    /// Erases the old revisions from the embedded store, once all Secrets are rewritten with the active key.
+    async fn erase_history_if_due(&mut self, keyring: &Keyring) -> Result<(), Failure> {
+        let is_encrypted = keyring.is_rewritten && keyring.active.is_some();
+        if is_encrypted && !self.has_external_store && self.erased_for != Some(keyring.generation) {
+            local_store::erase_history(&self.data_dir).await?;
+            self.erased_for = Some(keyring.generation);
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]

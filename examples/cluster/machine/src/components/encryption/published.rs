@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Client;
-use kube::api::{Patch, PatchParams};
+use kube::api::{Api, DynamicObject, Patch, PatchParams, PostParams};
 use kube_cluster_compose::{Failure, objects};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce};
 use ring::hkdf::{HKDF_SHA256, Salt};
@@ -20,6 +20,8 @@ use crate::state::keyring::{Keyring, random};
 pub(crate) const NAME: &str = "cluster-encryption";
 /// The file, relative to `pki`, from which the ConfigMap's encryption key is derived.
 const SHARED_SECRET_FILE: &str = "front-proxy/ca.key";
+/// The prefix of the ConfigMap's keys under which the nodes confirm a generation.
+const NODE_KEY_PREFIX: &str = "node.";
 
 /// The ConfigMap's contents: the encrypted keyring (`sealed`), its `generation`, and the generation that each
 /// node's API server has loaded.
@@ -29,33 +31,16 @@ pub(crate) struct PublishedKeyring {
     resource_version: Option<String>,
 }
 
-/// Derives one cipher per key in the shared secret file, which holds two keys during a CA rotation. The first
-/// cipher encrypts.
-fn ciphers(pki: &Path) -> Result<Vec<LessSafeKey>, Failure> {
-    let path = pki.join(SHARED_SECRET_FILE);
-    let secrets = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-
-    let cipher = |secret: &str| {
-        let extracted = Salt::new(HKDF_SHA256, NAME.as_bytes()).extract(secret.as_bytes());
-        Ok(LessSafeKey::new(
-            extracted.expand(&[], &AES_256_GCM).map_err(|_| "failed to derive a key")?.into(),
-        ))
-    };
-
-    secrets.split("-----BEGIN").skip(1).map(cipher).collect()
-}
-
 impl PublishedKeyring {
     pub(crate) fn from_config_map(map: &ConfigMap) -> Option<Self> {
         Some(Self { data: map.data.clone()?, resource_version: map.metadata.resource_version.clone() })
     }
 
+    /// Reads the ConfigMap. Returns `None` if it does not exist.
     pub(crate) async fn get(admin: &Client) -> Result<Option<Self>, Failure> {
-        let map = objects::namespaced::<ConfigMap>(admin, "kube-system").get_opt(NAME).await?;
-        Ok(map.map(|map| Self {
-            data: serde_json::from_value(map.data["data"].clone()).unwrap_or_default(),
-            resource_version: map.metadata.resource_version,
-        }))
+        let Some(map) = config_maps(admin).get_opt(NAME).await? else { return Ok(None) };
+        let data = serde_json::from_value(map.data["data"].clone()).unwrap_or_default();
+        Ok(Some(Self { data, resource_version: map.metadata.resource_version }))
     }
 
     /// Publishes `keyring`. Fails with a conflict if the ConfigMap has changed since `before` was read.
@@ -65,64 +50,104 @@ impl PublishedKeyring {
         keyring: &Keyring,
         pki: &Path,
     ) -> Result<(), Failure> {
-        let nonce = random::<NONCE_LEN>()?;
-        let mut text = serde_json::to_vec(keyring)?;
+        let sealed = seal(keyring, pki)?;
+        let map = json!({
+            "metadata": {"name": NAME, "resourceVersion": before.map(|before| &before.resource_version)},
+            "data": {"generation": keyring.generation.to_string(), "sealed": STANDARD.encode(sealed)},
+        });
 
-        let ciphers = ciphers(pki)?;
-        let sealed = ciphers
-            .first()
-            .ok_or_else(|| format!("pki/{SHARED_SECRET_FILE} holds no key"))?
-            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text);
-        sealed.map_err(|_| "failed to encrypt the keys")?;
-
-        let data = json!({"generation": keyring.generation.to_string(), "sealed": STANDARD.encode([&nonce[..], &text].concat())});
-        let map = json!({"metadata": {"name": NAME, "resourceVersion": before.map(|before| &before.resource_version)}, "data": data});
-
-        let maps = objects::namespaced::<ConfigMap>(admin, "kube-system");
-        match before {
-            Some(_) => maps.patch(NAME, &PatchParams::default(), &Patch::Merge(map)).await?,
-            None => maps.create(&Default::default(), &serde_json::from_value(map)?).await?,
-        };
+        let maps = config_maps(admin);
+        if before.is_some() {
+            // A merge patch keeps the nodes' confirmations.
+            maps.patch(NAME, &PatchParams::default(), &Patch::Merge(map)).await?;
+        } else {
+            maps.create(&PostParams::default(), &serde_json::from_value(map)?).await?;
+        }
         Ok(())
     }
 
+    /// Records that the API server of `node` has loaded this generation.
     pub(crate) async fn confirm(admin: &Client, node: &str, generation: u64) -> Result<(), Failure> {
-        let patch = Patch::Merge(json!({"data": {format!("node.{node}"): generation.to_string()}}));
-        Ok(objects::namespaced::<ConfigMap>(admin, "kube-system")
-            .patch(NAME, &PatchParams::default(), &patch)
-            .await
-            .map(drop)?)
+        let patch = Patch::Merge(json!({"data": {node_key(node): generation.to_string()}}));
+        config_maps(admin).patch(NAME, &PatchParams::default(), &patch).await?;
+        Ok(())
     }
 
+    /// Decrypts the keyring with the shared secret in `pki`.
     pub(crate) fn open(&self, pki: &Path) -> Result<Keyring, Failure> {
         let sealed = STANDARD.decode(self.data.get("sealed").map_or("", String::as_str))?;
-        let text = ciphers(pki)?.iter().find_map(|cipher| {
-            let (nonce, text) = sealed.split_first_chunk()?;
-            cipher
-                .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), &mut text.to_vec())
-                .ok()
-                .map(|text| text.to_vec())
-        });
 
-        Ok(serde_json::from_slice(&text.ok_or_else(|| {
-            format!("pki/{SHARED_SECRET_FILE} does not decrypt the ConfigMap kube-system/{NAME}")
-        })?)?)
+        for cipher in ciphers(pki)? {
+            if let Some(plaintext) = decrypt(&cipher, &sealed) {
+                return Ok(serde_json::from_slice(&plaintext)?);
+            }
+        }
+        Err(format!("pki/{SHARED_SECRET_FILE} does not decrypt the ConfigMap kube-system/{NAME}").into())
     }
 
+    /// Returns the generation of the published keyring, which can be read without decrypting it.
     pub(crate) fn generation(&self) -> u64 {
         self.number("generation")
     }
 
+    /// Returns the generation that `node` has confirmed last, or 0.
     pub(crate) fn confirmed_by(&self, node: &str) -> u64 {
-        self.number(&format!("node.{node}"))
+        self.number(&node_key(node))
     }
 
     /// Whether any node has loaded the published keys.
     pub(crate) fn is_confirmed(&self) -> bool {
-        self.data.keys().any(|key| key.starts_with("node.") && self.number(key) == self.generation())
+        self.data.keys().any(|key| key.starts_with(NODE_KEY_PREFIX) && self.number(key) == self.generation())
     }
 
     fn number(&self, key: &str) -> u64 {
         self.data.get(key).and_then(|text| text.parse().ok()).unwrap_or_default()
     }
+}
+
+fn config_maps(admin: &Client) -> Api<DynamicObject> {
+    objects::namespaced::<ConfigMap>(admin, "kube-system")
+}
+
+fn node_key(node: &str) -> String {
+    format!("{NODE_KEY_PREFIX}{node}")
+}
+
+/// Encrypts a keyring. Returns the nonce, followed by the ciphertext.
+fn seal(keyring: &Keyring, pki: &Path) -> Result<Vec<u8>, Failure> {
+    let nonce = random::<NONCE_LEN>()?;
+    let mut buffer = serde_json::to_vec(keyring)?;
+
+    let ciphers = ciphers(pki)?;
+    let cipher = ciphers.first().ok_or_else(|| format!("pki/{SHARED_SECRET_FILE} holds no key"))?;
+    cipher
+        .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut buffer)
+        .map_err(|_| "failed to encrypt the keys")?;
+
+    Ok([nonce.as_slice(), buffer.as_slice()].concat())
+}
+
+/// Reverses [`seal`]. Returns `None` if `sealed` is damaged, or was encrypted with another key.
+fn decrypt(cipher: &LessSafeKey, sealed: &[u8]) -> Option<Vec<u8>> {
+    let (nonce, ciphertext) = sealed.split_first_chunk()?;
+    let mut buffer = ciphertext.to_vec();
+    let plaintext =
+        cipher.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), &mut buffer).ok()?;
+    Some(plaintext.to_vec())
+}
+
+/// Derives one cipher per key in the shared secret file, which holds two keys during a CA rotation. The first
+/// cipher encrypts.
+fn ciphers(pki: &Path) -> Result<Vec<LessSafeKey>, Failure> {
+    let path = pki.join(SHARED_SECRET_FILE);
+    let pem = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+
+    // Skips the text before the first PEM block.
+    pem.split("-----BEGIN").skip(1).map(derive_cipher).collect()
+}
+
+fn derive_cipher(secret: &str) -> Result<LessSafeKey, Failure> {
+    let extracted = Salt::new(HKDF_SHA256, NAME.as_bytes()).extract(secret.as_bytes());
+    let key = extracted.expand(&[], &AES_256_GCM).map_err(|_| "failed to derive a key")?;
+    Ok(LessSafeKey::new(key.into()))
 }

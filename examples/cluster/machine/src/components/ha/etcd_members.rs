@@ -22,6 +22,10 @@ use crate::state::membership::{CLIENT_PORT, ControlPlaneMembership, url};
 
 /// The request timeout. A member without quorum fails sooner, with a more specific error.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of a probe that asks whether a member runs at an address.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout of the periodic health check of a member.
+const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A client for etcd's membership API that acts on behalf of one control plane node.
 pub(crate) struct EtcdMembershipClient {
@@ -35,8 +39,11 @@ pub(crate) struct QuorumMemberList {
     pub(crate) members: Vec<EtcdMember>,
 }
 
+/// The outcome of updating a member's peer URL.
 pub(super) enum PeerUrlUpdate {
+    /// The member has this node's peer URL.
     Current,
+    /// The member was removed from the cluster.
     NoMember,
     /// Another machine runs the member at this address.
     RunsAt(IpAddr),
@@ -45,27 +52,38 @@ pub(super) enum PeerUrlUpdate {
 impl EtcdMembershipClient {
     /// Creates a client from the etcd CA in the data directory, without writing any file.
     pub(crate) fn new(dir: &Path, membership: &ControlPlaneMembership) -> Result<Self, Failure> {
-        Self::with_ca(&CaPair::read(&etcd_member::pki_dir(&dir.join("pki")))?, membership)
+        let ca = CaPair::read(&etcd_member::pki_dir(&dir.join("pki")))?;
+        Self::with_ca(&ca, membership)
     }
 
+    /// Creates a client that issues its own certificate from the etcd CA.
     pub(crate) fn with_ca(ca: &CaPair, membership: &ControlPlaneMembership) -> Result<Self, Failure> {
-        let tls = etcd_member::client_tls(Some(&ca.issue_admin(&membership.node)?), &ca.cert_pem)?;
+        let identity = ca.issue_admin(&membership.node)?;
+        let tls = etcd_member::client_tls(Some(&identity), &ca.cert_pem)?;
         Ok(Self { membership: membership.clone(), tls: Arc::new(tls) })
     }
 
     /// Adds this machine's empty store as a learner, so that quorum is unaffected if it never starts.
     pub(crate) async fn add(&self) -> Result<(), Failure> {
         let Some(sponsor) = self.membership.sponsor else { return Ok(()) };
-        let learner = json!({"peerURLs": [self.membership.peer_url()], "isLearner": true});
 
         match self.find_own_member(sponsor).await? {
-            // Retry, because etcd allows only one learner at a time.
-            None => retry(|| self.call(sponsor, "add", learner.clone())).await.map(drop),
+            None => {
+                // Retry, because etcd allows only one learner at a time.
+                let learner = json!({"peerURLs": [self.membership.peer_url()], "isLearner": true});
+                retry(|| self.call(sponsor, "add", learner.clone())).await?;
+                Ok(())
+            }
+            // An earlier attempt has added the member, which has never started.
             Some(own) if own.name.is_empty() => Ok(()),
             Some(EtcdMember { name, id, .. }) => {
                 let address = self.membership.address;
                 let id = id.parse::<u64>()?;
-                Err(format!("etcd already has a member {name} at {address}: run `etcdctl member remove {id:x}` if that machine is gone").into())
+                let message = format!(
+                    "etcd already has a member {name} at {address}: run `etcdctl member remove {id:x}` if that \
+                     machine is gone"
+                );
+                Err(message.into())
             }
         }
     }
@@ -76,13 +94,16 @@ impl EtcdMembershipClient {
         let own_url = self.membership.peer_url();
 
         retry(|| async {
-            match self.find_own_member(endpoint).await?.filter(|own| !own.name.is_empty()) {
-                None => Err(format!("the etcd member at {own_url} has not started").into()),
-                Some(own) if own.is_learner => {
-                    self.call(endpoint, "promote", json!({"ID": own.id})).await.map(drop)
-                }
-                Some(_) => Ok(()),
+            let own = self.find_own_member(endpoint).await?;
+            let Some(own) = own.filter(|own| !own.name.is_empty()) else {
+                return Err(format!("the etcd member at {own_url} has not started").into());
+            };
+
+            // etcd refuses the promotion until the learner has caught up.
+            if own.is_learner {
+                self.call(endpoint, "promote", json!({"ID": own.id})).await?;
             }
+            Ok(())
         })
         .await
     }
@@ -111,65 +132,82 @@ impl EtcdMembershipClient {
             return Ok(PeerUrlUpdate::NoMember);
         };
 
-        match own.address() {
-            Some(listed) if listed == self.membership.address => {}
-            Some(listed) if may_be_clone && self.answers_as(listed, id).await => {
+        if let Some(listed) = own.address() {
+            if listed == self.membership.address {
+                return Ok(PeerUrlUpdate::Current);
+            }
+            if may_be_clone && self.answers_as(listed, id).await {
                 return Ok(PeerUrlUpdate::RunsAt(listed));
             }
-            _ => {
-                _ = self
-                    .call(source, "update", json!({"ID": id, "peerURLs": [self.membership.peer_url()]}))
-                    .await?
-            }
         }
+
+        let update = json!({"ID": id, "peerURLs": [self.membership.peer_url()]});
+        self.call(source, "update", update).await?;
         Ok(PeerUrlUpdate::Current)
     }
 
     /// Whether the member `id` runs at an address of another machine.
     pub(super) async fn answers_as(&self, address: IpAddr, id: &str) -> bool {
         let is_local = HostNetwork::read().is_ok_and(|host| host.has(address));
-        let answer = tokio::time::timeout(TIMEOUT / 2, self.call(address, "list", json!({})));
-        !is_local && matches!(answer.await, Ok(Ok(list)) if list["header"]["member_id"] == id)
+        if is_local {
+            return false;
+        }
+
+        let response = tokio::time::timeout(PROBE_TIMEOUT, self.call(address, "list", json!({}))).await;
+        matches!(response, Ok(Ok(list)) if list["header"]["member_id"] == id)
     }
 
     /// Returns the member list from the first of the `candidates` that responds with quorum.
     pub(crate) async fn quorum_view(&self, candidates: &[IpAddr]) -> Result<QuorumMemberList, Failure> {
+        // `select_ok` panics without any future.
         if candidates.is_empty() {
             return Err("no other etcd member has an IP address".into());
         }
-        let query =
-            async |source| Ok::<_, Failure>(QuorumMemberList { source, members: self.list(source).await? });
-        Ok(select_ok(candidates.iter().map(|source| Box::pin(query(*source)))).await?.0)
+
+        let queries: Vec<_> =
+            candidates.iter().map(|source| Box::pin(self.quorum_view_of(*source))).collect();
+        let (view, _unfinished) = select_ok(queries).await?;
+        Ok(view)
+    }
+
+    async fn quorum_view_of(&self, source: IpAddr) -> Result<QuorumMemberList, Failure> {
+        let members = self.list(source).await?;
+        Ok(QuorumMemberList { source, members })
     }
 
     /// Probes the other voters in the local member's list, whether or not the local member is running.
     pub(crate) async fn probe_peers(&self, dir: &Path) -> Result<Vec<ControlPlanePeer>, Failure> {
         let Some(view) = LocalMemberList::read(dir).await? else { return Ok(Vec::new()) };
-
-        let probe = async |member: &EtcdMember| {
-            let state = match member.address() {
-                Some(address) => self.probe_peer(address).await,
-                None => PeerState::Unknown("its peer URL has no IP address".into()),
-            };
-            ControlPlanePeer { name: member.name.clone(), state }
-        };
-
-        Ok(join_all(view.other_voters().map(probe)).await)
+        let probes: Vec<_> = view.other_voters().map(|member| self.probe_peer(member)).collect();
+        Ok(join_all(probes).await)
     }
 
-    async fn probe_peer(&self, address: IpAddr) -> PeerState {
-        match tokio::time::timeout(TIMEOUT / 2, TcpStream::connect((address, CLIENT_PORT))).await {
+    async fn probe_peer(&self, member: &EtcdMember) -> ControlPlanePeer {
+        let state = match member.address() {
+            Some(address) => self.peer_state(address).await,
+            None => PeerState::Unknown("its peer URL has no IP address".into()),
+        };
+        ControlPlanePeer { name: member.name.clone(), state }
+    }
+
+    async fn peer_state(&self, address: IpAddr) -> PeerState {
+        // Only a refused connection proves that the member is stopped. After any other error, it may be running.
+        match tokio::time::timeout(PROBE_TIMEOUT, TcpStream::connect((address, CLIENT_PORT))).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return PeerState::Stopped,
             Ok(Err(error)) => return PeerState::Unknown(error.to_string()),
             Err(_) => return PeerState::Unknown("connection timed out".into()),
         }
+
         if self.has_quorum(address).await {
             return PeerState::HasQuorum;
         }
 
-        let response = self.call(address, "list", json!({})).await;
-        response.map_or_else(|error| PeerState::Unknown(error.to_string()), |_| PeerState::Running)
+        // A member without quorum still answers a request that is not linearizable.
+        match self.call(address, "list", json!({})).await {
+            Ok(_) => PeerState::Running,
+            Err(error) => PeerState::Unknown(error.to_string()),
+        }
     }
 
     pub(crate) async fn has_quorum(&self, address: IpAddr) -> bool {
@@ -179,24 +217,29 @@ impl EtcdMembershipClient {
     /// Whether the etcd member at `address` responds to requests.
     pub(crate) async fn is_reachable(&self, address: IpAddr) -> bool {
         let request = self.call(address, "list", json!({}));
-        tokio::time::timeout(TIMEOUT / 5, request).await.is_ok_and(|response| response.is_ok())
+        tokio::time::timeout(REACHABILITY_TIMEOUT, request).await.is_ok_and(|response| response.is_ok())
     }
 
     async fn find_own_member(&self, endpoint: IpAddr) -> Result<Option<EtcdMember>, Failure> {
-        let is_own = |member: &EtcdMember| member.address() == Some(self.membership.address);
-        Ok(self.list(endpoint).await?.into_iter().find(is_own))
+        let members = self.list(endpoint).await?;
+        Ok(members.into_iter().find(|member| member.address() == Some(self.membership.address)))
     }
 
+    /// Lists the members with a linearizable read, which succeeds only with quorum.
     async fn list(&self, endpoint: IpAddr) -> Result<Vec<EtcdMember>, Failure> {
-        Ok(Vec::deserialize(&self.call(endpoint, "list", json!({"linearizable": true})).await?["members"])?)
+        let response = self.call(endpoint, "list", json!({"linearizable": true})).await?;
+        Ok(Vec::deserialize(&response["members"])?)
     }
 
     async fn call(&self, endpoint: IpAddr, verb: &str, request: Value) -> Result<Value, Failure> {
         let url = url(endpoint, CLIENT_PORT);
         let method = format!("cluster/member/{verb}");
         let server = EndpointClient::new(&url, Some(&self.tls))?;
-        let response = tokio::time::timeout(TIMEOUT, server.call(&method, &request)).await;
-        let response = response.unwrap_or_else(|_| Err("request timed out".into()));
-        Ok(response.map_err(|error| format!("etcd at {url}: {error}"))?)
+
+        match tokio::time::timeout(TIMEOUT, server.call(&method, &request)).await {
+            Ok(Ok(response)) => Ok(response),
+            Ok(Err(error)) => Err(format!("etcd at {url}: {error}").into()),
+            Err(_) => Err(format!("etcd at {url}: request timed out").into()),
+        }
     }
 }

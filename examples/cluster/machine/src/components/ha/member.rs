@@ -36,11 +36,15 @@ impl From<MemberInfo> for EtcdMember {
 }
 
 impl EtcdMember {
+    /// Returns the IP address in the member's peer URL, if it has one.
     pub(crate) fn address(&self) -> Option<IpAddr> {
-        Some(self.peer_urls.first()?.strip_prefix("https://")?.parse::<SocketAddr>().ok()?.ip())
+        let authority = self.peer_urls.first()?.strip_prefix("https://")?;
+        let address: SocketAddr = authority.parse().ok()?;
+        Some(address.ip())
     }
 
-    /// Whether either of etcd's ports accepts connections. A member without an IP address cannot be probed, and counts as listening.
+    /// Whether either of etcd's ports accepts connections. A member without an IP address cannot be probed, and
+    /// counts as listening.
     pub(crate) async fn is_listening(&self) -> bool {
         let Some(address) = self.address() else { return true };
         let (clients, peers) =

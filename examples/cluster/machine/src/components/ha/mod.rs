@@ -24,11 +24,13 @@ mod promotion;
 mod shared_keys;
 pub(crate) mod shared_store;
 
+use std::net::IpAddr;
 use std::time::Duration;
 
+use backon::{ConstantBuilder, Retryable};
 use kube::api::DynamicObject;
 use kube_cluster_compose::Failure;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 pub(crate) use etcd_members::EtcdMembershipClient;
 pub(crate) use member::{EtcdMember, LocalMemberList};
@@ -39,28 +41,33 @@ pub(crate) const LABEL: &str = kube_cluster_compose::CONTROL_PLANE_LABEL;
 /// The Lease in `kube-system` whose holder runs the controllers that upstream lacks.
 pub(crate) const LEASE: &str = "cluster";
 
-pub(crate) fn internal_ip(node: &DynamicObject) -> Option<std::net::IpAddr> {
-    let mut addresses = node.data["status"]["addresses"].as_array()?.iter();
-    addresses.find(|address| address["type"] == "InternalIP")?["address"].as_str()?.parse().ok()
+const RETRY_TIMEOUT: Duration = Duration::from_mins(3);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Returns the first `InternalIP` in a Node's status.
+pub(crate) fn internal_ip(node: &DynamicObject) -> Option<IpAddr> {
+    let addresses = node.data["status"]["addresses"].as_array()?;
+    let internal = addresses.iter().find(|address| address["type"] == "InternalIP")?;
+    internal["address"].as_str()?.parse().ok()
 }
 
 /// Retries `attempt` for up to three minutes, then returns the last error.
 pub(crate) async fn retry<T, F: Future<Output = Result<T, Failure>>>(
     attempt: impl Fn() -> F,
 ) -> Result<T, Failure> {
-    retry_for(Duration::from_secs(180), attempt).await
+    retry_for(RETRY_TIMEOUT, attempt).await
 }
 
+/// Retries `attempt` until `timeout` has passed, then returns the last error. An attempt is never interrupted.
 pub(crate) async fn retry_for<T, F: Future<Output = Result<T, Failure>>>(
     timeout: Duration,
     attempt: impl Fn() -> F,
 ) -> Result<T, Failure> {
+    // A deadline, unlike a number of retries, also counts the time that the attempts take.
     let deadline = Instant::now() + timeout;
-    loop {
-        match attempt().await {
-            Err(error) if Instant::now() < deadline => tracing::debug!(%error, "trying again"),
-            done => return done,
-        }
-        sleep(Duration::from_millis(250)).await;
-    }
+    attempt
+        .retry(ConstantBuilder::new().with_delay(RETRY_INTERVAL).without_max_times())
+        .when(|_| Instant::now() < deadline)
+        .notify(|error, _| tracing::debug!(%error, "trying again"))
+        .await
 }

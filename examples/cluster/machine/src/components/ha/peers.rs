@@ -26,56 +26,65 @@ pub(crate) struct ControlPlanePeer {
 pub(crate) fn check_recovery(peers: &[ControlPlanePeer], force: bool) -> Result<(), Refusal> {
     if let Some(peer) = peers.iter().find(|peer| peer.state == PeerState::HasQuorum) {
         return Err(Refusal::Final(format!(
-            "etcd has a quorum, as {} says, so nothing was changed: start this machine's `cluster`, and it catches up",
+            "etcd has a quorum, as {} says, so nothing was changed: start this machine's `cluster`, and it \
+             catches up",
             peer.name
         )));
     }
-
-    let running =
-        Vec::from_iter(peers.iter().filter(|peer| peer.state == PeerState::Running).map(|peer| &*peer.name));
-    match force {
-        true => Ok(()),
-        false if !running.is_empty() && running.len() + 1 >= quorum(peers) => {
-            Err(Refusal::NeedsForce(format!(
-                "this machine and {} are a quorum, so nothing was changed: start `cluster` on all of them, or remove the others with --force",
-                running.join(", ")
-            )))
-        }
-        false => refuse_possible_quorum(peers),
+    if force {
+        return Ok(());
     }
+
+    // The running peers may lack only this machine for a quorum.
+    let running: Vec<_> =
+        peers.iter().filter(|peer| peer.state == PeerState::Running).map(|peer| peer.name.as_str()).collect();
+    if !running.is_empty() && running.len() + 1 >= quorum(peers) {
+        return Err(Refusal::NeedsForce(format!(
+            "this machine and {} are a quorum, so nothing was changed: start `cluster` on all of them, or remove \
+             the others with --force",
+            running.join(", ")
+        )));
+    }
+
+    refuse_possible_quorum(peers)
 }
 
 /// Refuses `cluster restore` while a peer is running or the peers may have quorum.
 pub(crate) fn check_restore(peers: &[ControlPlanePeer]) -> Result<(), Refusal> {
     match peers.iter().find(|peer| matches!(peer.state, PeerState::HasQuorum | PeerState::Running)) {
         Some(peer) => Err(Refusal::NeedsForce(format!(
-            "the control plane node {} is running, and a restore would found a second cluster with the same CA; nothing was changed: \
-             run `cluster leave --force` there first, or use --force",
+            "the control plane node {} is running, and a restore would found a second cluster with the same CA; \
+             nothing was changed: run `cluster leave --force` there first, or use --force",
             peer.name
         ))),
         None => refuse_possible_quorum(peers),
     }
 }
 
+/// Refuses if the peers that are not known to be stopped could form a quorum without this machine.
 fn refuse_possible_quorum(peers: &[ControlPlanePeer]) -> Result<(), Refusal> {
-    if peers.iter().filter(|peer| peer.state != PeerState::Stopped).count() < quorum(peers) {
+    let possibly_running = peers.iter().filter(|peer| peer.state != PeerState::Stopped).count();
+    if possibly_running < quorum(peers) {
         return Ok(());
     }
 
-    let unknown = peers.iter().filter_map(|peer| match &peer.state {
-        PeerState::Unknown(error) => Some(format!("{}: {error}", peer.name)),
-        _ => None,
-    });
+    let mut probe_errors = Vec::new();
+    for peer in peers {
+        if let PeerState::Unknown(error) = &peer.state {
+            probe_errors.push(format!("{}: {error}", peer.name));
+        }
+    }
     Err(Refusal::NeedsForce(format!(
-        "cannot tell whether the other control plane nodes have a quorum ({}), so nothing was changed: use --force if they are lost for \
-         good, and not only cut off from this machine",
-        Vec::from_iter(unknown).join("; ")
+        "cannot tell whether the other control plane nodes have a quorum ({}), so nothing was changed: use \
+         --force if they are lost for good, and not only cut off from this machine",
+        probe_errors.join("; ")
     )))
 }
 
 /// Returns the quorum size of a cluster made up of the peers and this machine.
 fn quorum(peers: &[ControlPlanePeer]) -> usize {
-    peers.len().div_ceil(2) + 1
+    let voters = peers.len() + 1;
+    voters / 2 + 1
 }
 
 /// Builds one peer per letter: `q` has quorum, `r` is running, `s` is stopped, anything else is unknown.

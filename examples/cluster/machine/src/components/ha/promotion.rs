@@ -23,6 +23,7 @@ use crate::resolve::specs::PromotionSpec;
 use crate::state::membership::ControlPlaneMembership;
 
 const REQUEST_FILE: &str = "control-plane.wish";
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the HA membership record of the machine with this data directory, once it runs as a
 /// member. If there is no record yet, asks the running process to convert its control plane to HA.
@@ -46,31 +47,40 @@ pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<Cont
 /// Its mere existence proves nothing, since it may come from a backup.
 pub(super) async fn wait_for_leader(admin: &Client) -> Result<(), Failure> {
     let leases = objects::namespaced::<Lease>(admin, "kube-system");
-    let first = OnceLock::new();
+    let first_renew_time = OnceLock::new();
 
     retry(|| async {
-        let renewed = leases.get_opt(LEASE).await?.map(|lease| lease.data["spec"]["renewTime"].clone());
-        match *first.get_or_init(|| renewed.clone()) != renewed && renewed.is_some() {
-            true => Ok(()),
-            false => Err(format!("no machine renews the Lease kube-system/{LEASE}").into()),
+        let lease = leases.get_opt(LEASE).await?;
+        let renew_time = lease.map(|lease| lease.data["spec"]["renewTime"].clone());
+
+        let first = first_renew_time.get_or_init(|| renew_time.clone());
+        if renew_time.is_none() || renew_time == *first {
+            return Err(format!("no machine renews the Lease kube-system/{LEASE}").into());
         }
+        Ok(())
     })
     .await
 }
 
+/// Creates the request file, and waits for the running process to respond.
 async fn send_request(dir: &Path) -> Result<ControlPlaneMembership, Failure> {
     let request = dir.join(REQUEST_FILE);
     kubeconfig::replace(&request, "")?;
 
+    // The outer error means that there is no response yet. The inner one is a refusal, which is not retried.
     let response = retry(|| async {
-        let refusal = fs::read_to_string(&request).ok().filter(|reason| !reason.is_empty());
-        let response = ControlPlaneMembership::read(dir)?.map(Ok).or(refusal.map(Err));
-        response.ok_or_else(|| format!("no `cluster` runs with {}", dir.display()).into())
+        // The process removes the file when it accepts.
+        let refusal = fs::read_to_string(&request).unwrap_or_default();
+        match ControlPlaneMembership::read(dir)? {
+            Some(membership) => Ok(Ok(membership)),
+            None if !refusal.is_empty() => Ok(Err(Failure::from(refusal))),
+            None => Err(format!("no `cluster` runs with {}", dir.display()).into()),
+        }
     })
     .await;
 
     json_file::remove(&request)?;
-    Ok(response??)
+    response?
 }
 
 /// Waits for a request to convert the control plane to HA, then saves this machine's HA membership record,
@@ -78,14 +88,16 @@ async fn send_request(dir: &Path) -> Result<ControlPlaneMembership, Failure> {
 pub(crate) async fn await_promotion(spec: &PromotionSpec) -> Result<(), Failure> {
     let request = spec.node.data_dir.join(REQUEST_FILE);
     loop {
-        tokio::time::sleep_until(next_poll(Duration::from_secs(1))).await;
-        if !fs::metadata(&request).is_ok_and(|request| request.len() == 0)
-            || ControlPlaneMembership::read(&spec.node.data_dir)?.is_some()
-        {
+        tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
+
+        // A file that is not empty holds the refusal of an earlier request.
+        let is_requested = fs::metadata(&request).is_ok_and(|file| file.len() == 0);
+        if !is_requested || ControlPlaneMembership::read(&spec.node.data_dir)?.is_some() {
             continue;
         }
 
-        if let Err(reason) = check(spec).await {
+        if let Err(reason) = check_promotion(spec).await {
+            tracing::debug!(%reason, "refusing to convert the control plane to HA");
             kubeconfig::replace(&request, &reason.to_string())?;
             continue;
         }
@@ -103,12 +115,16 @@ pub(crate) async fn await_promotion(spec: &PromotionSpec) -> Result<(), Failure>
     }
 }
 
-async fn check(spec: &PromotionSpec) -> Result<(), Failure> {
-    match (&spec.refusal, &spec.shared_store) {
-        (Some(reason), _) => Err(reason.clone().into()),
-        (None, Some(_)) => Ok(()),
-        (None, None) => check_static_pod_runtime(&spec.node).await,
+async fn check_promotion(spec: &PromotionSpec) -> Result<(), Failure> {
+    if let Some(reason) = &spec.refusal {
+        return Err(reason.clone().into());
     }
+
+    // A member with a shared store runs its components in process.
+    if spec.shared_store.is_some() {
+        return Ok(());
+    }
+    check_static_pod_runtime(&spec.node).await
 }
 
 /// Checks that the node's runtime can be given the image of the control plane's static pods.

@@ -28,12 +28,19 @@ impl SharedKeys {
         key: &CertificateKey,
         token: &str,
     ) -> Result<(), Failure> {
+        let plaintext = serde_json::to_vec(&(self, membership))?;
+        let sealed = STANDARD.encode(key.seal(plaintext)?);
+
+        // With the token as their owner, the garbage collector deletes the keys together with it.
         let secrets = objects::namespaced::<Secret>(admin, "kube-system");
-        let sealed = STANDARD.encode(key.seal(serde_json::to_vec(&(self, membership))?)?);
         let uid = secrets.get(token).await?.metadata.uid;
         let owner = json!({"apiVersion": "v1", "kind": "Secret", "name": token, "uid": uid});
-        let metadata = json!({"name": Self::SECRET, "ownerReferences": [owner]});
-        objects::put(&secrets, json!({"metadata": metadata, "data": {"sealed": sealed}})).await
+
+        let secret = json!({
+            "metadata": {"name": Self::SECRET, "ownerReferences": [owner]},
+            "data": {"sealed": sealed},
+        });
+        objects::put(&secrets, secret).await
     }
 
     /// Downloads and decrypts the keys, and returns them with the joining node's membership. Writes nothing.
@@ -42,15 +49,18 @@ impl SharedKeys {
         key: &CertificateKey,
         node: &LocalNode,
     ) -> Result<(Self, ControlPlaneMembership), Failure> {
-        let secret =
-            objects::namespaced::<Secret>(bootstrap_client, "kube-system").get_opt(Self::SECRET).await?;
-        let secret = secret.ok_or_else(|| format!("the cluster has not published its keys: {ADVICE}"))?;
+        let secrets = objects::namespaced::<Secret>(bootstrap_client, "kube-system");
+        let Some(secret) = secrets.get_opt(Self::SECRET).await? else {
+            return Err(format!("the cluster has not published its keys: {ADVICE}").into());
+        };
 
-        let opened = key.open(STANDARD.decode(secret.data["data"]["sealed"].as_str().unwrap_or_default())?);
-        let opened = opened
+        let sealed = STANDARD.decode(secret.data["data"]["sealed"].as_str().unwrap_or_default())?;
+        let plaintext = key
+            .open(sealed)
             .ok_or_else(|| format!("--certificate-key does not decrypt the cluster's keys: {ADVICE}"))
             .with_kind(ErrorKind::CredentialsRejected)?;
-        let (keys, sponsor): (Self, ControlPlaneMembership) = serde_json::from_slice(&opened)?;
+
+        let (keys, sponsor): (Self, ControlPlaneMembership) = serde_json::from_slice(&plaintext)?;
         Ok((keys, sponsor.for_joining_node(&node.name, node.ip)))
     }
 }

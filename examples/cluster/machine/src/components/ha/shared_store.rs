@@ -31,15 +31,19 @@ pub(crate) async fn prove_same(store: &dyn Store, client: &Client) -> Result<(),
 
     let leases = objects::namespaced::<Lease>(client, "kube-system");
     retry_for(COMPARISON_TIMEOUT, || async {
-        if has_lease(store, &leases.get(LEASE).await?).await? {
+        let served = leases.get(LEASE).await?;
+        if has_lease(store, &served).await? {
             return Ok(());
         }
-        let message = "this machine does not see the cluster's store, but another one or a copy: check --store and --etcd-prefix";
-        Err(ErrorKind::WrongStore.because(message))
+        Err(ErrorKind::WrongStore.because(
+            "this machine does not see the cluster's store, but another one or a copy: check --store and \
+             --etcd-prefix",
+        ))
     })
     .await
 }
 
+/// Returns whether `store` holds the same renewal of the Lease as the one that the API server has `served`.
 async fn has_lease(store: &dyn Store, served: &DynamicObject) -> Result<bool, Failure> {
     let path = format!("coordination.k8s.io/leases/kube-system/{LEASE}");
     let stored = peek(store, &path).await?;
@@ -65,7 +69,10 @@ pub(crate) async fn admit(store: &dyn Store, node: &LocalNode) -> Result<(), Fai
 
     match store.get(CONTROL_PLANE_KEY).await? {
         Some(marker) if marker.value == token => Ok(()),
-        None if is_promotion => Ok(store.put(CONTROL_PLANE_KEY, token.to_owned()).await.map(drop)?),
+        None if is_promotion => {
+            store.put(CONTROL_PLANE_KEY, token.to_owned()).await?;
+            Ok(())
+        }
         _ => Err(ErrorKind::WrongStore.because(
             "the store does not hold this cluster: check --store and --etcd-prefix; if it was restored, run \
              `cluster leave --force` and join again",
@@ -77,18 +84,20 @@ pub(crate) async fn admit(store: &dyn Store, node: &LocalNode) -> Result<(), Fai
 async fn admit_sole_node(store: &dyn Store, node: &LocalNode) -> Result<(), Failure> {
     let has_ca = node.data_dir.join("pki/ca.crt").exists();
     let is_shared = store.get(CONTROL_PLANE_KEY).await?.is_some();
+
+    // A node without a CA would create one, although the store may belong to a running cluster.
     if is_shared || !has_ca {
         refuse_other_servers(store, node).await?;
     }
-    if !is_shared {
-        return Ok(());
-    }
 
-    Err(Refusal::Final(format!(
-        "the store belongs to other control plane nodes: start one and join it; if all are lost, restore a backup, \
-         or copy their pki/ here and delete the key {CONTROL_PLANE_KEY}"
-    ))
-    .into())
+    if is_shared {
+        let message = format!(
+            "the store belongs to other control plane nodes: start one and join it; if all are lost, restore a \
+             backup, or copy their pki/ here and delete the key {CONTROL_PLANE_KEY}"
+        );
+        return Err(Refusal::Final(message).into());
+    }
+    Ok(())
 }
 
 fn refuse_lost_keys(dir: &Path, membership: &ControlPlaneMembership) -> Result<(), Refusal> {
@@ -101,17 +110,24 @@ fn refuse_lost_keys(dir: &Path, membership: &ControlPlaneMembership) -> Result<(
     )))
 }
 
+/// Fails if an API server at another address than the node's is using the store.
 async fn refuse_other_servers(store: &dyn Store, node: &LocalNode) -> Result<(), Failure> {
+    let own_address = node.ip.to_string();
     let servers = store.range(RangeRequest::prefix(API_SERVER_PREFIX).keys_only()).await?.kvs;
-    let mut addresses =
-        servers.iter().filter_map(|server| str::from_utf8(&server.key).ok()?.rsplit('/').next());
-    let Some(other) = addresses.find(|address| *address != node.ip.to_string()) else { return Ok(()) };
 
-    Err(Refusal::Final(format!(
-        "another API server, at {other}, has used this store within the last 15 s: to join its cluster, run `cluster token \
-         create --print-join-command --control-plane` there"
-    ))
-    .into())
+    for server in &servers {
+        if let Ok(key) = str::from_utf8(&server.key)
+            && let Some(address) = key.rsplit('/').next()
+            && address != own_address
+        {
+            let message = format!(
+                "another API server, at {address}, has used this store within the last 15 s: to join its cluster, \
+                 run `cluster token create --print-join-command --control-plane` there"
+            );
+            return Err(Refusal::Final(message).into());
+        }
+    }
+    Ok(())
 }
 
 /// Saves the address and the store with which a member has started. Joining nodes inherit the store's settings.
@@ -123,5 +139,9 @@ pub(crate) fn record(spec: &ControlPlaneSpec) -> Result<(), Failure> {
     current.address = spec.endpoint.address.ip();
     current.votes = true;
     current.shared_store = SharedStore::new(&spec.store);
-    if current == saved { Ok(()) } else { current.write(dir) }
+
+    if current != saved {
+        current.write(dir)?;
+    }
+    Ok(())
 }

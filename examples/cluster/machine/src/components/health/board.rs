@@ -45,12 +45,13 @@ impl HealthBoard {
 
     /// Returns the names of the enabled services without a reported fault.
     pub(crate) fn working_services(&self) -> BTreeSet<String> {
-        let enabled = Vec::from_iter(self.0.services.lock().keys().copied());
+        // The services are copied, so that the two locks are never held together.
+        let enabled: Vec<_> = self.0.services.lock().keys().copied().collect();
         let reported = self.0.reported.lock();
         enabled
             .iter()
             .filter(|reason| !reported.contains_key(reason))
-            .map(|it| it.row().name.to_owned())
+            .map(|reason| reason.row().name.to_owned())
             .collect()
     }
 
@@ -58,15 +59,21 @@ impl HealthBoard {
     pub(crate) fn unproven_services(&self) -> Vec<Condition> {
         let services = self.0.services.lock().clone();
         let reported = self.0.reported.lock();
-        let condition = |reason: Reason| {
-            let pending = || reason.because(format!("its {} does not answer yet", reason.row().part));
-            reported.get(&reason).cloned().unwrap_or_else(pending)
-        };
-        services
-            .into_iter()
-            .filter(|(_, has_passed)| !has_passed)
-            .map(|(reason, _)| condition(reason))
-            .collect()
+
+        let mut conditions = Vec::new();
+        for (reason, has_passed) in services {
+            if has_passed {
+                continue;
+            }
+
+            // A failure is reported only after it has lasted for a while.
+            let condition = match reported.get(&reason) {
+                Some(condition) => condition.clone(),
+                None => reason.because(format!("its {} does not answer yet", reason.row().part)),
+            };
+            conditions.push(condition);
+        }
+        conditions
     }
 
     /// Returns the conditions that parts have reported, including those within their grace period.
@@ -88,6 +95,7 @@ impl HealthBoard {
         page
     }
 
+    /// Replaces the announced conditions. Subscribers are notified only of a change.
     pub(crate) fn announce(&self, conditions: Vec<Condition>) {
         let health = MachineHealth { build: build().to_owned(), conditions };
         if *self.0.announced.borrow() != health {

@@ -60,8 +60,11 @@ impl Reason {
 
     /// Returns one condition for all `causes`, or `None` if there are none.
     pub(crate) fn because_of_any(self, causes: impl IntoIterator<Item = String>) -> Option<Condition> {
-        let causes = Vec::from_iter(causes);
-        (!causes.is_empty()).then(|| self.because(causes.join("; ")))
+        let causes: Vec<_> = causes.into_iter().collect();
+        if causes.is_empty() {
+            return None;
+        }
+        Some(self.because(causes.join("; ")))
     }
 }
 
@@ -90,8 +93,10 @@ impl MachineHealth {
     /// The Node annotation that holds the value as JSON.
     pub(crate) const ANNOTATION: &str = "cluster.local/health";
 
+    /// Returns the health that a machine has published on its Node, if that is present and valid.
     pub(crate) fn of_node(node: &ObjectMeta) -> Option<Self> {
-        Self::parse(node.annotations.as_ref()?.get(Self::ANNOTATION)?.as_bytes())
+        let json = node.annotations.as_ref()?.get(Self::ANNOTATION)?;
+        Self::parse(json.as_bytes())
     }
 
     /// Parses a value that another machine wrote, and makes it safe to print.

@@ -16,6 +16,7 @@ use super::MachineHealth;
 #[derive(Debug, Default)]
 pub(crate) struct MachineFacts {
     pub(crate) files: FileFacts,
+    /// The store's status, or the text that the `StoreUnavailable` condition shows as its cause.
     pub(crate) store: Option<Result<StoreFacts, String>>,
     pub(crate) api: Option<Result<ApiFacts, ApiFailure>>,
 }
@@ -144,8 +145,10 @@ pub(crate) struct ApiFacts {
     pub(crate) builds: BTreeMap<String, String>,
 }
 
+/// The reason why the API gives no facts. Each variant holds the text that its condition shows as the cause.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ApiFailure {
+    /// The request has failed for any reason but the two below.
     Unreachable(String),
     /// The server does not accept the machine's certificate, or the machine does not accept the server's.
     Rejected(String),

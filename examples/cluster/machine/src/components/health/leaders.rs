@@ -30,7 +30,7 @@ struct ExpectedLease {
 /// Describes each Lease that has no working leader.
 pub(super) async fn missing(dir: &Path, client: &Client) -> Vec<String> {
     let api = Api::namespaced(client.clone(), "kube-system");
-    let checks = Vec::from_iter(expected_leases(dir).into_iter().map(|lease| check(&api, lease)));
+    let checks: Vec<_> = expected_leases(dir).into_iter().map(|lease| check(&api, lease)).collect();
     join_all(checks).await.into_iter().flatten().collect()
 }
 
@@ -38,34 +38,53 @@ pub(super) fn has_static_pods(dir: &Path) -> bool {
     dir.join("manifests/kube-apiserver.yaml").exists()
 }
 
-/// A single in-process control plane has no election, and exits if one of its components fails.
 fn expected_leases(dir: &Path) -> Vec<ExpectedLease> {
     let is_member = matches!(ControlPlaneMembership::read(dir), Ok(Some(_)));
-    let is_required = has_static_pods(dir);
-    if !is_member && !is_required {
+    let has_static_pods = has_static_pods(dir);
+
+    // A single in-process control plane has no election, and exits if one of its components fails.
+    if !is_member && !has_static_pods {
         return Vec::new();
     }
 
-    let has_default_election = |name: &&str| {
-        let manifest =
-            std::fs::read_to_string(dir.join(format!("manifests/{name}.yaml"))).unwrap_or_default();
-        !ELECTION_ARGUMENTS.iter().any(|argument| manifest.contains(argument))
-    };
-    let components = COMPONENTS.into_iter().filter(has_default_election);
-    let own = is_member.then_some(ExpectedLease { name: ha::LEASE, is_required: true });
-    components.map(|name| ExpectedLease { name, is_required }).chain(own).collect()
+    let mut leases = Vec::new();
+    for name in COMPONENTS {
+        if has_default_election(dir, name) {
+            leases.push(ExpectedLease { name, is_required: has_static_pods });
+        }
+    }
+    if is_member {
+        leases.push(ExpectedLease { name: ha::LEASE, is_required: true });
+    }
+    leases
 }
 
+/// Returns whether a component uses the Lease of its own name. One that runs in process has no manifest, and does.
+fn has_default_election(dir: &Path, component: &str) -> bool {
+    let manifest =
+        std::fs::read_to_string(dir.join(format!("manifests/{component}.yaml"))).unwrap_or_default();
+    !ELECTION_ARGUMENTS.iter().any(|argument| manifest.contains(argument))
+}
+
+/// Describes the Lease if it has no working leader, or cannot be read.
 async fn check(api: &Api<Lease>, lease: ExpectedLease) -> Option<String> {
-    let outcome = timeout(TIMEOUT, observe(api, &lease)).await.unwrap_or_else(|error| Err(error.into()));
-    let fault =
-        outcome.unwrap_or_else(|error| Some(format!("cannot be read: {}", reach::explained(&*error))));
-    Some(format!("the leader Lease {} {}", lease.name, fault?))
+    let fault = match timeout(TIMEOUT, observe(api, &lease)).await {
+        Ok(Ok(None)) => return None,
+        Ok(Ok(Some(fault))) => fault,
+        Ok(Err(error)) => format!("cannot be read: {}", reach::explained(&*error)),
+        Err(elapsed) => format!("cannot be read: {elapsed}"),
+    };
+    Some(format!("the leader Lease {} {fault}", lease.name))
 }
 
+/// Returns the Lease's fault, if it has one.
 async fn observe(api: &Api<Lease>, lease: &ExpectedLease) -> Result<Option<String>, Failure> {
     let first = api.get_opt(lease.name).await?.and_then(|lease| lease.spec);
-    if first.as_ref().map_or(!lease.is_required, |spec| is_fresh(spec, Timestamp::now())) {
+    let is_healthy = match &first {
+        Some(spec) => is_fresh(spec, Timestamp::now()),
+        None => !lease.is_required,
+    };
+    if is_healthy {
         return Ok(None);
     }
 
@@ -81,11 +100,15 @@ fn is_fresh(spec: &LeaseSpec, now: Timestamp) -> bool {
     holder(spec).is_some() && age.is_some_and(|age| age.abs() < duration)
 }
 
+/// Compares two successive reads of a Lease, and describes it unless a holder has renewed it in between.
 fn fault(first: &LeaseSpec, second: &LeaseSpec) -> Option<String> {
-    let Some((holder, renewed)) = holder(second).zip(second.renew_time.as_ref()) else {
+    let (Some(holder), Some(renewed)) = (holder(second), &second.renew_time) else {
         return Some("has no holder".to_owned());
     };
-    (first == second).then(|| format!("was last renewed at {} by {holder}", renewed.0.strftime("%F %T UTC")))
+    if first != second {
+        return None;
+    }
+    Some(format!("was last renewed at {} by {holder}", renewed.0.strftime("%F %T UTC")))
 }
 
 fn holder(spec: &LeaseSpec) -> Option<&str> {

@@ -38,8 +38,11 @@ impl HealthMetrics {
     pub(super) async fn serve(&self, address: SocketAddr) -> Infallible {
         let mut metrics = Registry::default();
         metrics.register_collector(Box::new(self.clone()));
+
         let health = Health { ready: Vec::new(), metrics: Arc::new(metrics), config: None, gate: None };
         health.serve_if_free(Endpoint { address, identity: None }, CancellationToken::new()).await;
+
+        // The machine keeps running without metrics if their port is taken.
         std::future::pending().await
     }
 
@@ -63,15 +66,11 @@ impl HealthMetrics {
 
     fn encode_store(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let Some(store) = self.store.lock().clone() else { return Ok(()) };
-        let [size, quota] =
-            [store.size_bytes, store.quota_bytes].map(|n| i64::try_from(n).unwrap_or(i64::MAX));
+        let size = i64::try_from(store.size_bytes).unwrap_or(i64::MAX);
+        let quota = i64::try_from(store.quota_bytes).unwrap_or(i64::MAX);
 
-        encode_gauge(
-            encoder,
-            "cluster_store_size_bytes",
-            "The bytes that count against the store's quota",
-            size,
-        )?;
+        let help = "The bytes that count against the store's quota";
+        encode_gauge(encoder, "cluster_store_size_bytes", help, size)?;
         encode_gauge(encoder, "cluster_store_quota_bytes", "The store's quota", quota)
     }
 }

@@ -38,23 +38,27 @@ async fn follow(
 
     loop {
         let facts = observe_in_task(spec, &client).await;
-        let observed = [checks::machine(&facts), board.reported().conditions].concat();
+        let mut observed = checks::machine(&facts);
+        observed.extend(board.reported().conditions);
         metrics.set_store(facts.store.and_then(Result::ok));
 
+        // The board and the log come first, since they work even if the API server does not.
         let transitions = tracker.update(observed, Instant::now(), Timestamp::now());
         board.announce(tracker.announced());
-        transitions.iter().for_each(log);
+        for transition in &transitions {
+            log(transition);
+        }
         publisher.enqueue(transitions);
 
         let health = board.announced();
-        let published = facts.api.and_then(|api| api.ok()?.published);
-        if let Err(error) =
-            observe::within(POLL_INTERVAL, publisher.publish(&health, published.as_ref())).await
-        {
+        let published = facts.api.and_then(Result::ok).and_then(|api| api.published);
+        let outcome = observe::within(POLL_INTERVAL, publisher.publish(&health, published.as_ref())).await;
+        if let Err(error) = outcome {
             tracing::debug!(%error, "failed to publish the machine's health, retrying");
         }
 
-        drop(timeout_at(next_poll(POLL_INTERVAL), board.changed()).await);
+        // The next round starts at the timeout, or earlier if a reported condition begins or ends.
+        let _ = timeout_at(next_poll(POLL_INTERVAL), board.changed()).await;
     }
 }
 

@@ -1,8 +1,8 @@
-//! Gathers the facts about a machine. Writes nothing.
+//! Gathers the facts about a machine from its files, its store and its API server. Writes nothing.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -42,37 +42,42 @@ const MAX_RESPONSE_BYTES: usize = 256 << 10;
 
 /// Gathers all facts. `client` has the machine's own credentials, and is `None` if it belongs to no cluster.
 pub(crate) async fn machine(spec: &HealthSpec, client: Option<&Client>) -> MachineFacts {
-    let owned = spec.clone();
     let dir = &spec.data_dir;
-    let files = tokio::task::spawn_blocking(move || files(&owned)).await.unwrap_or_default();
+    let owned_spec = spec.clone();
+    let files = tokio::task::spawn_blocking(move || files(&owned_spec)).await.unwrap_or_default();
+    let mut facts = MachineFacts { files, store: None, api: None };
 
     let has_store = is_control_plane(dir) && !DataDirState::read(dir).unwrap_or_default().external_store;
-    let mut store = match has_store {
-        true => Some(store(dir).await.map_err(|error| reach::explained(&*error))),
-        false => None,
-    };
+    if has_store {
+        facts.store = Some(store(dir).await.map_err(|error| reach::explained(&*error)));
+    }
 
-    let members = store.iter().flatten().next().map_or(&[][..], |store| &store.members[..]);
-    let mut api = match client {
-        Some(client) => {
-            Some(within(TIMEOUT, api(spec, client, members)).await.map_err(|error| classify(&error)))
+    let Some(client) = client else { return facts };
+    let members: &[MemberFacts] = match &facts.store {
+        Some(Ok(store)) => &store.members,
+        _ => &[],
+    };
+    let mut api = match within(TIMEOUT, api(spec, client, members)).await {
+        Ok(api) => api,
+        Err(error) => {
+            facts.api = Some(Err(classify(&error)));
+            return facts;
         }
-        None => None,
     };
 
-    if let (Some(client), Some(Ok(api))) = (client, &mut api)
-        && is_control_plane(dir)
-    {
+    // The remaining requests have their own timeouts, and their failure does not make the API unreachable.
+    if is_control_plane(dir) {
         api.missing_leaders = leaders::missing(dir, client).await;
         api.full_namespaces = storage_page(client, "full-namespaces").await;
     }
-
-    if let (Some(client), Some(Ok(store)), Some(Ok(_))) = (client, &mut store, &api)
+    if let Some(Ok(store)) = &mut facts.store
         && checks::store_size(store).is_some()
     {
         store.largest_namespaces = storage_page(client, "namespaces").await;
     }
-    MachineFacts { files, store, api }
+
+    facts.api = Some(Ok(api));
+    facts
 }
 
 /// Returns a list of namespaces, which is empty on any failure, since the API server of an earlier release has none.
@@ -81,16 +86,20 @@ async fn storage_page<T: DeserializeOwned>(client: &Client, name: &str) -> Vec<T
     serde_json::from_slice(&page).unwrap_or_default()
 }
 
+/// Returns whether the data directory is that of a control plane node.
 pub(crate) fn is_control_plane(dir: &Path) -> bool {
     dir.join("pki/ca.crt").exists()
 }
 
+/// Awaits a request, and fails if it takes longer than `limit`.
 pub(crate) async fn within<T>(
     limit: Duration,
     request: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    let timed_out = |_| Err(format!("no answer within {} s", limit.as_secs()).into());
-    tokio::time::timeout(limit, request).await.unwrap_or_else(timed_out)
+    match tokio::time::timeout(limit, request).await {
+        Ok(result) => result,
+        Err(_) => Err(format!("no answer within {} s", limit.as_secs()).into()),
+    }
 }
 
 /// Returns the body of a response, whatever its status.
@@ -98,9 +107,10 @@ pub(crate) async fn get(client: &Client, path: &str) -> Result<Vec<u8>, Failure>
     Ok(fetch(client, path).await?.into_body())
 }
 
+/// Sends a GET request, and reads the whole response, up to a size limit.
 pub(crate) async fn fetch(client: &Client, path: &str) -> Result<http::Response<Vec<u8>>, Failure> {
-    let response = client.send(http::Request::get(path).body(kube::client::Body::empty())?).await?;
-    let (head, body) = response.into_parts();
+    let request = http::Request::get(path).body(kube::client::Body::empty())?;
+    let (head, body) = client.send(request).await?.into_parts();
     let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?;
     Ok(http::Response::from_parts(head, body.to_bytes().to_vec()))
 }
@@ -119,60 +129,76 @@ pub(super) fn files(spec: &HealthSpec) -> FileFacts {
     }
 }
 
-/// Leaves out directories without volumes, since a former one stays recorded after its disk is gone.
+/// Reads the disks of the volume directories outside the data directory.
 fn volume_disks(data_dir: &Path) -> Vec<DiskFacts> {
     let volumes = volume_dirs::volumes_on_disk(data_dir);
-    let has_volumes = |dir: &&PathBuf| volumes.iter().any(|volume| volume.parent() == Some(dir));
-    volume_dirs::external(data_dir).iter().filter(has_volumes).filter_map(|dir| disk(dir)).collect()
+
+    let mut disks = Vec::new();
+    for dir in volume_dirs::external(data_dir) {
+        // A former directory stays recorded after its disk is gone, so only those with volumes count.
+        let has_volumes = volumes.iter().any(|volume| volume.parent() == Some(dir.as_path()));
+        if has_volumes && let Some(facts) = disk(&dir) {
+            disks.push(facts);
+        }
+    }
+    disks
 }
 
+/// Reads the state of the file system of `dir`. Returns `None` if that fails, or if it reports no size.
 pub(crate) fn disk(dir: &Path) -> Option<DiskFacts> {
-    let space = statvfs(dir).ok().filter(|space| space.f_blocks > 0)?;
+    let space = statvfs(dir).ok()?;
+    if space.f_blocks == 0 {
+        return None;
+    }
+
     Some(DiskFacts {
         path: dir.to_owned(),
         free_bytes: space.f_bavail.saturating_mul(space.f_frsize),
-        free_inodes: (space.f_files > 0).then_some(space.f_favail),
+        free_inodes: if space.f_files > 0 { Some(space.f_favail) } else { None },
         is_read_only: space.f_flag.contains(StatVfsMountFlags::RDONLY),
     })
 }
 
+/// Returns `None` if the machine takes no backups.
 fn backups(spec: &HealthSpec) -> Option<BackupFacts> {
     let data_dir = &spec.data_dir;
-    let schedule = spec.maintenance.schedule();
     let state = DataDirState::read(data_dir).ok()?;
-
     let takes_backups = state.external_store || (state.has_store && spec.has_store_on_disk);
     if !takes_backups {
         return None;
     }
 
-    // The state file is last written when the process becomes ready.
-    let written = data_dir.join(history::FILE).metadata().and_then(|file| file.modified()).ok();
-    let dir = spec.maintenance.backup_dir(data_dir);
+    let running_since = if state.is_ready { ready_time(data_dir) } else { None };
+    let schedule = spec.maintenance.schedule();
+    let interval = if schedule.retention == 0 { SignedDuration::ZERO } else { schedule.interval };
 
+    let dir = spec.maintenance.backup_dir(data_dir);
     let ledger = BackupLedger::read(data_dir);
     let named = BackupFileName::in_folder(&dir).into_iter().filter(|backup| backup.node == spec.node_name);
     let (mut own, others): (Vec<_>, Vec<_>) = named.partition(|backup| ledger.contains(backup));
 
-    Some(BackupFacts {
-        last: own.pop(),
-        others,
-        dir,
-        interval: if schedule.retention == 0 { SignedDuration::ZERO } else { schedule.interval },
-        running_since: written.filter(|_| state.is_ready).and_then(|time| time.try_into().ok()),
-    })
+    Some(BackupFacts { dir, last: own.pop(), others, interval, running_since })
+}
+
+/// Returns the time at which the process became ready, which is when it last wrote the state file.
+fn ready_time(data_dir: &Path) -> Option<Timestamp> {
+    let metadata = data_dir.join(history::FILE).metadata().ok()?;
+    Timestamp::try_from(metadata.modified().ok()?).ok()
 }
 
 async fn store(dir: &Path) -> Result<StoreFacts, Failure> {
     let status = local_store::call(dir, "maintenance/status", json!({})).await?;
     let list = local_store::call(dir, "cluster/member/list", json!({})).await?;
-    let list = list["members"].as_array().map_or(&[][..], Vec::as_slice);
+    let entries = list["members"].as_array().map_or_default(Vec::as_slice);
 
-    let peers = ControlPlaneMembership::read(dir)?.filter(|_| list.len() > 1);
-    let peers = peers.map(|membership| EtcdMembershipClient::new(dir, &membership)).transpose()?;
-    let members = join_all(list.iter().map(|entry| member(entry, &status, peers.as_ref())));
-    let (members, has_quorum) =
-        tokio::join!(members, async { peers.is_none() || local_store::has_quorum(dir).await });
+    // A sole member has no peers to probe, and always has a quorum.
+    let peers = match ControlPlaneMembership::read(dir)? {
+        Some(membership) if entries.len() > 1 => Some(EtcdMembershipClient::new(dir, &membership)?),
+        _ => None,
+    };
+    let members = join_all(entries.iter().map(|entry| member(entry, &status, peers.as_ref())));
+    let has_quorum = async { peers.is_none() || local_store::has_quorum(dir).await };
+    let (members, has_quorum) = tokio::join!(members, has_quorum);
 
     Ok(StoreFacts {
         revision: number(&status["header"]["revision"]),
@@ -185,26 +211,31 @@ async fn store(dir: &Path) -> Result<StoreFacts, Failure> {
     })
 }
 
+/// Describes one `entry` of etcd's member list. `status` is the local member's status response.
 async fn member(entry: &Value, status: &Value, peers: Option<&EtcdMembershipClient>) -> MemberFacts {
-    let text = |value: &Value| value.as_str().filter(|text| !text.is_empty()).unwrap_or("-").to_owned();
-    let peer_url = text(&entry["peerURLs"][0]);
+    let peer_url = text_or_dash(&entry["peerURLs"][0]);
     let address =
         peer_url.trim_start_matches("https://").parse::<SocketAddr>().ok().map(|address| address.ip());
 
-    let is_reachable = match peers.zip(address) {
-        Some((peers, address)) => peers.is_reachable(address).await,
-        None => true,
+    // A member that cannot be probed counts as reachable.
+    let is_reachable = match (peers, address) {
+        (Some(peers), Some(address)) => peers.is_reachable(address).await,
+        _ => true,
     };
+
     let is_learner = entry["isLearner"] == true;
-    let state = match is_reachable {
-        false => MemberState::Unreachable,
-        true if is_learner => MemberState::Learner,
-        true if entry["ID"] == status["leader"] => MemberState::Leader,
-        true => MemberState::Follower,
+    let state = if !is_reachable {
+        MemberState::Unreachable
+    } else if is_learner {
+        MemberState::Learner
+    } else if entry["ID"] == status["leader"] {
+        MemberState::Leader
+    } else {
+        MemberState::Follower
     };
 
     MemberFacts {
-        name: text(&entry["name"]),
+        name: text_or_dash(&entry["name"]),
         id: format!("{:x}", number(&entry["ID"])),
         peer_url,
         state,
@@ -213,31 +244,41 @@ async fn member(entry: &Value, status: &Value, peers: Option<&EtcdMembershipClie
     }
 }
 
+fn text_or_dash(value: &Value) -> String {
+    value.as_str().filter(|text| !text.is_empty()).unwrap_or("-").to_owned()
+}
+
 async fn api(spec: &HealthSpec, client: &Client, members: &[MemberFacts]) -> Result<ApiFacts, Failure> {
     let dir = &spec.data_dir;
-    let name = spec.node_name.clone();
-    ClusterCheck::read_only(dir, &name).run(client).await?;
+    let name = &spec.node_name;
 
-    let node = objects::all::<Node>(client).get_opt(&name).await?;
-    let published = node.as_ref().and_then(|node| MachineHealth::of_node(&node.metadata));
-    let mut facts =
-        ApiFacts { node: node.map(|mut node| node.data["status"].take()), published, ..ApiFacts::default() };
+    // The answers of another cluster's API server would say nothing about this machine.
+    ClusterCheck::read_only(dir, name).run(client).await?;
+
+    let mut facts = ApiFacts::default();
+    if let Some(mut node) = objects::all::<Node>(client).get_opt(name).await? {
+        facts.published = MachineHealth::of_node(&node.metadata);
+        facts.node = Some(node.data["status"].take());
+    }
 
     if is_control_plane(dir) {
-        let checks = get(client, "/readyz").await?;
-        let checks = String::from_utf8_lossy(&checks).into_owned();
-        let failed = checks.lines().filter_map(|line| line.strip_prefix("[-]")?.split(' ').next());
-        facts.failed_checks = failed.map(str::to_owned).collect();
+        facts.failed_checks = failed_checks(client).await?;
         if leaders::has_static_pods(dir) {
-            facts.components = components(client, &name).await?;
+            facts.components = components(client, name).await?;
         }
     }
 
+    // The remaining facts compare the members of an HA control plane.
     let Some(membership) = ControlPlaneMembership::read(dir)? else { return Ok(facts) };
     let builds = builds(client).await?;
+
+    // The list is empty if the store is external, or does not respond.
     if !members.is_empty() {
-        let has_no_member = |node: &&String| members.iter().all(|member| member.name != **node);
-        facts.nodes_without_member = builds.keys().filter(has_no_member).cloned().collect();
+        for node in builds.keys() {
+            if members.iter().all(|member| member.name != *node) {
+                facts.nodes_without_member.push(node.clone());
+            }
+        }
         facts.members_without_node = members_without_node(client, members).await?;
     }
 
@@ -248,7 +289,14 @@ async fn api(spec: &HealthSpec, client: &Client, members: &[MemberFacts]) -> Res
     Ok(facts)
 }
 
-/// Skips learners, which have no Node while they join.
+/// Returns the names of the readiness checks that fail. `/readyz` lists each as `[-]NAME failed`.
+async fn failed_checks(client: &Client) -> Result<Vec<String>, Failure> {
+    let page = String::from_utf8_lossy_owned(get(client, "/readyz").await?);
+    let names = page.lines().filter_map(|line| line.strip_prefix("[-]")?.split(' ').next());
+    Ok(names.map(str::to_owned).collect())
+}
+
+/// Returns the voters that have no Node. A learner has none while it joins.
 async fn members_without_node(client: &Client, members: &[MemberFacts]) -> Result<Vec<MemberFacts>, Failure> {
     let nodes = objects::all::<Node>(client);
     let mut found = Vec::new();
@@ -260,6 +308,7 @@ async fn members_without_node(client: &Client, members: &[MemberFacts]) -> Resul
     Ok(found)
 }
 
+/// Returns the status of the only container of each control plane pod on `node`.
 async fn components(client: &Client, node: &str) -> Result<Vec<Value>, Failure> {
     let selector =
         ListParams::default().labels("tier=control-plane").fields(&format!("spec.nodeName={node}"));
@@ -267,6 +316,7 @@ async fn components(client: &Client, node: &str) -> Result<Vec<Value>, Failure> 
     Ok(pods.iter().map(|pod| pod.data["status"]["containerStatuses"][0].clone()).collect())
 }
 
+/// Returns the build that each control plane node has published, by node.
 async fn builds(client: &Client) -> Result<BTreeMap<String, String>, Failure> {
     let nodes = objects::all::<Node>(client).list(&ListParams::default().labels(CONTROL_PLANE_LABEL)).await?;
     let builds = nodes.iter().map(|node| {
@@ -276,19 +326,30 @@ async fn builds(client: &Client) -> Result<BTreeMap<String, String>, Failure> {
     Ok(builds.collect())
 }
 
-/// Asks the API server beside each etcd member. One that does not respond is reported by its own machine.
+/// Returns the Kubernetes version of the API server beside each etcd member, by node.
 async fn versions(dir: &Path, members: &[MemberFacts]) -> Result<BTreeMap<String, String>, Failure> {
     let own_server = DataDirState::read(dir)?.server.parse::<http::Uri>()?;
     let port = own_server.port_u16().unwrap_or(443);
-    let reachable = members.iter().filter(|member| member.state != MemberState::Unreachable);
-    let requests = Vec::from_iter(reachable.map(|member| served_version(dir, member, port)));
+
+    let requests: Vec<_> = members
+        .iter()
+        .filter(|member| member.state != MemberState::Unreachable)
+        .map(|member| served_version(dir, member, port))
+        .collect();
     Ok(join_all(requests).await.into_iter().flatten().collect())
 }
 
+/// Returns the member's name, and the version of the API server on its machine.
 async fn served_version(dir: &Path, member: &MemberFacts, port: u16) -> Option<(String, String)> {
     let url = format!("https://{}", SocketAddr::new(member.address?, port));
-    let request = async { version::served_version(&admin_client_at(dir, &url).await?).await };
-    Some((member.name.clone(), within(PEER_TIMEOUT, request).await.ok()?.to_string()))
+    let request = async {
+        let client = admin_client_at(dir, &url).await?;
+        version::served_version(&client).await
+    };
+
+    // An API server that does not respond is reported by its own machine.
+    let version = within(PEER_TIMEOUT, request).await.ok()?;
+    Some((member.name.clone(), version.to_string()))
 }
 
 fn classify(error: &Failure) -> ApiFailure {
@@ -296,11 +357,15 @@ fn classify(error: &Failure) -> ApiFailure {
         return ApiFailure::Foreign(mismatch.to_string());
     }
 
+    let is_denied = match error.downcast_ref::<kube::Error>() {
+        Some(kube::Error::Api(status)) => matches!(status.code, 401 | 403),
+        _ => false,
+    };
+
+    // The client's layers keep only the text of an error of rustls.
     let text = reach::explained(&**error);
-    let is_denied = matches!(error.downcast_ref::<kube::Error>(), Some(kube::Error::Api(status)) if matches!(status.code, 401 | 403));
-    // The client's layers keep only the text of a TLS error.
-    let is_tls_failure =
-        ["invalid peer certificate", "received fatal alert"].iter().any(|it| text.contains(it));
+    let is_tls_failure = text.contains("invalid peer certificate") || text.contains("received fatal alert");
+
     if is_denied || is_tls_failure { ApiFailure::Rejected(text) } else { ApiFailure::Unreachable(text) }
 }
 

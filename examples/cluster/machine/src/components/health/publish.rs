@@ -32,18 +32,23 @@ impl HealthPublisher {
         self.pending.retain_back(MAX_PENDING_EVENTS);
     }
 
-    /// Writes the annotation if it differs from `published`, and the pending Events. Whatever fails is left for the next call.
+    /// Writes the annotation if it differs from `published`, and the pending Events. Whatever fails is left for the
+    /// next call.
     pub(super) async fn publish(
         &mut self,
         health: &MachineHealth,
         published: Option<&MachineHealth>,
     ) -> Result<(), Failure> {
+        // The Events are sent even if this fails, because a store at its quota still admits them.
         let annotated = if published == Some(health) { Ok(()) } else { self.annotate(health).await };
+
+        // An Event leaves the queue only after its request, so that an error or a cancellation does not lose it.
         while let Some(transition) = self.pending.front() {
             let event = self.event(transition);
             objects::create(&objects::namespaced::<Event>(&self.client, "default"), event).await?;
             self.pending.pop_front();
         }
+
         annotated
     }
 
@@ -54,20 +59,48 @@ impl HealthPublisher {
         Ok(())
     }
 
-    fn event(&self, Transition { change, condition, at }: &Transition) -> Value {
-        let (kind, reason, message) = match change {
-            Change::Began | Change::Persists => ("Warning", condition.reason.clone(), condition.message()),
-            Change::Ended => {
-                ("Normal", format!("{}Resolved", condition.reason), format!("resolved: {}", condition.cause))
-            }
-        };
+    fn event(&self, transition: &Transition) -> Value {
+        let EventText { event_type, reason, message } = EventText::of(transition);
+        let node = &self.node;
+        let time = transition.at.strftime("%FT%TZ").to_string();
 
         // A fixed name makes it harmless to repeat a request whose answer was lost.
-        let name = format!("{EVENT_PREFIX}{}.{:x}", reason.to_lowercase(), at.as_nanosecond());
-        let node = &self.node;
-        let time = at.strftime("%FT%TZ").to_string();
-        json!({"metadata": {"name": name}, "type": kind, "reason": reason, "message": message, "count": 1,
+        let name = format!("{EVENT_PREFIX}{}.{:x}", reason.to_lowercase(), transition.at.as_nanosecond());
+
+        json!({
+            "metadata": {"name": name},
+            "type": event_type,
+            "reason": reason,
+            "message": message,
+            "count": 1,
+            // As in the kubelet's Events, the node's name stands in for its UID.
             "involvedObject": {"kind": "Node", "name": node, "uid": node},
-            "source": {"component": "cluster", "host": node}, "firstTimestamp": time, "lastTimestamp": time})
+            "source": {"component": "cluster", "host": node},
+            "firstTimestamp": time,
+            "lastTimestamp": time,
+        })
+    }
+}
+
+/// The fields of an Event that depend on the kind of transition.
+struct EventText {
+    event_type: &'static str,
+    reason: String,
+    message: String,
+}
+
+impl EventText {
+    fn of(transition: &Transition) -> Self {
+        let condition = &transition.condition;
+        match transition.change {
+            Change::Began | Change::Persists => {
+                Self { event_type: "Warning", reason: condition.reason.clone(), message: condition.message() }
+            }
+            Change::Ended => Self {
+                event_type: "Normal",
+                reason: format!("{}Resolved", condition.reason),
+                message: format!("resolved: {}", condition.cause),
+            },
+        }
     }
 }

@@ -4,15 +4,19 @@ use std::time::Duration;
 
 use crate::host::severity::Severity;
 
+/// The fixed properties of a [`Reason`].
 pub(crate) struct ReasonRow {
     pub(crate) name: &'static str,
+    /// The part of the machine that the fault affects.
     pub(crate) part: &'static str,
     pub(crate) severity: Severity,
     /// How long the fault must last before the process announces it, so that a restart or an upgrade raises no alarm.
     pub(crate) grace: Duration,
+    /// The advice for the operator.
     pub(crate) remedy: &'static str,
 }
 
+/// Defines [`Reason`] from rows of the form `Name: part, severity, grace period in seconds, remedy;`.
 macro_rules! reasons {
     ($($name:ident: $part:literal, $severity:ident, $grace_seconds:literal, $remedy:literal;)+) => {
         /// A kind of fault. Its name is the reason of its condition, of its Event and of its metric.

@@ -4,8 +4,9 @@
 use std::convert::Infallible;
 use std::fs::File;
 use std::io;
+use std::mem::DropGuard;
 use std::os::fd::AsRawFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
@@ -19,14 +20,9 @@ const FILE: &str = "health.sock";
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_BYTES: u64 = 256 << 10;
 
-/// Removes the socket when it is dropped.
-struct SocketFile(PathBuf);
-
-impl Drop for SocketFile {
-    fn drop(&mut self) {
-        // Best effort: the next start replaces a socket that is left.
-        let _ = std::fs::remove_file(&self.0);
-    }
+fn remove_socket(path: &Path) {
+    // Best effort: the socket may not exist, and the next start replaces one that is left.
+    let _ = std::fs::remove_file(path);
 }
 
 /// Returns the socket's path through an open directory, which avoids the length limit on socket paths.
@@ -44,15 +40,20 @@ pub(crate) async fn serve(dir: &Path, board: &HealthBoard) -> Infallible {
 }
 
 async fn listen(dir: &Path, board: &HealthBoard) -> io::Result<Infallible> {
-    drop(SocketFile(dir.join(FILE)));
+    // The socket of a killed process would make the bind fail.
+    let path = dir.join(FILE);
+    remove_socket(&path);
+
     let handle = File::open(dir)?;
-    let _file = SocketFile(dir.join(FILE));
+    let _cleanup = DropGuard::new(path, |path| remove_socket(&path));
     let listener = UnixListener::bind(short_path(&handle))?;
 
     loop {
         let (mut client, _) = listener.accept().await?;
         let json = serde_json::to_vec(&board.reported())?;
-        drop(timeout(TIMEOUT, client.write_all(&json)).await);
+
+        // A client that has left or does not read must not stop the server.
+        let _ = timeout(TIMEOUT, client.write_all(&json)).await;
     }
 }
 
@@ -61,12 +62,14 @@ async fn listen(dir: &Path, board: &HealthBoard) -> io::Result<Infallible> {
 /// # Errors
 /// Fails if the process hangs.
 pub(crate) async fn read(dir: &Path) -> Result<Option<MachineHealth>, Failure> {
-    let request = async {
-        let handle = File::open(dir)?;
-        let mut json = Vec::new();
-        let Ok(stream) = UnixStream::connect(short_path(&handle)).await else { return Ok(None) };
-        stream.take(MAX_BYTES).read_to_end(&mut json).await?;
-        Ok::<_, Failure>(MachineHealth::parse(&json))
-    };
-    observe::within(TIMEOUT, request).await
+    observe::within(TIMEOUT, request_health(dir)).await
+}
+
+async fn request_health(dir: &Path) -> Result<Option<MachineHealth>, Failure> {
+    let handle = File::open(dir)?;
+    let Ok(stream) = UnixStream::connect(short_path(&handle)).await else { return Ok(None) };
+
+    let mut json = Vec::new();
+    stream.take(MAX_BYTES).read_to_end(&mut json).await?;
+    Ok(MachineHealth::parse(&json))
 }

@@ -9,15 +9,18 @@ use tokio::time::Instant;
 use super::{Condition, Reason};
 
 /// The interval at which a lasting condition is announced again. Events expire after an hour.
-const REMINDER_INTERVAL: Duration = Duration::from_secs(55 * 60);
+const REMINDER_INTERVAL: Duration = Duration::from_mins(55);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
+    /// The condition has outlasted its grace period.
     Began,
+    /// The condition still holds, and a reminder is due.
     Persists,
     Ended,
 }
 
+/// A change of a condition that is to be announced.
 #[derive(Clone, Debug)]
 pub(super) struct Transition {
     pub(super) change: Change,
@@ -25,6 +28,7 @@ pub(super) struct Transition {
     pub(super) at: Timestamp,
 }
 
+/// Remembers the current conditions, and when each one is to be announced.
 #[derive(Default)]
 pub(super) struct ConditionTracker(BTreeMap<Reason, TrackedCondition>);
 
@@ -35,37 +39,42 @@ struct TrackedCondition {
 }
 
 impl ConditionTracker {
-    /// Takes the conditions that hold `now`, which is `at` on the wall clock.
+    /// Takes the conditions that hold `now`, which is `at` on the wall clock, and returns the transitions.
     pub(super) fn update(
         &mut self,
         observed: Vec<Condition>,
         now: Instant,
         at: Timestamp,
     ) -> Vec<Transition> {
-        let by_reason = |condition: Condition| Some((Reason::from_name(&condition.reason)?, condition));
-        let observed = BTreeMap::from_iter(observed.into_iter().filter_map(by_reason));
-        let mut changes = self.remove_ended(&observed);
+        let mut by_reason = BTreeMap::new();
+        for condition in observed {
+            if let Some(reason) = Reason::from_name(&condition.reason) {
+                by_reason.insert(reason, condition);
+            }
+        }
 
-        for (reason, condition) in observed {
+        let mut transitions = self.remove_ended(&by_reason, at);
+        let whole_second = Timestamp::from_second(at.as_second()).ok();
+
+        for (reason, condition) in by_reason {
             let tracked = self.0.entry(reason).or_insert_with(|| TrackedCondition {
-                condition: Condition {
-                    since: Timestamp::from_second(at.as_second()).ok(),
-                    ..condition.clone()
-                },
+                condition: Condition { since: whole_second, ..condition.clone() },
                 next_announcement: now + reason.row().grace,
                 is_announced: false,
             });
+
+            // The cause may change while the condition lasts, but `since` does not.
             tracked.condition.cause = condition.cause;
 
             if now >= tracked.next_announcement {
                 let change = if tracked.is_announced { Change::Persists } else { Change::Began };
                 tracked.is_announced = true;
                 tracked.next_announcement = now + REMINDER_INTERVAL;
-                changes.push((change, tracked.condition.clone()));
+                transitions.push(Transition { change, condition: tracked.condition.clone(), at });
             }
         }
 
-        changes.into_iter().map(|(change, condition)| Transition { change, condition, at }).collect()
+        transitions
     }
 
     /// Returns the conditions that have outlasted their grace period.
@@ -77,19 +86,23 @@ impl ConditionTracker {
             .collect()
     }
 
-    /// A condition that another fault hides has not ended.
-    fn remove_ended(&mut self, observed: &BTreeMap<Reason, Condition>) -> Vec<(Change, Condition)> {
-        let is_hidden = |part: &str| observed.keys().any(|reason| reason.hidden_parts().contains(&part));
-        let mut ended = Vec::new();
-
-        self.0.retain(|reason, tracked| {
-            let lasts =
-                observed.contains_key(reason) || (tracked.is_announced && is_hidden(reason.row().part));
-            ended
-                .extend((!lasts && tracked.is_announced).then(|| (Change::Ended, tracked.condition.clone())));
-            lasts
+    /// Forgets the conditions that have ended, and returns a transition for each one that was announced.
+    fn remove_ended(&mut self, observed: &BTreeMap<Reason, Condition>, at: Timestamp) -> Vec<Transition> {
+        let ended = self.0.extract_if(.., |reason, tracked| {
+            // An announced condition that another fault hides has not ended.
+            let part = reason.row().part;
+            let is_hidden = observed.keys().any(|fault| fault.hidden_parts().contains(&part));
+            let lasts = observed.contains_key(reason) || (tracked.is_announced && is_hidden);
+            !lasts
         });
-        ended
+
+        let mut transitions = Vec::new();
+        for (_, tracked) in ended {
+            if tracked.is_announced {
+                transitions.push(Transition { change: Change::Ended, condition: tracked.condition, at });
+            }
+        }
+        transitions
     }
 }
 

@@ -67,8 +67,13 @@ fn check_families(spec: &AddressSpec, progress: &Progress) -> Result<(), Failure
         )));
     }
 
-    if let (Some(range), [_]) = (spec.node.ranges.second_pods, &spec.node.ips()[..]) {
-        progress.say(&format!("  this machine has no address in the IP family of {range}: in that family its pods reach only each other (see --node-ip)"));
+    if let Some(range) = spec.node.ranges.second_pods
+        && spec.node.ips().len() == 1
+    {
+        progress.say(&format!(
+            "  this machine has no address in the IP family of {range}: in that family its pods reach only each \
+             other (see --node-ip)"
+        ));
     }
     Ok(())
 }
@@ -89,17 +94,18 @@ fn reconcile(spec: &AddressSpec, reported: &mut Vec<String>) -> Result<(), Failu
     Ok(())
 }
 
+/// Returns the address and the routes that the loopback interface needs to make up for what the host lacks.
 fn fallbacks(spec: &AddressSpec, host: &HostNetwork) -> LoopbackFallbacks {
     let mut desired = LoopbackFallbacks::default();
-    let node_ip = spec.node.ip;
-    desired.address = node_ip == LoopbackFallbacks::ADDRESS;
+    desired.address = spec.node.ip == LoopbackFallbacks::ADDRESS;
 
-    // Always add routes for IPv6, because its default route comes and goes with router advertisements.
-    let needs_routes = |ip: &IpAddr| {
-        (ip.is_ipv6() || !host.has_default_route) && (*ip == LoopbackFallbacks::ADDRESS || host.has(*ip))
-    };
-    for ip in spec.node.ips().into_iter().filter(needs_routes) {
-        desired.routes.extend(spec.node.ranges.proxied_cidrs().into_iter().map(|range| (range, ip)));
+    for ip in spec.node.ips() {
+        // Always add routes for IPv6, because its default route comes and goes with router advertisements.
+        let needs_routes = ip.is_ipv6() || !host.has_default_route;
+        let is_local = ip == LoopbackFallbacks::ADDRESS || host.has(ip);
+        if needs_routes && is_local {
+            desired.routes.extend(spec.node.ranges.proxied_cidrs().into_iter().map(|range| (range, ip)));
+        }
     }
     desired
 }
@@ -118,33 +124,43 @@ pub(crate) async fn wait_for_address_change(spec: &AddressSpec) -> String {
 
     loop {
         sleep_until(next_poll(POLL)).await;
-        let is_gone = || HostNetwork::read().is_ok_and(|host| !host.has(node_ip));
-        // An HA control plane node cannot start without an address, so it keeps running until it has one.
-        let is_member =
-            || ControlPlaneMembership::read(&spec.node.data_dir).is_ok_and(|membership| membership.is_some());
-        let next = || if is_member() { detect_node_ip(&spec.node) } else { Some(select_node_ip(&spec.node)) };
-
-        let Some(new) = (spec.configured_node_ip.is_none() && is_gone())
-            .then(next)
-            .flatten()
-            .filter(|new| *new != node_ip)
-        else {
+        let Some(new) = replacement_ip(spec) else {
             lost_at = None;
             continue;
         };
 
-        let timeout =
-            if new.is_loopback() || new == LoopbackFallbacks::ADDRESS { OUTAGE_GRACE_PERIOD } else { POLL };
-        if lost_at.get_or_insert_with(Instant::now).elapsed() >= timeout {
-            let change = format!("this machine's address has changed from {node_ip} to {new}");
-            if !spec.has_memory_store {
-                return change;
-            }
+        let is_fallback = new.is_loopback() || new == LoopbackFallbacks::ADDRESS;
+        let grace_period = if is_fallback { OUTAGE_GRACE_PERIOD } else { POLL };
+        let since = *lost_at.get_or_insert_with(Instant::now);
+        if since.elapsed() < grace_period {
+            continue;
+        }
 
+        let change = format!("this machine's address has changed from {node_ip} to {new}");
+        if spec.has_memory_store {
             tracing::warn!(
                 "{change}, which the node cannot follow: an in-memory store does not survive a restart"
             );
             return std::future::pending().await;
         }
+        return change;
     }
+}
+
+/// Returns the IP that a restart would choose, if the host has lost a node IP that the user did not configure.
+fn replacement_ip(spec: &AddressSpec) -> Option<IpAddr> {
+    if spec.configured_node_ip.is_some() {
+        return None;
+    }
+
+    let node = &spec.node;
+    let is_gone = HostNetwork::read().is_ok_and(|host| !host.has(node.ip));
+    if !is_gone {
+        return None;
+    }
+
+    // An HA control plane node cannot start without an address, so it keeps running until it has one.
+    let is_member = matches!(ControlPlaneMembership::read(&node.data_dir), Ok(Some(_)));
+    let new = if is_member { detect_node_ip(node) } else { Some(select_node_ip(node)) };
+    new.filter(|new| *new != node.ip)
 }

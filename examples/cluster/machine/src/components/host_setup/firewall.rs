@@ -72,6 +72,7 @@ fn cluster_ports(spec: &FirewallSpec) -> Vec<PortRange> {
     ports
 }
 
+/// Opens the firewall, prints its state, and starts the task that keeps it open.
 pub(super) async fn start(
     spec: &FirewallSpec,
     supervisor: &TaskSupervisor,
@@ -122,6 +123,7 @@ impl Reconciler {
         }
     }
 
+    /// Returns the firewall's state, or `None` after a failure, which is logged.
     async fn sync(&mut self) -> Option<Vec<FirewallState>> {
         let states =
             if self.is_managed { self.firewall.open().await } else { self.firewall.mark_packets().await };

@@ -46,20 +46,26 @@ pub(crate) async fn start(
         disabled::clean_up_host(&spec.disabled).await?;
     }
 
-    let mut firewall = None;
-    if node.runs_pods() {
-        pod_network::select_network(&spec.network, progress).await?;
-        if host_network::is_separate() {
-            rootless_node::start(node, &spec.ports, supervisor, progress).await?;
-        } else {
-            firewall = Some(firewall::start(&spec.firewall, supervisor, progress).await);
-            standard_paths::mount(&node.data_dir, progress);
-        }
+    if !node.runs_pods() {
+        return Ok(None);
+    }
 
-        kernel::unenforced_limits().into_iter().for_each(|warning| progress.say(&format!("  {warning}")));
-        disk::pressure(&node.data_dir, &spec.cluster)
-            .into_iter()
-            .for_each(|warning| progress.say(&format!("  {warning}")));
+    pod_network::select_network(&spec.network, progress).await?;
+
+    // A rootless node has its own network namespace, to which the host's firewall does not apply.
+    let mut firewall = None;
+    if host_network::is_separate() {
+        rootless_node::start(node, &spec.ports, supervisor, progress).await?;
+    } else {
+        firewall = Some(firewall::start(&spec.firewall, supervisor, progress).await);
+        standard_paths::mount(&node.data_dir, progress);
+    }
+
+    if let Some(warning) = kernel::unenforced_limits() {
+        progress.say(&format!("  {warning}"));
+    }
+    if let Some(warning) = disk::pressure(&node.data_dir, &spec.cluster) {
+        progress.say(&format!("  {warning}"));
     }
     Ok(firewall)
 }
@@ -94,14 +100,16 @@ pub(super) fn prepare_cgroups(node: &LocalNode, config: &kube_node::Config) -> R
 
 /// Enables graceful node shutdown, so that the host waits for pods to terminate before it powers off.
 pub(super) fn with_graceful_shutdown(agent: Kubelet, node: &LocalNode) -> Kubelet {
-    match node.runs_pods() && systemd::is_running() && !host_network::is_separate() {
-        true => agent.with_shutdown_source(Arc::new(Logind::default())),
-        false => agent,
+    if node.runs_pods() && systemd::is_running() && !host_network::is_separate() {
+        agent.with_shutdown_source(Arc::new(Logind::default()))
+    } else {
+        agent
     }
 }
 
 /// Reverts the changes to the host that all of its clusters share.
 pub(crate) async fn clean(data_dir: &Path) -> Result<(), Failure> {
+    // Applying an empty set removes the fallback address and routes.
     kube_node::internal::network::host::LoopbackFallbacks::default().apply()?;
     Logind::default().remove_settings()?;
     firewall::clean().await?;

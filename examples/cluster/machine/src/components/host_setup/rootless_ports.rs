@@ -29,7 +29,7 @@ pub(super) async fn publish(
 
     let mut published = vec![format!("API 127.0.0.1:{api_port}")];
 
-    for (name, flag, port) in optional_ports(ports) {
+    for OptionalPort { name, flag, port } in optional_ports(ports) {
         match bind_or_shift(port).await {
             Ok(listener) => {
                 published.push(format!("{name} {}", listener.local_addr()?));
@@ -45,20 +45,30 @@ pub(super) async fn publish(
     Ok(())
 }
 
-/// Returns the name, flag and number of each enabled port.
-fn optional_ports(ports: &HostPorts) -> Vec<(&'static str, &'static str, u16)> {
-    let ports = [
-        ("HTTP ingress", "ingress-http-port", ports.ingress_http),
-        ("HTTPS ingress", "ingress-https-port", ports.ingress_https),
-        ("kubelet", "kubelet-port", ports.kubelet),
-    ];
-    ports.into_iter().filter(|(.., port)| *port != 0).collect()
+/// A port without which the node still starts.
+struct OptionalPort {
+    name: &'static str,
+    /// The command line flag that sets the port.
+    flag: &'static str,
+    port: u16,
 }
 
+/// Returns the optional ports that are enabled. Port 0 disables one.
+fn optional_ports(ports: &HostPorts) -> Vec<OptionalPort> {
+    let all = [
+        OptionalPort { name: "HTTP ingress", flag: "ingress-http-port", port: ports.ingress_http },
+        OptionalPort { name: "HTTPS ingress", flag: "ingress-https-port", port: ports.ingress_https },
+        OptionalPort { name: "kubelet", flag: "kubelet-port", port: ports.kubelet },
+    ];
+    all.into_iter().filter(|optional| optional.port != 0).collect()
+}
+
+/// Binds a port of the loopback interface in the host's network namespace.
 async fn bind(port: u16) -> io::Result<TcpListener> {
     host_network::run(TcpListener::bind((Ipv4Addr::LOCALHOST, port))).await
 }
 
+/// Binds `port`, or a higher one if only root may bind it.
 async fn bind_or_shift(port: u16) -> io::Result<TcpListener> {
     match bind(port).await {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {

@@ -27,12 +27,20 @@ use crate::state::history::DataDirState;
 
 const ANNOTATION: &str = "cluster.local/machine";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// The retry interval while the machine's requests wait for the claim.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(250);
+/// The poll interval for the Lease, and for a Node that does not exist yet.
 const LEASE_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which a claim that is held is verified.
 const HELD_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of renewals that prove another kubelet. The first may be this machine's own last request.
 const RENEWALS: usize = 2;
+/// The kubelet's default duration of its Lease.
+const DEFAULT_LEASE_SECONDS: u64 = 40;
+const MIN_LEASE_SECONDS: u64 = 8;
+const MAX_LEASE_SECONDS: u64 = 480;
 
+/// The value of the annotation, which identifies a running machine.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Claim {
@@ -43,18 +51,23 @@ struct Claim {
     address: IpAddr,
 }
 
-/// The traces of a machine on a Node.
+/// The machine that last acted as a Node, as far as the Node shows it.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Holder {
+    /// `None` if the Node has no valid claim, such as one that an earlier release has registered.
     claim: Option<Claim>,
     address: Option<IpAddr>,
 }
 
 impl Holder {
     fn of(node: &DynamicObject) -> Self {
-        let claim: Option<Claim> =
-            node.annotations().get(ANNOTATION).and_then(|it| serde_json::from_str(it).ok());
-        Self { address: claim.as_ref().map(|claim| claim.address).or(internal_ip(node)), claim }
+        let annotation = node.annotations().get(ANNOTATION);
+        let claim: Option<Claim> = annotation.and_then(|json| serde_json::from_str(json).ok());
+        let address = match &claim {
+            Some(claim) => Some(claim.address),
+            None => internal_ip(node),
+        };
+        Self { claim, address }
     }
 }
 
@@ -63,7 +76,17 @@ enum Stage {
     Starting,
     /// The last start has given way to another machine.
     StartingAfterRefusal,
+    /// This process has held the Node.
     Running,
+}
+
+/// The result of one attempt to claim the Node.
+enum Outcome {
+    Claimed,
+    /// The Node does not exist, so the kubelet may create it.
+    Unregistered,
+    /// Another running machine holds the Node.
+    Taken(Holder),
 }
 
 /// Whether the holder is this machine itself, before a restart, a reboot or a change of address.
@@ -77,6 +100,7 @@ fn is_own_past(own: &Claim, holder: &Holder, stage: Stage) -> bool {
     }
 }
 
+/// Claims this machine's Node, and keeps verifying that it holds it.
 pub(super) struct NodeClaim {
     client: Client,
     dir: PathBuf,
@@ -89,7 +113,7 @@ pub(super) struct NodeClaim {
 }
 
 impl NodeClaim {
-    /// Also returns whether the machine may act as the Node.
+    /// Returns the claim, and a channel that tells whether the machine may act as the Node.
     pub(super) fn new(client: Client, node: &LocalNode) -> (Self, watch::Receiver<bool>) {
         let dir = node.data_dir.clone();
         let data_dir = DataDirRecord::read(&dir).unwrap_or_default().id;
@@ -121,24 +145,29 @@ impl NodeClaim {
 
     async fn sync(&mut self) -> Result<Outcome, Failure> {
         let nodes = objects::all::<Node>(&self.client);
-        let Some(node) = within(REQUEST_TIMEOUT, async { Ok(nodes.get_opt(&self.node).await?) }).await?
-        else {
+        let Some(node) = with_timeout(nodes.get_opt(&self.node)).await? else {
             self.hold();
             return Ok(Outcome::Unregistered);
         };
 
+        // Watching the Lease pauses this machine's kubelet, so it is done only if the holder may be another machine
+        // that is still running.
         let holder = Holder::of(&node);
         let is_free =
             is_own_past(&self.own, &holder, self.stage) || self.superseded.as_ref() == Some(&holder);
-        if !is_free && !is_silent(&node) && self.is_lease_renewed().await? {
+        if !is_free && !is_unreachable(&node) && self.is_lease_renewed().await? {
             return Ok(Outcome::Taken(holder));
         }
 
-        // An admission webhook or a full store may refuse the write, which must not keep the node down.
         let is_claimed = holder.claim.as_ref() == Some(&self.own);
         self.superseded = Some(holder);
-        if !is_claimed {
-            self.write(&node).await.inspect_err(|error| self.hold_unless_conflict(error))?;
+        if !is_claimed && let Err(error) = self.write(&node).await {
+            // An admission webhook or a full store may refuse the write, which must not keep the node down. A conflict
+            // may mean that another machine was faster.
+            if !is_conflict(&error) {
+                self.hold();
+            }
+            return Err(error);
         }
 
         self.superseded = None;
@@ -146,28 +175,26 @@ impl NodeClaim {
         Ok(Outcome::Claimed)
     }
 
+    /// Writes this machine's claim. Fails with a conflict if the Node has changed since it was read.
     async fn write(&self, node: &DynamicObject) -> Result<(), Failure> {
         let annotations = json!({ANNOTATION: serde_json::to_string(&self.own)?});
         let metadata = json!({"resourceVersion": node.resource_version(), "annotations": annotations});
         let patch = Patch::Merge(json!({"metadata": metadata}));
 
         let nodes = objects::all::<Node>(&self.client);
-        let request = async { Ok(nodes.patch(&self.node, &PatchParams::default(), &patch).await?) };
-        within(REQUEST_TIMEOUT, request).await.map(drop)
+        with_timeout(nodes.patch(&self.node, &PatchParams::default(), &patch)).await?;
+        Ok(())
     }
 
-    fn hold_unless_conflict(&mut self, error: &Failure) {
-        if !matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == 409) {
-            self.hold();
-        }
-    }
-
+    /// Lets the machine act as the Node.
     fn hold(&mut self) {
-        if std::mem::replace(&mut self.stage, Stage::Running) == Stage::StartingAfterRefusal
+        if self.stage == Stage::StartingAfterRefusal
             && let Err(error) = DataDirState::update(&self.dir, |state| state.refusal = None)
         {
             tracing::debug!(%error, "failed to forget the last refusal");
         }
+
+        self.stage = Stage::Running;
         self.is_held.send_replace(true);
     }
 
@@ -182,7 +209,7 @@ impl NodeClaim {
 
         let mut renewals = 0;
         let mut renewed = Instant::now();
-        while renewals < RENEWALS && renewed.elapsed() < silence(&lease) {
+        while renewals < RENEWALS && renewed.elapsed() < renewal_timeout(&lease) {
             sleep(LEASE_INTERVAL).await;
             let Some(current) = self.lease().await? else { return Ok(false) };
             if current["renewTime"] != lease["renewTime"] {
@@ -197,27 +224,33 @@ impl NodeClaim {
     /// Returns the Lease's `spec`.
     async fn lease(&self) -> Result<Option<Value>, Failure> {
         let leases = objects::namespaced::<Lease>(&self.client, "kube-node-lease");
-        let lease = within(REQUEST_TIMEOUT, async { Ok(leases.get_opt(&self.node).await?) }).await?;
+        let lease = with_timeout(leases.get_opt(&self.node)).await?;
         Ok(lease.map(|mut lease| lease.data["spec"].take()))
     }
 }
 
-enum Outcome {
-    Claimed,
-    /// The kubelet may create the Node.
-    Unregistered,
-    Taken(Holder),
+async fn with_timeout<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, Failure> {
+    within(REQUEST_TIMEOUT, async { Ok(request.await?) }).await
+}
+
+fn is_conflict(error: &Failure) -> bool {
+    matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == 409)
 }
 
 /// Whether the node controller has given up on the Node's kubelet.
-fn is_silent(node: &DynamicObject) -> bool {
-    let mut conditions = node.data["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "Unknown")
+fn is_unreachable(node: &DynamicObject) -> bool {
+    let conditions = node.data["status"]["conditions"].as_array().map_or_default(Vec::as_slice);
+    conditions.iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "Unknown")
 }
 
-/// Returns the time in which a kubelet renews its Lease two and a half times.
-fn silence(lease: &Value) -> Duration {
-    Duration::from_secs(lease["leaseDurationSeconds"].as_u64().unwrap_or(40).clamp(8, 480)) * 5 / 8
+/// Returns the time without a renewal after which a Lease's kubelet counts as gone: two and a half intervals.
+fn renewal_timeout(lease: &Value) -> Duration {
+    let seconds = lease["leaseDurationSeconds"].as_u64().unwrap_or(DEFAULT_LEASE_SECONDS);
+    let duration = Duration::from_secs(seconds.clamp(MIN_LEASE_SECONDS, MAX_LEASE_SECONDS));
+
+    // A kubelet renews its Lease four times per duration.
+    let interval = duration / 4;
+    interval * 5 / 2
 }
 
 fn boot_id() -> String {

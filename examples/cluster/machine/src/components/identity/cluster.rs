@@ -17,12 +17,15 @@ use crate::state::history::{ClusterBinding, DataDirState};
 pub(super) const NAMESPACE: &str = "kube-system";
 /// The annotation of `kube-system` in a cluster that is new at each start.
 const EPHEMERAL: &str = "cluster.local/ephemeral";
-/// A static pod's UID is a shorter hash, which no cluster knows.
+/// The length of a UID that an API server assigns. A static pod's UID is a shorter hash, which no cluster knows.
 const API_UID_LENGTH: usize = 36;
 
+/// The identity of the cluster behind an API server.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ClusterIdentity {
+    /// The UID of the namespace `kube-system`.
     pub(crate) id: String,
+    /// Whether the cluster has another ID after each restart.
     pub(crate) is_ephemeral: bool,
 }
 
@@ -31,12 +34,13 @@ impl ClusterIdentity {
     pub(crate) async fn read(client: &Client) -> Result<Option<Self>, Failure> {
         // Every release lets nodes list namespaces, but not get one.
         let by_name = ListParams::default().fields(&format!("metadata.name={NAMESPACE}"));
-        let found = match objects::all::<Namespace>(client).list(&by_name).await {
+        let mut list = match objects::all::<Namespace>(client).list(&by_name).await {
+            Ok(list) => list,
             Err(kube::Error::Api(status)) if status.code == 403 => return Ok(None),
-            found => found?.items.pop(),
+            Err(error) => return Err(error.into()),
         };
 
-        let namespace = found.ok_or("the cluster has no namespace kube-system yet")?;
+        let namespace = list.items.pop().ok_or("the cluster has no namespace kube-system yet")?;
         let is_ephemeral = namespace.annotations().contains_key(EPHEMERAL);
         Ok(namespace.metadata.uid.map(|id| Self { id, is_ephemeral }))
     }
@@ -49,27 +53,38 @@ impl ClusterIdentity {
 
 /// Tells workers whether the cluster will have another identity after a restart.
 pub(crate) async fn set_ephemeral(admin: Client, is_ephemeral: bool) -> Result<(), Failure> {
-    if ClusterIdentity::read(&admin).await?.is_some_and(|cluster| cluster.is_ephemeral == is_ephemeral) {
+    let cluster = ClusterIdentity::read(&admin).await?;
+    if cluster.is_some_and(|cluster| cluster.is_ephemeral == is_ephemeral) {
         return Ok(());
     }
 
-    let patch =
-        Patch::Merge(json!({"metadata": {"annotations": {EPHEMERAL: is_ephemeral.then_some("true")}}}));
+    // In a merge patch, `null` removes the annotation.
+    let value = if is_ephemeral { Some("true") } else { None };
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {EPHEMERAL: value}}}));
     objects::all::<Namespace>(&admin).patch(NAMESPACE, &PatchParams::default(), &patch).await?;
     Ok(())
 }
 
-/// The reason why a machine does not act on what an API server says.
+/// The reason why a machine does not trust an API server to be in its own cluster.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub(crate) enum ClusterMismatch {
+    /// The cluster has another ID than the recorded one.
     #[error(
-        "this machine belongs to the cluster {own}, and has met the cluster {other}; `cluster adopt {other}` follows that"
+        "this machine belongs to the cluster {own}, and has met the cluster {other}; `cluster adopt {other}` \
+         follows that"
     )]
     Foreign { own: String, other: String },
-    #[error("the cluster {} knows none of this machine's pods; `cluster adopt {}` follows it", .0.as_deref().unwrap_or("that answers"), .0.as_deref().unwrap_or("any"))]
-    UnknownPods(Option<String>),
+    /// No ID is recorded, and the cluster has none of the machine's pods. Holds the cluster's ID, if it shows one.
     #[error(
-        "this machine belongs to the cluster {0}, and the API server has neither its Node nor shows its own identity"
+        "the cluster {} knows none of this machine's pods; `cluster adopt {}` follows it",
+        .0.as_deref().unwrap_or("that answers"),
+        .0.as_deref().unwrap_or("any")
+    )]
+    UnknownPods(Option<String>),
+    /// The cluster shows no ID, and lacks the machine's Node. Holds the recorded ID.
+    #[error(
+        "this machine belongs to the cluster {0}, and the API server has neither its Node nor shows its own \
+         identity"
     )]
     Unidentified(String),
 }
@@ -81,31 +96,7 @@ impl ClusterMismatch {
     }
 }
 
-#[derive(Debug, PartialEq)]
-enum Verdict {
-    Same,
-    /// The same cluster, if it has this machine's Node.
-    NeedsNode(ClusterMismatch),
-    /// The same cluster, if it knows one of this machine's pods.
-    NeedsPods(ClusterMismatch),
-    Refused(ClusterMismatch),
-}
-
-fn judge(recorded: Option<&ClusterBinding>, seen: Option<&ClusterIdentity>) -> Verdict {
-    match (recorded, seen) {
-        (Some(ClusterBinding::Any), _) => Verdict::Same,
-        (Some(ClusterBinding::Id(own)), Some(seen)) if *own == seen.id => Verdict::Same,
-        (Some(ClusterBinding::Id(own)), Some(seen)) => {
-            Verdict::Refused(ClusterMismatch::Foreign { own: own.clone(), other: seen.id.clone() })
-        }
-        (Some(ClusterBinding::Id(own)), None) => {
-            Verdict::NeedsNode(ClusterMismatch::Unidentified(own.clone()))
-        }
-        (None, seen) => Verdict::NeedsPods(ClusterMismatch::UnknownPods(seen.map(|seen| seen.id.clone()))),
-    }
-}
-
-/// Checks API servers for one machine. Clones share what they have found.
+/// Checks whether API servers are in one machine's cluster. Clones share the cluster that they have accepted.
 #[derive(Clone)]
 pub(crate) struct ClusterCheck {
     dir: PathBuf,
@@ -116,10 +107,12 @@ pub(crate) struct ClusterCheck {
 }
 
 impl ClusterCheck {
+    /// Returns a check that never writes to the data directory.
     pub(crate) fn read_only(dir: &Path, node: &str) -> Self {
         Self { dir: dir.to_owned(), node: node.to_owned(), adopts: false, accepted: Arc::default() }
     }
 
+    /// Returns a check that records the cluster that it accepts in the data directory.
     pub(crate) fn adopting(dir: &Path, node: &str) -> Self {
         Self { adopts: true, ..Self::read_only(dir, node) }
     }
@@ -137,26 +130,53 @@ impl ClusterCheck {
             return Ok(());
         }
 
-        match judge(DataDirState::read(&self.dir)?.cluster.as_ref(), seen.as_ref()) {
-            Verdict::Same => {}
-            Verdict::NeedsNode(_) if self.has_node(client).await? => {}
-            Verdict::NeedsPods(_) if self.knows_pods(client).await? => {}
-            Verdict::NeedsNode(mismatch) | Verdict::NeedsPods(mismatch) | Verdict::Refused(mismatch) => {
-                return Err(mismatch.into());
+        self.compare_with_record(client, seen.as_ref()).await?;
+        if let Some(seen) = seen {
+            self.accept(seen);
+        }
+        Ok(())
+    }
+
+    /// Fails with a [`ClusterMismatch`] unless the cluster is the one that the data directory records.
+    async fn compare_with_record(
+        &self,
+        client: &Client,
+        seen: Option<&ClusterIdentity>,
+    ) -> Result<(), Failure> {
+        let recorded = DataDirState::read(&self.dir)?.cluster;
+        let seen_id = seen.map(|seen| seen.id.clone());
+
+        match (recorded, seen_id) {
+            (Some(ClusterBinding::Any), _) => {}
+            (Some(ClusterBinding::Id(own)), Some(other)) => {
+                if own != other {
+                    return Err(ClusterMismatch::Foreign { own, other }.into());
+                }
+            }
+            // The server does not show its ID, so this machine's Node has to serve as evidence.
+            (Some(ClusterBinding::Id(own)), None) => {
+                if !self.has_node(client).await? {
+                    return Err(ClusterMismatch::Unidentified(own).into());
+                }
+            }
+            // An earlier release has recorded no ID, so this machine's pods have to serve as evidence.
+            (None, seen_id) => {
+                if !self.knows_pods(client).await? {
+                    return Err(ClusterMismatch::UnknownPods(seen_id).into());
+                }
             }
         }
-
-        seen.into_iter().for_each(|seen| self.accept(seen));
         Ok(())
     }
 
     fn accept(&self, cluster: ClusterIdentity) {
-        let record = |state: &mut DataDirState| state.cluster = Some(cluster.binding());
-        if self.adopts
-            && let Err(error) = DataDirState::update(&self.dir, record)
-        {
-            tracing::debug!(%error, "failed to record the cluster's identity, retrying");
-            return;
+        if self.adopts {
+            let recorded = DataDirState::update(&self.dir, |state| state.cluster = Some(cluster.binding()));
+            if let Err(error) = recorded {
+                // The cluster is not cached, so the next check gets here again.
+                tracing::debug!(%error, "failed to record the cluster's identity, retrying");
+                return;
+            }
         }
         *self.accepted.lock() = Some(cluster);
     }
@@ -165,7 +185,8 @@ impl ClusterCheck {
         Ok(objects::all::<Node>(client).get_metadata_opt(&self.node).await?.is_some())
     }
 
-    /// Also returns `true` for a machine without pods, which has nothing to lose.
+    /// Returns whether the cluster has any of this machine's pods. Also returns `true` for a machine without pods,
+    /// which has nothing to lose.
     async fn knows_pods(&self, client: &Client) -> Result<bool, Failure> {
         let mut local = generated_names(&self.dir, "kubelet/pods");
         local.retain(|uid| uid.len() == API_UID_LENGTH);

@@ -17,13 +17,16 @@ use super::{ClusterCheck, ClusterMismatch};
 use crate::components::health::Reason;
 use crate::components::health::observe::within;
 
-/// Bounds the wait of all other requests for a server that has gone silent.
+/// The timeout of a check. It bounds the wait of all other requests for a server that does not respond.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
+/// Checks are numbered from 1, so this number is before all of them.
+const NO_CHECK: u64 = 0;
 
-/// Clones share their checks.
+/// Wraps clients so that their requests pass only while a [`ClusterCheck`] does. Clones share their checks.
 #[derive(Clone)]
 pub(crate) struct RequestGate {
     shared: Arc<GateState>,
+    /// A further condition for which requests wait.
     is_open: Option<watch::Receiver<bool>>,
 }
 
@@ -32,21 +35,24 @@ struct GateState {
     /// Reaches the same server as the gated clients, with the permissions that the check needs.
     client: Client,
     /// Lets one check run at a time, so that concurrent requests share it.
-    turn: tokio::sync::Mutex<()>,
-    checks: Mutex<Checks>,
+    running: tokio::sync::Mutex<()>,
+    history: Mutex<CheckHistory>,
 }
 
 #[derive(Default)]
-struct Checks {
+struct CheckHistory {
+    /// The number of the latest check that has begun.
     begun: u64,
-    /// The number of the latest check that has ended, or 0 if it has failed.
+    /// The number of the latest check that has ended, or [`NO_CHECK`] if it or a later request has failed.
     passed: u64,
+    /// The mismatch that was logged last, so that it is not logged for each request.
     logged: Option<ClusterMismatch>,
 }
 
 impl RequestGate {
+    /// Creates a gate that runs `check` with `client`.
     pub(crate) fn new(check: ClusterCheck, client: Client) -> Self {
-        let shared = GateState { check, client, turn: Default::default(), checks: Mutex::default() };
+        let shared = GateState { check, client, running: Default::default(), history: Mutex::default() };
         Self { shared: Arc::new(shared), is_open: None }
     }
 
@@ -58,21 +64,28 @@ impl RequestGate {
     /// Returns a client whose requests fail with a [`ClusterMismatch`] while its server is in another cluster.
     pub(crate) fn wrap(&self, client: Client) -> Client {
         let gate = self.clone();
-        let send = move |request| Box::pin(gate.clone().send(client.clone(), request));
-        Client::new(tower::service_fn(send), "default")
+        let service = tower::service_fn(move |request| Box::pin(gate.clone().send(client.clone(), request)));
+        Client::new(service, "default")
     }
 
     async fn send(mut self, client: Client, request: Request<Body>) -> Result<Response<Body>, Failure> {
-        self.shared.pass_check_after(0).await?;
+        self.shared.pass_check_after(NO_CHECK).await?;
         if let Some(is_open) = &mut self.is_open {
             is_open.wait_for(|is_open| *is_open).await.map_err(|_| "the machine is stopping")?;
         }
 
         let is_list = request.method() == Method::GET && is_collection(request.uri().path());
-        let response = client.send(request).await.inspect_err(|_| self.shared.checks.lock().passed = 0)?;
+        let response = match client.send(request).await {
+            Ok(response) => response,
+            Err(error) => {
+                // The next connection may reach another server.
+                self.shared.history.lock().passed = NO_CHECK;
+                return Err(error.into());
+            }
+        };
 
         if is_list || response.status() == StatusCode::NOT_FOUND {
-            let begun = self.shared.checks.lock().begun;
+            let begun = self.shared.history.lock().begun;
             self.shared.pass_check_after(begun).await?;
         }
         Ok(response)
@@ -80,40 +93,54 @@ impl RequestGate {
 }
 
 impl GateState {
+    /// Succeeds once a check with a higher number than `number` has passed. Runs one if necessary.
     async fn pass_check_after(&self, number: u64) -> Result<(), Failure> {
-        if self.checks.lock().passed > number {
+        if self.history.lock().passed > number {
             return Ok(());
         }
 
-        let _turn = self.turn.lock().await;
-        let Some(own) = self.begin_unless_passed(number) else { return Ok(()) };
-        let outcome = within(CHECK_TIMEOUT, self.check.run(&self.client)).await;
+        // The check of another request may pass while this one waits for the lock.
+        let _running = self.running.lock().await;
+        let Some(own_number) = self.begin_unless_passed(number) else { return Ok(()) };
 
-        let mut checks = self.checks.lock();
-        checks.passed = if outcome.is_ok() { own } else { 0 };
-        let mismatch = outcome.as_ref().err().and_then(|error| ClusterMismatch::in_error(&**error));
-        if let Some(mismatch) = mismatch.filter(|mismatch| checks.logged.as_ref() != Some(mismatch)) {
-            tracing::warn!("{}", Reason::ForeignCluster.because(mismatch.to_string()).message());
-            checks.logged = Some(mismatch.clone());
+        let outcome = within(CHECK_TIMEOUT, self.check.run(&self.client)).await;
+        match &outcome {
+            Ok(()) => self.history.lock().passed = own_number,
+            Err(error) => self.record_failure(error),
         }
         outcome
     }
 
+    /// Returns the number for a new check, unless one after `number` has already passed.
     fn begin_unless_passed(&self, number: u64) -> Option<u64> {
-        let mut checks = self.checks.lock();
-        (checks.passed <= number).then(|| {
-            checks.begun += 1;
-            checks.begun
-        })
+        let mut history = self.history.lock();
+        if history.passed > number {
+            return None;
+        }
+
+        history.begun += 1;
+        Some(history.begun)
+    }
+
+    fn record_failure(&self, error: &Failure) {
+        let mut history = self.history.lock();
+        history.passed = NO_CHECK;
+
+        if let Some(mismatch) = ClusterMismatch::in_error(&**error)
+            && history.logged.as_ref() != Some(mismatch)
+        {
+            tracing::warn!("{}", Reason::ForeignCluster.because(mismatch.to_string()).message());
+            history.logged = Some(mismatch.clone());
+        }
     }
 }
 
 /// Whether a path names the objects of a resource, rather than one of them.
 fn is_collection(path: &str) -> bool {
-    let segments = Vec::from_iter(path.split('/').skip(1));
-    let rest = match &segments[..] {
+    let segments: Vec<_> = path.split('/').skip(1).collect();
+    let after_version = match &segments[..] {
         ["api", _, rest @ ..] | ["apis", _, _, rest @ ..] => rest,
         _ => return false,
     };
-    matches!(rest, [_] | ["namespaces", _, _])
+    matches!(after_version, [_] | ["namespaces", _, _])
 }

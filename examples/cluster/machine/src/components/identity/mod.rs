@@ -39,20 +39,27 @@ pub(crate) fn claim_node(
 ) -> RequestGate {
     let (claim, is_held) = claim::NodeClaim::new(gate.wrap(client), node);
     let running = supervisor.shutdown().run_until_cancelled_owned(claim.run());
-    supervisor.spawn("node claim", async { running.await.map_or(Ok(()), Err) });
+    supervisor.spawn("node claim", async {
+        match running.await {
+            Some(refusal) => Err(refusal),
+            // The machine is shutting down.
+            None => Ok(()),
+        }
+    });
+
     gate.while_true(is_held)
 }
 
-/// Returns the error with which a machine at `own` stops, because the machine at `other` is its node.
+/// Returns the error with which the machine at `own` stops, because the machine at `other` runs as the same node.
 pub(crate) fn give_way(dir: &Path, node: &str, own: IpAddr, other: Option<IpAddr>) -> Failure {
-    let other = other.map(|address| format!(", at {address},")).unwrap_or_default();
+    let other = other.map_or_default(|address| format!(", at {address},"));
     let cause =
         format!("another machine{other} is running as the node {node}, so this one, at {own}, stands down");
-    stand_down(dir, Reason::NodeHeldByOtherMachine, cause)
+    record_refusal(dir, Reason::NodeHeldByOtherMachine, cause)
 }
 
-/// Returns the error with which the machine stops, and leaves its cause for `cluster status`.
-fn stand_down(dir: &Path, reason: Reason, cause: String) -> Failure {
+/// Saves the cause for `cluster status`, and returns the error with which the machine stops.
+fn record_refusal(dir: &Path, reason: Reason, cause: String) -> Failure {
     let condition = reason.because(&cause);
     let refusal = StartRefusal { reason: condition.reason.clone(), cause };
     if let Err(error) = DataDirState::update(dir, |state| state.refusal = Some(refusal)) {

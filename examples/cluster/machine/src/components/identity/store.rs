@@ -5,12 +5,13 @@ use kube_store::Store;
 use serde_json::Value;
 
 use super::cluster::{ClusterMismatch, NAMESPACE};
-use super::stand_down;
+use super::record_refusal;
 use crate::components::health::Reason;
+use crate::config::StoreChoice;
 use crate::config::store_spec::StoreSpec;
-use crate::config::{self};
 use crate::state::history::{self, ClusterBinding, DataDirState};
 
+/// The cluster in a store, as its `kube-system` namespace shows it.
 #[derive(Debug, PartialEq)]
 enum StoredCluster {
     Empty,
@@ -19,12 +20,16 @@ enum StoredCluster {
     Id(String),
 }
 
+/// The decision whether a machine may start with a store.
 #[derive(Debug, PartialEq)]
 enum Admission {
+    /// The store is accepted, and its cluster survives a restart.
     Lasting,
-    /// The cluster may be gone at the next start.
+    /// The store is accepted, but its cluster may be gone at the next start.
     Ephemeral,
+    /// The store is refused, because it has lost the machine's cluster.
     Emptied,
+    /// The store is refused, because it holds another cluster.
     Foreign(ClusterMismatch),
 }
 
@@ -32,12 +37,13 @@ enum Admission {
 pub(crate) async fn admit(store: &dyn Store, spec: &StoreSpec) -> Result<bool, Failure> {
     let dir = &spec.data_dir;
     let is_custom = spec.custom.is_some();
-    if spec.kind == config::StoreChoice::Memory && !is_custom {
+    if spec.kind == StoreChoice::Memory && !is_custom {
         return Ok(true);
     }
 
     let recorded = DataDirState::read(dir)?.cluster;
-    let cause = match judge(recorded.as_ref(), read(store).await?, is_custom) {
+    let stored = read(store).await?;
+    let cause = match judge(recorded.as_ref(), stored, is_custom) {
         Admission::Lasting => return Ok(false),
         Admission::Ephemeral => {
             DataDirState::update(dir, |state| state.cluster = Some(ClusterBinding::Any))?;
@@ -50,25 +56,27 @@ pub(crate) async fn admit(store: &dyn Store, spec: &StoreSpec) -> Result<bool, F
             dir.join(history::FILE).display()
         ),
     };
-    Err(stand_down(dir, Reason::ForeignCluster, cause))
+    Err(record_refusal(dir, Reason::ForeignCluster, cause))
 }
 
 async fn read(store: &dyn Store) -> Result<StoredCluster, Failure> {
-    let Some(stored) =
-        kube_api_storage::stock::peek(store, format!("/registry/core/namespaces/{NAMESPACE}")).await?
-    else {
+    let key = format!("/registry/core/namespaces/{NAMESPACE}");
+    let Some(stored) = kube_api_storage::stock::peek(store, key).await? else {
         return Ok(StoredCluster::Empty);
     };
 
+    // An encrypted value is not JSON.
     let namespace: Value = serde_json::from_slice(&stored).unwrap_or_default();
-    Ok(namespace["metadata"]["uid"]
-        .as_str()
-        .map_or(StoredCluster::Unreadable, |id| StoredCluster::Id(id.into())))
+    match namespace["metadata"]["uid"].as_str() {
+        Some(id) => Ok(StoredCluster::Id(id.to_owned())),
+        None => Ok(StoredCluster::Unreadable),
+    }
 }
 
-/// A program's own store may be in memory, and counts as that until a start has found a cluster in it.
+/// Compares the cluster that the data directory records with the one in the store.
 fn judge(recorded: Option<&ClusterBinding>, stored: StoredCluster, is_custom: bool) -> Admission {
     match (recorded, stored) {
+        // A program's own store may be in memory, and counts as that until a start has found a cluster in it.
         (None | Some(ClusterBinding::Any), StoredCluster::Empty) if is_custom => Admission::Ephemeral,
         (Some(ClusterBinding::Any), _) => Admission::Lasting,
         (_, StoredCluster::Empty) => Admission::Emptied,

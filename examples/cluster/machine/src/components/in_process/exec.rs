@@ -22,40 +22,44 @@ type OutputStream = Box<dyn AsyncRead + Send + Unpin>;
 const INFO_FLAGS: [&str; 3] = ["-h", "--help", "--version"];
 /// The number of output bytes buffered for a slow client.
 const BUFFER_SIZE: usize = 16 << 10;
+/// The exit code for a process that a signal has ended: 128 plus the number of `SIGKILL`.
+const KILLED_EXIT_CODE: i32 = 137;
 
 /// Returns the environment for exec commands: the store's endpoint and the certificates for it.
 pub(super) fn environment(data_dir: &Path) -> Vec<(String, String)> {
     let pki = data_dir.join("pki");
-    let file = |name: &str| etcd_member::pki_dir(&pki).join(name).display().to_string();
+    let etcd_pki = etcd_member::pki_dir(&pki);
 
-    [
-        ("ETCDCTL_ENDPOINTS", server::URL.to_owned()),
-        ("ETCDCTL_CACERT", file("ca.crt")),
-        ("ETCDCTL_CERT", file("server.crt")),
-        ("ETCDCTL_KEY", file("server.key")),
-        (etcdctl::PKI_VARIABLE, pki.display().to_string()),
+    vec![
+        ("ETCDCTL_ENDPOINTS".to_owned(), server::URL.to_owned()),
+        ("ETCDCTL_CACERT".to_owned(), etcd_pki.join("ca.crt").display().to_string()),
+        ("ETCDCTL_CERT".to_owned(), etcd_pki.join("server.crt").display().to_string()),
+        ("ETCDCTL_KEY".to_owned(), etcd_pki.join("server.key").display().to_string()),
+        (etcdctl::PKI_VARIABLE.to_owned(), pki.display().to_string()),
     ]
-    .map(|(name, value)| (name.to_owned(), value))
-    .into()
 }
 
 /// Resolves a command to one of the tools built into this binary.
 fn resolve_tool(command: &[String]) -> Result<&str> {
-    let failed =
-        |reason: String| Err(Error::Failed(format!("unable to start container process: exec: {reason}")));
+    let Some((program, arguments)) = command.split_first() else { return Err(exec_error("no command")) };
 
-    let Some((program, arguments)) = command.split_first() else { return failed("no command".to_owned()) };
     let name = Path::new(program).file_name().and_then(|name| name.to_str()).unwrap_or_default();
     if !binaries::names().any(|known| known == name) {
-        return failed(format!("{program:?}: executable file not found in $PATH"));
+        return Err(exec_error(&format!("{program:?}: executable file not found in $PATH")));
     }
 
     let has_only_info_flags =
         !arguments.is_empty() && arguments.iter().all(|word| INFO_FLAGS.contains(&word.as_str()));
     if name != "etcdctl" && !has_only_info_flags {
-        return failed(format!("{program:?} is already running inside `cluster`: only --help is supported"));
+        let reason = format!("{program:?} is already running inside `cluster`: only --help is supported");
+        return Err(exec_error(&reason));
     }
     Ok(name)
+}
+
+/// Returns the error for a command that cannot be started, in the words of runc.
+fn exec_error(reason: &str) -> Error {
+    Error::Failed(format!("unable to start container process: exec: {reason}"))
 }
 
 /// Runs a tool as a child process, which is killed when the exec session is dropped.
@@ -66,30 +70,47 @@ pub(super) fn run(request: &ExecRequest, environment: &[(String, String)]) -> Re
         return Err(Error::Failed(helper_hook::MISSING.to_owned()));
     }
 
-    let failed = || Error::io(format!("run {name}"));
-    let piped_if = |piped_if: bool| if piped_if { Stdio::piped() } else { Stdio::null() };
+    spawn(name, request, environment).map_err(Error::io(format!("run {name}")))
+}
 
+/// Starts this executable under the tool's `name`.
+fn spawn(
+    name: &str,
+    request: &ExecRequest,
+    environment: &[(String, String)],
+) -> std::io::Result<ExecSession> {
     let mut command = Command::new("/proc/self/exe");
     command.arg0(name).args(request.command.iter().skip(1)).current_dir("/").kill_on_drop(true);
     command.env_clear().envs(environment.iter().cloned());
     command.stdin(piped_if(request.stdin)).stdout(piped_if(request.stdout)).stderr(piped_if(request.stderr));
 
-    let tty_output = if request.tty { Some(merge_output(&mut command).map_err(failed())?) } else { None };
-    let mut child = command.spawn().map_err(failed())?;
+    let mut tty_output = None;
+    let mut resize = None;
+    if request.tty {
+        tty_output = Some(merge_output(&mut command)?);
+
+        // Resize events are discarded, since no tool has a full-screen UI.
+        let (sender, _) = tokio::sync::mpsc::channel(1);
+        resize = Some(sender);
+    }
+
+    let mut child = command.spawn()?;
     // Drop the command, because its copies of the pipe ends would keep the pipes open.
     drop(command);
 
     let stdin = child.stdin.take().map(|stdin| Box::new(stdin) as _);
-    let stdout = tty_output.or_else(|| Some(Box::new(child.stdout.take()?) as _));
+    let stdout = tty_output.or_else(|| child.stdout.take().map(|stdout| Box::new(stdout) as OutputStream));
     let stderr = child.stderr.take().map(|stderr| Box::new(stderr) as _);
 
     let exit = async move {
         let status = child.wait().await.map_err(Error::io("wait for a command"))?;
-        Ok(status.code().unwrap_or(137))
+        Ok(status.code().unwrap_or(KILLED_EXIT_CODE))
     };
-    // Resize events are discarded, since no tool has a full-screen UI.
-    let resize = request.tty.then(|| tokio::sync::mpsc::channel(1).0);
     Ok(ExecSession { stdin, stdout, stderr, resize, exit: exit.boxed() })
+}
+
+fn piped_if(is_requested: bool) -> Stdio {
+    if is_requested { Stdio::piped() } else { Stdio::null() }
 }
 
 /// Merges a command's stdout and stderr into one stream, as a TTY does.
@@ -104,21 +125,29 @@ fn translate_newlines(mut from: impl AsyncRead + Send + Unpin + 'static) -> Outp
     let (reader, mut writer) = tokio::io::duplex(BUFFER_SIZE);
     tokio::spawn(async move {
         let mut buffer = vec![0; BUFFER_SIZE];
-        while let Ok(n @ 1..) = from.read(&mut buffer).await {
-            let lines = buffer.get(..n).unwrap_or_default().split_inclusive(|byte| *byte == b'\n');
-
-            let text = lines.flat_map(|line| match line.strip_suffix(b"\n") {
-                Some(line) => [line, b"\r\n"],
-                None => [line, b""],
-            });
-            match writer.write_all(&text.collect::<Vec<_>>().concat()).await {
-                Err(error) if error.kind() == ErrorKind::BrokenPipe => return,
-                _ => {}
+        while let Ok(length @ 1..) = from.read(&mut buffer).await {
+            let text = with_crlf(buffer.get(..length).unwrap_or_default());
+            if let Err(error) = writer.write_all(&text).await
+                && error.kind() == ErrorKind::BrokenPipe
+            {
+                // The client has stopped reading.
+                return;
             }
         }
     });
 
     Box::new(reader)
+}
+
+fn with_crlf(bytes: &[u8]) -> Vec<u8> {
+    let mut translated = Vec::with_capacity(bytes.len());
+    for &byte in bytes {
+        if byte == b'\n' {
+            translated.push(b'\r');
+        }
+        translated.push(byte);
+    }
+    translated
 }
 
 #[cfg(test)]

@@ -20,9 +20,9 @@ use tokio::net::TcpStream;
 use super::exec;
 use super::images::PlaceholderImageService;
 
-/// The annotation that the kubelet sets on static pods supplied by the embedding process, and strips from all
-/// other pods.
-const SOURCE_ANNOTATION: (&str, &str) = ("kubernetes.io/config.source", "process");
+const SOURCE_ANNOTATION: &str = "kubernetes.io/config.source";
+/// The source that the kubelet sets on static pods supplied by the embedding process, and strips from all other pods.
+const PROCESS_SOURCE: &str = "process";
 
 /// A runtime wrapper that handles in-process containers itself and delegates all others.
 pub(crate) struct InProcessRuntime {
@@ -79,7 +79,7 @@ impl RuntimeWrapper for InProcessRuntime {
     }
 
     async fn run_sandbox(&self, config: &SandboxConfig) -> Result<SandboxId> {
-        if config.annotations.get(SOURCE_ANNOTATION.0).map(String::as_str) != Some(SOURCE_ANNOTATION.1) {
+        if config.annotations.get(SOURCE_ANNOTATION).map(String::as_str) != Some(PROCESS_SOURCE) {
             return self.inner.run_sandbox(config).await;
         }
 
@@ -251,7 +251,7 @@ mod tests {
 
     fn config(source: &str, log_dir: &std::path::Path) -> SandboxConfig {
         let pod = PodRef { uid: source.to_owned(), ..PodRef::default() };
-        let annotations = [(SOURCE_ANNOTATION.0.to_owned(), source.to_owned())].into();
+        let annotations = [(SOURCE_ANNOTATION.to_owned(), source.to_owned())].into();
         SandboxConfig { pod, annotations, log_dir: log_dir.to_owned(), ..SandboxConfig::default() }
     }
 

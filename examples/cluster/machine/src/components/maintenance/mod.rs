@@ -52,12 +52,8 @@ pub(crate) async fn prepare(spec: &DataDirSpec, progress: &Progress) -> Result<(
 
     let has_data = on_disk && store::exists(dir) && dir.join("pki").exists();
     if has_data && state.program != program && spec.maintenance.schedule().retention > 0 {
-        let taken = backups::take(dir, &spec.maintenance, BackupReason::Upgrade, None, progress).await;
-        let advice = "--backup-retention 0 starts without one";
-        let (_, file) = taken.map_err(|error| {
-            ErrorKind::of(&*error).because(format!("the backup before an upgrade failed ({advice}): {error}"))
-        })?;
-        progress.say(&format!("  another build ran this data last; backed up to {}", file.display()));
+        back_up_before_upgrade(spec, progress).await?;
+        // The backup has added itself to the state file, which is overwritten below.
         state.backups = DataDirState::read(dir)?.backups;
     }
 
@@ -70,7 +66,11 @@ pub(crate) async fn prepare(spec: &DataDirSpec, progress: &Progress) -> Result<(
     if !spec.store.is_external || !state.has_objects() {
         state.cluster.get_or_insert(ClusterBinding::Any);
     }
-    state.refusal.take_if(|refusal| refusal.reason == Reason::ForeignCluster.row().name);
+
+    // This start checks the store's cluster again, and records a new refusal if that fails.
+    if state.refusal.as_ref().is_some_and(|refusal| refusal.reason == Reason::ForeignCluster.row().name) {
+        state.refusal = None;
+    }
 
     state.had_external_store = state.has_external_objects();
     state.program = program;
@@ -90,41 +90,58 @@ pub(crate) async fn prepare(spec: &DataDirSpec, progress: &Progress) -> Result<(
     state.write_at_start(dir)
 }
 
-/// Records the last recovery again if its record is lost, or the API server's next certificate would lack the name
-/// that workers and kubeconfigs require.
+async fn back_up_before_upgrade(spec: &DataDirSpec, progress: &Progress) -> Result<(), Failure> {
+    let dir = &spec.store.data_dir;
+    let taken = backups::take(dir, &spec.maintenance, BackupReason::Upgrade, None, progress).await;
+    let (_, file) = taken.map_err(|error| {
+        let advice = "--backup-retention 0 starts without one";
+        ErrorKind::of(&*error).because(format!("the backup before an upgrade failed ({advice}): {error}"))
+    })?;
+
+    progress.say(&format!("  another build ran this data last; backed up to {}", file.display()));
+    Ok(())
+}
+
+/// Records the last recovery again if its record is lost. Otherwise the API server's next certificate would lack the
+/// name that workers and kubeconfigs require.
 fn restore_lost_epoch(dir: &Path) -> Result<(), Failure> {
-    if dir.join(fence::FILE).exists() {
-        return Ok(());
+    if !dir.join(fence::FILE).exists()
+        && let Some(epoch) = fence::epoch_in_certificate(dir)
+    {
+        fence::add_epochs(dir, vec![epoch])?;
     }
-    fence::add_epochs(dir, Vec::from_iter(fence::epoch_in_certificate(dir)))
+    Ok(())
 }
 
 /// Runs the maintenance tasks of a started machine until a restart is needed, then returns the reason.
 pub(crate) async fn run(spec: &MaintenanceSpec, health: &HealthBoard) -> Result<String, Failure> {
     let dir = &spec.data_dir;
-    let mut state = DataDirState::read(dir)?;
-    state.keys = state.keys.or_else(|| keys::digest(dir));
-    let on_disk = state.keys.is_some() && spec.has_store_on_disk;
+    let state = DataDirState::read(dir)?;
+
+    // A new cluster had no keys yet when its start was prepared. A worker never has any.
+    let loaded_keys = state.keys.or_else(|| keys::digest(dir));
+    let is_control_plane = loaded_keys.is_some();
+    let on_disk = is_control_plane && spec.has_store_on_disk;
     let takes_backups = on_disk || state.external_store;
 
-    let record_start = |stored: &mut DataDirState| {
+    let record_readiness = DataDirState::update_once_disk_has_room(dir, |stored: &mut DataDirState| {
         stored.set_release();
-        stored.keys.clone_from(&state.keys);
+        stored.keys.clone_from(&loaded_keys);
         stored.is_ready = true;
         stored.has_store |= on_disk;
-        if stored.keys.is_some() {
+        if is_control_plane {
             // A start on a full disk has not recorded it.
             stored.program = history::binary_fingerprint();
         }
-    };
+    });
 
     tokio::select! {
         biased;
-        Err(error) = DataDirState::update_once_disk_has_room(dir, record_start) => Err(error),
+        Err(error) = record_readiness => Err(error),
         never = disk_space::keep_reserve(dir), if on_disk => match never {},
-        reason = renewal::run(spec, health, state.keys.as_deref()) => Ok(reason),
-        reason = ca_rotation::wait_for_ca_change(dir), if state.keys.is_none() => Ok(reason),
-        never = trusted_keys::publish(&spec.certificates), if state.keys.is_some() => match never {},
+        reason = renewal::run(spec, health, loaded_keys.as_deref()) => Ok(reason),
+        reason = ca_rotation::wait_for_ca_change(dir), if !is_control_plane => Ok(reason),
+        never = trusted_keys::publish(&spec.certificates), if is_control_plane => match never {},
         never = backups::run_scheduled(spec, health), if takes_backups => match never {},
         removed = wait_for_member_removal(dir), if on_disk => Err(removed),
     }

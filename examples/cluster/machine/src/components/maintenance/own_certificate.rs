@@ -1,6 +1,7 @@
 //! Checks an API server certificate that the operator has provided, since the cluster never replaces it.
 
 use kube_api_pki::pki::{Certificate, is_signed_by};
+use kube_shared_base::text;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
@@ -8,45 +9,55 @@ use rustls::server::ParsedCertificate;
 use crate::components::certificates;
 use crate::components::health::Reason;
 use crate::resolve::specs::CertificatesSpec;
-use crate::state::fence::{self, RecoveryEpoch};
+use crate::state::fence;
 use crate::state::keys::split_certificates;
 
 const FILE: &str = "pki/apiserver.crt";
 
 /// Returns each possible fault with its cause, which is `None` if the certificate does not have that fault.
 pub(crate) fn faults(spec: &CertificatesSpec) -> [(Reason, Option<String>); 2] {
-    let read = |file: &str| kube_shared_base::text::read(spec.node.data_dir.join(file)).unwrap_or_default();
-    let pem = read(FILE);
-    let ca = read("pki/ca.crt");
+    // A worker has no such file, and so neither fault.
+    let pem = text::read(spec.node.data_dir.join(FILE)).unwrap_or_default();
+    let is_provided = Certificate::parse(&pem).is_some_and(|certificate| !certificate.is_managed());
 
-    let is_own = Certificate::parse(&pem).is_some_and(|certificate| !certificate.is_managed());
-    let missing = if is_own { missing_names(&pem, required_names(spec)) } else { Vec::new() };
-    let is_trusted =
-        split_certificates(&pem).any(|link| split_certificates(&ca).any(|ca| is_signed_by(link, ca)));
+    let mut name_fault = None;
+    let mut trust_fault = None;
+    if is_provided {
+        let missing = missing_names(&pem, required_names(spec));
+        if !missing.is_empty() {
+            name_fault = Some(format!("{FILE} lacks the names {}", missing.join(", ")));
+        }
+        if !is_trusted(&pem, spec) {
+            trust_fault = Some(format!("{FILE} is not signed by the cluster's CA"));
+        }
+    }
 
-    [
-        (
-            Reason::CertificateNameMissing,
-            (!missing.is_empty()).then(|| format!("{FILE} lacks the names {}", missing.join(", "))),
-        ),
-        (
-            Reason::CertificateUntrusted,
-            (is_own && !is_trusted).then(|| format!("{FILE} is not signed by the cluster's CA")),
-        ),
-    ]
+    [(Reason::CertificateNameMissing, name_fault), (Reason::CertificateUntrusted, trust_fault)]
 }
 
+/// Returns whether one of the cluster's CAs has signed any certificate of the chain.
+fn is_trusted(chain: &str, spec: &CertificatesSpec) -> bool {
+    let bundle = text::read(spec.node.data_dir.join("pki/ca.crt")).unwrap_or_default();
+    split_certificates(chain).any(|link| split_certificates(&bundle).any(|ca| is_signed_by(link, ca)))
+}
+
+/// Returns the DNS names and IPs under which clients verify the API server.
 fn required_names(spec: &CertificatesSpec) -> Vec<String> {
     let (mut names, ips) = certificates::api_server_names(spec).unwrap_or_default();
     names.extend(ips.iter().map(ToString::to_string));
+
     // Workers require only the name of the latest recovery.
-    let latest = fence::read_epochs(&spec.node.data_dir).unwrap_or_default().pop();
-    names.extend(latest.map(RecoveryEpoch::server_name));
+    let epochs = fence::read_epochs(&spec.node.data_dir).unwrap_or_default();
+    if let Some(latest) = epochs.last() {
+        names.push(latest.server_name());
+    }
+
     names.sort();
     names.dedup();
     names
 }
 
+/// Returns the `names` for which the certificate is not valid.
 fn missing_names(pem: &str, mut names: Vec<String>) -> Vec<String> {
     let Ok(der) = CertificateDer::from_pem_slice(pem.as_bytes()) else { return names };
     let Ok(certificate) = ParsedCertificate::try_from(&der) else { return names };

@@ -8,11 +8,21 @@ pub(crate) use present::{check, delete, download, list, upload};
 /// Returns the bucket's region: the configured one, or else the one that AWS's tools read from the environment.
 #[cfg(any(feature = "s3", test))]
 fn region(configured: Option<&str>, variable: impl Fn(&str) -> Option<String>) -> String {
-    let mut from_environment = ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter().filter_map(variable);
-    let region = configured.map(str::to_owned).or_else(|| from_environment.find(|region| !region.is_empty()));
-    region.unwrap_or_else(|| "us-east-1".to_owned())
+    if let Some(region) = configured {
+        return region.to_owned();
+    }
+
+    for name in ["AWS_REGION", "AWS_DEFAULT_REGION"] {
+        if let Some(region) = variable(name)
+            && !region.is_empty()
+        {
+            return region;
+        }
+    }
+    "us-east-1".to_owned()
 }
 
+/// The functions of a build without the `s3` feature, which fail wherever a bucket is needed.
 #[cfg(not(feature = "s3"))]
 mod absent {
     use std::path::Path;
@@ -24,7 +34,10 @@ mod absent {
 
     /// Rejects a bucket URL, which a build with the `s3` feature may have saved.
     pub(crate) fn check(config: &MaintenanceConfig) -> Result<(), Failure> {
-        config.target.backup_s3_url.as_ref().map_or(Ok(()), |_| Err(maintenance::S3_DISABLED_MESSAGE.into()))
+        if config.target.backup_s3_url.is_some() {
+            return Err(maintenance::S3_DISABLED_MESSAGE.into());
+        }
+        Ok(())
     }
 
     pub(crate) async fn upload(
@@ -58,21 +71,23 @@ mod present {
 
     use crate::config::MaintenanceConfig;
 
+    /// Returns a client for the configured bucket, if there is one, with the credentials from the environment.
     fn bucket(config: &MaintenanceConfig) -> Result<Option<Bucket>, Failure> {
         let Some(url) = &config.target.backup_s3_url else { return Ok(None) };
 
-        let variable = |name| {
-            std::env::var(name).map_err(|_| format!("--backup-s3-url needs {name} in the environment"))
-        };
-        let keys = (
-            variable("AWS_ACCESS_KEY_ID")?,
-            variable("AWS_SECRET_ACCESS_KEY")?,
-            variable("AWS_SESSION_TOKEN").ok(),
-        );
+        let key_id = required_variable("AWS_ACCESS_KEY_ID")?;
+        let secret_key = required_variable("AWS_SECRET_ACCESS_KEY")?;
+        // Only temporary credentials have a session token.
+        let session_token = std::env::var("AWS_SESSION_TOKEN").ok();
 
         let region =
             super::region(config.target.backup_s3_region.as_deref(), |name| std::env::var(name).ok());
-        Ok(Some(Bucket::new(url, &region, keys, reach::client)?))
+        let bucket = Bucket::new(url, &region, (key_id, secret_key, session_token), reach::client)?;
+        Ok(Some(bucket))
+    }
+
+    fn required_variable(name: &str) -> Result<String, Failure> {
+        std::env::var(name).map_err(|_| format!("--backup-s3-url needs {name} in the environment").into())
     }
 
     /// Validates the S3 settings at startup rather than at the first backup. Sends no request.
@@ -106,7 +121,8 @@ mod present {
         name: &BackupFileName,
         file: &Path,
     ) -> Result<(), Failure> {
-        Ok(bucket(config)?.ok_or("a backup in S3 needs --backup-s3-url")?.get(name, file).await?)
+        let bucket = bucket(config)?.ok_or("a backup in S3 needs --backup-s3-url")?;
+        Ok(bucket.get(name, file).await?)
     }
 }
 

@@ -48,22 +48,27 @@ async fn try_publish(spec: &CertificatesSpec) -> Result<(), Failure> {
     let pki = pki::open(&spec.node.data_dir)?;
     let admin = pki::admin_client(&spec.node.data_dir, &spec.kubeconfigs_server).await?;
 
-    let metadata = json!({"name": CONFIG_MAP});
-    let rbac = "rbac.authorization.k8s.io";
-    let rule = json!({"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP]});
-    let binding = json!({"metadata": metadata, "roleRef": {"apiGroup": rbac, "kind": "Role", "name": CONFIG_MAP},
-        "subjects": [{"apiGroup": rbac, "kind": "Group", "name": "system:nodes"}]});
-
-    for (api, object) in [
-        (objects::namespaced::<Role>(&admin, "kube-system"), json!({"metadata": metadata, "rules": [rule]})),
-        (objects::namespaced::<RoleBinding>(&admin, "kube-system"), binding),
-        (
-            objects::namespaced::<ConfigMap>(&admin, "kube-system"),
-            json!({"metadata": metadata, "data": {"ca.crt": pki.ca_pem()}}),
-        ),
-    ] {
-        objects::put(&api, object).await?;
-    }
+    allow_nodes_to_read(&admin).await?;
+    let map = json!({"metadata": {"name": CONFIG_MAP}, "data": {"ca.crt": pki.ca_pem()}});
+    objects::put(&objects::namespaced::<ConfigMap>(&admin, "kube-system"), map).await?;
 
     trusted.annotate(&admin, &spec.node.name).await
+}
+
+/// Lets all nodes read the ConfigMap, through a Role and a RoleBinding of the same name.
+async fn allow_nodes_to_read(admin: &Client) -> Result<(), Failure> {
+    let role = json!({
+        "metadata": {"name": CONFIG_MAP},
+        "rules": [
+            {"verbs": ["get"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP]},
+        ],
+    });
+    objects::put(&objects::namespaced::<Role>(admin, "kube-system"), role).await?;
+
+    let binding = json!({
+        "metadata": {"name": CONFIG_MAP},
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": CONFIG_MAP},
+        "subjects": [{"apiGroup": "rbac.authorization.k8s.io", "kind": "Group", "name": "system:nodes"}],
+    });
+    objects::put(&objects::namespaced::<RoleBinding>(admin, "kube-system"), binding).await
 }

@@ -41,22 +41,32 @@ pub(crate) async fn reconcile_address(spec: &StaticPodsSpec, progress: &Progress
     let mut has_waited = false;
 
     loop {
-        match decide(&observe(spec, &membership, started.elapsed())?)? {
-            AddressChangeDecision::Wait if has_waited => {}
-            AddressChangeDecision::Wait => progress.say(&format!(
-                "  waiting for the network: this control plane node has the address {old}, which no interface has now"
-            )),
-            // Restart, because this process resolved the node IP before the wait.
-            AddressChangeDecision::Stay { .. } if has_waited => return Err(RestartRequest::because(format!("{old} is back"))),
-            AddressChangeDecision::Stay { is_node_ip } if is_node_ip == membership.is_node_ip => return Ok(()),
-            AddressChangeDecision::Stay { is_node_ip } => {
-                membership.is_node_ip = is_node_ip;
-                return membership.write(&spec.node.data_dir);
+        let observed = observe(spec, &membership, started.elapsed())?;
+        match decide(&observed)? {
+            AddressChangeDecision::Wait => {}
+            AddressChangeDecision::Stay { .. } if has_waited => {
+                // Restart, because this process resolved the node IP before the wait.
+                return Err(RestartRequest::because(format!("{old} is back")));
             }
-            AddressChangeDecision::Follow(new) => return Err(move_to_address(&spec.node.data_dir, membership, new).await),
+            AddressChangeDecision::Stay { is_node_ip } => {
+                if membership.is_node_ip != is_node_ip {
+                    membership.is_node_ip = is_node_ip;
+                    membership.write(&spec.node.data_dir)?;
+                }
+                return Ok(());
+            }
+            AddressChangeDecision::Follow(new) => {
+                return Err(move_to_address(&spec.node.data_dir, membership, new).await);
+            }
         }
 
-        has_waited = true;
+        if !has_waited {
+            progress.say(&format!(
+                "  waiting for the network: this control plane node has the address {old}, which no interface \
+                 has now"
+            ));
+            has_waited = true;
+        }
         sleep(POLL).await;
     }
 }
@@ -89,7 +99,8 @@ async fn move_to_address(dir: &Path, mut membership: ControlPlaneMembership, new
             Err("its etcd member was removed from the cluster: run `cluster leave --force`, then join again"
                 .into())
         }
-        updated => updated.and_then(|_| membership.write(dir)),
+        Ok(PeerUrlUpdate::Current) => membership.write(dir),
+        Err(error) => Err(error),
     };
     match moved {
         Ok(()) => RestartRequest::because(change),
@@ -105,8 +116,11 @@ async fn update_peer_url_on_peers(
     old: IpAddr,
 ) -> Result<PeerUrlUpdate, Failure> {
     let Some(view) = LocalMemberList::read(dir).await? else {
-        let unfinished = "it has not finished joining; run `cluster leave`, then join again";
-        return moved.sponsor.map_or(Ok(PeerUrlUpdate::Current), |_| Err(unfinished.into()));
+        // Without a member in its store, only the first node has no peers that may know its old address.
+        if moved.sponsor.is_some() {
+            return Err("it has not finished joining; run `cluster leave`, then join again".into());
+        }
+        return Ok(PeerUrlUpdate::Current);
     };
 
     // A member that runs here may be the one that answers at its old address, through a NAT.
@@ -119,13 +133,14 @@ async fn update_peer_url_on_peers(
         return Ok(PeerUrlUpdate::Current);
     }
 
-    let peers = Vec::from_iter(view.other_voters().filter_map(EtcdMember::address));
+    let peers: Vec<_> = view.other_voters().filter_map(EtcdMember::address).collect();
     let updated =
         retry_for(QUORUM_TIMEOUT, || etcd.update_peer_url(&view.own_id, &peers, may_be_clone)).await;
     updated.map_err(|error| {
         format!(
-            "that needs a quorum of the other etcd members without this one ({error}). Give it its old address back, or start the \
-             others; if they have no quorum without it for good, run `cluster recover` on one machine, and let the others join again"
+            "that needs a quorum of the other etcd members without this one ({error}). Give it its old address \
+             back, or start the others; if they have no quorum without it for good, run `cluster recover` on one \
+             machine, and let the others join again"
         )
         .into()
     })
@@ -137,25 +152,29 @@ async fn update_peer_url_on_peers(
 /// # Errors
 /// Fails if another machine has taken this one's place as the member.
 pub(crate) async fn publish_peer_url(dir: &Path, membership: &ControlPlaneMembership) -> Result<(), Failure> {
-    let publish = async || {
-        let view = LocalMemberList::from_running_member(dir).await?;
-        let mut candidates = Vec::from_iter(view.other_voters().filter_map(EtcdMember::address));
-        let has_peers = !candidates.is_empty();
-
-        candidates.push(membership.address);
-        EtcdMembershipClient::new(dir, membership)?
-            .update_peer_url(&view.own_id, &candidates, has_peers)
-            .await
-    };
-
     loop {
-        match publish().await {
+        match try_publish_peer_url(dir, membership).await {
             Ok(PeerUrlUpdate::RunsAt(other)) => return Err(give_way(dir, membership, other)),
-            Ok(_) => return Ok(()),
+            Ok(PeerUrlUpdate::Current | PeerUrlUpdate::NoMember) => return Ok(()),
             Err(error) => tracing::debug!(%error, "failed to check this member's peer URL, retrying"),
         }
         sleep(POLL).await;
     }
+}
+
+async fn try_publish_peer_url(
+    dir: &Path,
+    membership: &ControlPlaneMembership,
+) -> Result<PeerUrlUpdate, Failure> {
+    let view = LocalMemberList::from_running_member(dir).await?;
+    let mut candidates: Vec<_> = view.other_voters().filter_map(EtcdMember::address).collect();
+    let may_be_clone = !candidates.is_empty();
+
+    // A sole voter has no other member to ask.
+    candidates.push(membership.address);
+
+    let etcd = EtcdMembershipClient::new(dir, membership)?;
+    etcd.update_peer_url(&view.own_id, &candidates, may_be_clone).await
 }
 
 fn give_way(dir: &Path, own: &ControlPlaneMembership, other: IpAddr) -> Failure {
@@ -165,23 +184,37 @@ fn give_way(dir: &Path, own: &ControlPlaneMembership, other: IpAddr) -> Failure 
 /// Resolves with an error if etcd is running locally but the member's address is on no interface and is not
 /// forwarded here. Otherwise startup would hang forever.
 pub(crate) async fn wait_until_unreachable(membership: &ControlPlaneMembership) -> Failure {
-    let address = membership.address;
-    let mut since = Instant::now();
-
-    while since.elapsed() < FORWARDING_TIMEOUT {
+    let mut unreachable_since = Instant::now();
+    while unreachable_since.elapsed() < FORWARDING_TIMEOUT {
         sleep(POLL).await;
-        if !HostNetwork::read().is_ok_and(|host| !host.has(address))
-            || !accepts_connections(Ipv4Addr::LOCALHOST.into(), CLIENT_PORT).await
-            || accepts_connections(address, CLIENT_PORT).await
-            || accepts_connections(address, membership.secure_port).await
-        {
-            since = Instant::now();
+        if !is_unreachable(membership).await {
+            unreachable_since = Instant::now();
         }
     }
 
+    let address = membership.address;
     format!(
-        "this control plane node has the address {address}, which no interface has and no NAT forwards to it: bring that address \
-         back, or state the new one (--advertise-address for `cluster`, --node-ip for `cluster join`)"
+        "this control plane node has the address {address}, which no interface has and no NAT forwards to it: \
+         bring that address back, or state the new one (--advertise-address for `cluster`, --node-ip for \
+         `cluster join`)"
     )
     .into()
+}
+
+/// Returns whether the member's address is known not to lead to this machine.
+async fn is_unreachable(membership: &ControlPlaneMembership) -> bool {
+    let address = membership.address;
+    let is_on_no_interface = HostNetwork::read().is_ok_and(|host| !host.has(address));
+    if !is_on_no_interface {
+        return false;
+    }
+
+    // A failed connection proves nothing until etcd listens.
+    if !accepts_connections(Ipv4Addr::LOCALHOST.into(), CLIENT_PORT).await {
+        return false;
+    }
+
+    let is_forwarded = accepts_connections(address, CLIENT_PORT).await
+        || accepts_connections(address, membership.secure_port).await;
+    !is_forwarded
 }

@@ -19,43 +19,68 @@ pub(super) struct ObservedNodeAddresses {
     pub(super) configured_node_ip: Option<IpAddr>,
     /// The address detected from the routing table, if the machine has one that other hosts can reach.
     pub(super) detected: Option<IpAddr>,
+    /// How long this start has been waiting for the recorded address.
     pub(super) waited: Duration,
 }
 
 #[derive(Debug, PartialEq)]
 pub(super) enum AddressChangeDecision {
+    /// The node keeps the recorded address.
     Stay { is_node_ip: bool },
+    /// The recorded address is gone, and no other one can replace it yet.
     Wait,
+    /// The node moves to this address.
     Follow(IpAddr),
 }
 
-pub(super) fn decide(facts: &ObservedNodeAddresses) -> Result<AddressChangeDecision, String> {
+/// The configured address is not of the IP family in which the other members know this node.
+#[derive(Debug, PartialEq, thiserror::Error)]
+#[error(
+    "the other control plane nodes know this one as {recorded}, and {new} is of another IP family: state the old \
+     address again"
+)]
+pub(super) struct IpFamilyMismatch {
+    recorded: IpAddr,
+    new: IpAddr,
+}
+
+/// Chooses the node's address. `--advertise-address` takes precedence, then a recorded address that is still usable,
+/// then `--node-ip`, and last the detected address.
+pub(super) fn decide(facts: &ObservedNodeAddresses) -> Result<AddressChangeDecision, IpFamilyMismatch> {
     let recorded = facts.recorded;
-    let new = match (facts.advertised, facts.configured_node_ip, facts.detected) {
-        (Some(advertised), ..) if advertised == recorded => {
+    if let Some(advertised) = facts.advertised {
+        if advertised == recorded {
             return Ok(AddressChangeDecision::Stay { is_node_ip: false });
         }
-        (Some(advertised), ..) => advertised,
-        (None, configured, detected)
-            if facts.is_on_interface || configured == Some(recorded) || !facts.was_node_ip =>
-        {
-            return Ok(AddressChangeDecision::Stay {
-                is_node_ip: facts.was_node_ip || configured.or(detected) == Some(recorded),
-            });
-        }
-        (None, Some(configured), _) => configured,
-        (None, None, Some(detected))
-            if facts.waited >= SETTLE_TIME && detected.is_ipv4() == recorded.is_ipv4() =>
-        {
-            detected
-        }
-        (None, None, _) => return Ok(AddressChangeDecision::Wait),
-    };
+        return follow_configured(recorded, advertised);
+    }
 
+    let is_usable = facts.is_on_interface || facts.configured_node_ip == Some(recorded) || !facts.was_node_ip;
+    if is_usable {
+        // The record of an earlier release does not say whether its address is the node IP.
+        let node_ip = facts.configured_node_ip.or(facts.detected);
+        return Ok(AddressChangeDecision::Stay {
+            is_node_ip: facts.was_node_ip || node_ip == Some(recorded),
+        });
+    }
+
+    if let Some(configured) = facts.configured_node_ip {
+        return follow_configured(recorded, configured);
+    }
+
+    // An address of the other family is no error, because one of the right family may still come up.
+    if let Some(detected) = facts.detected
+        && facts.waited >= SETTLE_TIME
+        && detected.is_ipv4() == recorded.is_ipv4()
+    {
+        return Ok(AddressChangeDecision::Follow(detected));
+    }
+    Ok(AddressChangeDecision::Wait)
+}
+
+fn follow_configured(recorded: IpAddr, new: IpAddr) -> Result<AddressChangeDecision, IpFamilyMismatch> {
     if new.is_ipv4() != recorded.is_ipv4() {
-        return Err(format!(
-            "the other control plane nodes know this one as {recorded}, and {new} is of another IP family: state the old address again"
-        ));
+        return Err(IpFamilyMismatch { recorded, new });
     }
     Ok(AddressChangeDecision::Follow(new))
 }
@@ -134,6 +159,6 @@ mod tests {
             assert_eq!(decide(&facts), Ok(expected), "{case}");
         }
         let other_family = ObservedNodeAddresses { advertised: "2001:db8::1".parse().ok(), ..moved() };
-        assert!(decide(&other_family).unwrap_err().contains("another IP family"));
+        assert!(decide(&other_family).unwrap_err().to_string().contains("another IP family"));
     }
 }

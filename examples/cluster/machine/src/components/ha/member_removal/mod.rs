@@ -72,6 +72,7 @@ pub(crate) async fn run(dir: &Path, admin: &Client) {
     loop {
         if let Err(error) = reconcile(dir, admin, &mut grace).await {
             tracing::debug!(%error, "failed to compare the etcd members with the Nodes, retrying");
+            // The grace period starts over, because the member was not observed in the meantime.
             grace = RemovalGraceTimer::default();
         }
         sleep_until(next_poll(POLL_INTERVAL)).await;
@@ -81,19 +82,23 @@ pub(crate) async fn run(dir: &Path, admin: &Client) {
 async fn reconcile(dir: &Path, admin: &Client, grace: &mut RemovalGraceTimer) -> Result<(), Failure> {
     let facts = observe(dir, admin).await?;
     if let Some(member) = grace.expired(plan::member_to_remove(&facts), Instant::now()) {
-        let name = &member.name;
-        let id = member.id.parse::<u64>()?;
-
-        let removed = local_store::call(dir, "cluster/member/remove", json!({"ID": member.id})).await;
-        removed.inspect_err(
-            |error| tracing::warn!(%error, "failed to remove the etcd member {name}, retrying"),
-        )?;
-        tracing::info!(
-            "removed the etcd member {name} ({id:x}): its Node was deleted, and it does not answer"
-        );
+        remove_member(dir, member).await?;
     }
 
     write_records(admin, &facts).await
+}
+
+async fn remove_member(dir: &Path, member: &ObservedEtcdMember) -> Result<(), Failure> {
+    let name = &member.name;
+    let id = member.id.parse::<u64>()?;
+
+    if let Err(error) = local_store::call(dir, "cluster/member/remove", json!({"ID": member.id})).await {
+        tracing::warn!(%error, "failed to remove the etcd member {name}, retrying");
+        return Err(error);
+    }
+
+    tracing::info!("removed the etcd member {name} ({id:x}): its Node was deleted, and it does not answer");
+    Ok(())
 }
 
 async fn observe(dir: &Path, admin: &Client) -> Result<MemberRemovalInput, Failure> {
@@ -111,31 +116,35 @@ async fn observe(dir: &Path, admin: &Client) -> Result<MemberRemovalInput, Failu
         facts.members.push(ObservedEtcdMember { id, name, is_learner, node_uid, is_listening: true });
     }
 
+    // Members count as listening, unless a decision depends on it and they are probed.
     if plan::needs_probe(&facts) {
         let probes = join_all(members.iter().map(EtcdMember::is_listening)).await;
-        facts
-            .members
-            .iter_mut()
-            .zip(probes)
-            .for_each(|(member, is_listening)| member.is_listening = is_listening);
+        for (member, is_listening) in facts.members.iter_mut().zip(probes) {
+            member.is_listening = is_listening;
+        }
     }
     Ok(facts)
 }
 
 async fn node_uid(admin: &Client, name: &str) -> Result<Option<String>, Failure> {
+    // A member that has never started has no name.
     if name.is_empty() {
         return Ok(None);
     }
-    Ok(objects::all::<Node>(admin).get_metadata_opt(name).await?.and_then(|node| node.metadata.uid))
+
+    let node = objects::all::<Node>(admin).get_metadata_opt(name).await?;
+    Ok(node.and_then(|node| node.metadata.uid))
 }
 
 async fn write_records(admin: &Client, facts: &MemberRemovalInput) -> Result<(), Failure> {
     let changes = plan::record_changes(facts);
-    let maps = config_maps(admin);
-    if !changes.is_empty() {
-        objects::ensure(&maps, json!({"metadata": {"name": CONFIG_MAP}})).await?;
-        maps.patch(CONFIG_MAP, &PatchParams::default(), &Patch::Merge(json!({"data": changes}))).await?;
+    if changes.is_empty() {
+        return Ok(());
     }
+
+    let maps = config_maps(admin);
+    objects::ensure(&maps, json!({"metadata": {"name": CONFIG_MAP}})).await?;
+    maps.patch(CONFIG_MAP, &PatchParams::default(), &Patch::Merge(json!({"data": changes}))).await?;
     Ok(())
 }
 

@@ -34,65 +34,103 @@ impl MemberRemovalInput {
     ) -> impl Iterator<Item = &'f ObservedEtcdMember> {
         self.others(member).filter(move |other| !other.name.is_empty() && other.name == member.name)
     }
+
+    fn shares_name(&self, member: &ObservedEtcdMember) -> bool {
+        self.others_with_same_name(member).next().is_some()
+    }
+
+    /// Whether the member's record differs from the UID of the Node with its name.
+    fn has_outdated_record(&self, member: &ObservedEtcdMember) -> bool {
+        self.records.get(&member.id) != member.node_uid.as_ref()
+    }
+
+    /// Whether the member's Node was deleted, or was registered anew by a running member of the same name.
+    fn has_lost_node(&self, member: &ObservedEtcdMember) -> bool {
+        if !self.has_outdated_record(member) {
+            return false;
+        }
+        member.node_uid.is_none() || self.others_with_same_name(member).any(|other| other.is_listening)
+    }
+
+    fn has_quorum_without(&self, member: &ObservedEtcdMember) -> bool {
+        let voters: Vec<_> = self.others(member).filter(|other| !other.is_learner).collect();
+        let listening = voters.iter().filter(|voter| voter.is_listening).count();
+        listening > voters.len() / 2
+    }
 }
 
 /// Whether any decision depends on which members are listening. Always `false` in a steady state.
 pub(super) fn needs_probe(facts: &MemberRemovalInput) -> bool {
-    facts.members.iter().any(|member| {
-        facts.records.get(&member.id) != member.node_uid.as_ref()
-            || facts.others_with_same_name(member).next().is_some()
-    })
+    facts.members.iter().any(|member| facts.has_outdated_record(member) || facts.shares_name(member))
 }
 
 /// Returns a JSON merge patch that updates the ConfigMap of Node UIDs by etcd member ID.
 pub(super) fn record_changes(facts: &MemberRemovalInput) -> BTreeMap<&str, Option<&str>> {
-    let owns_node = |member: &&ObservedEtcdMember| {
-        let is_only_candidate =
-            !facts.records.contains_key(&member.id) && facts.others_with_same_name(member).next().is_none();
-        member.node_uid.is_some() && (member.is_listening || is_only_candidate)
-    };
+    let mut changes = BTreeMap::new();
 
-    let changed = facts.members.iter().filter(owns_node);
-    let changed = changed.filter(|member| facts.records.get(&member.id) != member.node_uid.as_ref());
-    let stale = facts.records.keys().filter(|id| facts.members.iter().all(|member| member.id != **id));
-    let survivors = facts.members.iter().filter(|member| member.is_listening && member.node_uid.is_none());
-    let withdrawn = survivors.map(|member| &member.id).filter(|id| facts.records.contains_key(*id));
+    for member in &facts.members {
+        if !facts.has_outdated_record(member) {
+            continue;
+        }
 
-    changed
-        .map(|member| (&*member.id, member.node_uid.as_deref()))
-        .chain(stale.chain(withdrawn).map(|id| (&**id, None)))
-        .collect()
+        // The record of a running member follows its Node, and is withdrawn if that was deleted. A member that is
+        // down gets only its first record, and only if the Node cannot be another member's.
+        let is_only_candidate = !facts.records.contains_key(&member.id) && !facts.shares_name(member);
+        if member.is_listening || is_only_candidate {
+            changes.insert(member.id.as_str(), member.node_uid.as_deref());
+        }
+    }
+
+    for id in facts.records.keys() {
+        let is_member = facts.members.iter().any(|member| member.id == *id);
+        if !is_member {
+            changes.insert(id.as_str(), None);
+        }
+    }
+
+    changes
 }
 
 /// Returns an unreachable member whose Node was deleted or belongs to another member, provided that the
 /// remaining voters keep quorum.
 pub(super) fn member_to_remove(facts: &MemberRemovalInput) -> Option<&ObservedEtcdMember> {
-    facts.members.iter().filter(|member| !member.is_listening).find(|member| {
-        let is_deleted = member.node_uid.is_none() && facts.records.contains_key(&member.id);
-        let is_replaced =
-            member.node_uid.as_ref().is_some_and(|uid| facts.records.get(&member.id) != Some(uid))
-                && facts.others_with_same_name(member).any(|other| other.is_listening);
-
-        let voters = Vec::from_iter(facts.others(member).filter(|other| !other.is_learner));
-        let listening = voters.iter().filter(|voter| voter.is_listening).count();
-        (is_deleted || is_replaced) && listening > voters.len() / 2
+    facts.members.iter().find(|member| {
+        !member.is_listening && facts.has_lost_node(member) && facts.has_quorum_without(member)
     })
 }
 
 /// Delays a removal until the same member has been the candidate for the whole grace period.
 #[derive(Default)]
-pub(super) struct RemovalGraceTimer(Option<(String, Instant)>);
+pub(super) struct RemovalGraceTimer {
+    pending: Option<PendingRemoval>,
+}
+
+struct PendingRemoval {
+    member_id: String,
+    since: Instant,
+}
 
 impl RemovalGraceTimer {
+    /// Notes the current candidate for removal, and returns it once its grace period is over.
     pub(super) fn expired<'m>(
         &mut self,
         candidate: Option<&'m ObservedEtcdMember>,
         now: Instant,
     ) -> Option<&'m ObservedEtcdMember> {
-        self.0.take_if(|(id, _)| candidate.is_none_or(|member| member.id != *id));
-        let member = candidate?;
-        let (_, since) = self.0.get_or_insert_with(|| (member.id.clone(), now));
-        (now.duration_since(*since) >= GRACE_PERIOD).then_some(member)
+        let Some(member) = candidate else {
+            self.pending = None;
+            return None;
+        };
+
+        let since = match &self.pending {
+            Some(pending) if pending.member_id == member.id => pending.since,
+            _ => {
+                self.pending = Some(PendingRemoval { member_id: member.id.clone(), since: now });
+                now
+            }
+        };
+
+        if now.duration_since(since) >= GRACE_PERIOD { Some(member) } else { None }
     }
 }
 

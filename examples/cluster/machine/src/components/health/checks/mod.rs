@@ -17,8 +17,10 @@ use super::facts::{
 use super::{Condition, Reason};
 use crate::components::store::quota;
 
+const MIB: u64 = 1 << 20;
+const GIB: u64 = 1 << 30;
 /// A disk with less free space than this is full: the store's smallest segments no longer fit.
-const MIN_FREE_BYTES: u64 = 4 << 20;
+const MIN_FREE_BYTES: u64 = 4 * MIB;
 const MIN_FREE_INODES: u64 = 16;
 /// The time that a due backup may take to begin and to finish.
 const BACKUP_DELAY: SignedDuration = SignedDuration::from_mins(15);
@@ -26,19 +28,37 @@ const BACKUP_DELAY: SignedDuration = SignedDuration::from_mins(15);
 const STABLE_RUN: SignedDuration = SignedDuration::from_secs(60);
 /// An exit after a run of this length, as at a reboot, is no crash loop. The kubelet resets its back-off then too.
 const LONG_RUN: SignedDuration = SignedDuration::from_mins(10);
+/// The number of restarts from which a component that is not ready counts as crashing.
+const CRASH_RESTARTS: u64 = 2;
+/// The number of restarts from which a ready component counts as crashing. It is higher, because after a reboot a
+/// component may exit a few times until the API server is up.
+const CRASH_RESTARTS_IF_READY: u64 = 5;
 /// The number of namespaces that a full store names at most.
 const MAX_NAMED_NAMESPACES: usize = 3;
+
+/// The Node conditions with which the kubelet evicts pods, and the reason for each.
+const PRESSURE_CONDITIONS: [(&str, Reason); 3] = [
+    ("DiskPressure", Reason::DiskPressure),
+    ("MemoryPressure", Reason::MemoryPressure),
+    ("PIDPressure", Reason::PIDPressure),
+];
 
 /// Returns all conditions that follow from `facts`, causes before their consequences.
 pub(crate) fn machine(facts: &MachineFacts) -> Vec<Condition> {
     let files = &facts.files;
-    let now = facts.files.now;
+    let now = files.now;
+    let mut conditions = Vec::new();
 
-    let mut conditions = Vec::from_iter(files.disk.as_ref().and_then(disk));
-    conditions.extend(volume_disks(&files.volume_disks));
-    conditions.extend(Reason::VolumePathConflict.because_of_any(files.volume_conflicts.clone()));
-    conditions.extend(Reason::VolumeDirectoryShared.because_of_any(files.shared_volume_dirs.clone()));
+    if let Some(condition) = files.disk.as_ref().and_then(disk) {
+        conditions.push(condition);
+    }
+    if let Some(condition) = volume_disks(&files.volume_disks) {
+        conditions.push(condition);
+    }
+    push_if_any(&mut conditions, Reason::VolumePathConflict, files.volume_conflicts.clone());
+    push_if_any(&mut conditions, Reason::VolumeDirectoryShared, files.shared_volume_dirs.clone());
     conditions.extend(certificates(&files.certificates, now));
+
     match &facts.store {
         Some(Ok(facts)) => conditions.extend(store(facts)),
         Some(Err(error)) => {
@@ -47,78 +67,118 @@ pub(crate) fn machine(facts: &MachineFacts) -> Vec<Condition> {
         None => {}
     }
 
-    conditions.extend(files.backups.as_ref().and_then(|facts| backups(facts, now)));
+    if let Some(condition) = files.backups.as_ref().and_then(|facts| backups(facts, now)) {
+        conditions.push(condition);
+    }
+
     match &facts.api {
         Some(Ok(facts)) => conditions.extend(api(facts, now)),
-        Some(Err(ApiFailure::Unreachable(error))) => conditions
-            .push(Reason::ApiServerUnreachable.because(format!("the API server does not respond: {error}"))),
-        Some(Err(ApiFailure::Rejected(error))) => conditions.push(
-            Reason::CredentialsRejected.because(format!("this machine is locked out of the API: {error}")),
-        ),
-        Some(Err(ApiFailure::Foreign(cause))) => conditions.push(Reason::ForeignCluster.because(cause)),
+        Some(Err(failure)) => conditions.push(api_failure(failure)),
         None => {}
     }
 
     conditions
 }
 
+/// Adds one condition for all `causes`, unless there are none.
+fn push_if_any(conditions: &mut Vec<Condition>, reason: Reason, causes: impl IntoIterator<Item = String>) {
+    if let Some(condition) = reason.because_of_any(causes) {
+        conditions.push(condition);
+    }
+}
+
+/// Returns the condition of a disk that cannot be written to.
 pub(crate) fn disk(facts: &DiskFacts) -> Option<Condition> {
-    let (reason, fault) = match facts {
-        DiskFacts { is_read_only: true, .. } => (Reason::DiskReadOnly, "is read-only"),
-        DiskFacts { free_bytes: ..MIN_FREE_BYTES, .. } => (Reason::DiskFull, "is full"),
-        DiskFacts { free_inodes: Some(..MIN_FREE_INODES), .. } => (Reason::DiskFull, "has no free inodes"),
-        _ => return None,
-    };
-    Some(reason.because(format!("the disk of {} {fault}", facts.path.display())))
+    let path = facts.path.display();
+    if facts.is_read_only {
+        Some(Reason::DiskReadOnly.because(format!("the disk of {path} is read-only")))
+    } else if facts.free_bytes < MIN_FREE_BYTES {
+        Some(Reason::DiskFull.because(format!("the disk of {path} is full")))
+    } else if facts.free_inodes.is_some_and(|free| free < MIN_FREE_INODES) {
+        Some(Reason::DiskFull.because(format!("the disk of {path} has no free inodes")))
+    } else {
+        None
+    }
 }
 
-/// Gives only a warning, since the machine and its other pods keep working.
+/// Checks the disks of local volumes. A fault is only a warning, since the machine and its other pods keep working.
 fn volume_disks(facts: &[DiskFacts]) -> Option<Condition> {
-    let faults = facts.iter().filter_map(disk);
-    Reason::VolumeDiskUnwritable.because_of_any(faults.map(|fault| fault.cause))
+    let causes = facts.iter().filter_map(disk).map(|fault| fault.cause);
+    Reason::VolumeDiskUnwritable.because_of_any(causes)
 }
 
+/// Returns one condition for the certificates that are invalid, and one for those that expire soon.
 pub(crate) fn certificates(files: &[CertificateFile], now: Timestamp) -> Vec<Condition> {
-    let (valid, invalid): (Vec<_>, Vec<_>) = files.iter().partition(|file| {
-        file.certificate.as_ref().is_some_and(|it| it.not_before <= now && !it.expires_within(0, now))
-    });
-    [(Reason::CertificateInvalid, invalid), (Reason::CertificateExpirationWarning, valid)]
-        .into_iter()
-        .filter_map(|(reason, files)| {
-            reason.because_of_any(files.iter().filter_map(|file| file.warning(now)))
-        })
-        .collect()
+    let mut invalid = Vec::new();
+    let mut expiring = Vec::new();
+    for file in files {
+        let Some(warning) = file.warning(now) else { continue };
+        let is_valid = file
+            .certificate
+            .as_ref()
+            .is_some_and(|certificate| certificate.not_before <= now && !certificate.expires_within(0, now));
+
+        if is_valid {
+            expiring.push(warning);
+        } else {
+            invalid.push(warning);
+        }
+    }
+
+    let mut conditions = Vec::new();
+    push_if_any(&mut conditions, Reason::CertificateInvalid, invalid);
+    push_if_any(&mut conditions, Reason::CertificateExpirationWarning, expiring);
+    conditions
 }
 
 fn store(facts: &StoreFacts) -> Vec<Condition> {
-    let failures =
-        facts.errors.iter().filter(|error| !error.contains("alarm:") && !error.contains("no leader"));
-    let unreachable = facts.members.iter().filter(|member| member.state == MemberState::Unreachable);
+    let mut conditions = Vec::new();
 
-    let conditions = [
-        has_alarm(facts, "CORRUPT")
-            .then(|| Reason::StoreCorrupt.because("the store has raised the alarm CORRUPT")),
-        Reason::StoreWritesFailing.because_of_any(failures.map(|error| format!("the store fails: {error}"))),
-        store_size(facts),
-        (!facts.has_quorum).then(|| Reason::QuorumLost.because("etcd has no quorum")),
-        Reason::MemberUnreachable
-            .because_of_any(unreachable.map(|member| format!("etcd member {} is unreachable", member.name))),
-    ];
-    conditions.into_iter().flatten().collect()
+    if has_alarm(facts, "CORRUPT") {
+        conditions.push(Reason::StoreCorrupt.because("the store has raised the alarm CORRUPT"));
+    }
+
+    // etcd's status lists its alarms and a missing leader among the errors. Those have conditions of their own.
+    let failures = facts
+        .errors
+        .iter()
+        .filter(|error| !error.contains("alarm:") && !error.contains("no leader"))
+        .map(|error| format!("the store fails: {error}"));
+    push_if_any(&mut conditions, Reason::StoreWritesFailing, failures);
+
+    if let Some(condition) = store_size(facts) {
+        conditions.push(condition);
+    }
+    if !facts.has_quorum {
+        conditions.push(Reason::QuorumLost.because("etcd has no quorum"));
+    }
+
+    let unreachable = facts
+        .members
+        .iter()
+        .filter(|member| member.state == MemberState::Unreachable)
+        .map(|member| format!("etcd member {} is unreachable", member.name));
+    push_if_any(&mut conditions, Reason::MemberUnreachable, unreachable);
+
+    conditions
 }
 
 fn has_alarm(facts: &StoreFacts, name: &str) -> bool {
-    facts.errors.iter().any(|error| error.contains(&format!("alarm:{name}")))
+    let alarm = format!("alarm:{name}");
+    facts.errors.iter().any(|error| error.contains(&alarm))
 }
 
+/// Returns the condition of a store that has used four fifths of its quota, or more.
 pub(super) fn store_size(facts: &StoreFacts) -> Option<Condition> {
     let used = facts.size_bytes;
     let quota = facts.quota_bytes;
+    let warning_threshold = quota / 5 * 4;
+
     let (reason, effect) = if has_alarm(facts, "NOSPACE") {
         (Reason::StoreQuotaExceeded, ", and has raised the alarm NOSPACE")
     } else if quota::is_near_quota(used, quota) {
         (Reason::StoreQuotaExceeded, ", and refuses objects that do not fit")
-    } else if quota > 0 && used >= quota / 5 * 4 {
+    } else if quota > 0 && used >= warning_threshold {
         (Reason::StoreNearQuota, "")
     } else {
         return None;
@@ -131,16 +191,21 @@ pub(super) fn store_size(facts: &StoreFacts) -> Option<Condition> {
 /// Names the largest namespace, and others that have at least a tenth of its size.
 fn largest_namespaces(namespaces: &[NamespaceUsage]) -> String {
     let Some(largest) = namespaces.first() else { return String::new() };
-    let comparable = namespaces.iter().take(MAX_NAMED_NAMESPACES).filter(|it| it.bytes >= largest.bytes / 10);
-    let names = Vec::from_iter(comparable.map(|it| {
-        format!("namespace {} ({}, mostly {})", it.name, format_bytes(it.bytes), it.largest_resource)
-    }));
+
+    let mut names = Vec::new();
+    for NamespaceUsage { name, bytes, largest_resource } in namespaces.iter().take(MAX_NAMED_NAMESPACES) {
+        if *bytes >= largest.bytes / 10 {
+            names.push(format!("namespace {name} ({}, mostly {largest_resource})", format_bytes(*bytes)));
+        }
+    }
     format!("; the most is in {}", names.join(", "))
 }
 
+/// Returns the condition of a running machine that has no backup, or has missed two scheduled ones.
 fn backups(facts: &BackupFacts, now: Timestamp) -> Option<Condition> {
     // A machine that was off gets time to catch up.
-    if facts.interval.is_zero() || now.duration_since(facts.running_since?) < BACKUP_DELAY {
+    let has_had_time = facts.running_since.is_some_and(|since| now.duration_since(since) >= BACKUP_DELAY);
+    if facts.interval.is_zero() || !has_had_time {
         return None;
     }
 
@@ -155,110 +220,197 @@ fn backups(facts: &BackupFacts, now: Timestamp) -> Option<Condition> {
     Some(Reason::BackupStale.because(cause))
 }
 
+fn api_failure(failure: &ApiFailure) -> Condition {
+    match failure {
+        ApiFailure::Unreachable(error) => {
+            Reason::ApiServerUnreachable.because(format!("the API server does not respond: {error}"))
+        }
+        ApiFailure::Rejected(error) => {
+            Reason::CredentialsRejected.because(format!("this machine is locked out of the API: {error}"))
+        }
+        ApiFailure::Foreign(cause) => Reason::ForeignCluster.because(cause),
+    }
+}
+
 fn api(facts: &ApiFacts, now: Timestamp) -> Vec<Condition> {
+    let mut conditions = Vec::new();
+
     let failed_checks = facts.failed_checks.join(", ");
-    let not_crashing = facts.components.iter().filter(|it| crash(it, now).is_none());
-    let without_node = facts
-        .members_without_node
-        .iter()
-        .map(|it| format!("etcd member {} ({}) has no Node", it.name, it.id));
-    let without_member =
-        facts.nodes_without_member.iter().map(|node| format!("control plane node {node} has no etcd member"));
+    if !failed_checks.is_empty() {
+        let cause = format!("the API server fails its checks {failed_checks}");
+        conditions.push(Reason::ApiServerNotReady.because(cause));
+    }
+
+    conditions.extend(components(&facts.components, now));
+    push_if_any(&mut conditions, Reason::LeaderMissing, facts.missing_leaders.clone());
+
     let full_namespaces = facts
         .full_namespaces
         .iter()
         .map(|name| format!("namespace {name} has taken its share of the memory"));
+    push_if_any(&mut conditions, Reason::NamespaceFull, full_namespaces);
 
-    let control_plane = [
-        (!failed_checks.is_empty()).then(|| {
-            Reason::ApiServerNotReady.because(format!("the API server fails its checks {failed_checks}"))
-        }),
-        Reason::ComponentCrashing.because_of_any(facts.components.iter().filter_map(|it| crash(it, now))),
-        Reason::ComponentNotReady.because_of_any(not_crashing.filter_map(not_ready)),
-        Reason::LeaderMissing.because_of_any(facts.missing_leaders.clone()),
-        Reason::NamespaceFull.because_of_any(full_namespaces),
-        Reason::MemberWithoutNode.because_of_any(without_node),
-        Reason::NodeWithoutMember.because_of_any(without_member),
-        differences(&facts.versions).map(|list| {
-            Reason::VersionSkew.because(format!("the API servers serve different versions: {list}"))
-        }),
-        differences(&facts.builds).map(|list| {
-            Reason::BuildSkew.because(format!("the control plane runs different builds: {list}"))
-        }),
-    ];
+    let without_node = facts
+        .members_without_node
+        .iter()
+        .map(|member| format!("etcd member {} ({}) has no Node", member.name, member.id));
+    push_if_any(&mut conditions, Reason::MemberWithoutNode, without_node);
 
-    let unregistered = || vec![Reason::NodeNotRegistered.because("the cluster has no Node for this machine")];
-    control_plane.into_iter().flatten().chain(facts.node.as_ref().map_or_else(unregistered, node)).collect()
+    let without_member =
+        facts.nodes_without_member.iter().map(|node| format!("control plane node {node} has no etcd member"));
+    push_if_any(&mut conditions, Reason::NodeWithoutMember, without_member);
+
+    if let Some(list) = differences(&facts.versions) {
+        let cause = format!("the API servers serve different versions: {list}");
+        conditions.push(Reason::VersionSkew.because(cause));
+    }
+    if let Some(list) = differences(&facts.builds) {
+        let cause = format!("the control plane runs different builds: {list}");
+        conditions.push(Reason::BuildSkew.because(cause));
+    }
+
+    match &facts.node {
+        Some(status) => conditions.extend(node(status)),
+        None => {
+            conditions.push(Reason::NodeNotRegistered.because("the cluster has no Node for this machine"))
+        }
+    }
+    conditions
 }
 
+/// Checks the container statuses of the static pods. A container that crashes is not also reported as not ready.
+fn components(containers: &[Value], now: Timestamp) -> Vec<Condition> {
+    let mut crashing = Vec::new();
+    let mut unready = Vec::new();
+    for container in containers {
+        if let Some(cause) = crash(container, now) {
+            crashing.push(cause);
+        } else if let Some(cause) = not_ready(container) {
+            unready.push(cause);
+        }
+    }
+
+    let mut conditions = Vec::new();
+    push_if_any(&mut conditions, Reason::ComponentCrashing, crashing);
+    push_if_any(&mut conditions, Reason::ComponentNotReady, unready);
+    conditions
+}
+
+/// Describes a container that is not ready.
 fn not_ready(container: &Value) -> Option<String> {
+    if container["ready"] == true {
+        return None;
+    }
+
     let name = container["name"].as_str()?;
-    let reason = container["state"]["waiting"]["reason"].as_str().map(|reason| format!(": {reason}"));
-    (container["ready"] != true).then(|| format!("{name} is not ready{}", reason.unwrap_or_default()))
+    match container["state"]["waiting"]["reason"].as_str() {
+        Some(reason) => Some(format!("{name} is not ready: {reason}")),
+        None => Some(format!("{name} is not ready")),
+    }
 }
 
 /// Describes a container that keeps exiting with an error.
 fn crash(container: &Value, now: Timestamp) -> Option<String> {
-    let exit = [&container["state"]["terminated"], &container["lastState"]["terminated"]];
-    let exit = exit.into_iter().find(|exit| exit.is_object())?;
-    let code = exit["exitCode"].as_i64()?;
-    let restarts = container["restartCount"].as_u64()?;
+    let current_exit = &container["state"]["terminated"];
+    let exit = if current_exit.is_object() { current_exit } else { &container["lastState"]["terminated"] };
 
-    // A container that could not be started has the epoch as its start time.
-    let time =
-        |field: &str| exit[field].as_str()?.parse::<Timestamp>().ok().filter(|time| time.as_second() > 0);
-    let finished = time("finishedAt");
-    if time("startedAt").is_some_and(|started| finished.unwrap_or(now).duration_since(started) >= LONG_RUN) {
+    let name = container["name"].as_str()?;
+    let restarts = container["restartCount"].as_u64()?;
+    let code = exit["exitCode"].as_i64()?;
+    if code == 0 {
         return None;
     }
 
-    let is_recent = finished.is_some_and(|time| now.duration_since(time) < STABLE_RUN);
-    // After a reboot, a component may exit a few times until the API server is up.
-    let is_crashing = if container["ready"] == true { is_recent && restarts >= 5 } else { restarts >= 2 };
-    let name = container["name"].as_str()?;
-    (is_crashing && code != 0)
-        .then(|| format!("{name} keeps crashing: {restarts} restarts, last exit code {code}"))
+    let finished = container_time(&exit["finishedAt"]);
+    if let Some(started) = container_time(&exit["startedAt"])
+        && finished.unwrap_or(now).duration_since(started) >= LONG_RUN
+    {
+        return None;
+    }
+
+    let is_crashing = if container["ready"] == true {
+        let has_exited_recently = finished.is_some_and(|time| now.duration_since(time) < STABLE_RUN);
+        has_exited_recently && restarts >= CRASH_RESTARTS_IF_READY
+    } else {
+        restarts >= CRASH_RESTARTS
+    };
+    if !is_crashing {
+        return None;
+    }
+
+    Some(format!("{name} keeps crashing: {restarts} restarts, last exit code {code}"))
+}
+
+/// Parses a time in a container's status. Ignores the Unix epoch, which is the start time of a container that could
+/// not be started.
+fn container_time(value: &Value) -> Option<Timestamp> {
+    let time: Timestamp = value.as_str()?.parse().ok()?;
+    if time.as_second() > 0 { Some(time) } else { None }
 }
 
 /// Lists each node's value, if they are not all equal.
 fn differences(by_node: &BTreeMap<String, String>) -> Option<String> {
-    let entries = by_node.iter().map(|(node, value)| format!("{value} on {node}"));
-    (BTreeSet::from_iter(by_node.values()).len() > 1).then(|| Vec::from_iter(entries).join(", "))
+    let distinct: BTreeSet<_> = by_node.values().collect();
+    if distinct.len() <= 1 {
+        return None;
+    }
+
+    let entries: Vec<_> = by_node.iter().map(|(node, value)| format!("{value} on {node}")).collect();
+    Some(entries.join(", "))
 }
 
 /// Returns the conditions that follow from a Node's `status`.
 pub(crate) fn node(status: &Value) -> Vec<Condition> {
-    let find =
-        |kind: &str| status["conditions"].as_array()?.iter().find(|condition| condition["type"] == kind);
-    let message = |condition: &Value| condition["message"].as_str().unwrap_or("no details").to_owned();
+    let mut conditions = Vec::new();
 
-    let ready = find("Ready");
-    let not_ready = ready.is_none_or(|ready| ready["status"] != "True").then(|| {
-        Reason::NodeNotReady
-            .because(format!("the node is NotReady: {}", message(ready.unwrap_or(&Value::Null))))
-    });
+    let ready = node_condition(status, "Ready");
+    if ready["status"] != "True" {
+        conditions.push(Reason::NodeNotReady.because(format!("the node is NotReady: {}", message(ready))));
+    }
 
-    let faults = [
-        ("DiskPressure", Reason::DiskPressure, "the node has DiskPressure and evicts pods: "),
-        ("MemoryPressure", Reason::MemoryPressure, "the node has MemoryPressure and evicts pods: "),
-        ("PIDPressure", Reason::PIDPressure, "the node has PIDPressure and evicts pods: "),
-        (DEGRADED_CONDITION, Reason::PodNetworkDegraded, ""),
-    ];
-    let faults = faults.into_iter().filter_map(|(kind, reason, prefix)| {
-        let condition = find(kind).filter(|condition| condition["status"] == "True")?;
-        let is_reported = condition["reason"] == VOLUMES_FILL_DISK;
-        (!is_reported).then(|| reason.because(format!("{prefix}{}", message(condition))))
-    });
-
-    let volumes = find("DiskPressure").filter(|disk| disk["reason"] == VOLUMES_FILL_DISK).map(|disk| {
+    // The kubelet names the volumes that fill the disk in this condition, even while its status is `False`.
+    let disk = node_condition(status, "DiskPressure");
+    if disk["reason"] == VOLUMES_FILL_DISK {
         let effect = if disk["status"] == "True" { "; the node takes no new pods" } else { "" };
-        Reason::VolumesFillDisk.because(format!("{}{effect}", message(disk)))
-    });
+        conditions.push(Reason::VolumesFillDisk.because(format!("{}{effect}", message(disk))));
+    }
 
-    not_ready.into_iter().chain(volumes).chain(faults).collect()
+    for (condition_type, reason) in PRESSURE_CONDITIONS {
+        let pressure = node_condition(status, condition_type);
+        if is_other_fault(pressure) {
+            let cause = format!("the node has {condition_type} and evicts pods: {}", message(pressure));
+            conditions.push(reason.because(cause));
+        }
+    }
+
+    let network = node_condition(status, DEGRADED_CONDITION);
+    if is_other_fault(network) {
+        conditions.push(Reason::PodNetworkDegraded.because(message(network)));
+    }
+
+    conditions
 }
 
+/// Returns the Node's condition of this type, or `null` if it has none.
+fn node_condition<'s>(status: &'s Value, condition_type: &str) -> &'s Value {
+    let conditions = status["conditions"].as_array().map_or_default(Vec::as_slice);
+    conditions.iter().find(|condition| condition["type"] == condition_type).unwrap_or(&Value::Null)
+}
+
+/// Whether a Node condition holds, and is not already reported as `VolumesFillDisk`.
+fn is_other_fault(condition: &Value) -> bool {
+    condition["status"] == "True" && condition["reason"] != VOLUMES_FILL_DISK
+}
+
+fn message(condition: &Value) -> &str {
+    condition["message"].as_str().unwrap_or("no details")
+}
+
+/// Formats a size in MiB or GiB, with one decimal.
 pub(crate) fn format_bytes(bytes: u64) -> String {
-    let (unit, name) = if bytes >= 1 << 30 { (1_u64 << 30, "GiB") } else { (1 << 20, "MiB") };
-    format!("{:.1} {name}", bytes as f64 / unit as f64)
+    if bytes >= GIB {
+        format!("{:.1} GiB", bytes as f64 / GIB as f64)
+    } else {
+        format!("{:.1} MiB", bytes as f64 / MIB as f64)
+    }
 }

@@ -79,10 +79,12 @@ async fn write(
     backup.recipients.clone_from(&config.target.backup_recipient);
     backup.addons = config.addons_dir.as_deref().and_then(addons::files_for_backup);
 
-    [backup_dir.as_path()]
-        .into_iter()
-        .chain(file.as_deref().and_then(Path::parent))
-        .for_each(PartialFile::remove_abandoned);
+    // A backup that was killed may have left a partial file, which takes up the space for this one.
+    PartialFile::remove_abandoned(backup_dir.as_path());
+    if let Some(parent) = file.as_deref().and_then(Path::parent) {
+        PartialFile::remove_abandoned(parent);
+    }
+
     if file.is_none() && !backup_dir.exists() {
         make_private(&backup_dir)?;
     }
@@ -97,11 +99,14 @@ async fn write(
         .map_err(|error| staging::with_remedy(error, &staging_dir))?;
 
     let _activity = progress.activity("compressing and verifying the backup");
-    let write = move || backup.write(snapshot.path(), &file).map(|_| (file, snapshot));
-    let (file, snapshot) = tokio::task::spawn_blocking(write).await??;
-    Ok(WrittenBackup { name, file, snapshot })
+    tokio::task::spawn_blocking(move || -> Result<WrittenBackup, Failure> {
+        backup.write(snapshot.path(), &file)?;
+        Ok(WrittenBackup { name, file, snapshot })
+    })
+    .await?
 }
 
+/// Adds a backup to the ledger, and deletes the local backups in the ledger that have expired with it.
 fn record_and_expire(
     ledger: &mut BackupLedger,
     dir: &Path,
@@ -128,18 +133,24 @@ async fn save_snapshot(
 ) -> Result<(), Failure> {
     let activity = progress.activity("saving a snapshot of the store");
     let mut saving = Box::pin(source.save(dir, snapshot.as_file().try_clone()?));
+
+    // The timeout only interrupts the wait, so that the progress display can show the file's size.
     loop {
-        match timeout(PROGRESS_INTERVAL, &mut saving).await {
-            Ok(saved) => return saved,
-            Err(_) => activity.set_detail(format!("{} MB", snapshot.as_file().metadata()?.len() / 1_000_000)),
+        if let Ok(saved) = timeout(PROGRESS_INTERVAL, &mut saving).await {
+            return saved;
         }
+
+        let megabytes = snapshot.as_file().metadata()?.len() / 1_000_000;
+        activity.set_detail(format!("{megabytes} MB"));
     }
 }
 
 /// Creates a temporary file in `dir`. If this process is killed, a later call removes the file.
 pub(crate) fn create_temp_file(dir: &Path) -> Result<PartialFile, Failure> {
-    let with_path = |error| format!("{}: {error}", dir.display()).into();
-    PartialFile::create(dir).map_err(|error| staging::with_remedy(with_path(error), dir))
+    PartialFile::create(dir).map_err(|error| {
+        let error = format!("{}: {error}", dir.display());
+        staging::with_remedy(error.into(), dir)
+    })
 }
 
 /// Lists the backups in `dir`, without other entries that are named like one.
@@ -152,38 +163,57 @@ fn list_local(dir: &Path) -> Vec<BackupFileName> {
     names
 }
 
+/// Takes and uploads each backup when it is due, and reports failures to the machine's health.
 pub(super) async fn run_scheduled(spec: &MaintenanceSpec, health: &HealthBoard) -> Infallible {
     let interval = spec.backups.schedule().interval.unsigned_abs();
+    let poll_interval = if interval.is_zero() { POLL_INTERVAL } else { interval.min(POLL_INTERVAL) };
     let mut pending_upload = None;
     let mut ledger = BackupLedger::read(&spec.data_dir);
 
     loop {
-        sleep(if interval.is_zero() { POLL_INTERVAL } else { interval.min(POLL_INTERVAL) }).await;
-        let mut has_upload = false;
-        let result = match take_if_due(spec, &mut ledger).await {
-            Ok(taken) => {
-                pending_upload = taken.or(pending_upload);
-                has_upload = pending_upload.is_some();
-                upload_pending(&ConfiguredBucket(&spec.backups, &ledger), &mut pending_upload).await
+        sleep(poll_interval).await;
+
+        match take_if_due(spec, &mut ledger).await {
+            // A new backup replaces an older one that could not be uploaded.
+            Ok(Some(taken)) => pending_upload = Some(taken),
+            Ok(None) => {}
+            Err(error) => {
+                report(health, Err(ScheduledBackupError::Backup(error)));
+                continue;
             }
-            Err(error) => Err(ScheduledBackupError::Backup(error)),
-        };
-
-        let (failed, expiry_failed) = match result {
-            Ok(()) => (None, None),
-            Err(ScheduledBackupError::Backup(error)) => (Some(error), None),
-            Err(ScheduledBackupError::Expiry(error)) => (None, Some(error)),
-        };
-
-        let cause = |summary: &str, error: Failure| format!("{summary}: {}", reach::explained(&*error));
-        if has_upload && failed.is_none() {
-            let cause = expiry_failed.map(|error| cause("failed to delete expired backups", error));
-            health.report(Reason::BackupExpiryFailed, cause);
         }
-        health.report(Reason::BackupFailed, failed.map(|error| cause("scheduled backup failed", error)));
+
+        if pending_upload.is_some() {
+            let bucket = ConfiguredBucket { config: &spec.backups, ledger: &ledger };
+            let outcome = upload_pending(&bucket, &mut pending_upload).await;
+            report(health, outcome);
+        } else {
+            // A failed expiry stays reported, because only an upload tries that again.
+            health.report(Reason::BackupFailed, None);
+        }
     }
 }
 
+/// Reports the outcome of a scheduled backup and its upload.
+fn report(health: &HealthBoard, outcome: Result<(), ScheduledBackupError>) {
+    match outcome {
+        Ok(()) => {
+            health.report(Reason::BackupExpiryFailed, None);
+            health.report(Reason::BackupFailed, None);
+        }
+        Err(ScheduledBackupError::Expiry(error)) => {
+            let cause = format!("failed to delete expired backups: {}", reach::explained(&*error));
+            health.report(Reason::BackupExpiryFailed, [cause]);
+            health.report(Reason::BackupFailed, None);
+        }
+        Err(ScheduledBackupError::Backup(error)) => {
+            let cause = format!("scheduled backup failed: {}", reach::explained(&*error));
+            health.report(Reason::BackupFailed, [cause]);
+        }
+    }
+}
+
+/// Takes a scheduled backup if one is due, and returns its name and its file.
 async fn take_if_due(
     spec: &MaintenanceSpec,
     ledger: &mut BackupLedger,
@@ -229,26 +259,33 @@ trait RemoteBackups {
     async fn delete_expired(&self, taken: &BackupFileName) -> Result<(), Failure>;
 }
 
-struct ConfiguredBucket<'a>(&'a MaintenanceConfig, &'a BackupLedger);
+struct ConfiguredBucket<'a> {
+    config: &'a MaintenanceConfig,
+    /// The backups that this machine has written. Others in the bucket never expire.
+    ledger: &'a BackupLedger,
+}
 
 impl RemoteBackups for ConfiguredBucket<'_> {
     async fn upload(&self, name: &BackupFileName, file: &Path) -> Result<(), Failure> {
-        if s3::upload(self.0, name, file).await? {
+        let is_uploaded = s3::upload(self.config, name, file).await?;
+        if is_uploaded {
             tracing::info!(%name, "uploaded a backup to S3");
         }
         Ok(())
     }
 
     async fn delete_expired(&self, taken: &BackupFileName) -> Result<(), Failure> {
-        let Self(config, ledger) = self;
-        let mut outcome = Ok(());
+        let own_backups = self.ledger.select(s3::list(self.config).await?);
 
-        // A backup that cannot be deleted, for example because it is locked, does not keep the others.
-        for expired in config.schedule().expired(&ledger.select(s3::list(config).await?), taken) {
-            let deleted = s3::delete(config, &expired).await;
-            outcome = outcome.and(
-                deleted.inspect(|()| tracing::info!(name = %expired, "deleted an expired backup in S3")),
-            );
+        // A backup that cannot be deleted, for example because it is locked, does not keep the others. The first
+        // error is returned.
+        let mut outcome = Ok(());
+        for expired in self.config.schedule().expired(&own_backups, taken) {
+            let deleted = s3::delete(self.config, &expired).await;
+            if deleted.is_ok() {
+                tracing::info!(name = %expired, "deleted an expired backup in S3");
+            }
+            outcome = outcome.and(deleted);
         }
         outcome
     }

@@ -26,16 +26,21 @@ pub(crate) enum SnapshotSource {
 impl SnapshotSource {
     /// Returns the store of the last start. Any other is stale or not yet filled.
     pub(crate) fn of(dir: &Path, backends: CustomBackends) -> Result<Self, Failure> {
-        Ok(if DataDirState::read(dir)?.external_store { Self::External(backends) } else { Self::BuiltIn })
+        let state = DataDirState::read(dir)?;
+        if state.external_store { Ok(Self::External(backends)) } else { Ok(Self::BuiltIn) }
     }
 
+    /// Writes a snapshot of the store to `file`, whether or not the machine is running.
     pub(crate) async fn save(self, dir: &Path, file: File) -> Result<(), Failure> {
         let Self::External(backends) = self else { return local_store::save(dir, file).await };
+
+        // A running machine serves its external or custom store on a local socket for backups.
         let Some(socket) = StoreSocket::open_if_served(dir).await else {
             return save_stopped(dir, backends, file).await;
         };
-
         let store = EtcdStore::open(EtcdConfig::new([socket.url()])).await?;
+
+        // An external etcd may also hold the keys of other programs.
         if store_kind::was_etcd(dir) {
             return save_cluster(&WrapperAdapter(ClusterKeys(store)), file).await;
         }
@@ -43,19 +48,23 @@ impl SnapshotSource {
     }
 }
 
+/// Saves the custom store of a machine that is not running.
 async fn save_stopped(dir: &Path, backends: CustomBackends, file: File) -> Result<(), Failure> {
     if store_kind::was_etcd(dir) {
-        return Err(Refusal::Final(
+        return Err(refusal(
             "this cluster's objects are in an external etcd: back that up with etcdctl, and copy pki/; or start \
-             this machine first".into()).into());
+             this machine first",
+        ));
     }
 
+    // The lock keeps the machine from starting while its store is open here.
     let _lock = StateDir::lock(dir)?;
     let spec = StoreSpec::new(&MachineConfig { backends, ..MachineConfig::new(dir) });
     let Some(opening) = spec.open_custom() else {
-        return Err(Refusal::Final(
+        return Err(refusal(
             "this cluster's objects are in an external etcd or another program's store: start this machine first, \
-             or take the backup with that program's backends".into()).into());
+             or take the backup with that program's backends",
+        ));
     };
 
     let store = opening.await?;
@@ -65,11 +74,15 @@ async fn save_stopped(dir: &Path, backends: CustomBackends, file: File) -> Resul
 async fn save_cluster(store: &dyn Store, file: File) -> Result<(), Failure> {
     store::refuse_unfinished_restore(store).await?;
     if store::is_empty(store).await? {
-        return Err(Refusal::Final("the store is empty, so there is nothing to back up".into()).into());
+        return Err(refusal("the store is empty, so there is nothing to back up"));
     }
 
     snapshot::save_current(store, file)
         .await
         .map_err(|error| format!("failed to save a snapshot of the store: {error}"))?;
     Ok(())
+}
+
+fn refusal(message: &str) -> Failure {
+    Refusal::Final(message.to_owned()).into()
 }

@@ -6,35 +6,37 @@ use kube_cluster_compose::Failure;
 use kube_store::engine::LogEngine;
 
 use crate::config::MaintenanceConfig;
+use crate::host::directory::readable_entries;
 use crate::state::disk_space::free_bytes;
 
+const MIB: u64 = 1 << 20;
 /// A snapshot can be several times larger than the store's files, whose values are compressed.
 const SNAPSHOT_FACTOR: u64 = 4;
 /// The space that a running store needs for its next log segments.
-const RESERVE_BYTES: u64 = 128 << 20;
+const RESERVE_BYTES: u64 = 128 * MIB;
 /// A disk with less free space counts as full.
-const FULL_BYTES: u64 = 1 << 20;
+const FULL_BYTES: u64 = MIB;
 
-/// Returns the data directory if its disk has room. Otherwise returns the directory of the backup `file` or, since
-/// the snapshot is plaintext, the temporary directory for an encrypted backup.
+/// Returns the directory for the snapshot of the backup `file`. That is the data directory if its disk has room.
 pub(super) fn directory(data_dir: &Path, file: &Path, is_encrypted: bool) -> PathBuf {
-    let other = match file.parent().filter(|dir| !dir.as_os_str().is_empty()) {
-        _ if is_encrypted => std::env::temp_dir(),
-        parent => parent.unwrap_or(Path::new(".")).to_owned(),
+    let other = if is_encrypted {
+        // The snapshot is plaintext, so it must not go to the destination of an encrypted backup.
+        std::env::temp_dir()
+    } else {
+        let parent = file.parent().filter(|dir| !dir.is_empty());
+        parent.unwrap_or(Path::new(".")).to_owned()
     };
+
     let is_short = needs_other_disk(store_bytes(data_dir), free_bytes(data_dir), free_bytes(&other));
     if is_short { other } else { data_dir.to_owned() }
 }
 
 /// Adds the remedy to an error from writing the snapshot, if the disk of `dir` is full.
 pub(super) fn with_remedy(error: Failure, dir: &Path) -> Failure {
-    match free_bytes(dir) < FULL_BYTES {
-        true => {
-            format!("{error}; the disk of {} is full: free space, or back up to another disk", dir.display())
-                .into()
-        }
-        false => error,
+    if free_bytes(dir) >= FULL_BYTES {
+        return error;
     }
+    format!("{error}; the disk of {} is full: free space, or back up to another disk", dir.display()).into()
 }
 
 /// Fails if the backup with which a new binary starts may not fit. The machine would stop, and not start again.
@@ -42,14 +44,15 @@ pub(crate) fn check_room_for_upgrade(data_dir: &Path) -> Result<(), Failure> {
     let config = MaintenanceConfig::stored(data_dir)?;
     let backup_dir = config.backup_dir(data_dir);
     let needed = store_bytes(data_dir).saturating_mul(SNAPSHOT_FACTOR);
-    let free = backup_dir.ancestors().find(|dir| dir.exists()).map_or(0, free_bytes);
 
+    // The backup directory does not exist before the first backup.
+    let free = backup_dir.ancestors().find(|dir| dir.exists()).map_or(0, free_bytes);
     if free >= needed || config.schedule().retention == 0 {
         return Ok(());
     }
 
     let dir = backup_dir.display();
-    let mebibytes = needed.div_ceil(1 << 20);
+    let mebibytes = needed.div_ceil(MIB);
     Err(format!(
         "the backup before an upgrade needs {mebibytes}Mi in {dir}: free space, or change --backup-dir"
     )
@@ -57,14 +60,25 @@ pub(crate) fn check_room_for_upgrade(data_dir: &Path) -> Result<(), Failure> {
 }
 
 fn needs_other_disk(store_bytes: u64, free: u64, other_free: u64) -> bool {
-    free < store_bytes.saturating_mul(SNAPSHOT_FACTOR).saturating_add(RESERVE_BYTES) && free < other_free
+    let needed = store_bytes.saturating_mul(SNAPSHOT_FACTOR).saturating_add(RESERVE_BYTES);
+    free < needed && free < other_free
 }
 
+/// Returns the size of the built-in store's files, whichever engine it uses.
 fn store_bytes(data_dir: &Path) -> u64 {
-    let files = ["store", "rocksdb"].into_iter().flat_map(|name| data_dir.join(name).read_dir()).flatten();
     let spare_prefix = LogEngine::SPARE_FILE_PREFIX.as_bytes();
-    let used = files.flatten().filter(|file| !file.file_name().as_encoded_bytes().starts_with(spare_prefix));
-    used.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
+
+    let mut total = 0;
+    for engine_dir in ["store", "rocksdb"] {
+        for file in readable_entries(&data_dir.join(engine_dir)) {
+            // A spare file only reserves space, and adds nothing to a snapshot.
+            let is_spare = file.file_name().as_encoded_bytes().starts_with(spare_prefix);
+            if !is_spare && let Ok(metadata) = file.metadata() {
+                total += metadata.len();
+            }
+        }
+    }
+    total
 }
 
 #[cfg(test)]
