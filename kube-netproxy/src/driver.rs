@@ -25,7 +25,6 @@ use crate::trackers::{ChangeTracker, NodeWatcher, ServiceCidrWatcher};
 use crate::{Config, Dataplane, Error, Metrics, Protocol, Result, Ruleset, SyncStats};
 
 /// The Service proxy: watches Services and EndpointSlices and keeps a dataplane in sync with them.
-///
 /// ```no_run
 /// # async fn example(client: kube::Client) -> kube_netproxy::Result<()> {
 /// use std::sync::Arc;
@@ -165,27 +164,33 @@ impl Proxy {
         let seed = seed_for(&self.config.node_name);
         let mut ranges = ServiceCidrWatcher::new(&self.client, self.config.watch_service_cidrs, seed);
         self.prepare(&mut ranges).await?;
+
         let mut feed = ServiceWatcher::new(&self.client, ServiceWatchScope::ForProxies, seed);
-        let mut node =
-            NodeWatcher::new(&self.client, self.config.watch_node.then_some(&self.config.node_name));
+        let watched_node = if self.config.watch_node { Some(&self.config.node_name) } else { None };
+        let mut node = NodeWatcher::new(&self.client, watched_node);
         let mut tracker = ChangeTracker::new(self.config.clone(), self.metrics.clone());
         tracker.compiler.set_service_cidrs(self.blocked_cidrs());
+
         // The next sync runs immediately after a quiet period, and otherwise once `min_sync_period` has passed.
         let mut dirty = true;
         let mut next_sync = Instant::now();
         let dataplane = self.dataplane.clone();
         let mut pacer = Pacer::new(MAX_SYNC_PAUSE);
         loop {
+            // A sync before the initial lists are complete would remove the rules of the missing Services.
             let waiting = dirty && feed.has_synced() && node.has_synced();
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return Ok(()),
                 () = tokio::time::sleep_until(next_sync), if waiting => {
-                    // The initial sync is not paced: its duration says nothing about the cost of a change.
-                    let started = self.status.borrow().ready.then(Instant::now);
+                    let is_initial = !self.status.borrow().ready;
+                    let started = Instant::now();
                     dirty = !self.sync(&mut tracker, &mut reporter).await?;
-                    let pause = started.map(|started| pacer.pause_after(started.elapsed())).unwrap_or_default();
-                    next_sync = Instant::now() + if dirty { self.config.retry_period } else { pause.max(self.config.min_sync_period) };
+
+                    // The initial sync is not paced: its duration says nothing about the cost of a change.
+                    let pause = if is_initial { Duration::ZERO } else { pacer.pause_after(started.elapsed()) };
+                    let delay = if dirty { self.config.retry_period } else { pause.max(self.config.min_sync_period) };
+                    next_sync = Instant::now() + delay;
                 }
                 more = feed.next(&mut tracker) => {
                     if !more {
@@ -215,7 +220,8 @@ impl Proxy {
                 () = dataplane.modified(), if !dirty => {
                     tracing::warn!("Service rules were modified externally, restoring them");
                     // Delay the sync, so that two proxies that each restore their own rules do not busy-loop.
-                    (dirty, next_sync) = (true, next_sync.max(Instant::now()) + self.config.min_sync_period);
+                    next_sync = next_sync.max(Instant::now()) + self.config.min_sync_period;
+                    dirty = true;
                     self.mark_pending();
                 }
             }
@@ -224,9 +230,11 @@ impl Proxy {
 
     fn mark_pending(&self) {
         self.status.send_if_modified(|status| {
-            let first = status.pending_since.is_none();
-            status.pending_since.get_or_insert_with(Instant::now);
-            first
+            if status.pending_since.is_some() {
+                return false;
+            }
+            status.pending_since = Some(Instant::now());
+            true
         });
     }
 
@@ -262,58 +270,66 @@ impl Proxy {
     /// Applies the current ruleset to the dataplane. Returns whether the sync succeeded.
     async fn sync(&mut self, tracker: &mut ChangeTracker, reporter: &mut LimitReporter) -> Result<bool> {
         let started = Instant::now();
-        if let Some(host_ports) = self.host_ports.as_ref().map(|ports| ports.borrow().clone()) {
-            tracker
-                .compiler
-                .set_node_balancer(NodeBalancer { addresses: self.node_addresses.clone(), host_ports });
+        if let Some(host_ports) = &self.host_ports {
+            let host_ports = host_ports.borrow().clone();
+            let addresses = self.node_addresses.clone();
+            tracker.compiler.set_node_balancer(NodeBalancer { addresses, host_ports });
         }
 
         tracker.compiler.refresh();
         tracker.compiler.report_oversized(reporter);
 
         let ruleset = tracker.compiler.ruleset();
-        let result = match self.dataplane.apply(ruleset).await {
+        let applied = match self.dataplane.apply(ruleset).await {
+            Ok(applied) => applied,
+            // The dataplane has applied the other frontends, and a retry would not help these.
             Err(Error::UnsupportedFrontends(frontends)) => {
                 for (key, feature) in &frontends {
                     tracker.compiler.report_unsupported(key, feature, reporter);
                 }
-                Ok(SyncStats::default())
+                SyncStats::default()
             }
-            result => result,
-        };
-        match result {
-            Ok(applied) => {
-                self.sync_handlers.iter_mut().for_each(|handler| handler(ruleset));
-                let services = ruleset.len();
-                if self.status.borrow().failures > 0 {
-                    tracing::info!("able to sync the Service rules again");
-                }
-                self.status.send_modify(|status| {
-                    status.ready = true;
-                    status.syncs += 1;
-                    status.failures = 0;
-                    status.last_sync = Some(Instant::now());
-                    status.services = services;
-                    status.changes += (applied.added + applied.removed) as u64;
-                    status.pending_since = None;
-                });
-                let triggers = std::mem::take(&mut tracker.trigger_times);
-                self.metrics.record_sync(applied, started.elapsed(), &triggers, tracker.compiler.unserved());
-                if let Some(health) = &mut self.health {
-                    health.update(tracker.compiler.health_checks(), &self.status.subscribe()).await;
-                }
-                Ok(true)
-            }
-            Err(error) if is_permanent(&error) => Err(error),
+            Err(error) if is_permanent(&error) => return Err(error),
             Err(error) => {
-                if self.status.borrow().failures == 0 {
-                    tracing::warn!(%error, "failed to sync the Service rules, retrying");
-                }
-                self.metrics.record_sync_failure();
-                self.status.send_modify(|status| status.failures += 1);
-                Ok(false)
+                self.record_failure(&error);
+                return Ok(false);
             }
+        };
+
+        for handler in &mut self.sync_handlers {
+            handler(ruleset);
         }
+        self.record_success(ruleset.len(), applied);
+        let triggers = std::mem::take(&mut tracker.trigger_times);
+        self.metrics.record_sync(applied, started.elapsed(), &triggers, tracker.compiler.unserved());
+        if let Some(health) = &mut self.health {
+            health.update(tracker.compiler.health_checks(), &self.status.subscribe()).await;
+        }
+        Ok(true)
+    }
+
+    fn record_success(&self, services: usize, applied: SyncStats) {
+        if self.status.borrow().failures > 0 {
+            tracing::info!("able to sync the Service rules again");
+        }
+        self.status.send_modify(|status| {
+            status.ready = true;
+            status.syncs += 1;
+            status.failures = 0;
+            status.last_sync = Some(Instant::now());
+            status.services = services;
+            status.changes += (applied.added + applied.removed) as u64;
+            status.pending_since = None;
+        });
+    }
+
+    fn record_failure(&self, error: &Error) {
+        // Only the first failure of a series is logged.
+        if self.status.borrow().failures == 0 {
+            tracing::warn!(%error, "failed to sync the Service rules, retrying");
+        }
+        self.metrics.record_sync_failure();
+        self.status.send_modify(|status| status.failures += 1);
     }
 }
 

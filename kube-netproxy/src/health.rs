@@ -11,7 +11,7 @@ use http::{Request, Response, StatusCode};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -22,6 +22,10 @@ use crate::status::ProxySyncStatus;
 const MAX_CONNECTIONS: usize = 64;
 /// Timeout for reading the request headers.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for a whole request and its response.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause after a failed `accept`, which usually means that the process is out of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Serves the health-check node ports of services with `externalTrafficPolicy: Local`, for a [`Proxy`](crate::Proxy).
 #[derive(Debug)]
@@ -51,16 +55,20 @@ impl HealthPorts {
     ) {
         self.listeners
             .retain(|name, listener| checks.get(name).is_some_and(|check| check.port == listener.port));
+
         for (name, check) in checks {
-            match self.listeners.get(name) {
-                Some(listener) => listener.local_endpoints.store(check.local_endpoints, Ordering::Relaxed),
-                None => match self.open(name, *check, status).await {
-                    Ok(listener) => _ = self.listeners.insert(name.clone(), listener),
-                    // Only log a failure to open the health check listener, since the next sync tries again.
-                    Err(error) => {
-                        tracing::warn!(service = name, port = check.port, %error, "failed to start healthcheck");
-                    }
-                },
+            if let Some(listener) = self.listeners.get(name) {
+                listener.local_endpoints.store(check.local_endpoints, Ordering::Relaxed);
+                continue;
+            }
+            match self.open(name, *check, status).await {
+                Ok(listener) => {
+                    self.listeners.insert(name.clone(), listener);
+                }
+                Err(error) => tracing::warn!(
+                    service = name, port = check.port, %error,
+                    "failed to open a health check port, retrying with the next sync"
+                ),
             }
         }
     }
@@ -101,36 +109,42 @@ async fn serve(listener: TcpListener, handler: Arc<HealthHandler>) {
     loop {
         let Ok(permit) = permits.clone().acquire_owned().await else { return };
         let Ok((stream, _)) = listener.accept().await else {
-            tokio::time::sleep(HEADER_READ_TIMEOUT / 100).await;
+            tokio::time::sleep(ACCEPT_BACKOFF).await;
             continue;
         };
         let handler = handler.clone();
         tokio::spawn(async move {
-            let answer = service_fn(|_: Request<hyper::body::Incoming>| {
-                let answer = handler.response();
-                async move { Ok::<_, Infallible>(answer) }
-            });
-            let mut server = http1::Builder::new();
-            server.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT);
-            let _ = tokio::time::timeout(
-                HEADER_READ_TIMEOUT * 2,
-                server.serve_connection(TokioIo::new(stream), answer),
-            )
-            .await;
+            handler.serve_connection(stream).await;
             drop(permit);
         });
     }
 }
 
 impl HealthHandler {
+    /// Answers one request, whatever its method and path.
+    async fn serve_connection(&self, stream: TcpStream) {
+        let service = service_fn(|_: Request<hyper::body::Incoming>| {
+            std::future::ready(Ok::<_, Infallible>(self.response()))
+        });
+        let mut server = http1::Builder::new();
+        server.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT);
+
+        // A failed check is the load balancer's to notice. Many of them only connect and hang up.
+        let connection = server.serve_connection(TokioIo::new(stream), service);
+        let _ = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await;
+    }
+
     fn response(&self) -> Response<String> {
         let (namespace, name) = self.name.split_once('/').unwrap_or_default();
         let count = self.local_endpoints.load(Ordering::Relaxed);
         let healthy = self.status.borrow().is_healthy(self.sync_timeout);
+
+        // The body is laid out byte for byte as kube-proxy's is.
         let text = format!(
             "{{\n\t\"service\": {{\n\t\t\"namespace\": {namespace:?},\n\t\t\"name\": {name:?}\n\t}},\n\
              \t\"localEndpoints\": {count},\n\t\"serviceProxyHealthy\": {healthy}\n}}"
         );
+
         let mut response = Response::new(text);
         let usable = count > 0 && healthy;
         *response.status_mut() = if usable { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };

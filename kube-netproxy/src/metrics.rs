@@ -33,8 +33,9 @@ pub struct Metrics(Arc<ProxyMetrics>);
 
 #[derive(Debug)]
 struct ProxyMetrics {
-    /// The start time, and a wall clock driven by tokio's clock so that it stops when tests pause time.
-    started: (Timestamp, Clock),
+    started: Timestamp,
+    /// A wall clock driven by tokio's clock, so that it stops when tests pause time.
+    clock: Clock,
     sync: Family<IpFamilyLabels, Histogram>,
     full_sync: Family<IpFamilyLabels, Histogram>,
     partial_sync: Family<IpFamilyLabels, Histogram>,
@@ -62,7 +63,8 @@ fn network_programming_histogram() -> Histogram {
 impl Default for ProxyMetrics {
     fn default() -> Self {
         Self {
-            started: (Timestamp::now(), Clock::system()),
+            started: Timestamp::now(),
+            clock: Clock::system(),
             sync: Family::new_with_constructor(sync_duration_histogram),
             full_sync: Family::new_with_constructor(sync_duration_histogram),
             partial_sync: Family::new_with_constructor(sync_duration_histogram),
@@ -79,52 +81,84 @@ impl Default for ProxyMetrics {
     }
 }
 
+impl ProxyMetrics {
+    fn register_durations(&self, registry: &mut Registry) {
+        registry.register(
+            "sync_proxy_rules_duration_seconds",
+            "SyncProxyRules latency in seconds",
+            self.sync.clone(),
+        );
+        registry.register(
+            "sync_full_proxy_rules_duration_seconds",
+            "SyncProxyRules latency in seconds for full resyncs",
+            self.full_sync.clone(),
+        );
+        registry.register(
+            "sync_partial_proxy_rules_duration_seconds",
+            "SyncProxyRules latency in seconds for partial resyncs",
+            self.partial_sync.clone(),
+        );
+        registry.register(
+            "network_programming_duration_seconds",
+            "Time from a change to its rules",
+            self.network_programming.clone(),
+        );
+        registry.register(
+            "sync_proxy_rules_last_timestamp_seconds",
+            "When rules were last applied",
+            self.last_sync.clone(),
+        );
+        registry.register(
+            "sync_proxy_rules_last_queued_timestamp_seconds",
+            "When a sync was last asked for",
+            self.last_queued.clone(),
+        );
+    }
+
+    fn register_counts(&self, registry: &mut Registry) {
+        let registry = registry.sub_registry_with_prefix("sync_proxy_rules");
+        registry.register(
+            "endpoint_changes_pending",
+            "Pending endpoint changes",
+            self.endpoint_changes_pending.clone(),
+        );
+        registry.register("endpoint_changes", "Cumulative endpoint changes", self.endpoint_changes.clone());
+        registry.register(
+            "service_changes_pending",
+            "Pending service changes",
+            self.service_changes_pending.clone(),
+        );
+        registry.register("service_changes", "Cumulative service changes", self.service_changes.clone());
+        registry.register(
+            "nftables_sync_failures",
+            "Applications of rules that failed",
+            self.failures.clone(),
+        );
+        registry.register(
+            "no_local_endpoints_total",
+            "Ports of services with a Local traffic policy and no endpoints here",
+            self.no_local_endpoints.clone(),
+        );
+    }
+
+    fn set_no_local_endpoints(&self, policy: &'static str, counts: PortCountsByIpFamily) {
+        for (family, count) in [("IPv4", counts.v4), ("IPv6", counts.v6)] {
+            let labels = [("traffic_policy", policy), ("ip_family", family)];
+            self.no_local_endpoints.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
+        }
+    }
+}
+
 impl Metrics {
     /// Registers all metrics. Counters get the suffix `_total` when they are encoded.
     pub fn register(&self, registry: &mut Registry) {
         let registry = registry.sub_registry_with_prefix("kubeproxy");
-        let all = &*self.0;
-        let sync = [
-            ("sync_proxy_rules_duration_seconds", "SyncProxyRules latency in seconds", &all.sync),
-            ("sync_full_proxy_rules_duration_seconds", "The same for full resyncs", &all.full_sync),
-            ("sync_partial_proxy_rules_duration_seconds", "The same for partial resyncs", &all.partial_sync),
-            ("network_programming_duration_seconds", "From a change to its rules", &all.network_programming),
-        ];
-        for (name, help, metric) in sync {
-            registry.register(name, help, metric.clone());
-        }
-        let times = [
-            ("sync_proxy_rules_last_timestamp_seconds", "When rules were last applied", &all.last_sync),
-            (
-                "sync_proxy_rules_last_queued_timestamp_seconds",
-                "When a sync was last asked for",
-                &all.last_queued,
-            ),
-        ];
-        for (name, help, metric) in times {
-            registry.register(name, help, metric.clone());
-        }
-        let changes = [
-            ("endpoint", &all.endpoint_changes, &all.endpoint_changes_pending),
-            ("service", &all.service_changes, &all.service_changes_pending),
-        ];
-        for (what, total, pending) in changes {
-            let name = format!("sync_proxy_rules_{what}_changes");
-            registry.register(format!("{name}_pending"), format!("Pending {what} changes"), pending.clone());
-            registry.register(name, format!("Cumulative {what} changes"), total.clone());
-        }
-        let failures = "sync_proxy_rules_nftables_sync_failures";
-        registry.register(failures, "Applications of rules that failed", all.failures.clone());
-        let unserved = "Ports of services with a Local traffic policy and no endpoints here";
-        registry.register(
-            "sync_proxy_rules_no_local_endpoints_total",
-            unserved,
-            all.no_local_endpoints.clone(),
-        );
+        self.0.register_durations(registry);
+        self.0.register_counts(registry);
     }
 
     fn now(&self) -> Timestamp {
-        self.0.started.1.now()
+        self.0.clock.now()
     }
 
     pub(crate) fn service_changed(&self) {
@@ -141,14 +175,15 @@ impl Metrics {
 
     fn record_queued(&self) {
         let now = self.now().as_duration().as_secs_f64();
-        IP_FAMILIES.iter().for_each(|family| _ = self.0.last_queued.get_or_create(family).set(now));
+        for family in &IP_FAMILIES {
+            self.0.last_queued.get_or_create(family).set(now);
+        }
     }
 
     /// Whether an EndpointSlice's `last-change-trigger-time` counts toward network programming latency.
     /// Changes from before the proxy started do not.
     pub(crate) fn is_after_start(&self, trigger: Timestamp) -> bool {
-        let (started, clock) = self.0.started;
-        trigger >= clock.wall(started)
+        trigger >= self.0.clock.wall(self.0.started)
     }
 
     pub(crate) fn record_sync(
@@ -166,24 +201,21 @@ impl Metrics {
             part.get_or_create(family).observe(duration.as_secs_f64());
             all.last_sync.get_or_create(family).set(now.as_duration().as_secs_f64());
             for trigger in triggers {
-                all.network_programming
-                    .get_or_create(family)
-                    .observe(now.duration_since(*trigger).as_secs_f64().max(0.0));
+                // The trigger time comes from another machine's clock, which may be ahead.
+                let latency = now.duration_since(*trigger).as_secs_f64().max(0.0);
+                all.network_programming.get_or_create(family).observe(latency);
             }
         }
+
         all.endpoint_changes_pending.set(0);
         all.service_changes_pending.set(0);
-        for (policy, PortCountsByIpFamily { v4, v6 }) in
-            [("internal", unserved.internal), ("external", unserved.external)]
-        {
-            for (family, count) in [("IPv4", v4), ("IPv6", v6)] {
-                let labels = [("traffic_policy", policy), ("ip_family", family)];
-                all.no_local_endpoints.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
-            }
-        }
+        all.set_no_local_endpoints("internal", unserved.internal);
+        all.set_no_local_endpoints("external", unserved.external);
     }
 
     pub(crate) fn record_sync_failure(&self) {
-        IP_FAMILIES.iter().for_each(|family| _ = self.0.failures.get_or_create(family).inc());
+        for family in &IP_FAMILIES {
+            self.0.failures.get_or_create(family).inc();
+        }
     }
 }

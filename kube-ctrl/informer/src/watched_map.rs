@@ -52,7 +52,6 @@ impl<K: Resource + DeserializeOwned + Send + 'static, V: PartialEq> WatchedMap<K
             pacer: Pacer::new(Duration::ZERO),
             returned_at: None,
             paused_until: Instant::now(),
-            paused_until,
         }
     }
 

@@ -189,7 +189,7 @@ mod tests {
                 let name = reference.split('"').next().unwrap().rsplit('/').next().unwrap();
                 assert!(defined.contains_key(name), "{name}");
             }
-            for (resource, name, _) in RESOURCES {
+            for (resource, name) in [("nodes", "NodeMetrics"), ("pods", "PodMetrics")] {
                 let get = &document["paths"][format!("/apis/{GROUP}/v1/{resource}")]["get"];
                 assert_eq!(get["x-kubernetes-group-version-kind"], kind("v1", name));
             }

@@ -44,7 +44,9 @@ impl Drop for ClientPermit {
     fn drop(&mut self) {
         let mut counts = self.counts.lock();
         counts.free += 1;
-        if let Some(held @ 2..) = counts.held.remove(&self.client) {
+        if let Some(held) = counts.held.remove(&self.client)
+            && held > 1
+        {
             counts.held.insert(self.client, held - 1);
         }
     }

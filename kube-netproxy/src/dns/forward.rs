@@ -9,7 +9,6 @@ use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode}
 use hickory_proto::rr::{Name, RecordType};
 use kube_shared_transport::host_network;
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, timeout};
 
@@ -18,7 +17,8 @@ use super::cache::{CacheKey, ResponseCache};
 use super::config_map::ConfigMapData;
 use super::custom::{CustomRules, ForwardRule};
 use super::fairness::ClientLimiter;
-use super::message::{UDP_LIMIT, is_usable, shuffle_addresses};
+use super::framing::{read_frame, write_frame};
+use super::message::{RESPONSE_FLAG, TRUNCATED_FLAG, UDP_LIMIT, is_usable, shuffle_addresses};
 
 /// Number of passes over the list of upstream servers before a query fails.
 const ATTEMPTS_PER_UPSTREAM: usize = 2;
@@ -95,22 +95,27 @@ impl DnsForwarder {
     }
 
     /// Returns the upstream servers for a query, with recently unresponsive servers last.
-    fn servers(&self, UpstreamQuery { query, rule, .. }: &UpstreamQuery) -> Vec<SocketAddr> {
-        let stub = self.stubs.iter().find(|(domain, _)| domain.zone_of(&query.name));
-        let stub = stub
-            .filter(|(domain, _)| rule.as_ref().is_none_or(|rule| domain.num_labels() > rule.zone_labels));
-        let mut servers = match (stub, rule) {
-            (Some((_, servers)), _) => servers.clone(),
-            (None, Some(rule)) if rule.uses_default_upstreams => {
-                [&rule.servers[..], &self.config.upstreams].concat()
-            }
-            (None, Some(rule)) => rule.servers.clone(),
-            (None, None) => self.config.upstreams.clone(),
-        };
+    fn servers(&self, query: &UpstreamQuery) -> Vec<SocketAddr> {
+        let mut servers = self.configured_servers(&query.query.name, query.rule.as_deref());
+
         let mut unresponsive = self.unresponsive.lock();
         unresponsive.retain(|_, since| since.elapsed() < UNRESPONSIVE_PENALTY);
         servers.sort_by_key(|server| unresponsive.contains_key(server));
         servers
+    }
+
+    /// Returns the servers of the stub domain or of the custom rule, whichever has the longer domain.
+    fn configured_servers(&self, name: &Name, rule: Option<&ForwardRule>) -> Vec<SocketAddr> {
+        if let Some((domain, servers)) = self.stubs.iter().find(|(domain, _)| domain.zone_of(name))
+            && rule.is_none_or(|rule| domain.num_labels() > rule.zone_labels)
+        {
+            return servers.clone();
+        }
+        match rule {
+            Some(rule) if rule.uses_default_upstreams => [&rule.servers[..], &self.config.upstreams].concat(),
+            Some(rule) => rule.servers.clone(),
+            None => self.config.upstreams.clone(),
+        }
     }
 
     /// Returns the cached response to `query`, if any.
@@ -132,6 +137,7 @@ impl DnsForwarder {
         if let Some(response) = self.cached(query) {
             return Ok(response);
         }
+
         let _permit = self.in_flight.try_acquire(query.client).ok_or(ResponseCode::ServFail)?;
         let mut fallback = None;
         for upstream in servers.iter().cycle().take(servers.len() * ATTEMPTS_PER_UPSTREAM) {
@@ -152,12 +158,14 @@ impl DnsForwarder {
 
     fn record_health(&self, server: SocketAddr, responded: bool) {
         let mut unresponsive = self.unresponsive.lock();
-        match responded {
-            true => _ = unresponsive.remove(&server),
-            false => _ = unresponsive.insert(server, Instant::now()),
+        if responded {
+            unresponsive.remove(&server);
+        } else {
+            unresponsive.insert(server, Instant::now());
         }
     }
 
+    /// Asks one server over UDP, and again over TCP if its response is truncated. Returns `None` if it does not respond.
     async fn query_upstream(&self, upstream: SocketAddr, query: &UpstreamQuery) -> Option<Message> {
         let mut request = Message::new(self.random.lock().u16(..), MessageType::Query, OpCode::Query);
         request.metadata.recursion_desired = true;
@@ -167,6 +175,7 @@ impl DnsForwarder {
         edns.set_dnssec_ok(query.dnssec_ok);
         request.set_edns(edns);
         let bytes = request.to_vec().ok()?;
+
         let limit = self.config.upstream_timeout;
         let mut partial = None;
         if !query.rule.as_ref().is_some_and(|rule| rule.force_tcp) {
@@ -175,7 +184,12 @@ impl DnsForwarder {
                 UdpResponse::Truncated(part) => partial = part,
             }
         }
-        timeout(limit, exchange_tcp(upstream, &bytes, &request)).await.ok().flatten().or(partial)
+
+        // A truncated response is better than none, if the server does not serve TCP.
+        match timeout(limit, exchange_tcp(upstream, &bytes, &request)).await {
+            Ok(Some(response)) => Some(response),
+            Ok(None) | Err(_) => partial,
+        }
     }
 }
 
@@ -197,13 +211,12 @@ enum UdpResponse {
 impl UdpResponse {
     /// Parses a datagram. Returns `None` if it is not a response to `request`.
     fn parse(bytes: &[u8], request: &Message) -> Option<Self> {
-        const RESPONSE: u8 = 0x80;
-        const TRUNCATED: u8 = 0x02;
+        // The flags follow the ID. They are read from the bytes, since a truncated message may not parse.
         let flags = bytes.strip_prefix(&request.metadata.id.to_be_bytes())?.first()?;
         let response = Message::from_vec(bytes).ok().filter(|response| is_response_to(response, request));
         // Some servers ignore the advertised EDNS payload size, and the kernel then truncates the datagram.
-        let is_truncated = flags & TRUNCATED != 0 || bytes.len() == MAX_DATAGRAM;
-        if flags & RESPONSE != 0 && is_truncated {
+        let is_truncated = flags & TRUNCATED_FLAG != 0 || bytes.len() == MAX_DATAGRAM;
+        if flags & RESPONSE_FLAG != 0 && is_truncated {
             Some(Self::Truncated(response))
         } else {
             response.map(Self::Complete)
@@ -220,6 +233,7 @@ async fn exchange_udp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> 
     let socket = host_network::run_for(upstream.ip(), UdpSocket::bind(any)).await.ok()?;
     socket.connect(upstream).await.ok()?;
     socket.send(bytes).await.ok()?;
+
     let mut buffer = [0; MAX_DATAGRAM];
     loop {
         let length = socket.recv(&mut buffer).await.ok()?;
@@ -231,12 +245,8 @@ async fn exchange_udp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> 
 
 async fn exchange_tcp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> Option<Message> {
     let mut stream = host_network::run_for(upstream.ip(), TcpStream::connect(upstream)).await.ok()?;
-    let mut framed = u16::try_from(bytes.len()).ok()?.to_be_bytes().to_vec();
-    framed.extend_from_slice(bytes);
-    stream.write_all(&framed).await.ok()?;
-    let length = stream.read_u16().await.ok()?;
-    let mut answer = vec![0; length.into()];
-    stream.read_exact(&mut answer).await.ok()?;
+    write_frame(&mut stream, bytes).await.ok()?;
+    let answer = read_frame(&mut stream).await.ok()?;
     Message::from_vec(&answer).ok().filter(|response| is_response_to(response, request))
 }
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hickory_proto::op::Message;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::task::coop::consume_budget;
 use tokio::time::timeout;
 
 use super::Config;
 use super::fairness::{ClientLimiter, Datagram, QueryQueue};
+use super::framing::{read_frame, write_frame};
 use super::message::{self, ParsedRequest};
 use super::metrics::{Arrival, RequestTimer};
 use super::resolver::{DnsResolver, QueryResolution};
@@ -20,6 +20,8 @@ use super::resolver::{DnsResolver, QueryResolution};
 const MAX_QUEUED: usize = 2048;
 /// The most datagrams that are read between two answers: about as many as the socket holds.
 const MAX_READS: usize = 256;
+/// The pause after a failed `accept`.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Serves DNS until the future is dropped.
 pub(super) async fn serve(udp: UdpSocket, tcp: TcpListener, resolver: Arc<DnsResolver>, config: &Config) {
@@ -39,9 +41,11 @@ async fn serve_udp(socket: UdpSocket, resolver: Arc<DnsResolver>) {
             let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
             queue.push(client, buffer.get(..length).unwrap_or_default());
         } else {
+            // This loop would otherwise never yield while queries keep arriving.
             consume_budget().await;
         }
 
+        // Drain the socket before each answer, so that the fair queue decides what is dropped, not the kernel.
         for _ in 0..MAX_READS {
             let Ok((length, client)) = socket.try_recv_from(&mut buffer) else { break };
             queue.push(client, buffer.get(..length).unwrap_or_default());
@@ -52,11 +56,8 @@ async fn serve_udp(socket: UdpSocket, resolver: Arc<DnsResolver>) {
     }
 }
 
-async fn answer_datagram(
-    socket: &Arc<UdpSocket>,
-    resolver: &DnsResolver,
-    Datagram { client, bytes }: Datagram,
-) {
+async fn answer_datagram(socket: &Arc<UdpSocket>, resolver: &DnsResolver, datagram: Datagram) {
+    let Datagram { client, bytes } = datagram;
     let (request, query) = match message::parse_request(&bytes) {
         ParsedRequest::Ignore => return,
         ParsedRequest::Rejected(response) => {
@@ -122,7 +123,7 @@ async fn serve_tcp(
             // connections have closed.
             Err(error) => {
                 tracing::debug!(%error, "failed to accept DNS connection");
-                tokio::time::sleep(Duration::from_millis(50)).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -134,38 +135,34 @@ async fn serve_connection(
     client: IpAddr,
     resolver: &DnsResolver,
     idle_timeout: Duration,
-) -> Option<()> {
+) {
+    // Without this option, responses are only slower.
     let _ = stream.set_nodelay(true);
-    loop {
-        let question = timeout(idle_timeout, read_frame(&mut stream)).await.ok()??;
-        let (response, timer) = match message::parse_request(&question) {
-            ParsedRequest::Ignore => return None,
-            ParsedRequest::Rejected(response) => (response, None),
-            ParsedRequest::Valid(request, query) => {
-                let arrival = Arrival { protocol: "tcp", client, bytes: question.len() };
-                let timer = resolver
-                    .metrics
-                    .as_ref()
-                    .map(|metrics| metrics.record_request(&arrival, &request, &query));
 
-                match resolver.resolve(client, request, query) {
-                    QueryResolution::Ready(response) => (response, timer),
-                    QueryResolution::Pending(pending) => (pending.await, timer),
-                }
-            }
-        };
-        let bytes = encode(response, u16::MAX, timer)?;
-        let mut framed = u16::try_from(bytes.len()).ok()?.to_be_bytes().to_vec();
-        framed.extend_from_slice(&bytes);
-        timeout(idle_timeout, stream.write_all(&framed)).await.ok()?.ok()?;
+    while let Ok(Ok(question)) = timeout(idle_timeout, read_frame(&mut stream)).await {
+        let Some(response) = answer_frame(&question, client, resolver).await else { return };
+        let sent = timeout(idle_timeout, write_frame(&mut stream, &response)).await;
+        if !matches!(sent, Ok(Ok(()))) {
+            return;
+        }
     }
 }
 
-async fn read_frame(stream: &mut TcpStream) -> Option<Vec<u8>> {
-    let length = stream.read_u16().await.ok()?;
-    let mut message = vec![0; length.into()];
-    stream.read_exact(&mut message).await.ok()?;
-    Some(message)
+/// Returns the encoded response to a message that arrived over TCP, or `None` if it gets none.
+async fn answer_frame(question: &[u8], client: IpAddr, resolver: &DnsResolver) -> Option<Vec<u8>> {
+    let (request, query) = match message::parse_request(question) {
+        ParsedRequest::Ignore => return None,
+        ParsedRequest::Rejected(response) => return encode(response, u16::MAX, None),
+        ParsedRequest::Valid(request, query) => (request, query),
+    };
+
+    let arrival = Arrival { protocol: "tcp", client, bytes: question.len() };
+    let timer = resolver.metrics.as_ref().map(|metrics| metrics.record_request(&arrival, &request, &query));
+    let response = match resolver.resolve(client, request, query) {
+        QueryResolution::Ready(response) => response,
+        QueryResolution::Pending(pending) => pending.await,
+    };
+    encode(response, u16::MAX, timer)
 }
 
 #[cfg(test)]
@@ -175,6 +172,8 @@ mod tests {
     use hickory_proto::op::{MessageType, OpCode, Query, ResponseCode};
     use hickory_proto::rr::{Name, RecordType};
     use tokio::net::TcpSocket;
+
+    use tokio::io::AsyncWriteExt;
 
     use super::*;
 

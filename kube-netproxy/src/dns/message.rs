@@ -11,6 +11,12 @@ const UDP_LIMIT_WITHOUT_EDNS: u16 = 512;
 
 /// The size of a record without data, whose name is the root.
 const MIN_RECORD_BYTES: usize = 11;
+/// The size of a message's header.
+const HEADER_BYTES: usize = 12;
+/// The QR bit of the header's third byte, which is set in responses.
+pub(super) const RESPONSE_FLAG: u8 = 0x80;
+/// The TC bit of the header's third byte.
+pub(super) const TRUNCATED_FLAG: u8 = 0x02;
 
 /// The result of parsing a received DNS message.
 #[derive(Debug)]
@@ -28,7 +34,7 @@ pub(super) fn parse_request(bytes: &[u8]) -> ParsedRequest {
     let Ok(message) = Message::from_vec(bytes) else {
         // Respond with `FORMERR` if the header is readable and belongs to a query.
         return match bytes {
-            [high, low, flags, _, ..] if bytes.len() >= 12 && flags & 0x80 == 0 => {
+            [high, low, flags, ..] if bytes.len() >= HEADER_BYTES && flags & RESPONSE_FLAG == 0 => {
                 let id = u16::from_be_bytes([*high, *low]);
                 ParsedRequest::Rejected(Message::error_msg(id, OpCode::Query, ResponseCode::FormErr))
             }
@@ -41,9 +47,11 @@ pub(super) fn parse_request(bytes: &[u8]) -> ParsedRequest {
     if message.metadata.op_code != OpCode::Query {
         return ParsedRequest::Rejected(empty_response(&message, ResponseCode::NotImp));
     }
-    let edns_version = message.edns.as_ref().map_or(0, Edns::version);
+    if message.edns.as_ref().is_some_and(|edns| edns.version() > 0) {
+        return ParsedRequest::Rejected(empty_response(&message, ResponseCode::BADVERS));
+    }
+
     match message.queries.as_slice() {
-        _ if edns_version > 0 => ParsedRequest::Rejected(empty_response(&message, ResponseCode::BADVERS)),
         [query] if query.query_class != DNSClass::IN => {
             ParsedRequest::Rejected(empty_response(&message, ResponseCode::Refused))
         }
@@ -103,7 +111,9 @@ pub(super) fn relay(request: &Message, response: Message) -> Message {
 /// Shuffles the address records that follow any aliases. This spreads the load, since clients use the first address.
 pub(super) fn shuffle_addresses(answers: &mut [Record], random: &Mutex<fastrand::Rng>) {
     let addresses = answers.rsplit_mut(|record| !record.record_type().is_ip_addr()).next();
-    if let Some(addresses @ [_, _, ..]) = addresses {
+    if let Some(addresses) = addresses
+        && addresses.len() > 1
+    {
         random.lock().shuffle(addresses);
     }
 }
@@ -115,31 +125,33 @@ pub(super) fn is_usable(response: &Message) -> bool {
 
 /// Returns the largest UDP response that the client accepts, in bytes.
 pub(super) fn udp_limit(request: &Message) -> u16 {
-    request
-        .edns
-        .as_ref()
-        .map_or(UDP_LIMIT_WITHOUT_EDNS, |edns| edns.max_payload().clamp(UDP_LIMIT_WITHOUT_EDNS, UDP_LIMIT))
+    match &request.edns {
+        Some(edns) => edns.max_payload().clamp(UDP_LIMIT_WITHOUT_EDNS, UDP_LIMIT),
+        None => UDP_LIMIT_WITHOUT_EDNS,
+    }
 }
 
 /// Encodes a response within `limit` bytes. Additional records are dropped silently; dropping other records
 /// sets the TC flag. Keeps as many answers as fit, because musl before 1.2.4 never retries over TCP and
 /// treats an empty answer as no records.
 pub(super) fn encode_response(mut response: Message, limit: u16) -> Option<Vec<u8>> {
-    let fits = |bytes: &Vec<u8>| bytes.len() <= usize::from(limit);
+    let limit = usize::from(limit);
 
     // Encoding records that cannot fit would only take time from other clients. What remains is still too large.
-    let too_many = usize::from(limit) / MIN_RECORD_BYTES + 1;
+    let too_many = limit / MIN_RECORD_BYTES + 1;
     response.answers.truncate(too_many);
     response.additionals.truncate(too_many);
     let bytes = response.to_vec().ok()?;
-    if fits(&bytes) {
+    if bytes.len() <= limit {
         return Some(bytes);
     }
+
     response.additionals.clear();
     let bytes = response.to_vec().ok()?;
-    if fits(&bytes) {
+    if bytes.len() <= limit {
         return Some(bytes);
     }
+
     let mut truncated = response.truncate();
     let mut best = truncated.to_vec().ok()?;
     // Binary search for the number of answer records that fit the size limit: `low` records are known to fit,
@@ -149,9 +161,12 @@ pub(super) fn encode_response(mut response: Message, limit: u16) -> Option<Vec<u
     while low + 1 < high {
         let middle = usize::midpoint(low, high);
         truncated.answers = response.answers.iter().take(middle).cloned().collect();
-        match truncated.to_vec().ok().filter(fits) {
-            Some(bytes) => (low, best) = (middle, bytes),
-            None => high = middle,
+        match truncated.to_vec() {
+            Ok(bytes) if bytes.len() <= limit => {
+                low = middle;
+                best = bytes;
+            }
+            _ => high = middle,
         }
     }
     Some(best)
@@ -162,6 +177,7 @@ pub(super) fn cacheable_ttl(response: &Message) -> Option<u32> {
     if !is_usable(response) {
         return None;
     }
+    // A negative response carries its TTL in the zone's SOA record (RFC 2308).
     let negative_ttls = response.authorities.iter().filter_map(|record| match &record.data {
         RData::SOA(soa) => Some(record.ttl.min(soa.minimum)),
         _ => None,

@@ -66,6 +66,7 @@ impl Metrics {
 
     pub(super) fn record_request(&self, arrival: &Arrival, request: &Message, query: &Query) -> RequestTimer {
         let protocol = ("proto", arrival.protocol);
+        // CoreDNS reports IANA's address family numbers.
         let family = if arrival.client.to_canonical().is_ipv4() { "1" } else { "2" };
         self.0
             .requests
@@ -80,10 +81,12 @@ impl Metrics {
     }
 
     pub(super) fn record_cache_lookup(&self, cached: Option<&Message>) {
-        match cached.map(|response| if response.answers.is_empty() { "denial" } else { "success" }) {
-            Some(kind) => self.0.cache_hits.get_or_create(&[("type", kind)]).inc(),
-            None => self.0.cache_misses.inc(),
+        let Some(response) = cached else {
+            self.0.cache_misses.inc();
+            return;
         };
+        let kind = if response.answers.is_empty() { "denial" } else { "success" };
+        self.0.cache_hits.get_or_create(&[("type", kind)]).inc();
     }
 }
 

@@ -10,7 +10,6 @@
 //! [Another ConfigMap](Dns::with_custom_config_map) takes CoreDNS's `hosts`, `rewrite` and `forward` directives.
 //!
 //! DNSSEC and zone transfers are not supported.
-//!
 //! ```no_run
 //! # async fn example(client: kube::Client) -> std::io::Result<()> {
 //! use kube_netproxy::dns::{Config, Dns};
@@ -35,6 +34,7 @@ pub(crate) mod driver;
 mod entry;
 mod fairness;
 mod forward;
+mod framing;
 mod listen;
 mod message;
 mod metrics;

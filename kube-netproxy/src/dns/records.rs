@@ -7,7 +7,7 @@ use hickory_proto::rr::rdata::{A, AAAA, CNAME, NS, PTR, SOA, SRV, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use kube::Resource;
+use kube::{Resource, ResourceExt};
 
 use super::Config;
 use super::entry::{PtrTarget, ServiceDnsEntry, ServiceDnsTarget, SrvPort, SrvTarget};
@@ -24,6 +24,13 @@ const DNS_SERVICE: &str = "kube-system/kube-dns";
 const MAX_CNAME_CHAIN: usize = 8;
 /// The most records in an answer. No message has room for as many, so the client still learns that it is truncated.
 const MAX_ANSWERS: usize = 4096;
+
+/// The timers of the SOA record, in seconds. Only secondary servers would read them, and there are none.
+const SOA_REFRESH: i32 = 7200;
+const SOA_RETRY: i32 = 1800;
+const SOA_EXPIRE: i32 = 86_400;
+/// The longest time for which a client may cache a negative response, in seconds.
+const MAX_NEGATIVE_TTL: u32 = 30;
 
 /// The result of looking up a name in the cluster's records.
 #[derive(Debug, Clone, PartialEq)]
@@ -48,18 +55,21 @@ pub(super) enum Answer {
     },
 }
 
-/// The cluster's DNS records, derived from Services and EndpointSlices.
+/// The cluster's DNS records, derived from Services and EndpointSlices. Objects are keyed by `namespace/name`.
 #[derive(Debug, Clone)]
 pub(super) struct Records {
     pub(super) domain: Name,
     ttl: u32,
     pub(super) serial: u32,
     services: HashMap<String, Service>,
+    /// The EndpointSlices of each Service.
     slices: HashMap<String, BTreeMap<String, EndpointSlice>>,
+    /// The Service of each EndpointSlice.
     slice_owners: HashMap<String, String>,
     /// The Services whose entries do not reflect their EndpointSlices yet.
     pub(super) outdated: BTreeSet<String>,
     pub(super) entries: HashMap<String, ServiceDnsEntry>,
+    /// The number of entries in each namespace that has any.
     namespaces: HashMap<String, usize>,
     shares: NamespaceShares,
     reverse: HashMap<IpAddr, BTreeSet<PtrTarget>>,
@@ -106,12 +116,14 @@ impl Records {
         }
     }
 
+    /// Adds or updates an EndpointSlice. It takes effect with [`Self::refresh_outdated`].
     pub(super) fn stage_slice(&mut self, slice: EndpointSlice) {
         let name = key(&slice.metadata);
-        let owner =
-            slice.metadata.labels.as_ref().and_then(|labels| labels.get("kubernetes.io/service-name"));
-        let owner =
-            owner.map(|owner| format!("{}/{owner}", slice.metadata.namespace.as_deref().unwrap_or_default()));
+        let namespace = slice.metadata.namespace.as_deref().unwrap_or_default();
+        let service = slice.labels().get("kubernetes.io/service-name");
+        let owner = service.map(|service| format!("{namespace}/{service}"));
+
+        // The label can change, which moves the slice to another Service.
         if self.slice_owners.get(&name) != owner.as_ref() {
             self.stage_slice_removal(&name);
         }
@@ -189,6 +201,7 @@ impl Records {
             return;
         }
         self.serial = self.serial.wrapping_add(1);
+
         let (namespace, service) = name.split_once('/').unwrap_or_default();
         for (address, name) in old.iter().flat_map(|old| old.ptr_targets(namespace, service)) {
             if let Some(names) = self.reverse.get_mut(&address) {
@@ -201,8 +214,14 @@ impl Records {
         for (address, name) in entry.iter().flat_map(|entry| entry.ptr_targets(namespace, service)) {
             self.reverse.entry(address).or_default().insert(name);
         }
+
         let count = self.namespaces.entry(namespace.to_owned()).or_default();
-        *count = (*count + usize::from(entry.is_some())).saturating_sub(usize::from(old.is_some()));
+        if entry.is_some() {
+            *count += 1;
+        }
+        if old.is_some() {
+            *count = count.saturating_sub(1);
+        }
         if *count == 0 {
             self.namespaces.remove(namespace);
         }
@@ -240,6 +259,8 @@ impl Records {
         if !self.domain.zone_of(name) {
             return self.lookup_reverse(name, kind);
         }
+
+        // Names are case-insensitive, and matched by their labels in front of the cluster domain.
         let depth = name.iter().len() - self.domain.iter().len();
         let labels: Vec<String> =
             name.iter().take(depth).map(|label| String::from_utf8_lossy(label).to_lowercase()).collect();
@@ -291,8 +312,12 @@ impl Records {
         if let ServiceDnsTarget::ExternalName(target) = &entry.kind {
             return self.lookup_external_name(name, subdomain, target);
         }
+        // A headless Service without ready endpoints has no name at all.
+        if entry.kind == ServiceDnsTarget::Headless && entry.hosts.is_empty() {
+            return Answer::NoName;
+        }
+
         match subdomain {
-            _ if entry.kind == ServiceDnsTarget::Headless && entry.hosts.is_empty() => Answer::NoName,
             [] if kind == RecordType::SRV => {
                 self.srv_records(name, name, entry, entry.ports.iter().map(SrvPort::target).collect())
             }
@@ -317,15 +342,14 @@ impl Records {
     }
 
     fn lookup_external_name(&self, name: &Name, subdomain: &[&str], target: &str) -> Answer {
-        let target = Name::from_ascii(target).ok().filter(|_| subdomain.is_empty());
-        match target {
-            Some(mut target) => {
-                target.set_fqdn(true);
-                let alias = self.record(name, RData::CNAME(CNAME(target.clone())));
-                Answer::Alias { answers: vec![alias], target }
-            }
-            None => Answer::NoName,
+        if !subdomain.is_empty() {
+            return Answer::NoName;
         }
+        let Ok(mut target) = Name::from_ascii(target) else { return Answer::NoName };
+        target.set_fqdn(true);
+
+        let alias = self.record(name, RData::CNAME(CNAME(target.clone())));
+        Answer::Alias { answers: vec![alias], target }
     }
 
     fn lookup_named_port(
@@ -338,7 +362,7 @@ impl Records {
     ) -> Answer {
         let ports =
             entry.ports.iter().filter(|candidate| candidate.name == port && candidate.protocol == protocol);
-        let targets = Vec::from_iter(ports.map(SrvPort::target));
+        let targets: Vec<_> = ports.map(SrvPort::target).collect();
         if targets.is_empty() {
             return Answer::NoName;
         }
@@ -346,9 +370,10 @@ impl Records {
         if kind == RecordType::SRV {
             return self.srv_records(name, &name.base_name().base_name(), entry, targets);
         }
-        let addresses =
-            BTreeSet::from_iter(targets.iter().flat_map(|target| entry.addresses_of(target.host)));
-        self.address_records(name, &Vec::from_iter(addresses), kind)
+        let addresses: BTreeSet<_> =
+            targets.iter().flat_map(|target| entry.addresses_of(target.host)).collect();
+        let addresses: Vec<_> = addresses.into_iter().collect();
+        self.address_records(name, &addresses, kind)
     }
 
     /// Builds an SRV record for each target, with their addresses as additional records.
@@ -365,44 +390,40 @@ impl Records {
         // As in CoreDNS, a port that is listed for two protocols counts twice, and has one record.
         let weight = u16::try_from(100 / targets.len().clamp(1, 100)).unwrap_or(1);
 
-        for SrvTarget { host, port } in BTreeSet::from_iter(targets).into_iter().take(MAX_ANSWERS) {
-            let target =
-                host.map_or_else(|| Ok(service.clone()), |host| service.prepend_label(host.as_bytes()));
+        let targets: BTreeSet<_> = targets.into_iter().collect();
+        for SrvTarget { host, port } in targets.into_iter().take(MAX_ANSWERS) {
+            let target = match host {
+                Some(host) => service.prepend_label(host.as_bytes()),
+                None => Ok(service.clone()),
+            };
+            // With the host's label, the name may be longer than DNS allows.
             let Ok(target) = target else { continue };
+
             if seen_hosts.insert(host) {
-                additionals.extend(
-                    entry.addresses_of(host).into_iter().map(|ip| self.record(&target, address_rdata(ip))),
-                );
+                for address in entry.addresses_of(host) {
+                    additionals.push(self.record(&target, address_rdata(address)));
+                }
             }
             answers.push(self.record(name, RData::SRV(SRV::new(0, weight, port, target))));
         }
         Answer::Records { answers, additionals }
     }
 
+    /// Answers with the address that the first label spells with dashes, whether or not a pod has it.
     fn lookup_pod(&self, name: &Name, dashed: &str, kind: RecordType) -> Answer {
-        let v4 = dashed.replace('-', ".").parse::<std::net::Ipv4Addr>().map(IpAddr::V4);
-        let address = v4.or_else(|_| dashed.replace('-', ":").parse::<std::net::Ipv6Addr>().map(IpAddr::V6));
-        match address {
-            Ok(address) => self.address_records(name, &[address], kind),
-            Err(_) => Answer::NoName,
-        }
+        let address = if let Ok(address) = dashed.replace('-', ".").parse() {
+            IpAddr::V4(address)
+        } else if let Ok(address) = dashed.replace('-', ":").parse() {
+            IpAddr::V6(address)
+        } else {
+            return Answer::NoName;
+        };
+        self.address_records(name, &[address], kind)
     }
 
     fn address_records(&self, name: &Name, addresses: &[IpAddr], kind: RecordType) -> Answer {
-        let is_match = |address: &&IpAddr| match kind {
-            RecordType::A => address.is_ipv4(),
-            RecordType::AAAA => address.is_ipv6(),
-            RecordType::ANY => true,
-            _ => false,
-        };
-        answer_with(
-            addresses
-                .iter()
-                .filter(is_match)
-                .take(MAX_ANSWERS)
-                .map(|address| self.record(name, address_rdata(*address)))
-                .collect(),
-        )
+        let addresses = addresses.iter().filter(|address| has_type(address, kind)).take(MAX_ANSWERS);
+        answer_with(addresses.map(|address| self.record(name, address_rdata(*address))).collect())
     }
 
     fn lookup_reverse(&self, name: &Name, kind: RecordType) -> Answer {
@@ -413,19 +434,30 @@ impl Records {
         if kind != RecordType::PTR {
             return no_data();
         }
+
+        // Fallback names are served only for an address that has no other.
         let has_stable_name = names.iter().any(|target| !target.is_fallback);
-        let names = names.iter().filter(|target| target.is_fallback != has_stable_name).take(MAX_ANSWERS);
-        let full =
-            names.filter_map(|target| Name::from_ascii(&target.name).ok()?.append_domain(&self.domain).ok());
-        answer_with(full.map(|target| self.record(name, RData::PTR(PTR(target)))).collect())
+        let targets = names.iter().filter(|target| !(target.is_fallback && has_stable_name));
+        let mut answers = Vec::new();
+        for target in targets.take(MAX_ANSWERS) {
+            if let Ok(relative) = Name::from_ascii(&target.name)
+                && let Ok(absolute) = relative.append_domain(&self.domain)
+            {
+                answers.push(self.record(name, RData::PTR(PTR(absolute))));
+            }
+        }
+        answer_with(answers)
     }
 
     /// Returns the SOA record sent with negative responses, which sets how long they may be cached.
     pub(super) fn soa(&self) -> Record {
-        let below = |label: &str| self.domain.prepend_label(label).unwrap_or_else(|_| self.domain.clone());
-        let server = below("dns").prepend_label("ns").unwrap_or_else(|_| self.domain.clone());
-        let ttl = self.ttl.min(30);
-        let soa = SOA::new(server, below("hostmaster"), self.serial, 7200, 1800, 86_400, ttl);
+        // The domain itself stands in for a name that would be too long.
+        let server = self.domain.prepend_label("dns").and_then(|dns| dns.prepend_label("ns"));
+        let server = server.unwrap_or_else(|_| self.domain.clone());
+        let mailbox = self.domain.prepend_label("hostmaster").unwrap_or_else(|_| self.domain.clone());
+
+        let ttl = self.ttl.min(MAX_NEGATIVE_TTL);
+        let soa = SOA::new(server, mailbox, self.serial, SOA_REFRESH, SOA_RETRY, SOA_EXPIRE, ttl);
         Record::from_rdata(self.domain.clone(), ttl, RData::SOA(soa))
     }
 
@@ -440,6 +472,16 @@ fn answer_with(answers: Vec<Record>) -> Answer {
 
 fn no_data() -> Answer {
     answer_with(vec![])
+}
+
+/// Whether a query for `kind` asks for `address`.
+fn has_type(address: &IpAddr, kind: RecordType) -> bool {
+    match kind {
+        RecordType::A => address.is_ipv4(),
+        RecordType::AAAA => address.is_ipv6(),
+        RecordType::ANY => true,
+        _ => false,
+    }
 }
 
 pub(super) fn address_rdata(address: IpAddr) -> RData {
@@ -461,7 +503,9 @@ impl ServiceSink for Records {
 
     fn retain_services(&mut self, names: &BTreeSet<String>) {
         let stale: Vec<_> = self.services.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        stale.iter().for_each(|name| self.remove_service(name));
+        for name in stale {
+            self.remove_service(&name);
+        }
     }
 
     fn set_slice(&mut self, slice: EndpointSlice) {
@@ -474,7 +518,9 @@ impl ServiceSink for Records {
 
     fn retain_slices(&mut self, names: &BTreeSet<String>) {
         let stale: Vec<_> = self.slice_owners.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        stale.iter().for_each(|name| self.stage_slice_removal(name));
+        for name in stale {
+            self.stage_slice_removal(&name);
+        }
     }
 }
 

@@ -23,6 +23,8 @@ use super::{Answer, AutopathMode, Config, Metrics, Records};
 
 /// The maximum number of aliases that are followed out of the cluster. A `rewrite` can lead back into it.
 const MAX_ALIAS_DEPTH: u8 = 4;
+/// The TTL of the CNAME that autopath adds, in seconds.
+const AUTOPATH_TTL: u32 = 5;
 
 /// The query resolver, shared by the UDP and TCP listeners.
 #[derive(Debug)]
@@ -63,15 +65,19 @@ impl DnsResolver {
         custom: ConfigMapData,
         mut random: fastrand::Rng,
     ) -> crate::Result<Self> {
+        let records = Records::new(config)?;
+        let own_random = random.fork();
+        // The problems are reported by `watch_settings`, which knows the ConfigMap that they belong to.
+        let (forwarder, _problems) = DnsForwarder::new(config.clone(), custom, random)?;
         Ok(Self {
-            records: RwLock::new(Records::new(config)?),
+            records: RwLock::new(records),
             synced: AtomicBool::new(false),
             changed: Notify::new(),
-            random: Mutex::new(random.fork()),
+            random: Mutex::new(own_random),
             clients: AllowedClients::new(&config.clients),
             metrics: None,
             pod_namespaces: RwLock::default(),
-            forwarder: RwLock::new(Arc::new(DnsForwarder::new(config.clone(), custom, random)?.0)),
+            forwarder: RwLock::new(Arc::new(forwarder)),
         })
     }
 
@@ -108,18 +114,22 @@ impl Lookup<'_> {
         }
 
         let Some(target) = block.rewrite(&query.name) else {
-            return match block.is_below_cluster_domain {
-                true => self.resolve_external(block, query),
-                false => self.resolve_rewritten(block, query),
-            };
+            if block.is_below_cluster_domain {
+                return self.resolve_external(block, query);
+            }
+            return self.resolve_rewritten(block, query);
         };
-        self.resolve_rewritten(block, Query::query(target.clone(), query.query_type)).map(
-            move |mut response| {
-                let renamed = response.answers.iter_mut().filter(|record| record.name == target);
-                renamed.for_each(|record| record.name = query.name.clone());
-                response
-            },
-        )
+
+        // Clients drop answers for a name that they did not ask about, so the rewrite is undone in the response.
+        let resolution = self.resolve_rewritten(block, Query::query(target.clone(), query.query_type));
+        resolution.map(move |mut response| {
+            for record in &mut response.answers {
+                if record.name == target {
+                    record.name = query.name.clone();
+                }
+            }
+            response
+        })
     }
 
     /// Resolves a name to which the block's `rewrite` rules have been applied.
@@ -130,6 +140,7 @@ impl Lookup<'_> {
         let answer = self.resolver.records.read().lookup(&query.name, query.query_type);
         let (answers, additionals) = match answer {
             Answer::Foreign => return self.resolve_external(block, query),
+            // Before the initial list, `NXDOMAIN` might be wrong, and clients would cache it.
             _ if !self.resolver.synced.load(Ordering::Relaxed) => return self.server_failure(),
             Answer::NoName => return self.resolve_missing_name(query),
             Answer::Records { answers, additionals } => (answers, additionals),
@@ -158,6 +169,7 @@ impl Lookup<'_> {
             None if rule.is_some() || block.is_default() => {}
             _ => return self.server_failure(),
         }
+
         let dnssec_ok = self.request.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
         let query = UpstreamQuery { client: self.client, query, dnssec_ok, rule };
         let request = self.request;
@@ -205,10 +217,10 @@ impl Lookup<'_> {
                 let request = self.request;
                 let client = self.client;
                 QueryResolution::Pending(Box::pin(async move {
-                    let found = autopath::search_upstream(&forwarder, client, &relative_name, kind).await;
-                    found.map_or(nxdomain, |(name, found)| {
-                        autopath_response(query.name, name, relay(&request, found))
-                    })
+                    match autopath::search_upstream(&forwarder, client, &relative_name, kind).await {
+                        Some((name, found)) => autopath_response(query.name, name, relay(&request, found)),
+                        None => nxdomain,
+                    }
                 }))
             }
             _ => QueryResolution::Ready(nxdomain),
@@ -216,10 +228,11 @@ impl Lookup<'_> {
     }
 
     fn search_cluster(&self, query: &Query) -> Option<SearchPathResult> {
-        let is_enabled =
-            query.query_type.is_ip_addr() && self.forwarder.config.autopath != AutopathMode::None;
+        if !query.query_type.is_ip_addr() || self.forwarder.config.autopath == AutopathMode::None {
+            return None;
+        }
         let pod_namespaces = self.resolver.pod_namespaces.read();
-        let namespace = pod_namespaces.get(&self.client).filter(|_| is_enabled)?;
+        let namespace = pod_namespaces.get(&self.client)?;
         autopath::search_cluster(&self.resolver.records.read(), namespace, &query.name)
     }
 
@@ -255,7 +268,7 @@ fn autopath_response(queried: Name, target: Name, mut found: Message) -> Message
         found.answers.clear();
         return found;
     }
-    prepend(vec![Record::from_rdata(queried, 5, RData::CNAME(CNAME(target)))], found)
+    prepend(vec![Record::from_rdata(queried, AUTOPATH_TTL, RData::CNAME(CNAME(target)))], found)
 }
 
 fn prepend(mut aliases: Vec<Record>, mut response: Message) -> Message {

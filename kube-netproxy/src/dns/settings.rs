@@ -35,6 +35,14 @@ struct WatchedConfigMap {
     data: ConfigMapData,
 }
 
+impl WatchedConfigMap {
+    fn read(map: &ConfigMap) -> Option<Self> {
+        // Without the version, a change of the metadata alone compares equal.
+        let reference = ObjectReference { resource_version: None, ..map.object_ref(&()) };
+        Some(Self { reference, data: map.data.clone()? })
+    }
+}
+
 /// The watch of a ConfigMap that need not exist.
 struct ConfigMapWatch {
     map: Option<WatchedMap<ConfigMap, WatchedConfigMap>>,
@@ -45,11 +53,7 @@ struct ConfigMapWatch {
 
 impl ConfigMapWatch {
     fn new(source: Option<Source>) -> Self {
-        let read = |map: &ConfigMap| {
-            let reference = ObjectReference { resource_version: None, ..map.object_ref(&()) };
-            Some(WatchedConfigMap { reference, data: map.data.clone()? })
-        };
-        let map = source.map(|source| WatchedMap::of(source, read));
+        let map = source.map(|source| WatchedMap::of(source, WatchedConfigMap::read));
         Self { is_synced: map.is_none(), map, current: WatchedConfigMap::default(), problems: Vec::new() }
     }
 
@@ -72,8 +76,15 @@ impl ConfigMapWatch {
         let object = &self.current.reference;
         for problem in self.problems.iter().take(MAX_PROBLEMS) {
             tracing::warn!(config_map = object.name, %problem, "a DNS setting has no effect");
-            let event = EventRecord::new("dns", object.clone(), Severity::Warning, "IgnoredSetting", problem);
-            recorder.into_iter().for_each(|recorder| recorder.record(event.clone()));
+            if let Some(recorder) = recorder {
+                recorder.record(EventRecord::new(
+                    "dns",
+                    object.clone(),
+                    Severity::Warning,
+                    "IgnoredSetting",
+                    problem,
+                ));
+            }
         }
     }
 }
@@ -88,18 +99,23 @@ pub(super) async fn watch_settings(
     let SettingsSources { overrides, custom, mut upstreams } = sources;
     let mut overrides = ConfigMapWatch::new(overrides);
     let mut custom = ConfigMapWatch::new(custom);
-    let (mut config, mut valid_overrides) = (resolver.forwarder.read().config.clone(), ConfigMapData::new());
+    let mut config = resolver.forwarder.read().config.clone();
+    // The last overrides that were valid. A mistake in the ConfigMap must not take DNS down.
+    let mut valid_overrides = ConfigMapData::new();
     let mut report_timer = tokio::time::interval(REPORT_INTERVAL);
+
     loop {
         loaded.send_replace(overrides.is_synced && custom.is_synced);
         tokio::select! {
             biased;
             _ = report_timer.tick() => {
-                [&overrides, &custom].into_iter().for_each(|watch| watch.report(recorder));
+                overrides.report(recorder);
+                custom.report(recorder);
                 continue;
             }
             Some(host) = next_upstreams(&mut upstreams) => {
-                (config.upstreams, config.search_domains) = (host.servers, host.search_domains);
+                config.upstreams = host.servers;
+                config.search_domains = host.search_domains;
             }
             () = overrides.changed() => match check_overrides(&config, &overrides.current.data) {
                 Ok(()) => valid_overrides.clone_from(&overrides.current.data),
@@ -107,6 +123,7 @@ pub(super) async fn watch_settings(
             },
             () = custom.changed() => {}
         }
+
         match install_forwarder(&config, &valid_overrides, &custom.current.data, resolver) {
             Ok(problems) => custom.set_problems(problems, recorder),
             Err(error) => tracing::warn!(%error, "failed to update DNS upstreams, keeping the previous ones"),

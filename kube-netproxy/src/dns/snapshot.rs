@@ -22,7 +22,7 @@ use crate::{Error, Result};
 const MIN_INTERVAL: Duration = Duration::from_millis(250);
 const BYTES_PER_INTERVAL: usize = 64 * 1024;
 
-/// The format is private to one build of this crate.
+/// The state that a server needs to answer queries. The format is private to one build of this crate.
 #[derive(Serialize, Deserialize)]
 struct Snapshot<Entries> {
     cluster_domain: String,
@@ -42,6 +42,7 @@ pub(super) fn encode(resolver: &DnsResolver) -> Vec<u8> {
     let records = resolver.records.read();
     let snapshot =
         Snapshot { cluster_domain, ttl, clients, upstreams, stub_domains, custom, entries: &records.entries };
+    // This cannot fail, since every map has strings as keys.
     serde_json::to_vec(&snapshot).unwrap_or_default()
 }
 
@@ -52,6 +53,7 @@ pub(super) async fn publish(resolver: &DnsResolver, snapshots: &watch::Sender<Ve
         let snapshot = encode(resolver);
         let intervals = u32::try_from(1 + snapshot.len() / BYTES_PER_INTERVAL).unwrap_or(u32::MAX);
         snapshots.send_replace(snapshot);
+
         tokio::time::sleep(MIN_INTERVAL * intervals).await;
         tokio::select! {
             () = resolver.changed.notified() => {}
@@ -70,6 +72,7 @@ pub fn serve_snapshot(snapshot: &[u8], udp: UdpSocket, tcp: TcpListener) -> Resu
         serde_json::from_slice(snapshot).map_err(|_| Error::Malformed { what: "DNS snapshot" })?;
     let Snapshot { cluster_domain, ttl, clients, upstreams, stub_domains, custom, entries } = snapshot;
     let config = Config { cluster_domain, ttl, clients, upstreams, stub_domains, ..Config::default() };
+
     let mut resolver = DnsResolver::new(&config, custom, fastrand::Rng::new())?;
     for (name, entry) in entries {
         resolver.records.get_mut().set_entry(&name, Some(entry));

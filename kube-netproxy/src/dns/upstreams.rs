@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+const DNS_PORT: u16 = 53;
+
 /// The host's nameservers and search domains.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -20,10 +22,13 @@ impl Upstreams {
         for mut words in text.lines().map(str::split_whitespace) {
             match words.next() {
                 Some("nameserver") => {
-                    upstreams
-                        .servers
-                        .extend(words.next().and_then(|ip| Some(SocketAddr::new(ip.parse().ok()?, 53))));
+                    if let Some(word) = words.next()
+                        && let Ok(address) = word.parse()
+                    {
+                        upstreams.servers.push(SocketAddr::new(address, DNS_PORT));
+                    }
                 }
+                // The last of these lines wins.
                 Some("search" | "domain") => {
                     upstreams.search_domains = words.filter(|name| *name != ".").map(Into::into).collect();
                 }

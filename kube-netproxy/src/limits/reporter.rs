@@ -51,10 +51,8 @@ impl LimitReporter {
         }
 
         let namespace = name.split_once('/').map_or("", |(namespace, _)| namespace);
-        if self
-            .reported
-            .get(namespace)
-            .is_some_and(|names| names.len() >= MAX_REPORTS || names.contains(name))
+        if let Some(names) = self.reported.get(namespace)
+            && (names.len() >= MAX_REPORTS || names.contains(name))
         {
             return;
         }

@@ -23,8 +23,15 @@ pub(crate) struct NamespaceShares {
 #[derive(Debug, Clone, Default)]
 struct Share {
     used: u64,
-    admitted: BTreeSet<(usize, Arc<str>)>,
-    refused: BTreeSet<(usize, Arc<str>)>,
+    admitted: BTreeSet<SizedObject>,
+    refused: BTreeSet<SizedObject>,
+}
+
+/// The order of the fields is the order of admission.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct SizedObject {
+    size: usize,
+    name: Arc<str>,
 }
 
 impl NamespaceShares {
@@ -48,12 +55,12 @@ impl NamespaceShares {
         let share = self.namespaces.entry(namespace.to_owned()).or_default();
         let name = Arc::<str>::from(name);
         if let Some(previous) = self.sizes.remove(&name) {
-            share.remove(&(previous, name.clone()));
+            share.remove(&SizedObject { size: previous, name: name.clone() });
             self.refused.remove(&name);
         }
         if size > 0 {
             self.sizes.insert(name.clone(), size);
-            let entry = (size, name.clone());
+            let entry = SizedObject { size, name: name.clone() };
             if share.refused.first().is_some_and(|first| *first < entry) {
                 share.refused.insert(entry);
                 self.refused.insert(name.clone());
@@ -66,6 +73,8 @@ impl NamespaceShares {
         if share.admitted.is_empty() && share.refused.is_empty() {
             self.namespaces.remove(namespace);
         }
+
+        // Each moved object has crossed the boundary, in one direction or the other.
         for other in &moved {
             if !self.refused.remove(other) {
                 self.refused.insert(other.clone());
@@ -81,20 +90,22 @@ impl NamespaceShares {
 
     /// Returns the name and size of each refused object, largest first within its namespace.
     pub(crate) fn refused(&self) -> impl Iterator<Item = (&str, usize)> {
-        let shares = self.namespaces.values().take(if self.refused.is_empty() { 0 } else { usize::MAX });
-        shares.flat_map(|share| share.refused.iter().rev()).map(|(size, name)| (&**name, *size))
+        // Usually nothing is refused, and the namespaces need not be visited.
+        let visited = if self.refused.is_empty() { 0 } else { self.namespaces.len() };
+        let shares = self.namespaces.values().take(visited);
+        shares.flat_map(|share| share.refused.iter().rev()).map(|object| (&*object.name, object.size))
     }
 }
 
 impl Share {
-    fn admit(&mut self, entry: (usize, Arc<str>)) {
-        self.used += entry.0 as u64;
+    fn admit(&mut self, entry: SizedObject) {
+        self.used += entry.size as u64;
         self.admitted.insert(entry);
     }
 
-    fn remove(&mut self, entry: &(usize, Arc<str>)) {
+    fn remove(&mut self, entry: &SizedObject) {
         if self.admitted.remove(entry) {
-            self.used -= entry.0 as u64;
+            self.used -= entry.size as u64;
         }
         self.refused.remove(entry);
     }
@@ -103,16 +114,16 @@ impl Share {
     fn rebalance(&mut self, limit: u64) -> Vec<Arc<str>> {
         let mut moved = Vec::new();
         while self.used > limit
-            && let Some((size, name)) = self.admitted.pop_last()
+            && let Some(largest) = self.admitted.pop_last()
         {
-            self.used -= size as u64;
-            moved.push(name.clone());
-            self.refused.insert((size, name));
+            self.used -= largest.size as u64;
+            moved.push(largest.name.clone());
+            self.refused.insert(largest);
         }
-        while self.refused.first().is_some_and(|(size, _)| self.used + *size as u64 <= limit)
+        while self.refused.first().is_some_and(|smallest| self.used + smallest.size as u64 <= limit)
             && let Some(entry) = self.refused.pop_first()
         {
-            moved.push(entry.1.clone());
+            moved.push(entry.name.clone());
             self.admit(entry);
         }
         moved

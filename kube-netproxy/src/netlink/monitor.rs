@@ -20,6 +20,10 @@ use crate::Result;
 const NFTABLES_GROUP: u32 = 1 << 6;
 /// `NFT_MSG_NEWGEN`, which ends a transaction and names no table.
 const NEW_GENERATION: u16 = SUBSYSTEM << 8 | 15;
+/// The attribute that names the table, in every message except `NFT_MSG_NEWGEN`.
+const TABLE_ATTRIBUTE: u16 = 1;
+const SOCKET_BUFFER_BYTES: usize = 4 << 20;
+const READ_BUFFER_BYTES: usize = 64 * 1024;
 
 /// Monitors nftables for changes made by other processes, in the network namespace in which it was opened.
 ///
@@ -37,7 +41,7 @@ impl NftablesMonitor {
         let socket = NetfilterSocket::open()?;
         // Enlarge the receive buffer if permitted. A smaller buffer overflows more often, and each overflow
         // is treated as an external change to the rules.
-        let _ = sockopt::set_socket_recv_buffer_size_force(&socket.0, 4 << 20);
+        let _ = sockopt::set_socket_recv_buffer_size_force(&socket.0, SOCKET_BUFFER_BYTES);
         Ok(Self { port_id: socket.port_id()?, socket: socket.0, subscribed: AtomicBool::new(false) })
     }
 
@@ -60,12 +64,13 @@ impl NftablesMonitor {
         is_watched: impl Fn(&str) -> bool,
     ) -> std::io::Result<()> {
         // Tokio has no netlink socket type. `UnixDatagram` works as a stand-in because only read readiness is used.
-        let socket = tokio::net::UnixDatagram::from_std(UnixDatagram::from(
-            self.socket.as_fd().try_clone_to_owned()?,
-        ))?;
+        let descriptor = self.socket.as_fd().try_clone_to_owned()?;
+        let socket = tokio::net::UnixDatagram::from_std(UnixDatagram::from(descriptor))?;
+
         loop {
             socket.readable().await?;
             let mut external = false;
+            // `WouldBlock` tells tokio that the socket is drained, which clears its readiness.
             let _: std::io::Result<()> = socket.try_io(Interest::READABLE, || {
                 external = self.drain_events(own_port_id, &is_watched);
                 Err(ErrorKind::WouldBlock.into())
@@ -78,18 +83,21 @@ impl NftablesMonitor {
 
     /// Drains the queued events, and returns whether any is an external change to a watched table.
     fn drain_events(&self, own_port_id: u32, is_watched: &impl Fn(&str) -> bool) -> bool {
-        let mut buffer = vec![0; 64 * 1024];
+        let mut buffer = vec![0; READ_BUFFER_BYTES];
         let mut external = false;
         let overflowed = self.socket.receive(&mut buffer, |message| {
-            external |= message.sender != own_port_id
+            if message.sender != own_port_id
                 && message.kind != NEW_GENERATION
-                && table_name(message).is_some_and(is_watched);
+                && table_name(message).is_some_and(is_watched)
+            {
+                external = true;
+            }
         });
         external || overflowed.unwrap_or(false)
     }
 }
 
-/// Returns attribute 1, which is the table name in every message except `NFT_MSG_NEWGEN`.
 fn table_name(message: NetlinkMessage<'_>) -> Option<&str> {
-    std::str::from_utf8(find_attribute(message.attributes(), 1)?.1.strip_suffix(&[0])?).ok()
+    let (_, name) = find_attribute(message.attributes(), TABLE_ATTRIBUTE)?;
+    std::str::from_utf8(name.strip_suffix(b"\0")?).ok()
 }

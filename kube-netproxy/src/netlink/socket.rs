@@ -34,6 +34,7 @@ impl NetfilterSocket {
         if sockopt::set_socket_send_buffer_size_force(&self.0, LARGE).is_ok() {
             return usize::MAX;
         }
+        // Without that privilege the kernel caps the size silently, so the result is read back.
         let granted = sockopt::set_socket_send_buffer_size(&self.0, LARGE);
         granted.and_then(|()| sockopt::socket_send_buffer_size(&self.0)).unwrap_or(usize::MAX)
     }

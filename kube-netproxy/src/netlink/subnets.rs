@@ -7,6 +7,7 @@ use ipnet::IpNet;
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::sys::socket::{LinkAddr, SockaddrStorage};
 
+/// `ARPHRD_ETHER`.
 const ETHERNET: u16 = 1;
 
 /// An Ethernet interface and one of its subnets.
@@ -21,17 +22,25 @@ pub(crate) struct EthernetSubnet {
 /// are skipped.
 pub(crate) fn ethernet_subnets() -> io::Result<Vec<EthernetSubnet>> {
     let all: Vec<_> = getifaddrs()?.collect();
-    let link = |one: &InterfaceAddress| {
-        let network = IpNet::with_netmask(ip(one.address?)?, ip(one.netmask?)?).ok()?;
-        let mut same = all.iter().filter(|other| other.interface_name == one.interface_name);
-        let address = same.find_map(|other| other.address?.as_link_addr().copied())?;
-        let is_usable = address.hatype() == ETHERNET && network.prefix_len() < network.max_prefix_len();
-        is_usable.then_some(EthernetSubnet { network, mac: address.addr()?, address })
-    };
-    Ok(all.iter().filter_map(link).collect())
+    Ok(all.iter().filter_map(|entry| ethernet_subnet(entry, &all)).collect())
+}
+
+/// Returns the subnet of `entry`, if it is an IP address of an Ethernet interface.
+fn ethernet_subnet(entry: &InterfaceAddress, all: &[InterfaceAddress]) -> Option<EthernetSubnet> {
+    let network = IpNet::with_netmask(ip(entry.address?)?, ip(entry.netmask?)?).ok()?;
+
+    // The interface's hardware address is another entry of the list.
+    let mut same_interface = all.iter().filter(|other| other.interface_name == entry.interface_name);
+    let address = same_interface.find_map(|other| other.address?.as_link_addr().copied())?;
+    if address.hatype() != ETHERNET || network.prefix_len() == network.max_prefix_len() {
+        return None;
+    }
+    Some(EthernetSubnet { network, mac: address.addr()?, address })
 }
 
 fn ip(address: SockaddrStorage) -> Option<IpAddr> {
-    let v4 = address.as_sockaddr_in().map(|address| address.ip().into());
-    v4.or_else(|| address.as_sockaddr_in6().map(|address| address.ip().into()))
+    if let Some(v4) = address.as_sockaddr_in() {
+        return Some(v4.ip().into());
+    }
+    Some(address.as_sockaddr_in6()?.ip().into())
 }

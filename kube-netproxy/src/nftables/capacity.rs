@@ -21,8 +21,10 @@ pub(super) struct MapCapacity {
 impl MapCapacity {
     /// Computes the map sizes for a new table. Returns `None` if it has too few frontends to need fixed sizes.
     pub(super) fn new(frontends: usize, endpoints: usize) -> Option<Self> {
-        (frontends >= MIN_FRONTENDS)
-            .then_some(Self { frontends: frontends * GROWTH_FACTOR, endpoints: endpoints * GROWTH_FACTOR })
+        if frontends < MIN_FRONTENDS {
+            return None;
+        }
+        Some(Self { frontends: frontends * GROWTH_FACTOR, endpoints: endpoints * GROWTH_FACTOR })
     }
 
     pub(super) fn size_of_map(self, map: &str) -> Option<u32> {

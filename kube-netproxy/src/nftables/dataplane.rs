@@ -58,6 +58,16 @@ struct TableOwnership {
 }
 
 impl TableOwnership {
+    fn mark_modified(&self) {
+        if self.is_managed() {
+            self.modified.send_replace(true);
+        }
+    }
+
+    fn is_managed(&self) -> bool {
+        self.managed.load(Ordering::Relaxed)
+    }
+
     /// Marks the tables as managed, and returns and clears the flag for external modification.
     fn claim(&self) -> bool {
         self.managed.store(true, Ordering::Relaxed);
@@ -161,19 +171,21 @@ impl Nftables {
     /// the one that reads an event tells the other.
     async fn wait_for_modification(&self, owner: &TableOwnership) {
         let mut modified = owner.modified.subscribe();
-        let managed = || {
-            let all = [(&self.services, TABLE), (&self.policies, POLICY_TABLE)];
-            all.into_iter().filter(|(ownership, _)| ownership.managed.load(Ordering::Relaxed))
-        };
-        let is_managed = |table: &str| managed().any(|(_, name)| name == table);
         tokio::select! {
             _ = modified.wait_for(|modified| *modified) => {}
             // If nftables events are unavailable, the next sync detects an external change to the tables instead.
-            Ok(()) = self.monitor.changed(self.port_id, is_managed) => {
-                for (ownership, _) in managed() {
-                    ownership.modified.send_replace(true);
-                }
+            Ok(()) = self.monitor.changed(self.port_id, |table| self.manages(table)) => {
+                self.services.mark_modified();
+                self.policies.mark_modified();
             }
+        }
+    }
+
+    fn manages(&self, table: &str) -> bool {
+        match table {
+            TABLE => self.services.is_managed(),
+            POLICY_TABLE => self.policies.is_managed(),
+            _ => false,
         }
     }
 }
@@ -186,6 +198,7 @@ impl Dataplane for Nftables {
             self.inner.lock().invalidate();
         }
         self.inner.lock().set_service_cidrs(ruleset.service_cidrs());
+
         let base = self.inner.lock().state.version;
         let job = RulesetSyncJob::new(ruleset, base);
         let result = match self.blocking(move |inner| inner.run(job)).await {
@@ -198,6 +211,7 @@ impl Dataplane for Nftables {
             }
             result => result,
         };
+
         let (applied, stale) = result?;
         self.sweeper.schedule(stale);
         Ok(applied)
@@ -258,11 +272,15 @@ impl PolicyDataplane for Nftables {
 
 impl RulesetSyncJob {
     fn new(ruleset: &Ruleset, base: Option<Version>) -> Self {
-        let changed = ruleset.changed_frontends(base).zip(ruleset.changed_local_endpoints(base));
-        let is_full = changed.is_none();
-        let (keys, addresses) = changed.unwrap_or_else(|| {
-            (ruleset.frontends().map(|(key, _)| *key).collect(), ruleset.local_endpoints().copied().collect())
-        });
+        let (keys, addresses, is_full) =
+            match (ruleset.changed_frontends(base), ruleset.changed_local_endpoints(base)) {
+                (Some(keys), Some(addresses)) => (keys, addresses, false),
+                // The ruleset's journal does not reach back to `base`.
+                _ => {
+                    let keys = ruleset.frontends().map(|(key, _)| *key).collect();
+                    (keys, ruleset.local_endpoints().copied().collect(), true)
+                }
+            };
 
         let frontends =
             keys.iter().map(|key| ServiceTableChange::Frontend(*key, desired_frontend(ruleset, key)));
@@ -273,13 +291,11 @@ impl RulesetSyncJob {
 }
 
 fn desired_frontend(ruleset: &Ruleset, key: &FrontendKey) -> Option<DesiredFrontend> {
-    let open = || {
-        ruleset.frontend(key).map(|frontend| DesiredFrontend { frontend: frontend.clone(), sources: None })
-    };
-    let guarded = ruleset.source_range_filter(key).cloned();
-    guarded
-        .map(|guarded| DesiredFrontend { frontend: guarded.frontend, sources: Some(guarded.sources) })
-        .or_else(open)
+    if let Some(guarded) = ruleset.source_range_filter(key).cloned() {
+        return Some(DesiredFrontend { frontend: guarded.frontend, sources: Some(guarded.sources) });
+    }
+    let frontend = ruleset.frontend(key)?.clone();
+    Some(DesiredFrontend { frontend, sources: None })
 }
 
 /// Number of changes from which a transaction is applied with the event monitor unsubscribed.
@@ -313,6 +329,7 @@ impl NftablesState {
         let rebuilt = self.state.version.is_none();
         let mut batch = NetlinkBatch::transaction(SUBSYSTEM, Ack::Last);
         let empty = batch.count();
+
         // An IP family's table is touched only when needed, because the kernel may lack IPv6.
         let mut cost = ElementChangeCount::default();
         let mut stale = StaleConntrackEntries::default();
@@ -329,6 +346,7 @@ impl NftablesState {
             cost.added += more.added;
             cost.removed += more.removed;
         }
+
         // The tables' contents are unknown until the kernel commits the transaction, so a panic or an error
         // in between causes a rebuild.
         let version = job.version;
@@ -343,6 +361,7 @@ impl NftablesState {
             self.remove_leftovers()?;
         }
         self.state.version = Some(version);
+
         delete_with_filters(&mut self.socket, &mut stale);
         Ok((SyncStats { rebuilt, added: cost.added, removed: cost.removed }, stale))
     }
@@ -351,6 +370,7 @@ impl NftablesState {
         let mut batch = NetlinkBatch::transaction(SUBSYSTEM, Ack::Last);
         let empty = batch.count();
         let mut applied = SyncStats::default();
+
         // The policy tables' contents are unknown until the kernel commits the transaction, so after a panic
         // or an error in between they are recreated.
         let mut tables = std::mem::take(&mut self.policies);
@@ -360,6 +380,7 @@ impl NftablesState {
             applied.added += cost.added;
             applied.removed += cost.removed;
         }
+
         if batch.count() > empty {
             self.monitor.set_subscribed(applied.added + applied.removed < MONITOR_PAUSE_THRESHOLD);
             let result = self.socket.execute(batch);
@@ -389,10 +410,8 @@ impl NftablesState {
             }
             match self.socket.execute(batch) {
                 Err(Error::Refused { source, .. }) if source.kind() == ErrorKind::AlreadyExists => {}
-                result => {
-                    result?;
-                    *cached = table;
-                }
+                Err(error) => return Err(error),
+                Ok(()) => *cached = table,
             }
         }
         Ok(())
@@ -411,10 +430,11 @@ impl NftablesState {
     fn cleanup(&mut self) -> Result<()> {
         self.invalidate();
         self.policies = Default::default();
-        FAMILIES.into_iter().try_for_each(|family| {
+        for family in FAMILIES {
             self.destroy(family, ServiceTable::destroy)?;
-            self.destroy(family, PolicyTable::destroy)
-        })
+            self.destroy(family, PolicyTable::destroy)?;
+        }
+        Ok(())
     }
 
     fn destroy(&mut self, family: Family, write: fn(Family, &mut NetlinkBatch)) -> Result<()> {

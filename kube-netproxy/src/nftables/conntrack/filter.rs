@@ -1,7 +1,5 @@
 //! Deletes conntrack entries with kernel-side filters (`CTA_FILTER`).
 
-use std::net::IpAddr;
-
 use kube_netproxy_netlink::attribute::AttributeWriter;
 use kube_netproxy_netlink::conntrack::{DELETE, header};
 use kube_netproxy_netlink::message::{Ack, NetlinkBatch, ProtocolFamily};
@@ -25,17 +23,36 @@ pub(in crate::nftables) fn delete_with_filters(
     socket: &mut NetfilterSocket,
     stale: &mut StaleConntrackEntries,
 ) {
-    let is_ipv4 = |gone: &RemovedEndpoint| gone.service.destination.family() == Family::V4;
-    let can_filter = stale.removed.len() <= MAX_FILTERED_DELETES && stale.removed.iter().all(is_ipv4);
-    let mut delete = |gone: &RemovedEndpoint| {
+    let is_ipv4 = stale.removed.iter().all(|gone| gone.service.destination.family() == Family::V4);
+    if !is_ipv4 || stale.removed.len() > MAX_FILTERED_DELETES {
+        stale.needs_sweep = true;
+        return;
+    }
+
+    for gone in &stale.removed {
         let mut request = NetlinkBatch::non_atomic(Ack::Last);
         request.message(header(DELETE, ProtocolFamily::Ipv4, 0), |out| encode_filter(gone, out));
-        socket
-            .execute(request)
-            .inspect_err(|error| tracing::debug!(%error, "filtered conntrack delete failed"))
-    };
-    stale.needs_sweep |= !(can_filter && stale.removed.iter().all(|gone| delete(gone).is_ok()));
+        if let Err(error) = socket.execute(request) {
+            tracing::debug!(%error, "a filtered conntrack delete failed, so the whole table is scanned");
+            stale.needs_sweep = true;
+            return;
+        }
+    }
 }
+
+// The attribute types of `linux/netfilter/nfnetlink_conntrack.h`.
+const CTA_TUPLE_ORIG: u16 = 1;
+const CTA_TUPLE_REPLY: u16 = 2;
+const CTA_FILTER: u16 = 25;
+const CTA_TUPLE_IP: u16 = 1;
+const CTA_TUPLE_PROTO: u16 = 2;
+const CTA_IP_V4_SRC: u16 = 1;
+const CTA_IP_V4_DST: u16 = 2;
+const CTA_PROTO_NUM: u16 = 1;
+const CTA_PROTO_SRC_PORT: u16 = 2;
+const CTA_PROTO_DST_PORT: u16 = 3;
+const CTA_FILTER_ORIG_FLAGS: u16 = 1;
+const CTA_FILTER_REPLY_FLAGS: u16 = 2;
 
 /// Flags that select the tuple fields a filter compares (`CTA_FILTER_F_*`).
 mod part {
@@ -46,32 +63,36 @@ mod part {
     pub(super) const DESTINATION_PORT: u32 = 1 << 5;
 }
 
-/// Encodes the `CTA_TUPLE_ORIG`, `CTA_TUPLE_REPLY` and `CTA_FILTER` attributes of a filtered delete.
+/// Encodes a filter for the UDP flows that were sent to the Service and are answered by the removed endpoint.
 fn encode_filter(gone: &RemovedEndpoint, out: &mut AttributeWriter<'_>) {
-    let original = match gone.service.destination {
-        Destination::Address(address) => Some(address),
-        Destination::NodePort(_) => None,
-    };
-    let compared = |address: Option<IpAddr>, part| if address.is_some() { part } else { 0 };
-    encode_tuple(out, 1, original.map(|address| (2, address)), (3, gone.service.port));
-    encode_tuple(out, 2, gone.address.map(|address| (1, address)), (2, gone.port));
-    out.nested(25, |filter| {
-        let original = part::PROTOCOL | part::DESTINATION_PORT | compared(original, part::DESTINATION);
-        let reply = part::PROTOCOL | part::SOURCE_PORT | compared(gone.address, part::SOURCE);
-        filter.bytes(1, &original.to_ne_bytes());
-        filter.bytes(2, &reply.to_ne_bytes());
+    let mut original_flags = part::PROTOCOL | part::DESTINATION_PORT;
+    out.nested(CTA_TUPLE_ORIG, |tuple| {
+        // A node port is reached at any address of the node.
+        if let Destination::Address(address) = gone.service.destination {
+            tuple.nested(CTA_TUPLE_IP, |ip| ip.bytes(CTA_IP_V4_DST, &address_bytes(address)));
+            original_flags |= part::DESTINATION;
+        }
+        encode_udp_port(tuple, CTA_PROTO_DST_PORT, gone.service.port);
+    });
+
+    let mut reply_flags = part::PROTOCOL | part::SOURCE_PORT;
+    out.nested(CTA_TUPLE_REPLY, |tuple| {
+        if let Some(address) = gone.address {
+            tuple.nested(CTA_TUPLE_IP, |ip| ip.bytes(CTA_IP_V4_SRC, &address_bytes(address)));
+            reply_flags |= part::SOURCE;
+        }
+        encode_udp_port(tuple, CTA_PROTO_SRC_PORT, gone.port);
+    });
+
+    out.nested(CTA_FILTER, |filter| {
+        filter.bytes(CTA_FILTER_ORIG_FLAGS, &original_flags.to_ne_bytes());
+        filter.bytes(CTA_FILTER_REPLY_FLAGS, &reply_flags.to_ne_bytes());
     });
 }
 
-/// Encodes a partial conntrack tuple: an optional address and a port, each with its attribute type.
-fn encode_tuple(out: &mut AttributeWriter<'_>, kind: u16, address: Option<(u16, IpAddr)>, port: (u16, u16)) {
-    out.nested(kind, |tuple| {
-        if let Some((kind, address)) = address {
-            tuple.nested(1, |ip| ip.bytes(kind, &address_bytes(address)));
-        }
-        tuple.nested(2, |protocol| {
-            protocol.bytes(1, &[UDP]);
-            protocol.bytes(port.0, &port.1.to_be_bytes());
-        });
+fn encode_udp_port(tuple: &mut AttributeWriter<'_>, attribute: u16, port: u16) {
+    tuple.nested(CTA_TUPLE_PROTO, |protocol| {
+        protocol.bytes(CTA_PROTO_NUM, &[UDP]);
+        protocol.bytes(attribute, &port.to_be_bytes());
     });
 }

@@ -43,11 +43,10 @@ impl StaleConntrackEntries {
             }
             let current = desired.as_ref().map(|desired| desired.frontend.clone());
             match before {
-                Some(table) => self.removed.extend(removed_endpoints(
-                    key,
-                    table.installed_frontend(key),
-                    current.as_deref(),
-                )),
+                Some(table) => {
+                    let removed = removed_endpoints(key, table.installed_frontend(key), current.as_deref());
+                    self.removed.extend(removed);
+                }
                 None => self.needs_sweep = true,
             }
             self.frontends.insert(*key, current);
@@ -64,26 +63,27 @@ fn removed_endpoints(
 ) -> Vec<RemovedEndpoint> {
     let old_endpoints = endpoints(before);
     let new_endpoints = endpoints(current);
-    let destination_ip = match key.destination {
+    if !old_endpoints.is_empty() {
+        let gone = old_endpoints.difference(&new_endpoints);
+        return gone
+            .map(|gone| RemovedEndpoint { service: *key, address: Some(gone.address), port: gone.port })
+            .collect();
+    }
+    if current.is_none() {
+        return Vec::new();
+    }
+
+    let address = match key.destination {
         Destination::Address(address) => Some(address),
         Destination::NodePort(_) => None,
     };
-    if old_endpoints.is_empty() {
-        let untranslated = RemovedEndpoint { service: *key, address: destination_ip, port: key.port };
-        return current.map(|_| untranslated).into_iter().collect();
-    }
-    let gone = old_endpoints.difference(&new_endpoints);
-    gone.map(|endpoint| RemovedEndpoint {
-        service: *key,
-        address: Some(endpoint.address),
-        port: endpoint.port,
-    })
-    .collect()
+    vec![RemovedEndpoint { service: *key, address, port: key.port }]
 }
 
 fn endpoints(frontend: Option<&Frontend>) -> BTreeSet<Backend> {
-    let targets = frontend.into_iter().flat_map(|frontend| [Some(&frontend.target), frontend.local.as_ref()]);
-    targets.flatten().flat_map(FrontendAction::backends).copied().collect()
+    let Some(frontend) = frontend else { return BTreeSet::new() };
+    let targets = std::iter::once(&frontend.target).chain(&frontend.local);
+    targets.flat_map(FrontendAction::backends).copied().collect()
 }
 
 /// Whether `backend` is an endpoint of `frontend`. Called for every conntrack entry, so it does not allocate.

@@ -73,7 +73,11 @@ impl ConntrackSweeper {
 
     fn take_pending(&self) -> Option<ChangedFrontends> {
         let mut next = self.0.pending.lock();
-        let queued = next.take().filter(|queued| !queued.is_empty())?;
+        let queued = next.take()?;
+        if queued.is_empty() {
+            return None;
+        }
+        // An empty queue tells `schedule` that this task is still running.
         *next = Some(ChangedFrontends::new());
         Some(queued)
     }
