@@ -47,7 +47,12 @@ const MEDIA_TYPES: [(&str, &str); 6] = [
 
 /// Returns the media type and content of the static file at `path`.
 pub(crate) fn find(path: &str) -> Option<(&'static str, &'static str)> {
-    let name = path.strip_prefix('/').filter(|name| !name.is_empty()).unwrap_or("index.html");
-    let (_, content) = ASSETS.iter().find(|(known, _)| *known == name)?;
-    Some((MEDIA_TYPES.iter().find(|(extension, _)| name.ends_with(extension))?.1, content))
+    let name = match path.strip_prefix('/') {
+        None | Some("") => "index.html",
+        Some(name) => name,
+    };
+
+    let (_, content) = ASSETS.iter().copied().find(|(asset, _)| *asset == name)?;
+    let (_, media_type) = MEDIA_TYPES.into_iter().find(|(extension, _)| name.ends_with(extension))?;
+    Some((media_type, content))
 }

@@ -17,7 +17,7 @@ use crate::{Access, assets, calls, terminal};
 
 /// The maximum body size of an API request, in bytes. An edit holds its object twice.
 const MAX_REQUEST_BYTES: usize = 8 << 20;
-const HEADERS: [(header::HeaderName, &str); 4] = [
+const SECURITY_HEADERS: [(header::HeaderName, &str); 4] = [
     (
         header::CONTENT_SECURITY_POLICY,
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
@@ -88,10 +88,13 @@ impl Console {
     {
         let (head, body) = request.into_parts();
         let host = self.access.check_host(&head.uri, &head.headers)?;
+
         if head.method == Method::GET && head.uri.path() == "/api/terminal" {
             self.access.check_handshake(&host, &head.headers)?;
-            return terminal::accept(self.client, head, self.terminals.ok_or(ConsoleError::NotFound)?);
+            let permits = self.terminals.ok_or(ConsoleError::NotFound)?;
+            return terminal::accept(self.client, head, permits);
         }
+
         match (head.method, head.uri.path().strip_prefix("/api/")) {
             (Method::POST, Some(name)) => {
                 self.access.check_api_request(&host, &head.headers)?;
@@ -101,6 +104,7 @@ impl Console {
                     calls::call(&self.client, self.page_settings(), name, &input).await?;
                 Ok(respond(content_type, body))
             }
+            // The page itself needs no token, which is in the URL's fragment and so is not sent for it.
             (Method::GET | Method::HEAD, None) => {
                 let (content_type, content) = assets::find(head.uri.path()).ok_or(ConsoleError::NotFound)?;
                 Ok(respond(content_type, full_body(content)))
@@ -124,19 +128,23 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let result = self.clone().handle(request);
-        Box::pin(async move { Ok(result.await.unwrap_or_else(|error| refuse(&error))) })
+        Box::pin(async move { Ok(result.await.unwrap_or_else(|error| error_response(&error))) })
     }
 }
 
-fn refuse(error: &ConsoleError) -> Response<Body> {
-    let mut response = respond(calls::JSON, full_body(json!({"error": error.to_string()}).to_string()));
+fn error_response(error: &ConsoleError) -> Response<Body> {
+    let body = json!({"error": error.to_string()}).to_string();
+    let mut response = respond(calls::JSON, full_body(body));
     *response.status_mut() = error.status();
     response
 }
 
 fn respond(content_type: &'static str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
-    let headers = HEADERS.into_iter().chain([(header::CONTENT_TYPE, content_type)]);
-    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    let headers = response.headers_mut();
+    for (name, value) in SECURITY_HEADERS {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }

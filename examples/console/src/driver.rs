@@ -1,4 +1,7 @@
 //! Answers the queries of a diagnosis from the API server.
+//!
+//! A diagnosis does no I/O. It records the inputs that it lacks in an [`Observed`], and the driver reads them and runs
+//! it again, until it lacks nothing or a limit is reached.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -18,19 +21,25 @@ use crate::diagnosis::probe::Outcome;
 use crate::diagnosis::{LogQuery, Observed, Page, ProbeQuery, Query};
 use crate::error::{ConsoleError, Result, invalid};
 use crate::ingress_client;
-use crate::target::{JSON, ResourceRef, fetch, memory_size, text};
+use crate::target::{JSON, ResourceRef, fetch, memory_size, take_items};
 
 /// The most API requests for one evaluation. Further objects stay unknown.
 const MAX_QUERIES: usize = 1024;
 /// The memory for the related objects of one evaluation, in bytes. Further objects stay unknown.
 const MAX_OBSERVED_BYTES: usize = 128 << 20;
 pub(crate) const CONCURRENCY: usize = 8;
+/// The time limit for reading a log, and for a probe.
 const POD_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_BODY_BYTES: usize = 256 << 10;
+const LOG_TAIL_LINES: &str = "20";
 
 /// Runs `compute` until it asks for nothing new.
 pub(crate) async fn evaluate<T>(client: &Client, compute: impl Fn(&Observed) -> T) -> T {
     evaluate_within(client, MAX_OBSERVED_BYTES, compute).await
+}
+
+pub(crate) fn resource(kind: Kind) -> ResourceRef {
+    ResourceRef::new(kind.group, kind.version, kind.resource)
 }
 
 async fn evaluate_within<T>(client: &Client, max_bytes: usize, compute: impl Fn(&Observed) -> T) -> T {
@@ -40,17 +49,21 @@ async fn evaluate_within<T>(client: &Client, max_bytes: usize, compute: impl Fn(
 
     loop {
         let result = compute(&observed);
+        if budget == 0 || observed_bytes > max_bytes {
+            return result;
+        }
+
+        // The queries that this round does not answer are asked again in the next one, if they still matter.
         let objects = observed.objects.take_unanswered();
         let probes = observed.probes.take_unanswered();
         let logs = observed.logs.take_unanswered();
         let requests = observed.requests.take_unanswered();
 
         // Pods are contacted last, since an object may still show that there is no need.
-        if budget == 0 || observed_bytes > max_bytes {
-            return result;
-        } else if !objects.is_empty() {
+        if !objects.is_empty() {
             for queries in objects.chunks(CONCURRENCY) {
-                let answers = answer_all(queries.to_vec(), &mut budget, |it| read_objects(client, it)).await;
+                let answers =
+                    answer_all(queries.to_vec(), &mut budget, |query| read_objects(client, query)).await;
                 let pages = answers.iter().filter_map(|(_, page)| page.as_ref());
                 observed_bytes += pages.flat_map(|page| &page.objects).map(memory_size).sum::<usize>();
                 observed.add_objects(answers);
@@ -59,17 +72,21 @@ async fn evaluate_within<T>(client: &Client, max_bytes: usize, compute: impl Fn(
                 }
             }
         } else if !probes.is_empty() {
-            observed.probes.extend(answer_all(probes, &mut budget, |it| probe(client, it)).await);
+            let answers = answer_all(probes, &mut budget, |query| probe(client, query)).await;
+            observed.probes.extend(answers);
         } else if !logs.is_empty() {
-            observed.logs.extend(answer_all(logs, &mut budget, |it| read_log(client, it)).await);
+            let answers = answer_all(logs, &mut budget, |query| read_log(client, query)).await;
+            observed.logs.extend(answers);
         } else if !requests.is_empty() {
-            observed.requests.extend(answer_all(requests, &mut budget, ingress_client::send).await);
+            let answers = answer_all(requests, &mut budget, ingress_client::send).await;
+            observed.requests.extend(answers);
         } else {
             return result;
         }
     }
 }
 
+/// Answers as many queries as `budget` allows, and subtracts them from it.
 async fn answer_all<Q: Clone, F: Future>(
     mut queries: Vec<Q>,
     budget: &mut usize,
@@ -82,69 +99,69 @@ async fn answer_all<Q: Clone, F: Future>(
     queries.into_iter().zip(answers).collect()
 }
 
-pub(crate) fn resource(kind: Kind) -> ResourceRef {
-    ResourceRef::new(kind.group, kind.version, kind.resource)
-}
-
-/// Reads only the first page of a list, which is enough to find a cause.
+/// Returns `None` if the objects cannot be read. The cause is dropped, since a diagnosis goes on without them
+/// whatever it is.
 async fn read_objects(client: &Client, query: Query) -> Option<Page> {
-    let all = resource(query.kind).named(&query.namespace, &query.name);
-    let target = ResourceRef { labels: query.labels, fields: query.fields, ..all };
-    let mut is_truncated = false;
-    let objects = if query.is_sample {
-        typed_items(fetch(client, target.request("", &[("limit", "1")]).ok()?).await.ok()?)
-    } else if query.name.is_empty() {
-        let (list, next) = target.page(client, JSON, "").await.ok()?;
-        is_truncated = !next.is_empty();
-        typed_items(list)
-    } else {
-        match target.get::<Value>(client).await {
-            Ok(object) => vec![object],
-            Err(ConsoleError::Rejected { code: 404, .. }) => Vec::new(),
-            Err(_) => return None,
-        }
-    };
+    let named = resource(query.kind).named(&query.namespace, &query.name);
+    let target = ResourceRef { labels: query.labels, fields: query.fields, ..named };
 
-    Some(Page { objects, is_truncated })
-}
-
-/// Returns the items of a list, with the type fields that the API server leaves out.
-pub(crate) fn typed_items(mut list: Value) -> Vec<Value> {
-    let mut objects = list["items"].as_array_mut().map(std::mem::take).unwrap_or_default();
-    objects.retain(Value::is_object);
-
-    for object in objects.iter_mut().filter(|it| it["kind"].is_null()) {
-        object["apiVersion"] = list["apiVersion"].clone();
-        object["kind"] = text(&list["kind"]).strip_suffix("List").into();
+    if query.is_sample {
+        let request = target.request("", &[("limit", "1")]).ok()?;
+        let list = fetch(client, request).await.ok()?;
+        return Some(Page { objects: take_items(list), is_truncated: false });
     }
-    objects
+
+    // The first page of a list is enough to find a cause.
+    if query.name.is_empty() {
+        let (list, next) = target.page(client, JSON, "").await.ok()?;
+        return Some(Page { objects: take_items(list), is_truncated: !next.is_empty() });
+    }
+
+    let objects = match target.get::<Value>(client).await {
+        Ok(object) => vec![object],
+        Err(ConsoleError::Rejected { code: 404, .. }) => Vec::new(),
+        Err(_) => return None,
+    };
+    Some(Page { objects, is_truncated: false })
 }
 
-async fn read_log(client: &Client, LogQuery { pod, log }: LogQuery) -> Option<String> {
+/// Returns `None` if the log cannot be read in time. A finding then only lacks its quotation.
+async fn read_log(client: &Client, query: LogQuery) -> Option<String> {
+    let LogQuery { pod, log } = query;
     let previous = log.previous.to_string();
-    let query = [("container", log.container.as_str()), ("previous", &previous), ("tailLines", "20")];
-    let request = resource(POD).named(&pod.namespace, &pod.name).request("log", &query).ok()?;
+    let parameters =
+        [("container", log.container.as_str()), ("previous", &previous), ("tailLines", LOG_TAIL_LINES)];
+    let request = resource(POD).named(&pod.namespace, &pod.name).request("log", &parameters).ok()?;
 
-    let read = async {
-        let response = send_once(client, request).await.ok().filter(|it| it.status().is_success())?;
-        Some(String::from_utf8_lossy(&read_body(response).await).into_owned())
-    };
-    timeout(POD_TIMEOUT, read).await.ok()?
+    timeout(POD_TIMEOUT, read_text(client, request)).await.ok()?
+}
+
+async fn read_text(client: &Client, request: Request<Vec<u8>>) -> Option<String> {
+    let response = send_once(client, request).await.ok()?;
+    if !response.status().is_success() {
+        return None;
+    }
+
+    let body = read_body(response).await;
+    Some(String::from_utf8_lossy(&body).into_owned())
 }
 
 async fn probe(client: &Client, query: ProbeQuery) -> Outcome {
     match timeout(POD_TIMEOUT, get_root(client, query)).await {
-        Ok(result) => result.unwrap_or_else(|error| Outcome::Failed(error.to_string())),
+        Ok(Ok(outcome)) => outcome,
+        Ok(Err(error)) => Outcome::Failed(error.to_string()),
         Err(_) => Outcome::TimedOut,
     }
 }
 
-async fn get_root(client: &Client, ProbeQuery { pod, port, scheme }: ProbeQuery) -> Result<Outcome> {
-    let scheme = scheme.to_string().to_lowercase();
-    let target = resource(POD).named(&pod.namespace, &format!("{scheme}:{}:{port}", pod.name));
+/// Sends `GET /` to a pod through the API server.
+async fn get_root(client: &Client, query: ProbeQuery) -> Result<Outcome> {
+    let ProbeQuery { pod, port, scheme } = query;
+    let target = resource(POD).named(&pod.namespace, &format!("{}:{}:{port}", scheme.as_str(), pod.name));
     let mut request = target.request("proxy", &[])?;
     *request.uri_mut() = format!("{}/", request.uri().path()).parse().map_err(invalid)?;
 
+    // Only the body of an error matters, since it tells whether the pod or the API server has answered.
     let response = send_once(client, request).await?;
     let code = response.status().as_u16();
     let body = if code < 400 { Bytes::new() } else { read_body(response).await };
@@ -161,21 +178,23 @@ async fn send_once(client: &Client, request: Request<Vec<u8>>) -> Result<Respons
     Ok(client.send(request.map(|_| streamed)).await?)
 }
 
-/// Returns nothing if the body is too long or breaks off.
+/// Returns no bytes if the body is too long or breaks off.
 async fn read_body(response: Response<Body>) -> Bytes {
     let body = Limited::new(response.into_body(), MAX_BODY_BYTES).collect().await;
-    body.map(|it| it.to_bytes()).unwrap_or_default()
+    body.map(|collected| collected.to_bytes()).unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
+    use k8s_openapi::api::core::v1::Pod;
+
     use super::*;
     use crate::target::tests::endless_client;
 
     #[tokio::test]
     async fn evaluation_stops_reading_at_its_memory_limit() {
         let compute = |observed: &Observed| {
-            let known = (0..100).filter(|number| observed.list(POD, &number.to_string()).is_some()).count();
+            let known = (0..100).filter(|number| observed.list::<Pod>(&number.to_string()).is_some()).count();
             (known, observed.omissions())
         };
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, FutureExt, StreamExt, stream};
+use futures::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, FutureExt, Stream, StreamExt, stream};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use serde_json::{Value, json};
@@ -14,6 +14,8 @@ use crate::error::Result;
 
 /// The heartbeat interval. The page treats two missed heartbeats as a lost connection.
 const HEARTBEAT: Duration = Duration::from_secs(10);
+/// The number of messages that are queued for a slow browser before the sender waits.
+const QUEUE_LENGTH: usize = 4;
 
 /// Sends messages to a streaming response. A slow browser applies backpressure.
 pub(crate) struct JsonLinesSender(mpsc::Sender<Bytes>);
@@ -25,27 +27,42 @@ impl JsonLinesSender {
     where
         F: Future<Output = Result<()>> + Send + 'static,
     {
-        let (sender, receiver) = mpsc::channel(4);
-        let last = Self(sender.clone());
+        let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
+        let outcome_sender = Self(sender.clone());
         let work = work(Self(sender));
-        let work = async move {
-            let outcome = work.await.map_or_else(
-                |error| json!({"error": error.to_string(), "code": error.status().as_u16()}),
-                |()| json!({"end": true}),
-            );
-            last.send(&outcome).await;
+        let producer = async move {
+            let outcome = match work.await {
+                Ok(()) => json!({"end": true}),
+                Err(error) => json!({"error": error.to_string(), "code": error.status().as_u16()}),
+            };
+            outcome_sender.send(&outcome).await;
         };
-        let lines = stream::unfold(receiver, async |mut receiver| {
-            let line = tokio::time::timeout(HEARTBEAT, receiver.recv()).await;
-            Some((Some(line.unwrap_or(Some(Bytes::from_static(b"\n")))?), receiver))
-        });
-        let both = stream::select(lines, work.map(|()| None).into_stream());
-        StreamBody::new(both.filter_map(async |line| Some(Ok(Frame::data(line?))))).boxed_unsync()
+
+        // The producer is polled as a part of the body instead of being spawned, so that it is cancelled when the
+        // browser goes away. It yields no line of its own.
+        let lines = with_heartbeats(receiver).map(Some);
+        let producer = producer.map(|()| None).into_stream();
+        let frames =
+            stream::select(lines, producer).filter_map(std::future::ready).map(|line| Ok(Frame::data(line)));
+        StreamBody::new(frames).boxed_unsync()
     }
 
     pub(crate) async fn send(&self, message: &Value) {
-        let _unless_closed = self.0.send(format!("{message}\n").into()).await;
+        // This fails only if the body is gone, and then nothing is left to read the message.
+        let _ = self.0.send(format!("{message}\n").into()).await;
     }
+}
+
+/// Returns the lines of a channel until it is closed, with an empty line after each interval without one.
+fn with_heartbeats(receiver: mpsc::Receiver<Bytes>) -> impl Stream<Item = Bytes> + Send {
+    stream::unfold(receiver, |mut receiver| async move {
+        let received = tokio::time::timeout(HEARTBEAT, receiver.recv()).await;
+        match received {
+            Ok(Some(line)) => Some((line, receiver)),
+            Ok(None) => None,
+            Err(_elapsed) => Some((Bytes::from_static(b"\n"), receiver)),
+        }
+    })
 }
 
 /// Reads the next line, up to `max_bytes`. Returns `None` at the end of the stream.
@@ -54,5 +71,6 @@ pub(crate) async fn read_line(
     max_bytes: u64,
 ) -> Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
-    Ok((reader.take(max_bytes).read_until(b'\n', &mut line).await? > 0).then_some(line))
+    reader.take(max_bytes).read_until(b'\n', &mut line).await?;
+    if line.is_empty() { Ok(None) } else { Ok(Some(line)) }
 }

@@ -1,6 +1,6 @@
 //! Sends one request to an ingress controller, without a proxy, credentials or redirects.
 
-use std::net::Ipv6Addr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,27 +14,27 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
-use tower::BoxError;
 
 use crate::diagnosis::certificate::Certificate;
 use crate::diagnosis::probe::Scheme;
-use crate::diagnosis::request::{Reply, RequestQuery, is_routable};
+use crate::diagnosis::request::{Reply, RequestError, RequestQuery, is_routable};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the head of the response, or why there is none.
-pub(crate) async fn send(query: RequestQuery) -> Result<Reply, String> {
+pub(crate) async fn send(query: RequestQuery) -> Result<Reply, RequestError> {
     match tokio::time::timeout(TIMEOUT, connect_and_get(&query)).await {
-        Ok(result) => result.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("timed out after {} seconds", TIMEOUT.as_secs())),
+        Ok(result) => result,
+        Err(_elapsed) => Err(RequestError::TimedOut(TIMEOUT)),
     }
 }
 
-async fn connect_and_get(query: &RequestQuery) -> Result<Reply, BoxError> {
+async fn connect_and_get(query: &RequestQuery) -> Result<Reply, RequestError> {
+    // The addresses are checked after the lookup, since a name may resolve to any of them.
     let resolved = lookup_host((query.address.as_str(), query.port)).await?;
-    let addresses = Vec::from_iter(resolved.filter(|it| is_routable(it.ip())));
+    let addresses: Vec<SocketAddr> = resolved.filter(|address| is_routable(address.ip())).collect();
     if addresses.is_empty() {
-        return Err("a link-local, multicast or unspecified address is not dialed".into());
+        return Err(RequestError::Unroutable);
     }
 
     let stream = TcpStream::connect(&addresses[..]).await?;
@@ -47,26 +47,38 @@ async fn connect_and_get(query: &RequestQuery) -> Result<Reply, BoxError> {
     let name = ServerName::try_from(query.host.trim_matches(['[', ']']).to_owned())?;
     let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
 
-    let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    let certificate = leaf.and_then(|it| Certificate::parse(it));
-    Ok(Reply { certificate, ..get(stream, query).await? })
+    let (_, session) = stream.get_ref();
+    let certificate = match session.peer_certificates() {
+        Some([leaf, ..]) => Certificate::parse(leaf),
+        _ => None,
+    };
+
+    let reply = get(stream, query).await?;
+    Ok(Reply { certificate, ..reply })
 }
 
-async fn get(stream: impl AsyncRead + AsyncWrite + Unpin, query: &RequestQuery) -> Result<Reply, BoxError> {
-    let host = query.host.parse::<Ipv6Addr>().map_or_else(|_| query.host.clone(), |ip| format!("[{ip}]"));
+async fn get(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    query: &RequestQuery,
+) -> Result<Reply, RequestError> {
+    let host = match query.host.parse::<Ipv6Addr>() {
+        Ok(ip) => format!("[{ip}]"),
+        Err(_) => query.host.clone(),
+    };
     let request = Request::get(&query.path)
         .header(header::HOST, host)
         .header(header::USER_AGENT, "cluster-why")
         .header(header::ACCEPT, "*/*")
         .body(Empty::<Bytes>::new())?;
 
+    // The connection must be polled for the request to make progress. If it ends first, the request has its result.
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let response = match select(Box::pin(sender.send_request(request)), connection).await {
         Either::Left((response, _)) => response?,
         Either::Right((_, response)) => response.await?,
     };
 
-    let location = response.headers().get(header::LOCATION).and_then(|it| it.to_str().ok());
+    let location = response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok());
     Ok(Reply {
         status: response.status().as_u16(),
         location: location.unwrap_or_default().to_owned(),

@@ -1,4 +1,4 @@
-//! Builds Kubernetes API requests for the resource or object that a console request refers to.
+//! Builds and sends Kubernetes API requests for the resource or object that a console request refers to.
 
 use futures::AsyncReadExt;
 use http::{Method, Request, header};
@@ -11,6 +11,7 @@ use crate::error::{ConsoleError, Result, invalid};
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const FIELD_MANAGER: &str = "kube-console";
+/// The characters that are percent-encoded in paths and query strings.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b':');
 /// The `limit` of a page of a list, and the lower ones to try if its objects are too large for that.
 const PAGE_SIZES: [&str; 4] = ["500", "100", "10", "1"];
@@ -44,32 +45,33 @@ impl ResourceRef {
         Self { namespace: namespace.into(), name: name.into(), ..self }
     }
 
-    /// Builds an API request with the non-empty query parameters. The values in the `ResourceRef` cannot
+    /// Builds a `GET` with the query parameters that are not empty. The values in the `ResourceRef` cannot
     /// redirect it to another path, such as a subresource.
     pub(crate) fn request(&self, subresource: &str, query: &[(&str, &str)]) -> Result<Request<Vec<u8>>> {
-        let root = if self.group.is_empty() { "api" } else { "apis" };
-        let scope = if self.namespace.is_empty() { "" } else { "namespaces" };
-        let parts = [root, &self.group, &self.version, scope, &self.namespace, &self.resource, &self.name];
-        let is_unsafe = |part: &&str| matches!(*part, "." | "..") || part.contains(['/', '%']);
-        if self.version.is_empty() || self.resource.is_empty() || parts.iter().any(is_unsafe) {
-            return Err(invalid("no such resource or name"));
-        }
-        let parts = parts.into_iter().chain([subresource]).filter(|part| !part.is_empty());
-        let path: String = parts.map(|part| format!("/{}", utf8_percent_encode(part, ESCAPED))).collect();
-        let selectors = [("fieldSelector", self.fields.as_str()), ("labelSelector", &self.labels)];
-        let query = query.iter().chain(&selectors).filter(|(_, value)| !value.is_empty());
-        let query: Vec<_> =
-            query.map(|(key, value)| format!("{key}={}", utf8_percent_encode(value, ESCAPED))).collect();
-        Request::get(format!("{path}?{}", query.join("&"))).body(Vec::new()).map_err(invalid)
+        let path = self.path(subresource)?;
+
+        let selectors = [("fieldSelector", self.fields.as_str()), ("labelSelector", self.labels.as_str())];
+        let parameters: Vec<String> = query
+            .iter()
+            .chain(&selectors)
+            .filter(|(_, value)| !value.is_empty())
+            .map(|(key, value)| format!("{key}={}", utf8_percent_encode(value, ESCAPED)))
+            .collect();
+
+        Request::get(format!("{path}?{}", parameters.join("&"))).body(Vec::new()).map_err(invalid)
     }
 
     /// Fails unless the target names a single object.
     pub(crate) fn object(&self) -> Result<&Self> {
-        Some(self).filter(|target| !target.name.is_empty()).ok_or_else(|| invalid("a name is required"))
+        if self.name.is_empty() {
+            return Err(invalid("a name is required"));
+        }
+        Ok(self)
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, client: &Client) -> Result<T> {
-        kube_ctrl_json::from_value(&fetch(client, self.object()?.request("", &[])?).await?).map_err(invalid)
+        let request = self.object()?.request("", &[])?;
+        fetch_as(client, request).await
     }
 
     /// Fetches the list page at continue token `token`. Also returns the next token, which is empty on the
@@ -83,8 +85,9 @@ impl ResourceRef {
         for size in PAGE_SIZES {
             let request = self.request("", &[("limit", size), ("continue", token)])?;
             let page = match fetch(client, with_accept(request, accept)).await {
+                Ok(page) => page,
                 Err(ConsoleError::TooLarge { .. }) => continue,
-                page => page?,
+                Err(error) => return Err(error),
             };
             let next = text(&page["metadata"]["continue"]).to_owned();
             return Ok((page, next));
@@ -92,7 +95,8 @@ impl ResourceRef {
         Err(ConsoleError::TooLarge { limit: MAX_RESPONSE_BYTES })
     }
 
-    /// Calls `visit` for each object in the list, skipping objects that cannot be decoded.
+    /// Calls `visit` for each object in the list. An object that cannot be decoded is skipped, so that it does not
+    /// stop the rest.
     pub(crate) async fn each<T: DeserializeOwned>(
         &self,
         client: &Client,
@@ -100,15 +104,45 @@ impl ResourceRef {
     ) -> Result<()> {
         let mut token = String::new();
         loop {
-            let (mut page, next) = self.page(client, JSON, &token).await?;
-            let items = page["items"].as_array_mut().map(std::mem::take).unwrap_or_default();
-            items.into_iter().filter_map(|item| kube_ctrl_json::from_value(&item).ok()).for_each(&mut visit);
+            let (page, next) = self.page(client, JSON, &token).await?;
+            for item in take_items(page) {
+                if let Ok(object) = kube_ctrl_json::from_value(&item) {
+                    visit(object);
+                }
+            }
+
             if next.is_empty() {
                 return Ok(());
             }
             token = next;
         }
     }
+
+    fn path(&self, subresource: &str) -> Result<String> {
+        let root = if self.group.is_empty() { "api" } else { "apis" };
+        let scope = if self.namespace.is_empty() { "" } else { "namespaces" };
+        let segments = [
+            root,
+            &self.group,
+            &self.version,
+            scope,
+            &self.namespace,
+            &self.resource,
+            &self.name,
+            subresource,
+        ];
+        if self.version.is_empty() || self.resource.is_empty() || !segments.into_iter().all(is_safe_segment) {
+            return Err(invalid("no such resource or name"));
+        }
+
+        let segments = segments.into_iter().filter(|segment| !segment.is_empty());
+        Ok(segments.map(|segment| format!("/{}", utf8_percent_encode(segment, ESCAPED))).collect())
+    }
+}
+
+/// Whether a text stays one segment of the path, even after a server has decoded and normalized it.
+fn is_safe_segment(segment: &str) -> bool {
+    !matches!(segment, "." | "..") && !segment.contains(['/', '%'])
 }
 
 pub(crate) fn with_accept(mut request: Request<Vec<u8>>, accept: &'static str) -> Request<Vec<u8>> {
@@ -116,6 +150,7 @@ pub(crate) fn with_accept(mut request: Request<Vec<u8>>, accept: &'static str) -
     request
 }
 
+/// Turns a `GET` into a write. The body of a `PATCH` is a merge patch.
 pub(crate) fn with_json_body(
     mut request: Request<Vec<u8>>,
     method: Method,
@@ -130,24 +165,48 @@ pub(crate) fn with_json_body(
 
 /// Sends a request and returns the response, which must be a JSON object.
 pub(crate) async fn fetch(client: &Client, request: Request<Vec<u8>>) -> Result<Value> {
+    // One byte more than the limit is read, to tell a response that exceeds it from one that just fits.
+    let response = Box::pin(client.request_stream(request).await?);
     let mut body = Vec::new();
-    Box::pin(client.request_stream(request).await?)
-        .take(MAX_RESPONSE_BYTES + 1)
-        .read_to_end(&mut body)
-        .await?;
+    response.take(MAX_RESPONSE_BYTES + 1).read_to_end(&mut body).await?;
     if body.len() as u64 > MAX_RESPONSE_BYTES {
         return Err(ConsoleError::TooLarge { limit: MAX_RESPONSE_BYTES });
     }
 
-    let response = str::from_utf8(&body).ok().and_then(|text| serde_json::from_str(text).ok());
-    let response = response.filter(Value::is_object);
-    response.ok_or_else(|| ConsoleError::Unavailable("its answer is no JSON object".into()))
+    if let Ok(text) = str::from_utf8(&body)
+        && let Ok(object @ Value::Object(_)) = serde_json::from_str::<Value>(text)
+    {
+        return Ok(object);
+    }
+    Err(ConsoleError::Unavailable("its answer is no JSON object".into()))
 }
 
+/// Sends a request and decodes the response.
+pub(crate) async fn fetch_as<T: DeserializeOwned>(client: &Client, request: Request<Vec<u8>>) -> Result<T> {
+    let response = fetch(client, request).await?;
+    kube_ctrl_json::from_value(&response).map_err(invalid)
+}
+
+/// Returns the objects of a list, with the type fields that the API server leaves out of them.
+pub(crate) fn take_items(mut list: Value) -> Vec<Value> {
+    let Value::Array(mut objects) = list["items"].take() else { return Vec::new() };
+    objects.retain(Value::is_object);
+
+    if let Some(kind) = text(&list["kind"]).strip_suffix("List") {
+        for object in objects.iter_mut().filter(|object| object["kind"].is_null()) {
+            object["apiVersion"] = list["apiVersion"].clone();
+            object["kind"] = kind.into();
+        }
+    }
+    objects
+}
+
+/// Reads a string in JSON whose kind is not known. Any other value reads as empty.
 pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
+/// Reads an array in JSON whose kind is not known. Any other value reads as empty.
 pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
@@ -180,7 +239,7 @@ pub(crate) mod tests {
         let respond = move |request: Request<Body>| {
             let mut query = request.uri().query().unwrap_or_default().split('&');
             let limit = query.find_map(|pair| pair.strip_prefix("limit=")?.parse().ok()).unwrap_or(1);
-            let item = format!(r#"{{"data": "{}"}}"#, "x".repeat(object_bytes));
+            let item = format!(r#"{{"metadata": {{}}, "data": "{}"}}"#, "x".repeat(object_bytes));
             let list = format!(
                 r#"{{"metadata": {{"continue": "more"}}, "items": [{}]}}"#,
                 vec![item; limit].join(",")

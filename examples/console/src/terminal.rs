@@ -5,20 +5,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::stream::{SplitSink, SplitStream};
 use futures::{SinkExt, StreamExt};
 use http::request::Parts;
 use http::{Request, Response, StatusCode, header};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
+use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
-use tokio_tungstenite::tungstenite::{Error, Message};
+use tokio_tungstenite::tungstenite::{self, Message};
 
 use crate::body::{Body, full_body};
 use crate::error::{ConsoleError, Result, invalid};
@@ -30,6 +33,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Keeps load balancers in front of the API server from closing an idle terminal.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 const SUBPROTOCOL: &str = "console";
+
+// The numbers of the streams.
 const STDIN: u8 = 0;
 const STATUS: u8 = 3;
 const RESIZE: u8 = 4;
@@ -50,84 +55,126 @@ impl ExecRequest {
         let mut query =
             vec![("container", &*self.container), ("stdin", "true"), ("stdout", "true"), ("tty", "true")];
         query.extend(self.command.iter().map(|word| ("command", word.as_str())));
-        ResourceRef::new("", "v1", "pods").named(&self.namespace, &self.pod).object()?.request("exec", &query)
+        ResourceRef::of::<Pod>().named(&self.namespace, &self.pod).object()?.request("exec", &query)
+    }
+}
+
+/// The reason why a session failed. The page shows its text.
+#[derive(Debug, thiserror::Error)]
+enum SessionError {
+    #[error("the API server did not open the terminal in time")]
+    TimedOut,
+    #[error(transparent)]
+    Exec(ConsoleError),
+    #[error(transparent)]
+    Relay(Box<tungstenite::Error>),
+}
+
+impl From<tungstenite::Error> for SessionError {
+    fn from(error: tungstenite::Error) -> Self {
+        Self::Relay(Box::new(error))
     }
 }
 
 /// Accepts a handshake that has passed the access checks, and runs the session in a task until either side closes.
-pub(crate) fn accept(client: Client, mut head: Parts, slots: Arc<Semaphore>) -> Result<Response<Body>> {
-    let query = Vec::from_iter(percent_decode_str(head.uri.query().unwrap_or_default()));
+pub(crate) fn accept(client: Client, mut head: Parts, permits: Arc<Semaphore>) -> Result<Response<Body>> {
+    let query: Vec<u8> = percent_decode_str(head.uri.query().unwrap_or_default()).collect();
     let exec = serde_json::from_slice::<ExecRequest>(&query).map_err(invalid)?.to_api_request()?;
-    let (Some(key), Some(upgrade)) =
-        (head.headers.get(header::SEC_WEBSOCKET_KEY), head.extensions.remove::<OnUpgrade>())
-    else {
+
+    let upgrade = head.extensions.remove::<OnUpgrade>();
+    let (Some(key), Some(upgrade)) = (head.headers.get(header::SEC_WEBSOCKET_KEY), upgrade) else {
         return Err(invalid("a terminal needs a WebSocket, and a server that allows upgrades"));
     };
-    let response = Response::builder()
+    let Ok(permit) = permits.try_acquire_owned() else {
+        return Err(ConsoleError::Forbidden("too many terminals are open"));
+    };
+
+    // The upgrade completes only after the response has been sent.
+    tokio::spawn(async move {
+        let _permit = permit;
+        // If it fails, there is no connection on which to report that.
+        if let Ok(upgraded) = upgrade.await {
+            run(&client, exec, upgraded).await;
+        }
+    });
+
+    Response::builder()
         .status(StatusCode::SWITCHING_PROTOCOLS)
         .header(header::CONNECTION, "upgrade")
         .header(header::UPGRADE, "websocket")
         .header(header::SEC_WEBSOCKET_PROTOCOL, SUBPROTOCOL)
-        .header(header::SEC_WEBSOCKET_ACCEPT, derive_accept_key(key.as_bytes()));
-    let slot =
-        slots.try_acquire_owned().map_err(|_| ConsoleError::Forbidden("too many terminals are open"))?;
-    tokio::spawn(async move {
-        let _slot = slot;
-        if let Ok(upgraded) = upgrade.await {
-            let limit = Some(MAX_MESSAGE_BYTES);
-            let config = WebSocketConfig::default().max_message_size(limit).max_frame_size(limit);
-            run(
-                &client,
-                exec,
-                Socket::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await,
-            )
-            .await;
-        }
-    });
-    response.body(full_body("")).map_err(invalid)
+        .header(header::SEC_WEBSOCKET_ACCEPT, derive_accept_key(key.as_bytes()))
+        .body(full_body(""))
+        .map_err(invalid)
 }
 
-/// Connects only after the handshake, because a browser hides from its page why a handshake failed.
-async fn run(client: &Client, exec: Request<Vec<u8>>, mut page: Socket) {
-    let failure = match tokio::time::timeout(CONNECT_TIMEOUT, client.connect(exec)).await {
-        Ok(Ok(connection)) => relay(&mut page, connection.into_stream()).await.err().map(|it| it.to_string()),
-        Ok(Err(error)) => Some(ConsoleError::from(error).to_string()),
-        Err(_) => Some("the API server did not open the terminal in time".to_owned()),
-    };
-    if let Some(message) = failure {
-        let status = json!({"status": "Failure", "message": message}).to_string();
-        let _unless_closed = page.send(Message::binary([&[STATUS][..], status.as_bytes()].concat())).await;
+/// Runs a session, and reports its failure on the status stream.
+///
+/// The process is started only after the handshake, because a browser hides from its page why a handshake failed.
+async fn run(client: &Client, exec: Request<Vec<u8>>, upgraded: Upgraded) {
+    let limit = Some(MAX_MESSAGE_BYTES);
+    let config = WebSocketConfig::default().max_message_size(limit).max_frame_size(limit);
+    let mut page = Socket::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
+
+    // The last two writes fail if the page has already closed, and then nothing is left to tell.
+    if let Err(error) = relay(client, exec, &mut page).await {
+        let status = json!({"status": "Failure", "message": error.to_string()}).to_string();
+        let mut message = vec![STATUS];
+        message.extend_from_slice(status.as_bytes());
+        let _ = page.send(Message::binary(message)).await;
     }
-    let _unless_closed = page.close(None).await;
+    let _ = page.close(None).await;
 }
 
-async fn relay(page: &mut Socket, process: Socket) -> Result<(), Box<Error>> {
-    let (mut to_page, mut from_page) = page.split();
-    let (mut to_process, mut from_process) = process.split();
-    let input = async {
-        loop {
-            match tokio::time::timeout(PING_INTERVAL, from_page.next()).await {
-                Ok(Some(Ok(Message::Binary(data)))) if matches!(data.first(), Some(&(STDIN | RESIZE))) => {
-                    to_process.send(Message::Binary(data)).await?;
-                }
-                Ok(None | Some(Err(_) | Ok(Message::Close(_)))) => return to_process.close().await,
-                Ok(Some(Ok(_))) => {}
-                Err(_) => to_process.send(Message::Ping(Vec::new().into())).await?,
-            }
-        }
+/// Starts the process, and relays messages in both directions until either side closes.
+async fn relay(client: &Client, exec: Request<Vec<u8>>, page: &mut Socket) -> Result<(), SessionError> {
+    let process = match timeout(CONNECT_TIMEOUT, client.connect(exec)).await {
+        Ok(Ok(connection)) => connection.into_stream(),
+        Ok(Err(error)) => return Err(SessionError::Exec(error.into())),
+        Err(_elapsed) => return Err(SessionError::TimedOut),
     };
-    let output = async {
-        // A kubelet may drop the connection after the status, without a closing handshake.
-        while let Some(Ok(message)) = from_process.next().await {
-            if message.is_binary() {
-                to_page.send(message).await?;
-            }
-        }
-        Ok::<(), Error>(())
-    };
+
+    let (to_page, from_page) = page.split();
+    let (to_process, from_process) = process.split();
     tokio::select! {
         biased;
-        ended = output => Ok(ended?),
-        ended = input => Ok(ended?),
+        ended = relay_output(from_process, to_page) => ended,
+        ended = relay_input(from_page, to_process) => ended,
     }
+}
+
+async fn relay_input(
+    mut from_page: SplitStream<&mut Socket>,
+    mut to_process: SplitSink<Socket, Message>,
+) -> Result<(), SessionError> {
+    loop {
+        let Ok(received) = timeout(PING_INTERVAL, from_page.next()).await else {
+            to_process.send(Message::Ping(Vec::new().into())).await?;
+            continue;
+        };
+
+        match received {
+            Some(Ok(Message::Binary(data))) if matches!(data.first(), Some(&(STDIN | RESIZE))) => {
+                to_process.send(Message::Binary(data)).await?;
+            }
+            None | Some(Err(_) | Ok(Message::Close(_))) => {
+                to_process.close().await?;
+                return Ok(());
+            }
+            Some(Ok(_)) => {}
+        }
+    }
+}
+
+async fn relay_output(
+    mut from_process: SplitStream<Socket>,
+    mut to_page: SplitSink<&mut Socket, Message>,
+) -> Result<(), SessionError> {
+    // A read error is no failure: a kubelet may drop the connection after the status, without a closing handshake.
+    while let Some(Ok(message)) = from_process.next().await {
+        if message.is_binary() {
+            to_page.send(message).await?;
+        }
+    }
+    Ok(())
 }

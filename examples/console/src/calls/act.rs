@@ -13,41 +13,56 @@ pub(super) struct ActionRequest {
     target: ResourceRef,
     /// The UID of the object that the user saw. A newer object with the same name is not modified.
     uid: String,
-    action: ObjectWriteAction,
+    action: Action,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-enum ObjectWriteAction {
+enum Action {
     Scale(u32),
     /// Restarts a workload. Holds the `restartedAt` timestamp, as set by `kubectl rollout restart`.
     Restart(String),
+    /// Cordons a node, or uncordons it if the value is false.
     Cordon(bool),
     Delete(()),
 }
 
-pub(super) async fn perform(
-    client: &Client,
-    ActionRequest { target, uid, action }: ActionRequest,
-) -> Result<Value> {
-    if uid.is_empty() {
+pub(super) async fn perform(client: &Client, request: ActionRequest) -> Result<Value> {
+    if request.uid.is_empty() {
         return Err(invalid("a UID is required"));
     }
-    let patch = |spec: Value| (Method::PATCH, json!({"metadata": {"uid": uid}, "spec": spec}));
-    let (subresource, (method, body)) = match action {
-        ObjectWriteAction::Scale(replicas) => ("scale", patch(json!({"replicas": replicas}))),
-        ObjectWriteAction::Restart(at) => (
-            "",
-            patch(
-                json!({"template": {"metadata": {"annotations": {"kubectl.kubernetes.io/restartedAt": at}}}}),
-            ),
-        ),
-        ObjectWriteAction::Cordon(is_on) => ("", patch(json!({"unschedulable": is_on.then_some(true)}))),
-        ObjectWriteAction::Delete(()) => {
-            ("", (Method::DELETE, json!({"preconditions": {"uid": uid}, "propagationPolicy": "Background"})))
+
+    match &request.action {
+        Action::Scale(replicas) => request.patch_spec(client, "scale", json!({"replicas": replicas})).await?,
+        Action::Restart(time) => {
+            let annotations = json!({"kubectl.kubernetes.io/restartedAt": time});
+            request
+                .patch_spec(client, "", json!({"template": {"metadata": {"annotations": annotations}}}))
+                .await?;
         }
-    };
-    let manager = if method == Method::PATCH { FIELD_MANAGER } else { "" };
-    let request = target.object()?.request(subresource, &[("fieldManager", manager)])?;
-    fetch(client, with_json_body(request, method, &body)).await.map(|_| json!({}))
+        Action::Cordon(is_cordoned) => {
+            // In a merge patch, null removes the field.
+            let unschedulable = if *is_cordoned { Value::Bool(true) } else { Value::Null };
+            request.patch_spec(client, "", json!({"unschedulable": unschedulable})).await?;
+        }
+        Action::Delete(()) => request.delete(client).await?,
+    }
+    Ok(json!({}))
+}
+
+impl ActionRequest {
+    async fn patch_spec(&self, client: &Client, subresource: &str, spec: Value) -> Result<()> {
+        // A UID cannot be changed, so the patch fails on another object of the same name.
+        let patch = json!({"metadata": {"uid": self.uid}, "spec": spec});
+        let request = self.target.object()?.request(subresource, &[("fieldManager", FIELD_MANAGER)])?;
+        fetch(client, with_json_body(request, Method::PATCH, &patch)).await?;
+        Ok(())
+    }
+
+    async fn delete(&self, client: &Client) -> Result<()> {
+        let options = json!({"preconditions": {"uid": self.uid}, "propagationPolicy": "Background"});
+        let request = self.target.object()?.request("", &[])?;
+        fetch(client, with_json_body(request, Method::DELETE, &options)).await?;
+        Ok(())
+    }
 }

@@ -13,6 +13,9 @@ use crate::target::{FIELD_MANAGER, ResourceRef, fetch, with_json_body};
 const ATTEMPTS: usize = 4;
 /// The metadata that changes with every write, and is no part of an edit.
 const VOLATILE: [&str; 3] = ["resourceVersion", "generation", "managedFields"];
+/// JSON pointers to the fields that identify an object.
+const IDENTITY: [&str; 5] =
+    ["/apiVersion", "/kind", "/metadata/namespace", "/metadata/name", "/metadata/uid"];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -20,6 +23,7 @@ pub(super) struct EditRequest {
     target: ResourceRef,
     /// The YAML that the editor started from.
     base: String,
+    /// The edited YAML.
     yaml: String,
     dry_run: bool,
     /// The conflicts that the user has seen and chosen to overwrite.
@@ -31,20 +35,23 @@ pub(super) struct EditRequest {
 pub(super) async fn update(client: &Client, request: EditRequest) -> Result<Value> {
     let mut base = from_yaml(&request.base)?;
     let mut mine = from_yaml(&request.yaml)?;
-    for pointer in ["/apiVersion", "/kind", "/metadata/namespace", "/metadata/name", "/metadata/uid"] {
+    for pointer in IDENTITY {
         if mine.pointer(pointer) != base.pointer(pointer) {
-            return Err(invalid(format!("{} cannot be changed", pointer[1..].replace('/', "."))));
+            let field = pointer.trim_prefix('/').replace('/', ".");
+            return Err(invalid(format!("{field} cannot be changed")));
         }
     }
     remove_metadata(&mut base, &VOLATILE);
     remove_metadata(&mut mine, &VOLATILE);
-    for _ in 1..ATTEMPTS {
+
+    // A 409 means that the object changed after it was read. Each attempt reads and merges it again.
+    let mut attempt = 1;
+    loop {
         match try_update(client, &request, &base, &mine).await {
-            Err(ConsoleError::Rejected { code: 409, .. }) => {}
+            Err(ConsoleError::Rejected { code: 409, .. }) if attempt < ATTEMPTS => attempt += 1,
             outcome => return outcome,
         }
     }
-    try_update(client, &request, &base, &mine).await
 }
 
 async fn try_update(client: &Client, request: &EditRequest, base: &Value, mine: &Value) -> Result<Value> {
@@ -52,14 +59,20 @@ async fn try_update(client: &Client, request: &EditRequest, base: &Value, mine: 
     if !live["metadata"]["uid"].is_string() || live["metadata"]["uid"] != base["metadata"]["uid"] {
         return Err(invalid("the object was deleted and created again since the editor was opened"));
     }
+
     // The merged object has the live resourceVersion, so the update fails if the object changes again.
     let (merged, conflicts) = merge(base, mine, &live);
-    let saved = !request.dry_run && conflicts.iter().all(|it| request.overwrite.contains(it));
-    let dry_run = if saved { "" } else { "All" };
+    let should_save =
+        !request.dry_run && conflicts.iter().all(|conflict| request.overwrite.contains(conflict));
+
+    // An edit that is not saved is sent too, so that the diff shows the server's defaults and admission.
+    let dry_run = if should_save { "" } else { "All" };
     let query = [("dryRun", dry_run), ("fieldManager", FIELD_MANAGER), ("fieldValidation", "Strict")];
     let put = with_json_body(request.target.request("", &query)?, Method::PUT, &merged);
-    let mut result = fetch(client, put).await?;
+    let mut updated = fetch(client, put).await?;
+
     remove_metadata(&mut live, &VOLATILE);
-    remove_metadata(&mut result, &VOLATILE);
-    Ok(json!({"saved": saved, "conflicts": conflicts, "diff": diff(&to_yaml(live)?, &to_yaml(result)?)}))
+    remove_metadata(&mut updated, &VOLATILE);
+    let lines = diff(&to_yaml(live)?, &to_yaml(updated)?);
+    Ok(json!({"saved": should_save, "conflicts": conflicts, "diff": lines}))
 }

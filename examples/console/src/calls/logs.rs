@@ -1,16 +1,19 @@
 //! Streams a container's log.
 
+use http::Request;
+use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::body::Body;
+use crate::error::Result;
 use crate::feed::{JsonLinesSender, read_line};
 use crate::target::ResourceRef;
 
 /// The maximum log line length in bytes. Longer lines are split.
 pub(super) const MAX_LINE_BYTES: u64 = 16 << 10;
-/// The lines with which a followed log begins.
+/// The number of lines with which a followed log begins.
 const TAIL_LINES: &str = "5000";
 
 #[derive(Deserialize)]
@@ -18,6 +21,7 @@ pub(super) struct LogRequest {
     namespace: String,
     pod: String,
     container: String,
+    /// Whether to send the log of the instance before the current one.
     previous: bool,
     #[serde(default)]
     timestamps: bool,
@@ -26,18 +30,30 @@ pub(super) struct LogRequest {
     whole: bool,
 }
 
-pub(super) fn stream(client: Client, params: LogRequest) -> Body {
+impl LogRequest {
+    fn to_api_request(&self) -> Result<Request<Vec<u8>>> {
+        let mut query = vec![("container", self.container.as_str())];
+        if !self.whole {
+            query.push(("tailLines", TAIL_LINES));
+        }
+        if self.previous {
+            query.push(("previous", "true"));
+        } else if !self.whole {
+            query.push(("follow", "true"));
+        }
+        if self.timestamps {
+            query.push(("timestamps", "true"));
+        }
+
+        ResourceRef::of::<Pod>().named(&self.namespace, &self.pod).object()?.request("log", &query)
+    }
+}
+
+pub(super) fn stream(client: Client, request: LogRequest) -> Body {
     JsonLinesSender::body(async move |feed| {
-        let pod = ResourceRef::new("", "v1", "pods").named(&params.namespace, &params.pod);
-        let flag = |is_set: bool| if is_set { "true" } else { "" };
-        let query = [
-            ("container", params.container.as_str()),
-            ("tailLines", if params.whole { "" } else { TAIL_LINES }),
-            ("follow", flag(!params.whole && !params.previous)),
-            ("previous", flag(params.previous)),
-            ("timestamps", flag(params.timestamps)),
-        ];
-        let mut log = Box::pin(client.request_stream(pod.object()?.request("log", &query)?).await?);
+        let request = request.to_api_request()?;
+        let mut log = Box::pin(client.request_stream(request).await?);
+
         feed.send(&json!({"begin": true})).await;
         while let Some(line) = read_line(&mut log, MAX_LINE_BYTES).await? {
             feed.send(&json!({"text": String::from_utf8_lossy(&line)})).await;

@@ -1,14 +1,23 @@
 //! Returns one object as YAML, with the fields that the page needs.
+//!
+//! The object may be of any kind, and is shown even if it does not fit its kind's type, so that it can be repaired.
 
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::Client;
+use kube_ctrl_json::from_value;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::diagnosis::Container;
-use crate::diagnosis::object::selector_string;
+use crate::diagnosis::object::{
+    Labels, Metadata, PodExt, decode_typed, format_label_selector, format_labels,
+};
 use crate::edit::to_yaml;
 use crate::error::Result;
 use crate::target::{ResourceRef, text};
+
+const DEFAULT_CONTAINER_ANNOTATION: &str = "kubectl.kubernetes.io/default-container";
 
 #[derive(Deserialize)]
 pub(super) struct ObjectRequest {
@@ -18,31 +27,57 @@ pub(super) struct ObjectRequest {
     reveal: bool,
 }
 
-pub(super) async fn show(client: &Client, ObjectRequest { target, reveal }: ObjectRequest) -> Result<Value> {
-    let mut object: Value = target.get(client).await?;
-    let hidden = !reveal && target.group.is_empty() && object["kind"] == "Secret";
-    if hidden {
+pub(super) async fn show(client: &Client, request: ObjectRequest) -> Result<Value> {
+    let mut object: Value = request.target.get(client).await?;
+    let is_core = request.target.group.is_empty();
+
+    let is_hidden = is_core && object["kind"] == "Secret" && !request.reveal;
+    if is_hidden {
         redact_secret(&mut object);
     }
+
+    // A pod that cannot be decoded has no containers to offer. Its summary says why.
+    let pod = if is_core && object["kind"] == "Pod" { decode_typed::<Pod>(&object).ok() } else { None };
+    let pod = pod.as_ref();
+    let containers: Vec<Value> = pod.map_or_default(Container::all).iter().map(describe_container).collect();
+
+    // Custom resources have `replicas` and `selector` too, so these are not read through a type.
     let spec = &object["spec"];
-    let is_pod = target.group.is_empty() && object["kind"] == "Pod";
-    let containers = if is_pod { Container::all(&object) } else { Vec::new() };
-    let describe =
-        |it: &Container<'_>| json!({"name": it.name(), "role": it.noun(), "running": it.is_running()});
     Ok(json!({
-        "yaml": to_yaml(object.clone())?, "hidden": hidden, "uid": text(&object["metadata"]["uid"]),
-        "containers": Vec::from_iter(containers.iter().map(describe)),
-        "defaultContainer": object["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"],
-        "unscheduled": is_pod && spec["nodeName"].is_null(), "cordoned": spec["unschedulable"] == true,
-        "replicas": spec["replicas"].as_u64(), "selector": selector_string(&spec["selector"]),
+        "yaml": to_yaml(object.clone())?,
+        "hidden": is_hidden,
+        "uid": text(&object["metadata"]["uid"]),
+        "containers": containers,
+        "defaultContainer": pod.and_then(|pod| pod.annotation(DEFAULT_CONTAINER_ANNOTATION)),
+        "unscheduled": pod.is_some_and(|pod| pod.node_name().is_empty()),
+        "cordoned": spec["unschedulable"] == true,
+        "replicas": spec["replicas"].as_u64(),
+        "selector": format_any_selector(&spec["selector"]),
     }))
+}
+
+fn describe_container(container: &Container<'_>) -> Value {
+    json!({"name": container.name(), "role": container.noun(), "running": container.is_running()})
+}
+
+/// Formats a plain map of labels or a `LabelSelector`. Returns an empty string for anything else.
+fn format_any_selector(selector: &Value) -> String {
+    if let Ok(labels) = from_value::<Labels>(selector) {
+        format_labels(&labels)
+    } else if let Ok(selector) = from_value::<LabelSelector>(selector) {
+        format_label_selector(&selector)
+    } else {
+        String::new()
+    }
 }
 
 /// Redacts a Secret's data. Annotations are redacted too, because tools such as `kubectl apply` store a copy
 /// of the object there.
 fn redact_secret(secret: &mut Value) {
     for pointer in ["/data", "/metadata/annotations"] {
-        let values = secret.pointer_mut(pointer).and_then(Value::as_object_mut);
-        values.into_iter().flatten().for_each(|(_, value)| *value = "(hidden)".into());
+        let Some(Value::Object(map)) = secret.pointer_mut(pointer) else { continue };
+        for value in map.values_mut() {
+            *value = "(hidden)".into();
+        }
     }
 }

@@ -2,104 +2,157 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
+use k8s_openapi::api::core::v1::{Namespace, Node, Pod, PodSpec};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::{Client, Resource, ResourceExt};
+use kube_ctrl_informer::Field;
 use kube_sched::framework::Profile;
 use kube_sched::snapshot::{Devices, Storage};
 use kube_sched::{Decision, NodeInfo, PodInfo, Snapshot, schedule};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::diagnosis::object::SpecAndStatus;
 use crate::error::{Result, invalid};
 use crate::target::ResourceRef;
 
-pub(super) async fn explain(client: &Client, pod: ResourceRef) -> Result<Value> {
-    let pod: Pod = ResourceRef::of::<Pod>().named(&pod.namespace, &pod.name).get(client).await?;
-    let spec = pod.spec.clone().unwrap_or_default();
+/// The field selector for the pods that take up room on a node.
+const BOUND_PODS: &str = "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed";
+/// A fixed seed, so that the same cluster state gives the same answer.
+const SEED: u64 = 1;
+
+pub(super) async fn explain(client: &Client, target: ResourceRef) -> Result<Value> {
+    let pod: Pod = ResourceRef::of::<Pod>().named(&target.namespace, &target.name).get(client).await?;
+
+    // Volumes and devices take many more lists, so they are read only for a pod that needs them.
     let mut snapshot = load_snapshot(client).await?;
-    if spec.volumes.iter().flatten().any(|it| it.persistent_volume_claim.is_some() || it.ephemeral.is_some())
-    {
+    if uses_volume_claims(pod.spec()) {
         load_storage(client, snapshot.storage_mut()).await?;
     }
-    if spec.resource_claims.is_some() {
+    if pod.spec().resource_claims.is_some() {
         load_devices(client, snapshot.devices_mut()).await?;
     }
-    Ok(verdict(&snapshot, &PodInfo::parse(pod).map_err(invalid)?))
+
+    let pod = PodInfo::parse(pod).map_err(invalid)?;
+    Ok(verdict(&snapshot, &pod))
+}
+
+fn uses_volume_claims(spec: &PodSpec) -> bool {
+    spec.volumes
+        .items()
+        .iter()
+        .any(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some())
 }
 
 fn verdict(snapshot: &Snapshot, pod: &PodInfo) -> Value {
     let profile = Profile::default();
-    let view = snapshot.gate_view();
-    let mut gates = profile.plugins.iter().filter_map(|enabled| enabled.plugin.as_pre_enqueue());
-    let message = match &pod.node_name {
-        Some(node) => Some(format!("is scheduled to {node}")),
-        None => gates.find_map(|gate| gate.pre_enqueue(pod, &view).err()).map(|status| status.message()),
-    };
-    if let Some(message) = message {
+    if let Some(message) = reason_not_to_schedule(snapshot, pod, &profile) {
         return json!({"message": message, "notes": [], "nodes": []});
     }
-    let decision = schedule(snapshot, pod, &profile, &mut fastrand::Rng::with_seed(1));
-    let other_scheduler = (pod.scheduler_name() != profile.scheduler_name).then(|| {
-        format!("It is left to the scheduler {}, which may decide otherwise.", pod.scheduler_name())
-    });
-    let preemption = decision.preemption.as_ref().map(|candidate| {
-        format!(
+
+    let decision = schedule(snapshot, pod, &profile, &mut fastrand::Rng::with_seed(SEED));
+    let message = match decision.node() {
+        Some(node) => format!("fits on {node} now"),
+        None => decision.message(),
+    };
+
+    let mut notes = Vec::new();
+    if pod.scheduler_name() != profile.scheduler_name {
+        notes.push(format!(
+            "It is left to the scheduler {}, which may decide otherwise.",
+            pod.scheduler_name()
+        ));
+    }
+    if let Some(candidate) = &decision.preemption {
+        notes.push(format!(
             "It would fit on {} after the preemption of {}.",
             snapshot.view(candidate.node).name(),
             candidate.victims.join(", ")
-        )
-    });
-    let message = decision.node().map_or_else(|| decision.message(), |node| format!("fits on {node} now"));
-    json!({"message": message, "notes": Vec::from_iter(other_scheduler.into_iter().chain(preemption)), "nodes": node_results(snapshot, &decision)})
+        ));
+    }
+
+    json!({"message": message, "notes": notes, "nodes": node_results(snapshot, &decision)})
+}
+
+/// Returns the message for a pod that is already bound, or that a `PreEnqueue` plugin keeps out of the queue.
+fn reason_not_to_schedule(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile) -> Option<String> {
+    if let Some(node) = &pod.node_name {
+        return Some(format!("is scheduled to {node}"));
+    }
+
+    let view = snapshot.gate_view();
+    for gate in profile.plugins.iter().filter_map(|enabled| enabled.plugin.as_pre_enqueue()) {
+        if let Err(status) = gate.pre_enqueue(pod, &view) {
+            return Some(status.message());
+        }
+    }
+    None
 }
 
 /// Returns a row for each evaluated node: its name, the plugin that rejected it, and the reason.
 fn node_results(snapshot: &Snapshot, decision: &Decision) -> Vec<Value> {
-    let name = |node| snapshot.view(node).name();
-    let refused = decision.refused.iter().map(|it| json!([name(it.node), it.plugin, it.status.message()]));
-    decision.feasible.iter().map(|node| json!([name(*node), "", "fits"])).chain(refused).collect()
+    let mut rows = Vec::new();
+    for node in &decision.feasible {
+        rows.push(json!([snapshot.view(*node).name(), "", "fits"]));
+    }
+    for refusal in &decision.refused {
+        rows.push(json!([snapshot.view(refusal.node).name(), refusal.plugin, refusal.status.message()]));
+    }
+    rows
 }
 
+async fn load_snapshot(client: &Client) -> Result<Snapshot> {
+    let mut snapshot = Snapshot::new();
+
+    // A node or pod that the scheduler cannot parse is left out, so that it does not stop the rest.
+    list_each(client, |node: Node| {
+        if let Ok(node) = NodeInfo::parse(&node) {
+            snapshot.upsert_node(Arc::new(node));
+        }
+    })
+    .await?;
+
+    let bound_pods = ResourceRef { fields: BOUND_PODS.into(), ..ResourceRef::of::<Pod>() };
+    bound_pods
+        .each(client, |pod: Pod| {
+            if let Ok(pod) = PodInfo::parse(pod) {
+                snapshot.upsert_pod(Arc::new(pod));
+            }
+        })
+        .await?;
+
+    list_each(client, |namespace: Namespace| {
+        snapshot.upsert_namespace(&namespace.name_any(), namespace.labels().clone());
+    })
+    .await?;
+
+    list_each(client, |budget: PodDisruptionBudget| {
+        snapshot.upsert_budget(&budget.namespace().unwrap_or_default(), &budget.name_any(), &budget);
+    })
+    .await?;
+
+    Ok(snapshot)
+}
+
+async fn load_storage(client: &Client, storage: &mut Storage) -> Result<()> {
+    list_each(client, |claim| storage.upsert_claim(claim)).await?;
+    list_each(client, |volume| storage.upsert_volume(volume)).await?;
+    list_each(client, |class| storage.upsert_class(class)).await?;
+    list_each(client, |node| storage.upsert_csi_node(node)).await?;
+    list_each(client, |driver| storage.upsert_csi_driver(driver)).await?;
+    list_each(client, |capacity| storage.upsert_capacity(capacity)).await
+}
+
+async fn load_devices(client: &Client, devices: &mut Devices) -> Result<()> {
+    list_each(client, |claim| devices.upsert_claim(claim)).await?;
+    list_each(client, |class| devices.upsert_class(class)).await?;
+    list_each(client, |slice| devices.upsert_slice(&slice)).await
+}
+
+/// Calls `visit` for each object of its parameter's kind, in all namespaces.
 async fn list_each<K: Resource<DynamicType = ()> + DeserializeOwned>(
     client: &Client,
     visit: impl FnMut(K),
 ) -> Result<()> {
     ResourceRef::of::<K>().each(client, visit).await
-}
-
-async fn load_snapshot(client: &Client) -> Result<Snapshot> {
-    let mut all = Snapshot::new();
-    list_each(client, |it: Node| {
-        NodeInfo::parse(&it).into_iter().for_each(|it| _ = all.upsert_node(Arc::new(it)))
-    })
-    .await?;
-    let bound = ResourceRef {
-        fields: "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed".into(),
-        ..ResourceRef::of::<Pod>()
-    };
-    bound
-        .each(client, |it| PodInfo::parse(it).into_iter().for_each(|it| all.upsert_pod(Arc::new(it))))
-        .await?;
-    list_each(client, |it: Namespace| all.upsert_namespace(&it.name_any(), it.labels().clone())).await?;
-    list_each(client, |it: PodDisruptionBudget| {
-        all.upsert_budget(&it.namespace().unwrap_or_default(), &it.name_any(), &it);
-    })
-    .await?;
-    Ok(all)
-}
-
-async fn load_storage(client: &Client, storage: &mut Storage) -> Result<()> {
-    list_each(client, |it| storage.upsert_claim(it)).await?;
-    list_each(client, |it| storage.upsert_volume(it)).await?;
-    list_each(client, |it| storage.upsert_class(it)).await?;
-    list_each(client, |it| storage.upsert_csi_node(it)).await?;
-    list_each(client, |it| storage.upsert_csi_driver(it)).await?;
-    list_each(client, |it| storage.upsert_capacity(it)).await
-}
-
-async fn load_devices(client: &Client, devices: &mut Devices) -> Result<()> {
-    list_each(client, |it| devices.upsert_claim(it)).await?;
-    list_each(client, |it| devices.upsert_class(it)).await?;
-    list_each(client, |it| devices.upsert_slice(&it)).await
 }

@@ -2,21 +2,22 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-use kube::api::ObjectMeta;
-use kube::{Client, ResourceExt};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::Client;
+use kube_ctrl_informer::Field;
 use kube_netproxy::Protocol;
 use kube_netproxy::policy::{Flow, Policies, PolicyDecision};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::diagnosis::object::{Metadata, PodExt};
+use crate::diagnosis::policy::{NAME_LABEL, namespace_from_name};
 use crate::error::{ConsoleError, Result, invalid};
 use crate::target::ResourceRef;
-
-/// The label that the API server gives every namespace.
-const NAME_LABEL: &str = "kubernetes.io/metadata.name";
 
 /// A connection to check. `from` and `to` are each `NAMESPACE/POD`, a pod in the default namespace, or an IP
 /// address.
@@ -30,16 +31,19 @@ pub(super) struct ConnectivityQuery {
 
 /// Returns the verdict for each side, and notes on what the user may not read that could change it.
 pub(super) async fn decide(client: &Client, query: ConnectivityQuery) -> Result<Value> {
-    let protocol =
-        Protocol::parse(Some(&query.protocol)).ok_or_else(|| invalid("the protocol is TCP, UDP or SCTP"))?;
-    let from = query.from.trim();
-    let to = query.to.trim();
-    let mut loader = PolicyLoader::new(client, [from, to]);
-    let from = loader.load_endpoint(from).await?;
-    let to = loader.load_endpoint(to).await?;
-    let mut pairs = from.iter().flat_map(|from| to.iter().map(move |to| (*from, *to)));
-    let pair = pairs.find(|(from, to)| from.is_ipv4() == to.is_ipv4());
-    let (from, to) = pair.ok_or_else(|| invalid("the two have no IP family in common"))?;
+    let Some(protocol) = Protocol::parse(Some(&query.protocol)) else {
+        return Err(invalid("the protocol is TCP, UDP or SCTP"));
+    };
+
+    let sender = query.from.trim();
+    let receiver = query.to.trim();
+    let mut loader = PolicyLoader::new(client, sender, receiver);
+    let sender_addresses = loader.load_endpoint(sender).await?;
+    let receiver_addresses = loader.load_endpoint(receiver).await?;
+    let Some((from, to)) = pair_in_one_family(&sender_addresses, &receiver_addresses) else {
+        return Err(invalid("the two have no IP family in common"));
+    };
+
     let verdict = loader.policies.decide(&Flow::new(from, to, protocol, query.port));
     let sides = [
         describe_decision("egress", verdict.sender.as_deref(), from, &verdict.egress),
@@ -52,38 +56,48 @@ pub(super) async fn decide(client: &Client, query: ConnectivityQuery) -> Result<
 struct PolicyLoader<'a> {
     client: &'a Client,
     /// The namespaces in which an IP address is looked up if the user may not list all pods.
-    namespaces: BTreeSet<&'a str>,
+    fallback_namespaces: BTreeSet<&'a str>,
     policies: Policies,
+    /// Whether a loaded policy selects namespaces by a label other than their name.
     uses_namespace_labels: bool,
     unreadable_namespaces: BTreeSet<String>,
+    /// The addresses that may belong to a pod which the user may not list.
     unidentified: BTreeSet<IpAddr>,
 }
 
 impl<'a> PolicyLoader<'a> {
-    fn new(client: &'a Client, endpoints: [&'a str; 2]) -> Self {
-        let policies = Policies::default();
+    fn new(client: &'a Client, sender: &'a str, receiver: &'a str) -> Self {
+        let (sender_namespace, _) = split_pod_name(client, sender);
+        let (receiver_namespace, _) = split_pod_name(client, receiver);
+
         Self {
             client,
-            namespaces: endpoints.map(|endpoint| split_pod_name(client, endpoint).0).into(),
-            policies,
+            fallback_namespaces: BTreeSet::from([sender_namespace, receiver_namespace]),
+            policies: Policies::default(),
             uses_namespace_labels: false,
             unreadable_namespaces: BTreeSet::new(),
             unidentified: BTreeSet::new(),
         }
     }
 
-    /// Returns the endpoint's IP addresses.
+    /// Loads one side of the connection, and returns its IP addresses.
     async fn load_endpoint(&mut self, endpoint: &str) -> Result<Vec<IpAddr>> {
-        let (pod, addresses) = match endpoint.parse() {
-            Ok(address) => (self.find_pod(address).await?, vec![address]),
-            Err(_) => get_pod(self.client, endpoint).await.map(|(pod, addresses)| (Some(pod), addresses))?,
-        };
-        if let Some(pod) = pod {
-            let namespace = pod.namespace().unwrap_or_default();
-            self.policies.set_pod(&pod);
-            self.load_labels(&namespace).await?;
-            self.load_policies(&namespace).await?;
+        if let Ok(address) = endpoint.parse::<IpAddr>() {
+            if let Some(pod) = self.find_pod(address).await? {
+                self.load_pod(&pod).await?;
+            }
+            return Ok(vec![address]);
         }
+
+        let (namespace, name) = split_pod_name(self.client, endpoint);
+        let stored = ResourceRef::of::<Pod>().named(namespace, name).get::<Pod>(self.client).await;
+        let pod = unless_forbidden(stored)?.ok_or_else(|| unreadable("pods", namespace))?;
+        let addresses = pod.ips();
+        if addresses.is_empty() {
+            return Err(invalid(format!("pod {namespace}/{name} has no IP address yet")));
+        }
+
+        self.load_pod(&pod).await?;
         Ok(addresses)
     }
 
@@ -91,7 +105,8 @@ impl<'a> PolicyLoader<'a> {
         if let Some(found) = unless_forbidden(pod_with_address(self.client, "", address).await)? {
             return Ok(found);
         }
-        for namespace in &self.namespaces {
+
+        for namespace in &self.fallback_namespaces {
             let found = unless_forbidden(pod_with_address(self.client, namespace, address).await)?;
             if let Some(pod) = found.flatten() {
                 return Ok(Some(pod));
@@ -101,100 +116,124 @@ impl<'a> PolicyLoader<'a> {
         Ok(None)
     }
 
+    /// Loads a pod, with the labels and policies of its namespace.
+    async fn load_pod(&mut self, pod: &Pod) -> Result<()> {
+        self.policies.set_pod(pod);
+        self.load_labels(pod.namespace()).await?;
+        self.load_policies(pod.namespace()).await
+    }
+
     async fn load_labels(&mut self, name: &str) -> Result<()> {
-        let stored = ResourceRef::of::<Namespace>().named("", name).get(self.client).await;
-        let namespace = unless_forbidden(stored)?.unwrap_or_else(|| {
+        let stored = ResourceRef::of::<Namespace>().named("", name).get::<Namespace>(self.client).await;
+
+        if let Some(namespace) = unless_forbidden(stored)? {
+            self.policies.set_namespace(&namespace);
+        } else {
+            self.policies.set_namespace(&namespace_from_name(name));
             self.unreadable_namespaces.insert(name.to_owned());
-            let labels = Some([(NAME_LABEL.to_owned(), name.to_owned())].into());
-            let metadata = ObjectMeta { name: Some(name.to_owned()), labels, ..ObjectMeta::default() };
-            Namespace { metadata, ..Namespace::default() }
-        });
-        self.policies.set_namespace(&namespace);
+        }
         Ok(())
     }
 
     async fn load_policies(&mut self, namespace: &str) -> Result<()> {
         let client = self.client;
-        let all = ResourceRef::of::<NetworkPolicy>().named(namespace, "");
-        let listed = all.each(client, |policy| {
-            self.uses_namespace_labels |= uses_namespace_labels(&policy);
-            self.policies.set_policy(&policy);
-        });
-        unless_forbidden(listed.await)?.ok_or_else(|| unreadable("NetworkPolicies", namespace))
+        let target = ResourceRef::of::<NetworkPolicy>().named(namespace, "");
+        let listed = target
+            .each(client, |policy: NetworkPolicy| {
+                self.uses_namespace_labels |= uses_namespace_labels(&policy);
+                self.policies.set_policy(&policy);
+            })
+            .await;
+        unless_forbidden(listed)?.ok_or_else(|| unreadable("NetworkPolicies", namespace))
     }
 
     fn notes(&self) -> Vec<String> {
-        let addresses = self.unidentified.iter().map(|address| {
-            format!("{address} is taken to be no pod, but you may not list the pods of all namespaces.")
-        });
-        let namespaces =
-            self.unreadable_namespaces.iter().filter(|_| self.uses_namespace_labels).map(|name| {
-                format!("A policy selects namespaces by label, and you may not read the labels of {name}.")
-            });
-        addresses.chain(namespaces).collect()
+        let mut notes = Vec::new();
+        for address in &self.unidentified {
+            notes.push(format!(
+                "{address} is taken to be no pod, but you may not list the pods of all namespaces."
+            ));
+        }
+
+        if self.uses_namespace_labels {
+            for name in &self.unreadable_namespaces {
+                notes.push(format!(
+                    "A policy selects namespaces by label, and you may not read the labels of {name}."
+                ));
+            }
+        }
+        notes
     }
 }
 
+/// Splits `NAMESPACE/POD`, in which the namespace is optional.
 fn split_pod_name<'a>(client: &'a Client, endpoint: &'a str) -> (&'a str, &'a str) {
     endpoint.split_once('/').unwrap_or((client.default_namespace(), endpoint))
 }
 
-async fn get_pod(client: &Client, endpoint: &str) -> Result<(Pod, Vec<IpAddr>)> {
-    let (namespace, name) = split_pod_name(client, endpoint);
-    let stored = ResourceRef::of::<Pod>().named(namespace, name).get(client).await;
-    let pod: Pod = unless_forbidden(stored)?.ok_or_else(|| unreadable("pods", namespace))?;
-    let ips = pod.status.iter().flat_map(|status| status.pod_ips.iter().flatten());
-    match Vec::from_iter(ips.filter_map(|it| it.ip.parse().ok())) {
-        none if none.is_empty() => Err(invalid(format!("pod {namespace}/{name} has no IP address yet"))),
-        addresses => Ok((pod, addresses)),
+/// Returns the first address of the sender in whose IP family the receiver has one too, and that one.
+fn pair_in_one_family(senders: &[IpAddr], receivers: &[IpAddr]) -> Option<(IpAddr, IpAddr)> {
+    for from in senders {
+        if let Some(to) = receivers.iter().find(|to| to.is_ipv4() == from.is_ipv4()) {
+            return Some((*from, *to));
+        }
     }
+    None
 }
 
 async fn pod_with_address(client: &Client, namespace: &str, address: IpAddr) -> Result<Option<Pod>> {
+    // A pod on the host's network shares its address, and that of a finished pod may have been reused.
     let fields =
         format!("status.podIP={address},spec.hostNetwork=false,status.phase!=Succeeded,status.phase!=Failed");
     let pods = ResourceRef { fields, ..ResourceRef::of::<Pod>().named(namespace, "") };
+
     let mut found = None;
     pods.each(client, |pod| found = Some(pod)).await?;
     Ok(found)
 }
 
-/// Whether a policy selects namespaces by another label than their name.
+/// Whether a policy selects namespaces by a label other than their name.
 fn uses_namespace_labels(policy: &NetworkPolicy) -> bool {
     let Some(spec) = &policy.spec else { return false };
-    let sources = spec.ingress.iter().flatten().flat_map(|rule| rule.from.iter().flatten());
-    let destinations = spec.egress.iter().flatten().flat_map(|rule| rule.to.iter().flatten());
-    sources.chain(destinations).filter_map(|peer| peer.namespace_selector.as_ref()).any(|selector| {
-        selector.match_labels.iter().flatten().any(|(key, _)| key != NAME_LABEL)
-            || selector.match_expressions.iter().flatten().any(|requirement| requirement.key != NAME_LABEL)
-    })
+    let sources = spec.ingress.items().iter().flat_map(|rule| rule.from.items());
+    let destinations = spec.egress.items().iter().flat_map(|rule| rule.to.items());
+
+    sources.chain(destinations).filter_map(|peer| peer.namespace_selector.as_ref()).any(uses_other_label)
 }
 
+fn uses_other_label(selector: &LabelSelector) -> bool {
+    selector.match_labels.as_ref().is_some_and(|labels| labels.keys().any(|key| key != NAME_LABEL))
+        || selector.match_expressions.items().iter().any(|requirement| requirement.key != NAME_LABEL)
+}
+
+/// Turns a 403 into `None`.
 fn unless_forbidden<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
+        Ok(value) => Ok(Some(value)),
         Err(ConsoleError::Rejected { code: 403, .. }) => Ok(None),
-        other => other.map(Some),
+        Err(error) => Err(error),
     }
 }
 
-fn unreadable(what: &str, namespace: &str) -> ConsoleError {
+fn unreadable(objects: &str, namespace: &str) -> ConsoleError {
     let message =
-        format!("the answer depends on {what} in the namespace {namespace}, which you may not read");
+        format!("the answer depends on {objects} in the namespace {namespace}, which you may not read");
     ConsoleError::Rejected { code: 403, message }
 }
 
+/// Describes the decision for one side. The page appends the policies to the text, as links.
 fn describe_decision(
     direction: &str,
     pod: Option<&str>,
     address: IpAddr,
     decision: &PolicyDecision,
 ) -> Value {
-    let (text, policies) = match decision {
+    let (outcome, policies): (String, Vec<&str>) = match decision {
         PolicyDecision::Allowed { policy, rule } => {
             (format!("is allowed by spec.{direction}[{rule}] of"), vec![&**policy])
         }
         PolicyDecision::Denied { policies } => {
-            ("is denied: it matches no rule of".into(), policies.iter().map(|it| &**it).collect())
+            ("is denied: it matches no rule of".into(), policies.iter().map(Arc::as_ref).collect())
         }
         PolicyDecision::Open => ("is allowed: no NetworkPolicy selects the pod for it".into(), Vec::new()),
         PolicyDecision::Near => {
@@ -202,7 +241,11 @@ fn describe_decision(
         }
         _ => ("is not subject to NetworkPolicies".into(), Vec::new()),
     };
-    let subject = pod.map_or_else(|| address.to_string(), Into::into);
-    let denied = matches!(decision, PolicyDecision::Denied { .. });
-    json!({"text": format!("The {direction} of {subject} {text}"), "policies": policies, "denied": denied})
+
+    let subject = match pod {
+        Some(pod) => pod.to_owned(),
+        None => address.to_string(),
+    };
+    let is_denied = matches!(decision, PolicyDecision::Denied { .. });
+    json!({"text": format!("The {direction} of {subject} {outcome}"), "policies": policies, "denied": is_denied})
 }

@@ -5,7 +5,8 @@ use kube::Client;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::diagnosis::{TraceOptions, diagnose_listed};
+use crate::diagnosis::object::DecodeError;
+use crate::diagnosis::{Finding, Object, Observed, TraceOptions, diagnose_listed};
 use crate::driver::{CONCURRENCY, evaluate};
 use crate::error::{Result, invalid};
 use crate::summary::summarize;
@@ -20,12 +21,18 @@ pub(super) struct SummaryRequest {
     trace: TraceOptions,
 }
 
-pub(super) async fn summary(
-    client: &Client,
-    SummaryRequest { target, trace }: SummaryRequest,
-) -> Result<Value> {
-    let object: Value = target.get(client).await?;
-    Ok(evaluate(client, |observed| summarize(&object, &trace, observed)).await)
+/// The object of one row of a table.
+enum Row {
+    Decoded(Object),
+    Undecodable(DecodeError),
+    /// The object may have been deleted since it was listed, and the user may not be allowed to get it.
+    Unreadable,
+}
+
+pub(super) async fn summary(client: &Client, request: SummaryRequest) -> Result<Value> {
+    let json: Value = request.target.get(client).await?;
+    let object = Object::decode(&json).map_err(invalid)?;
+    Ok(evaluate(client, |observed| summarize(&object, &json, &request.trace, observed)).await)
 }
 
 /// Returns a finding, or null, for each of a table's rows.
@@ -33,10 +40,27 @@ pub(super) async fn findings(client: &Client, targets: Vec<ResourceRef>) -> Resu
     if targets.len() > MAX_TARGETS {
         return Err(invalid(format!("at most {MAX_TARGETS} objects can be diagnosed at once")));
     }
-    let get = |target: ResourceRef| async move { target.get::<Value>(client).await.unwrap_or_default() };
-    let objects: Vec<Value> = stream::iter(targets).map(get).buffered(CONCURRENCY).collect().await;
-    Ok(evaluate(client, |observed| {
-        json!(Vec::from_iter(objects.iter().map(|it| diagnose_listed(it, observed))))
-    })
-    .await)
+
+    let rows: Vec<Row> =
+        stream::iter(targets).map(|target| read_row(client, target)).buffered(CONCURRENCY).collect().await;
+    let findings = evaluate(client, |observed| diagnose_rows(&rows, observed)).await;
+    Ok(json!(findings))
+}
+
+async fn read_row(client: &Client, target: ResourceRef) -> Row {
+    let Ok(json) = target.get::<Value>(client).await else { return Row::Unreadable };
+    match Object::decode(&json) {
+        Ok(object) => Row::Decoded(object),
+        Err(error) => Row::Undecodable(error),
+    }
+}
+
+fn diagnose_rows(rows: &[Row], observed: &Observed) -> Vec<Option<Finding>> {
+    rows.iter()
+        .map(|row| match row {
+            Row::Decoded(object) => diagnose_listed(object, observed),
+            Row::Undecodable(error) => Some(Finding::info(error.to_string())),
+            Row::Unreadable => None,
+        })
+        .collect()
 }

@@ -1,5 +1,7 @@
 //! Streams live resource tables. A page's tables share one stream, because browsers open only six connections
 //! per host.
+//!
+//! The API server renders the rows, as it does for kubectl, so they are passed on as JSON whatever their kind.
 
 use std::time::Duration;
 
@@ -15,6 +17,7 @@ use crate::target::{ResourceRef, items, text, with_accept};
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const MAX_TABLES: usize = 16;
 const MAX_EVENT_BYTES: u64 = 8 << 20;
+const WATCH_TIMEOUT_SECONDS: &str = "240";
 /// The relist interval for a resource that cannot be watched or whose list was rejected.
 const RELIST_INTERVAL: Duration = Duration::from_secs(15);
 /// The delay between watches, so that a server that closes them immediately is not overloaded.
@@ -25,47 +28,54 @@ pub(super) fn watch(client: Client, targets: Vec<ResourceRef>) -> Body {
         if !(1..=MAX_TABLES).contains(&targets.len()) {
             return Err(invalid(format!("1 to {MAX_TABLES} resources can be watched at once")));
         }
-        let tables = targets.iter().enumerate().map(|(index, target)| TableWatcher {
-            client: &client,
-            feed: &feed,
-            index,
-            target,
-        });
-        let tables: Vec<_> = tables.collect();
-        select_all(tables.iter().map(|table| Box::pin(table.run())).collect::<Vec<_>>()).await.0
+
+        let mut watchers = Vec::new();
+        for (index, target) in targets.iter().enumerate() {
+            let watcher = TableWatcher { client: &client, feed: &feed, index, target };
+            watchers.push(Box::pin(watcher.run()));
+        }
+
+        // The first failure ends the stream for all tables.
+        let (result, _index, _others) = select_all(watchers).await;
+        result
     })
 }
 
+/// Keeps one of the page's tables up to date.
 struct TableWatcher<'a> {
     client: &'a Client,
     feed: &'a JsonLinesSender,
+    /// The table's position in the request, by which the page assigns the messages.
     index: usize,
     target: &'a ResourceRef,
 }
 
 impl TableWatcher<'_> {
     /// Lists and watches in a loop. Returns only when the API server is unavailable.
-    async fn run(&self) -> Result<()> {
+    async fn run(self) -> Result<()> {
         loop {
             let pause = match self.list_and_watch().await {
+                Ok(()) => RELIST_INTERVAL,
+                // The resourceVersion or continue token has expired, which a new list resolves.
                 Err(ConsoleError::Rejected { code: 410, .. }) => REWATCH_DELAY,
                 Err(ConsoleError::Rejected { message, .. }) => {
                     self.send(json!({"refused": message})).await;
                     RELIST_INTERVAL
                 }
-                other => other.map(|()| RELIST_INTERVAL)?,
+                Err(error) => return Err(error),
             };
             tokio::time::sleep(pause).await;
         }
     }
 
+    /// Returns `Ok` only if the resource can be listed but not watched.
     async fn list_and_watch(&self) -> Result<()> {
         let mut version = self.list().await?;
         loop {
             match self.watch_from(&mut version).await {
-                // The resource can be listed but not watched.
+                Ok(()) => {}
                 Err(ConsoleError::Rejected { code: 403 | 405, .. }) => return Ok(()),
-                followed => followed?,
+                Err(error) => return Err(error),
             }
             tokio::time::sleep(REWATCH_DELAY).await;
         }
@@ -76,31 +86,39 @@ impl TableWatcher<'_> {
         let mut token = String::new();
         loop {
             let (page, next) = self.target.page(self.client, TABLE, &token).await?;
-            let columns = token.is_empty().then(|| items(&page["columnDefinitions"]));
-            self.send(json!({"columns": columns, "rows": rows(&page), "listed": next.is_empty()})).await;
-            if next.is_empty() {
+            let is_first_page = token.is_empty();
+            let is_last_page = next.is_empty();
+
+            let columns = if is_first_page { Some(items(&page["columnDefinitions"])) } else { None };
+            self.send(json!({"columns": columns, "rows": rows(&page), "listed": is_last_page})).await;
+
+            if is_last_page {
                 return Ok(text(&page["metadata"]["resourceVersion"]).to_owned());
             }
             token = next;
         }
     }
 
+    /// Sends the changes after `version` until the watch ends, and advances `version` so that the next one resumes.
     async fn watch_from(&self, version: &mut String) -> Result<()> {
-        let query = [("watch", "true"), ("resourceVersion", version.as_str()), ("timeoutSeconds", "240")];
+        let query = [
+            ("watch", "true"),
+            ("resourceVersion", version.as_str()),
+            ("timeoutSeconds", WATCH_TIMEOUT_SECONDS),
+        ];
         let request = with_accept(self.target.request("", &query)?, TABLE);
         let mut events = Box::pin(self.client.request_stream(request).await?);
-        while let Some(event) = read_line(&mut events, MAX_EVENT_BYTES).await? {
-            let event: Value = serde_json::from_slice(&event).map_err(std::io::Error::other)?;
-            let object = &event["object"];
+
+        while let Some(line) = read_line(&mut events, MAX_EVENT_BYTES).await? {
+            let event: Value = serde_json::from_slice(&line).map_err(std::io::Error::other)?;
             if event["type"] == "ERROR" {
-                let code = object["code"].as_u64().and_then(|code| code.try_into().ok());
-                return Err(ConsoleError::from_status(
-                    code.unwrap_or(500),
-                    text(&object["message"]).to_owned(),
-                ));
+                return Err(watch_error(&event["object"]));
             }
-            text(&object["rows"][0]["object"]["metadata"]["resourceVersion"]).clone_into(version);
-            self.send(json!({"rows": rows(object), "deleted": event["type"] == "DELETED"})).await;
+
+            // Each event has a table with one row.
+            let table = &event["object"];
+            text(&table["rows"][0]["object"]["metadata"]["resourceVersion"]).clone_into(version);
+            self.send(json!({"rows": rows(table), "deleted": event["type"] == "DELETED"})).await;
         }
         Ok(())
     }
@@ -111,11 +129,23 @@ impl TableWatcher<'_> {
     }
 }
 
-/// Returns table rows with minimal metadata, because an annotation may hold a copy of a Secret.
+/// Converts the `Status` of an `ERROR` event. One without a valid code counts as a failure of the server.
+fn watch_error(status: &Value) -> ConsoleError {
+    let code = status["code"].as_u64().and_then(|code| u16::try_from(code).ok());
+    ConsoleError::from_status(code.unwrap_or(500), text(&status["message"]).to_owned())
+}
+
 fn rows(table: &Value) -> Vec<Value> {
-    let row = |row: &Value| {
-        let meta = &row["object"]["metadata"];
-        json!({"namespace": text(&meta["namespace"]), "name": meta["name"], "created": meta["creationTimestamp"], "cells": row["cells"]})
-    };
-    items(&table["rows"]).iter().map(row).collect()
+    items(&table["rows"]).iter().map(page_row).collect()
+}
+
+/// Returns a row with minimal metadata, because an annotation may hold a copy of a Secret.
+fn page_row(row: &Value) -> Value {
+    let metadata = &row["object"]["metadata"];
+    json!({
+        "namespace": text(&metadata["namespace"]),
+        "name": metadata["name"],
+        "created": metadata["creationTimestamp"],
+        "cells": row["cells"],
+    })
 }

@@ -1,23 +1,23 @@
 //! Streams the logs of all pods that a selector matches, over one connection.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::logs::MAX_LINE_BYTES;
 use crate::body::Body;
 use crate::diagnosis::Container;
-use crate::diagnosis::kind::POD;
-use crate::diagnosis::object::{created, name};
-use crate::driver::resource;
+use crate::diagnosis::object::{Metadata, decode_typed};
 use crate::error::{Result, invalid};
 use crate::feed::{JsonLinesSender, read_line};
-use crate::target::{JSON, ResourceRef, items, text};
+use crate::target::{JSON, ResourceRef, take_items};
 
 const MAX_STREAMS: usize = 32;
 const TAIL_LINES: &str = "500";
@@ -27,6 +27,7 @@ const LIST_INTERVAL: Duration = Duration::from_secs(3);
 #[derive(Deserialize)]
 pub(super) struct WorkloadLogRequest {
     namespace: String,
+    /// A label selector.
     labels: String,
 }
 
@@ -36,7 +37,14 @@ struct Instance {
     pod: String,
     uid: String,
     container: String,
-    restarts: u64,
+    restarts: usize,
+}
+
+impl Instance {
+    /// Returns the name with which the page labels the lines.
+    fn source(&self) -> String {
+        format!("{}/{}", self.pod, self.container)
+    }
 }
 
 pub(super) fn stream(client: Client, request: WorkloadLogRequest) -> Body {
@@ -44,76 +52,129 @@ pub(super) fn stream(client: Client, request: WorkloadLogRequest) -> Body {
         if request.labels.is_empty() {
             return Err(invalid("a selector is required"));
         }
-        let pods = ResourceRef { labels: request.labels, ..resource(POD).named(&request.namespace, "") };
-        let mut followed = BTreeSet::new();
-        let mut streams = FuturesUnordered::new();
-        feed.send(&json!({"begin": true})).await;
-
-        loop {
-            let mut instances = instances(&pods.page(&client, JSON, "").await?.0);
-            followed.retain(|it| instances.contains(it));
-            instances.retain(|it| !followed.contains(it));
-
-            let omitted = instances.split_off(instances.len().min(MAX_STREAMS - streams.len()));
-            for instance in instances {
-                followed.insert(instance.clone());
-                streams.push(follow(&client, &request.namespace, instance, &feed));
-            }
-
-            // The streams share the feed, and one that is not polled would keep its place in the queue.
-            let pause = async {
-                feed.send(&json!({"followed": followed.len(), "omitted": omitted.len()})).await;
-                tokio::time::sleep(LIST_INTERVAL).await;
-            };
-            let forward = async {
-                while streams.next().await.is_some() {}
-                std::future::pending::<()>().await;
-            };
-            tokio::select! { () = pause => {}, () = forward => {} }
-        }
+        let pods =
+            ResourceRef { labels: request.labels, ..ResourceRef::of::<Pod>().named(&request.namespace, "") };
+        follow_pods(&client, &pods, &feed).await
     })
 }
 
-/// Returns the containers that have a log, those of the newest pods first.
-fn instances(list: &Value) -> Vec<Instance> {
-    let mut pods = Vec::from_iter(items(&list["items"]));
-    pods.sort_by_key(|pod| std::cmp::Reverse(created(pod)));
+/// Follows the logs of the current and future pods, until they cannot be listed.
+async fn follow_pods(client: &Client, target: &ResourceRef, feed: &JsonLinesSender) -> Result<()> {
+    let mut followed = BTreeSet::new();
+    let mut undecodable = BTreeSet::new();
+    let mut streams = FuturesUnordered::new();
+    feed.send(&json!({"begin": true})).await;
 
-    let mut all = Vec::new();
-    for pod in pods {
-        let started =
-            Container::all(pod).into_iter().filter(|it| it.is_running() || it.last_exit().is_some());
-        all.extend(started.map(|container| Instance {
-            pod: name(pod).into(),
-            uid: text(&pod["metadata"]["uid"]).into(),
-            container: container.name().into(),
-            restarts: container.restarts(),
-        }));
+    loop {
+        // An instance stays in `followed` after its log has ended, so that the log is not sent again.
+        let (pods, notices) = list_pods(client, target, &mut undecodable).await?;
+        let mut instances = instances_with_log(pods);
+        followed.retain(|instance| instances.contains(instance));
+        instances.retain(|instance| !followed.contains(instance));
+
+        let free_streams = MAX_STREAMS - streams.len();
+        let omitted = instances.len().saturating_sub(free_streams);
+        for instance in instances.into_iter().take(free_streams) {
+            followed.insert(instance.clone());
+            streams.push(follow(client, &target.namespace, instance, feed));
+        }
+
+        // The streams share the feed, and one that is not polled would keep its place in the queue. So they are polled
+        // while this loop sends its own messages.
+        let report_and_pause = async {
+            for notice in notices {
+                feed.send(&json!({"source": notice.pod, "text": notice.text})).await;
+            }
+            feed.send(&json!({"followed": followed.len(), "omitted": omitted})).await;
+            tokio::time::sleep(LIST_INTERVAL).await;
+        };
+        let poll_streams = async {
+            while streams.next().await.is_some() {}
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = report_and_pause => {}
+            () = poll_streams => {}
+        }
     }
-    all
 }
 
-/// Reports a failure as a line of the log, so that the other logs go on.
-async fn follow(client: &Client, namespace: &str, instance: Instance, feed: &JsonLinesSender) {
-    let source = format!("{}/{}", instance.pod, instance.container);
-    let pod = resource(POD).named(namespace, &instance.pod);
-
-    if let Err(error) = forward(client, &pod, &instance.container, &source, feed).await {
-        feed.send(&json!({"source": source, "text": format!("The log cannot be read: {error}\n")})).await;
-    }
+/// A line of the merged log that says that a pod is skipped.
+struct Notice {
+    pod: String,
+    text: String,
 }
 
-async fn forward(
+/// Returns the pods, and a notice for each one that cannot be decoded and is not yet in `undecodable`.
+async fn list_pods(
     client: &Client,
-    pod: &ResourceRef,
-    container: &str,
-    source: &str,
+    target: &ResourceRef,
+    undecodable: &mut BTreeSet<String>,
+) -> Result<(Vec<Pod>, Vec<Notice>)> {
+    let (list, _next) = target.page(client, JSON, "").await?;
+
+    let mut pods = Vec::new();
+    let mut notices = Vec::new();
+    for json in take_items(list) {
+        match decode_typed::<Pod>(&json) {
+            Ok(pod) => pods.push(pod),
+            Err(error) => {
+                let is_new = undecodable.insert(error.object.name.clone());
+                if is_new {
+                    notices
+                        .push(Notice { pod: error.object.name.clone(), text: format!("{}\n", error.note()) });
+                }
+            }
+        }
+    }
+    Ok((pods, notices))
+}
+
+/// Returns the containers that have a log, those of the newest pods first.
+fn instances_with_log(mut pods: Vec<Pod>) -> Vec<Instance> {
+    pods.sort_by_key(|pod| Reverse(pod.created()));
+
+    let mut instances = Vec::new();
+    for pod in &pods {
+        for container in Container::all(pod) {
+            if container.is_running() || container.last_exit().is_some() {
+                instances.push(Instance {
+                    pod: pod.name().into(),
+                    uid: pod.uid().into(),
+                    container: container.name().into(),
+                    restarts: container.restarts(),
+                });
+            }
+        }
+    }
+    instances
+}
+
+/// Forwards one log. A failure is reported as a line of that log, so that the other logs go on.
+async fn follow(client: &Client, namespace: &str, instance: Instance, feed: &JsonLinesSender) {
+    if let Err(error) = forward_lines(client, namespace, &instance, feed).await {
+        let text = format!("The log cannot be read: {error}\n");
+        feed.send(&json!({"source": instance.source(), "text": text})).await;
+    }
+}
+
+async fn forward_lines(
+    client: &Client,
+    namespace: &str,
+    instance: &Instance,
     feed: &JsonLinesSender,
 ) -> Result<()> {
-    let query =
-        [("container", container), ("tailLines", TAIL_LINES), ("follow", "true"), ("timestamps", "true")];
-    let mut log = Box::pin(client.request_stream(pod.request("log", &query)?).await?);
+    // The page merges the logs by their timestamps.
+    let query = [
+        ("container", instance.container.as_str()),
+        ("tailLines", TAIL_LINES),
+        ("follow", "true"),
+        ("timestamps", "true"),
+    ];
+    let request = ResourceRef::of::<Pod>().named(namespace, &instance.pod).request("log", &query)?;
+    let mut log = Box::pin(client.request_stream(request).await?);
 
+    let source = instance.source();
     while let Some(line) = read_line(&mut log, MAX_LINE_BYTES).await? {
         feed.send(&json!({"source": source, "text": String::from_utf8_lossy(&line)})).await;
     }

@@ -1,15 +1,18 @@
 //! Finds the network addresses in a container's variables and arguments.
 
-use serde_json::Value;
+use std::collections::BTreeMap;
 
-use super::kind::CONFIG_MAP;
-use super::object::namespace;
+use k8s_openapi::api::core::v1::{ConfigMap, EnvVar};
+use kube_ctrl_informer::Field;
+
+use super::object::Metadata;
 use super::{Container, Observed};
-use crate::target::{items, text};
 
+/// The ends of the names of variables that usually hold an address.
 const ADDRESS_SUFFIXES: [&str; 7] = ["_HOST", "_ADDR", "_ADDRESS", "_SERVER", "_ENDPOINT", "_URL", "_URI"];
 const MAX_ADDRESSES: usize = 16;
 
+/// A word that may be a host name, with its port if it has one.
 pub(super) struct Address<'a> {
     /// The place where it is written, such as `variable DB_HOST`.
     pub(super) source: String,
@@ -19,70 +22,118 @@ pub(super) struct Address<'a> {
     pub(super) is_certain: bool,
 }
 
-impl<'a> Address<'a> {
-    pub(super) fn all(pod: &Value, container: &Container<'a>, observed: &'a Observed) -> Vec<Self> {
-        let arguments = container.arguments().map(|it| (String::new(), it));
-        let values = variables(pod, container, observed).into_iter().chain(arguments);
+struct Variable<'a> {
+    name: String,
+    value: &'a str,
+}
 
-        let addresses = values.flat_map(|(variable, value)| {
-            let words = value.split(|it: char| it.is_whitespace() || ",;='\"".contains(it));
-            words.filter_map(move |word| Self::parse(&variable, word))
+impl<'a> Address<'a> {
+    /// Returns the first addresses in a container's variables and arguments. Secrets are not searched.
+    pub(super) fn all(container: &'a Container<'_>, observed: &'a Observed) -> Vec<Self> {
+        let variables = variables(container, observed);
+        let in_variables = variables.iter().flat_map(|variable| {
+            words(variable.value).filter_map(move |word| Self::parse(word, Some(variable.name.as_str())))
         });
-        addresses.take(MAX_ADDRESSES).collect()
+        let in_arguments = container.arguments().flat_map(words).filter_map(|word| Self::parse(word, None));
+
+        in_variables.chain(in_arguments).take(MAX_ADDRESSES).collect()
     }
 
-    /// `variable` is empty for an argument.
-    fn parse(variable: &str, word: &'a str) -> Option<Self> {
+    /// Parses a word of an argument, or of the value of `variable`.
+    fn parse(word: &'a str, variable: Option<&str>) -> Option<Self> {
+        // The credentials are removed before the path, since a password may contain a slash.
         let (scheme, rest) = word.split_once("://").unwrap_or(("", word));
-        let authority = rest.rsplit('@').next()?.split(['/', '?']).next()?;
-        let (host, port) = match (authority.split_once(':'), scheme) {
-            (Some((host, port)), _) => (host, Some(port.parse().ok()?)),
-            (None, "http") => (authority, Some(80)),
-            (None, "https") => (authority, Some(443)),
-            (None, _) => (authority, None),
-        };
+        let rest = rest.rsplit_once('@').map_or(rest, |(_credentials, rest)| rest);
+        let authority = rest.split_once(['/', '?']).map_or(rest, |(authority, _path)| authority);
 
+        let (host, port) = match authority.split_once(':') {
+            Some((host, port)) => (host, Some(port.parse::<u16>().ok()?)),
+            None => (authority, default_port(scheme)),
+        };
         let host = host.trim_end_matches('.');
-        let is_name = host.starts_with(|it: char| it.is_ascii_lowercase())
-            && host.chars().all(|it| it == '.' || is_label_char(it))
-            && !matches!(host, "localhost" | "true" | "false");
-        let is_declared = !scheme.is_empty() || ADDRESS_SUFFIXES.iter().any(|it| variable.ends_with(it));
+        if !is_host_name(host) {
+            return None;
+        }
+
+        let variable_name = variable.unwrap_or_default();
+        let is_declared =
+            !scheme.is_empty() || ADDRESS_SUFFIXES.iter().any(|suffix| variable_name.ends_with(suffix));
         let is_certain = (is_declared && port.is_some())
-            || variable.ends_with("_HOST")
+            || variable_name.ends_with("_HOST")
             || host.ends_with(".svc")
             || host.ends_with(".cluster.local");
+        if !is_certain && !is_declared && port.is_none() {
+            return None;
+        }
 
-        let source = if variable.is_empty() { "an argument".into() } else { format!("variable {variable}") };
-        (is_name && (is_certain || is_declared || port.is_some())).then_some(Self {
-            source,
-            host,
-            port,
-            is_certain,
-        })
+        let source = match variable {
+            Some(name) => format!("variable {name}"),
+            None => "an argument".to_owned(),
+        };
+        Some(Self { source, host, port, is_certain })
     }
 }
 
+/// Whether a character can be part of one label of a host name.
 pub(super) fn is_label_char(character: char) -> bool {
     character.is_ascii_alphanumeric() || matches!(character, '-' | '_')
 }
 
-/// Returns the names and values of the variables that do not come from Secrets.
-fn variables<'a>(pod: &Value, container: &Container<'a>, observed: &'a Observed) -> Vec<(String, &'a str)> {
-    let data = |source: &Value| {
-        observed.get(CONFIG_MAP, namespace(pod), source["name"].as_str()?).found()?["data"].as_object()
-    };
+fn is_host_name(host: &str) -> bool {
+    host.starts_with(|character: char| character.is_ascii_lowercase())
+        && host.chars().all(|character| character == '.' || is_label_char(character))
+        && !matches!(host, "localhost" | "true" | "false")
+}
 
-    let mut all = Vec::new();
-    for source in items(&container.spec["envFrom"]) {
-        let entries = data(&source["configMapRef"]).into_iter().flatten();
-        all.extend(entries.map(|(key, value)| (format!("{}{key}", text(&source["prefix"])), text(value))));
+fn default_port(scheme: &str) -> Option<u16> {
+    match scheme {
+        "http" => Some(80),
+        "https" => Some(443),
+        _ => None,
     }
-    for entry in items(&container.spec["env"]) {
-        let source = &entry["valueFrom"]["configMapKeyRef"];
-        let value = entry.get("value").or_else(|| data(source)?.get(text(&source["key"])));
+}
 
-        all.retain(|(variable, _)| entry["name"] != *variable);
-        all.extend(value.map(|value| (text(&entry["name"]).to_owned(), text(value))));
+fn words(value: &str) -> impl Iterator<Item = &str> {
+    value.split(|character: char| character.is_whitespace() || ",;='\"".contains(character))
+}
+
+/// Returns the variables whose values are in the pod's spec or in a ConfigMap.
+fn variables<'a>(container: &'a Container<'_>, observed: &'a Observed) -> Vec<Variable<'a>> {
+    let namespace = container.pod.namespace();
+    let mut variables = Vec::new();
+
+    for env_from in container.spec.env_from.items() {
+        let Some(source) = &env_from.config_map_ref else { continue };
+        let Some(data) = config_map_data(namespace, &source.name, observed) else { continue };
+        let prefix = env_from.prefix.as_deref().unwrap_or_default();
+        for (key, value) in data {
+            variables.push(Variable { name: format!("{prefix}{key}"), value });
+        }
     }
-    all
+
+    for entry in container.spec.env.items() {
+        // An entry replaces an earlier definition, even if its own value is unknown.
+        variables.retain(|variable| variable.name != entry.name);
+        if let Some(value) = value_of(entry, namespace, observed) {
+            variables.push(Variable { name: entry.name.clone(), value });
+        }
+    }
+    variables
+}
+
+fn value_of<'a>(entry: &'a EnvVar, namespace: &str, observed: &'a Observed) -> Option<&'a str> {
+    if let Some(value) = &entry.value {
+        return Some(value.as_str());
+    }
+
+    let source = entry.value_from.as_ref()?.config_map_key_ref.as_ref()?;
+    config_map_data(namespace, &source.name, observed)?.get(&source.key).map(String::as_str)
+}
+
+fn config_map_data<'a>(
+    namespace: &str,
+    name: &str,
+    observed: &'a Observed,
+) -> Option<&'a BTreeMap<String, String>> {
+    observed.get::<ConfigMap>(namespace, name).found()?.data.as_ref()
 }

@@ -1,56 +1,74 @@
 //! Explains a logged failure to use the Kubernetes API by the pod's NetworkPolicies or RoleBindings.
 
-use serde_json::{Value, json};
+use k8s_openapi::api::core::v1::{Pod, PodIP, PodSpec, PodStatus, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::rbac::v1::RoleBinding;
+use kube::api::ObjectMeta;
+use kube_ctrl_informer::Field;
 
-use super::kind::{ENDPOINT_SLICE, ROLE_BINDING, SERVICE};
-use super::object::{name, namespace};
+use super::object::{Metadata, SpecAndStatus};
 use super::policy::{Backend, about_policy, denied_egress};
 use super::{Container, Finding, Observed, log};
-use crate::target::{items, text};
 
-pub(super) fn check(pod: &Value, container: &Container<'_>, observed: &Observed) -> Option<Finding> {
-    let lines = log::recent(pod, container, observed);
-    let mut failures = lines.iter().rev().filter(|line| log::is_failure(line));
+/// Explains the last failure in the container's log that is about the API server.
+pub(super) fn check(container: &Container<'_>, observed: &Observed) -> Option<Finding> {
+    let pod = container.pod;
+    let lines = log::recent(container, observed);
 
-    let finding = failures
-        .find_map(|line| unbound_account(pod, line, observed).or_else(|| blocked(pod, line, observed)))?;
-    Some(container.with_log(finding, None))
+    for line in lines.iter().rev().filter(|line| log::is_failure(line)) {
+        let cause = unbound_account(pod, line, observed).or_else(|| blocked_by_policy(pod, line, observed));
+        if let Some(cause) = cause {
+            return Some(container.with_log(cause));
+        }
+    }
+    None
 }
 
 /// Finds a RoleBinding that names the pod's ServiceAccount in another namespace.
-fn unbound_account(pod: &Value, line: &str, observed: &Observed) -> Option<Finding> {
-    let account = pod["spec"]["serviceAccountName"].as_str()?;
-    let user = format!("system:serviceaccount:{}:{account}", namespace(pod));
+fn unbound_account(pod: &Pod, line: &str, observed: &Observed) -> Option<Finding> {
+    let account = pod.spec().service_account_name.as_deref()?;
+    let user = format!("system:serviceaccount:{}:{account}", pod.namespace());
     if !line.contains("forbidden") || !line.contains(&user) {
         return None;
     }
 
-    observed.list(ROLE_BINDING, namespace(pod))?.iter().find_map(|binding| {
-        let is_namesake = |it: &&Value| it["kind"] == "ServiceAccount" && it["name"] == account;
-        let subjects = items(&binding["subjects"]).iter().filter(is_namesake);
-        let namespaces = Vec::from_iter(subjects.map(|it| it["namespace"].as_str().unwrap_or(namespace(pod))));
-        let other = namespaces.first().filter(|_| !namespaces.contains(&namespace(pod)))?;
+    for binding in observed.list::<RoleBinding>(pod.namespace())? {
+        let namespaces: Vec<&str> = binding
+            .subjects
+            .items()
+            .iter()
+            .filter(|subject| subject.kind == "ServiceAccount" && subject.name == account)
+            .map(|subject| subject.namespace.as_deref().unwrap_or(pod.namespace()))
+            .collect();
 
-        let text = format!(
-            "the API server forbids its requests, and RoleBinding {:?} names ServiceAccount {account:?} of namespace {other:?}",
-            name(binding)
-        );
-        Some(Finding::warning(text).remedy("Give the subject the pod's namespace."))
-    })
+        if let Some(other) = namespaces.first()
+            && !namespaces.contains(&pod.namespace())
+        {
+            let text = format!(
+                "the API server forbids its requests, and RoleBinding {:?} names ServiceAccount {account:?} of \
+                 namespace {other:?}",
+                binding.name()
+            );
+            return Some(Finding::warning(text).remedy("Give the subject the pod's namespace."));
+        }
+    }
+    None
 }
 
-/// Policies see the address and port of the API server's endpoint, not those of its Service.
-fn blocked(pod: &Value, line: &str, observed: &Observed) -> Option<Finding> {
-    let service = observed.get(SERVICE, "default", "kubernetes").found()?;
-    let address = format!("{}:", service["spec"]["clusterIP"].as_str()?);
-    if !line.contains(&address) && !line.contains("kubernetes.default") {
+/// Finds a NetworkPolicy that keeps the pod from the API server, if the line names that server.
+fn blocked_by_policy(pod: &Pod, line: &str, observed: &Observed) -> Option<Finding> {
+    let service = observed.get::<Service>("default", "kubernetes").found()?;
+    let cluster_ip = service.spec().cluster_ip.as_deref()?;
+    if !line.contains(&format!("{cluster_ip}:")) && !line.contains("kubernetes.default") {
         return None;
     }
 
-    let slice = observed.get(ENDPOINT_SLICE, "default", "kubernetes").found()?;
-    let ip = text(&slice["endpoints"][0]["addresses"][0]);
-    let port = u16::try_from(slice["ports"][0]["port"].as_u64()?).ok()?;
-    let server = host_process(ip);
+    // Policies see the address and port of the API server's endpoint, not those of its Service.
+    let slice = observed.get::<EndpointSlice>("default", "kubernetes").found()?;
+    let ip = slice.endpoints.items().first()?.addresses.first()?;
+    let port = u16::try_from(slice.ports.items().first()?.port?).ok()?;
+
+    let server = api_server_pod(ip);
     let denial = denied_egress(pod, &Backend { pod: &server, protocol: "TCP", port }, observed)?;
 
     let text =
@@ -59,13 +77,15 @@ fn blocked(pod: &Value, line: &str, observed: &Observed) -> Option<Finding> {
     Some(about_policy(Finding::warning(text).remedy(remedy), &denial.policies))
 }
 
-/// Stands in for a server that no selector of a policy matches.
-fn host_process(ip: &str) -> Value {
-    json!({
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": "kube-apiserver", "namespace": "kube-system"},
-        "spec": {"hostNetwork": true, "containers": []},
-        "status": {"phase": "Running", "podIPs": [{"ip": ip}]},
-    })
+/// Returns a stand-in for the API server. It is on the host's network, so that no selector of a policy matches it.
+fn api_server_pod(ip: &str) -> Pod {
+    Pod {
+        metadata: ObjectMeta {
+            name: Some("kube-apiserver".into()),
+            namespace: Some("kube-system".into()),
+            ..ObjectMeta::default()
+        },
+        spec: Some(PodSpec { host_network: Some(true), ..PodSpec::default() }),
+        status: Some(PodStatus { pod_ips: Some(vec![PodIP { ip: ip.into() }]), ..PodStatus::default() }),
+    }
 }

@@ -1,142 +1,169 @@
 //! Diagnoses a PersistentVolumeClaim.
 
+use k8s_openapi::api::core::v1::{Node, ObjectReference, PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::storage::v1::StorageClass;
 use kube_api_values::quantity::parse_nanos;
-use serde_json::Value;
 
-use super::kind::{NODE, POD, STORAGE_CLASS, VOLUME};
-use super::object::{condition, explanation, has_finished, is_true, name, namespace};
-use super::{Finding, Link, Lookup, Observed, node, references, static_volume};
-use crate::target::text;
+use super::object::{Conditions, EventExt, Metadata, PodExt, SpecAndStatus, quantity};
+use super::{Finding, Lookup, Observed, node, references, static_volume};
 
+/// The provisioner of a class whose volumes are created by hand.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
+/// The annotation in which the scheduler names the node for which the volume is provisioned.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const RESIZE_FAILURES: [&str; 3] = ["ControllerResizeError", "NodeResizeError", "ModifyVolumeError"];
 
-pub(super) fn diagnose(claim: &Value, observed: &Observed) -> Finding {
-    let volume = text(&claim["spec"]["volumeName"]);
-    match text(&claim["status"]["phase"]) {
-        "Bound" => fills_disk(claim, observed).unwrap_or_else(|| bound(claim, volume)),
-        "Lost" => Finding::error(format!("the claim has lost its PersistentVolume {volume:?}"))
+pub(super) fn diagnose(claim: &PersistentVolumeClaim, observed: &Observed) -> Finding {
+    let volume_name = claim.spec().volume_name.as_deref().unwrap_or_default();
+
+    match claim.status().phase.as_deref() {
+        Some("Bound") => fills_disk(claim, observed).unwrap_or_else(|| diagnose_bound(claim, volume_name)),
+        Some("Lost") => Finding::error(format!("the claim has lost its PersistentVolume {volume_name:?}"))
             .remedy("Restore the volume, or delete the claim and create it again."),
-        _ if !volume.is_empty() => pre_bound(claim, volume, observed),
-        _ => pending(claim, observed),
+        _ if !volume_name.is_empty() => diagnose_pre_bound(claim, volume_name, observed),
+        _ => diagnose_pending(claim, observed),
     }
 }
 
-/// Returns the pods that use the claim, or `None` if pods cannot be listed.
-pub(super) fn users<'a>(claim: &Value, observed: &'a Observed) -> Option<Vec<&'a Value>> {
-    let uses = |pod: &&Value| !has_finished(pod) && references::claim_names(pod).any(|it| it == name(claim));
-    Some(observed.list(POD, namespace(claim))?.iter().filter(uses).collect())
+/// Returns an unfinished pod that uses the claim, if one is known.
+pub(super) fn first_user<'o>(claim: &PersistentVolumeClaim, observed: &'o Observed) -> Option<&'o Pod> {
+    observed.list::<Pod>(claim.namespace())?.into_iter().find(|pod| {
+        !pod.has_finished() && references::claim_names(pod).iter().any(|name| name == claim.name())
+    })
+}
+
+pub(super) fn requested_storage(claim: &PersistentVolumeClaim) -> &str {
+    let requests = claim.spec().resources.as_ref().and_then(|resources| resources.requests.as_ref());
+    quantity(requests, "storage").unwrap_or_default()
 }
 
 /// Returns a finding if the claim's node names it as a cause of its full disk.
-fn fills_disk(claim: &Value, observed: &Observed) -> Option<Finding> {
-    let node = observed.get(NODE, "", text(&claim["metadata"]["annotations"][SELECTED_NODE])).found()?;
-    let mention = format!("PVC {}/{} ", namespace(claim), name(claim));
-    if !explanation(condition(node, "DiskPressure")).contains(&mention) {
+fn fills_disk(claim: &PersistentVolumeClaim, observed: &Observed) -> Option<Finding> {
+    let node = observed.get::<Node>("", claim.annotation(SELECTED_NODE)?).found()?;
+
+    // The final space keeps the name from matching the start of a longer one.
+    let mention = format!("PVC {}/{} ", claim.namespace(), claim.name());
+    if !node.explain_condition("DiskPressure").contains(&mention) {
         return None;
     }
-    Some(node::volume_shortage(node)?.about(Link::to(node)))
+    Some(node::volume_shortage(node)?.about(node.link()))
 }
 
-fn bound(claim: &Value, volume: &str) -> Finding {
-    if let Some(failure) = RESIZE_FAILURES.into_iter().find(|it| is_true(claim, it)) {
-        return Finding::warning("the volume cannot be changed as requested")
-            .detail(explanation(condition(claim, failure)));
+fn diagnose_bound(claim: &PersistentVolumeClaim, volume_name: &str) -> Finding {
+    if let Some(failure) = RESIZE_FAILURES.into_iter().find_map(|type_| claim.true_condition(type_)) {
+        return Finding::warning("the volume cannot be changed as requested").detail(failure.explanation());
+    }
+    if claim.is_true("FileSystemResizePending") {
+        return Finding::info("the file system grows when a pod next mounts the claim");
     }
 
-    let request = text(&claim["spec"]["resources"]["requests"]["storage"]);
-    let capacity = text(&claim["status"]["capacity"]["storage"]);
-    match is_true(claim, "FileSystemResizePending") {
-        true => Finding::info("the file system grows when a pod next mounts the claim"),
-        false if parse_nanos(capacity).is_some_and(|it| Some(it) < parse_nanos(request)) => {
-            Finding::warning(format!("the claim asks for {request}, but its volume has {capacity}"))
-                .remedy("If this lasts, check that the volume's driver can expand it.")
-        }
-        false => Finding::ok(format!("the claim is bound to PersistentVolume {volume:?}")),
+    let request = requested_storage(claim);
+    let capacity = quantity(claim.status().capacity.as_ref(), "storage").unwrap_or_default();
+    if let Some(requested) = parse_nanos(request)
+        && let Some(available) = parse_nanos(capacity)
+        && available < requested
+    {
+        return Finding::warning(format!("the claim asks for {request}, but its volume has {capacity}"))
+            .remedy("If this lasts, check that the volume's driver can expand it.");
     }
+    Finding::ok(format!("the claim is bound to PersistentVolume {volume_name:?}"))
 }
 
-fn pre_bound(claim: &Value, volume_name: &str, observed: &Observed) -> Finding {
+/// Diagnoses a claim that names its volume, but is not bound to it.
+fn diagnose_pre_bound(claim: &PersistentVolumeClaim, volume_name: &str, observed: &Observed) -> Finding {
     let title = format!("PersistentVolume {volume_name:?}");
-    match observed.get(VOLUME, "", volume_name) {
+    let volume = match observed.get::<PersistentVolume>("", volume_name) {
         Lookup::Missing => return Finding::error(format!("{title}, which the claim names, does not exist")),
-        Lookup::Found(volume) => {
-            let owner = &volume["spec"]["claimRef"];
-            let meta = &claim["metadata"];
-            if ["namespace", "name", "uid"]
-                .into_iter()
-                .any(|key| owner[key].is_string() && owner[key] != meta[key])
-            {
-                let owner = format!("{}/{}", text(&owner["namespace"]), text(&owner["name"]));
-                return Finding::error(format!("{title} is reserved for another claim, {owner}"))
-                    .remedy("If that claim is gone and its data may be reused, remove the volume's claimRef.")
-                    .about(Link::to(volume));
-            }
-        }
-        Lookup::Unknown => {}
+        lookup => lookup.found(),
+    };
+
+    if let Some(volume) = volume
+        && let Some(owner) = &volume.spec().claim_ref
+        && !may_refer_to(owner, claim)
+    {
+        let namespace = owner.namespace.as_deref().unwrap_or_default();
+        let name = owner.name.as_deref().unwrap_or_default();
+        return Finding::error(format!("{title} is reserved for another claim, {namespace}/{name}"))
+            .remedy("If that claim is gone and its data may be reused, remove the volume's claimRef.")
+            .about(volume.link());
     }
+
     match observed.last_event(claim, &["VolumeMismatch", "FailedBinding"]) {
-        Some(event) => Finding::error(format!("{title} cannot be bound")).detail(explanation(event)),
+        Some(event) => Finding::error(format!("{title} cannot be bound")).detail(event.explanation()),
         None => Finding::warning(format!("{title} is not bound yet")),
     }
 }
 
-fn pending(claim: &Value, observed: &Observed) -> Finding {
-    let class_name = text(&claim["spec"]["storageClassName"]);
-    if !has_provisioner(class_name, observed)
-        && let Some(mismatch) = static_volume::check(claim, observed)
-    {
+/// Whether all the fields that `reference` sets match the claim.
+fn may_refer_to(reference: &ObjectReference, claim: &PersistentVolumeClaim) -> bool {
+    reference.namespace.as_deref().is_none_or(|namespace| namespace == claim.namespace())
+        && reference.name.as_deref().is_none_or(|name| name == claim.name())
+        && reference.uid.as_deref().is_none_or(|uid| uid == claim.uid())
+}
+
+fn diagnose_pending(claim: &PersistentVolumeClaim, observed: &Observed) -> Finding {
+    let class_name = claim.spec().storage_class_name.as_deref().unwrap_or_default();
+    let class = observed.get::<StorageClass>("", class_name);
+
+    // Static volumes may have a class for which there is no StorageClass object.
+    let needs_static_volume = match class {
+        Lookup::Found(class) => class.provisioner == NO_PROVISIONER,
+        Lookup::Missing => true,
+        Lookup::Unknown => false,
+    };
+    if needs_static_volume && let Some(mismatch) = static_volume::check(claim, observed) {
         return mismatch;
     }
 
-    if class_name.is_empty() {
-        return Finding::error("the claim has no StorageClass, and no PersistentVolume matches it")
-            .remedy("Name a class, make one the default, or create a matching volume.");
-    }
-    let class = match observed.get(STORAGE_CLASS, "", class_name) {
-        Lookup::Missing => {
-            return Finding::error(format!("StorageClass {class_name:?} does not exist"))
-                .remedy("Create the class, or create the claim again with a class that exists.");
+    match class {
+        Lookup::Missing if class_name.is_empty() => {
+            Finding::error("the claim has no StorageClass, and no PersistentVolume matches it")
+                .remedy("Name a class, make one the default, or create a matching volume.")
         }
-        class => class.found().unwrap_or(&Value::Null),
-    };
+        Lookup::Missing => Finding::error(format!("StorageClass {class_name:?} does not exist"))
+            .remedy("Create the class, or create the claim again with a class that exists."),
+        Lookup::Found(class) => diagnose_provisioning(claim, Some(class), observed),
+        Lookup::Unknown => diagnose_provisioning(claim, None, observed),
+    }
+}
+
+/// Explains why a claim has got no volume from its class, which is `None` if it cannot be read.
+fn diagnose_provisioning(
+    claim: &PersistentVolumeClaim,
+    class: Option<&StorageClass>,
+    observed: &Observed,
+) -> Finding {
     if let Some(event) = observed.last_event(claim, &["ProvisioningFailed"]) {
-        return Finding::error("the volume cannot be provisioned").detail(explanation(event));
+        return Finding::error("the volume cannot be provisioned").detail(event.explanation());
     }
-    let is_delayed = class["volumeBindingMode"] == "WaitForFirstConsumer"
+
+    // The Events show the binding mode even if the class cannot be read.
+    let binding_mode = class.and_then(|class| class.volume_binding_mode.as_deref());
+    let is_delayed = binding_mode == Some("WaitForFirstConsumer")
         || observed.last_event(claim, &["WaitForFirstConsumer", "WaitForPodScheduled"]).is_some();
-    let has_node = claim["metadata"]["annotations"][SELECTED_NODE].is_string();
-    match text(&class["provisioner"]) {
-        _ if is_delayed && !has_node => awaiting_pod(claim, observed),
-        NO_PROVISIONER => Finding::error(format!(
-            "no PersistentVolume of class {class_name:?} matches the claim"
-        ))
-        .remedy(
-            "This class has no provisioner: create a volume with enough capacity and the same access modes.",
-        ),
-        _ => {
-            Finding::warning(format!("the provisioner of class {class_name:?} has not created a volume yet"))
-                .detail(text(&class["provisioner"]))
-                .remedy("If this lasts, check that the provisioner is installed and runs.")
-        }
+    if is_delayed && claim.annotation(SELECTED_NODE).is_none() {
+        return awaiting_pod(claim, observed);
     }
+
+    let class_name = claim.spec().storage_class_name.as_deref().unwrap_or_default();
+    let provisioner = class.map_or("", |class| class.provisioner.as_str());
+    if provisioner == NO_PROVISIONER {
+        let remedy =
+            "This class has no provisioner: create a volume with enough capacity and the same access modes.";
+        return Finding::error(format!("no PersistentVolume of class {class_name:?} matches the claim"))
+            .remedy(remedy);
+    }
+
+    Finding::warning(format!("the provisioner of class {class_name:?} has not created a volume yet"))
+        .detail(provisioner)
+        .remedy("If this lasts, check that the provisioner is installed and runs.")
 }
 
-fn has_provisioner(class_name: &str, observed: &Observed) -> bool {
-    !class_name.is_empty()
-        && match observed.get(STORAGE_CLASS, "", class_name) {
-            Lookup::Found(class) => class["provisioner"] != NO_PROVISIONER,
-            Lookup::Missing => false,
-            Lookup::Unknown => true,
-        }
-}
-
-fn awaiting_pod(claim: &Value, observed: &Observed) -> Finding {
-    match users(claim, observed).unwrap_or_default().first() {
-        Some(pod) => Finding::warning(format!("the claim is bound once pod {:?} is scheduled", name(pod)))
-            .detail(explanation(condition(pod, "PodScheduled")))
-            .about(Link::to(pod)),
+fn awaiting_pod(claim: &PersistentVolumeClaim, observed: &Observed) -> Finding {
+    match first_user(claim, observed) {
+        Some(pod) => Finding::warning(format!("the claim is bound once pod {:?} is scheduled", pod.name()))
+            .detail(&pod.explain_condition("PodScheduled"))
+            .about(pod.link()),
         None => Finding::info("the claim is bound once a pod uses it"),
     }
 }

@@ -1,81 +1,116 @@
 //! Runs the comparisons that explain a failing container, or cast doubt on a ready one.
 
-use serde_json::Value;
+use k8s_openapi::api::core::v1::Pod;
 
-use super::container::ResourceBound;
 use super::finding::worst;
-use super::object::{condition, explanation, is_active, is_true};
+use super::object::{Conditions, Metadata, PodExt, SelectsPods};
 use super::pod::MAX_PODS;
-use super::trace::unreadable;
 use super::{
-    Container, Finding, Link, Observed, Severity, api_access, configuration, dependency, dns, image, log,
-    mounts, variables,
+    Container, Finding, Observed, Severity, api_access, configuration, container_failure, dependency, dns,
+    image, log, mounts, variables,
 };
 
 /// Returns what is wrong with a pod although it is ready.
-pub(super) fn of_pod(pod: &Value, observed: &Observed) -> Option<Finding> {
+pub(super) fn of_pod(pod: &Pod, observed: &Observed) -> Option<Finding> {
     let containers = Container::all(pod);
-    let running = || containers.iter().filter(|it| it.is_running());
+    let running: Vec<&Container<'_>> = containers.iter().filter(|container| container.is_running()).collect();
 
-    let mistakes = containers.iter().filter_map(|it| {
-        it.memory_unit_mistake(ResourceBound::Limit)
-            .or_else(|| it.memory_unit_mistake(ResourceBound::Request))
-    });
-    let mistakes = mistakes.map(|it| it.with_severity(Severity::Warning));
-    let differences = running().filter_map(|it| compare(pod, it, observed));
-    let own = [pending_resize(pod), configuration::unmounted_claim(pod), dns::check(pod, observed)];
-    let restarts = containers.iter().filter_map(|it| it.restart_note(observed));
-    let finding = worst(mistakes.chain(differences).chain(own.into_iter().flatten()).chain(restarts));
+    // Of equally severe findings, the first one is reported.
+    let mut findings: Vec<Finding> = containers.iter().filter_map(mistaken_memory).collect();
+    findings.extend(running.iter().filter_map(|container| compare(container, observed)));
+    let of_whole_pod = [pending_resize(pod), configuration::unmounted_claim(pod), dns::check(pod, observed)];
+    findings.extend(of_whole_pod.into_iter().flatten());
+    findings.extend(
+        running.iter().filter_map(|container| container_failure::check_restarts(container, observed)),
+    );
 
-    let logged = || running().find_map(|it| log::logged_failure(pod, it, observed));
+    let finding = worst(findings);
+    if finding.as_ref().is_some_and(|finding| finding.severity >= Severity::Warning) {
+        return finding;
+    }
+
+    // A failure in the log is only a guess, so it is not added to a warning.
+    let logged = running.iter().find_map(|container| log::logged_failure(container, observed));
     match finding {
-        Some(finding) if finding.severity >= Severity::Warning => Some(finding),
-        Some(finding) => Some(finding.with_hint(logged())),
-        None => logged(),
+        Some(finding) => Some(finding.with_hint(logged)),
+        None => logged,
     }
 }
 
-/// Returns the most severe concern among a workload's pods with the most restarts.
-pub(super) fn of_pods(workload: &Value, observed: &Observed) -> Option<Finding> {
-    let Some(pods) = observed.pods_of(workload) else { return Some(unreadable("its pods")) };
-    let mut active = Vec::from_iter(pods.iter().filter(|pod| is_active(pod)));
-    active.sort_by_cached_key(|pod| Container::all(pod).iter().map(Container::restarts).max());
+/// Returns the most severe concern among the pods of a workload or Job that have the most restarts.
+pub(super) fn of_pods(owner: &dyn SelectsPods, observed: &Observed) -> Option<Finding> {
+    let Some(mut pods) = observed.pods_of(owner) else { return Some(Finding::unreadable("its pods")) };
+    pods.retain(|pod| pod.is_active());
+    pods.sort_by_cached_key(|pod| Container::all(pod).iter().map(Container::restarts).max());
 
-    let examined = active.into_iter().rev().take(MAX_PODS);
-    worst(examined.filter_map(|pod| Some(of_pod(pod, observed)?.about(Link::to(pod)))))
+    let mut findings = Vec::new();
+    for pod in pods.into_iter().rev().take(MAX_PODS) {
+        if let Some(finding) = of_pod(pod, observed) {
+            findings.push(finding.about(pod.link()));
+        }
+    }
+    worst(findings)
 }
 
 /// Adds a likely cause to a finding about a program that fails or is not ready.
-pub(super) fn annotate(finding: Finding, pod: &Value, observed: &Observed) -> Finding {
-    let is_failing = |it: &Container<'_>| match &finding.log {
-        Some(log) => log.container == it.name(),
-        None => finding.object.is_none() && it.last_exit().is_some_and(|exit| exit["reason"] == "StartError"),
+pub(super) fn annotate(finding: Finding, pod: &Pod, observed: &Observed) -> Finding {
+    let containers = Container::all(pod);
+    let Some(container) = containers.iter().find(|container| is_about(&finding, container)) else {
+        return finding;
     };
-    let hint = Container::all(pod).into_iter().find(is_failing).and_then(|container| {
-        compare(pod, &container, observed)
-            .or_else(|| container.undeclared_probe_port().filter(|_| finding.text.contains(" probe")))
-            .or_else(|| dependency::unready_service(pod, &container, observed))
-            .or_else(|| dns::blocked(pod, observed))
-    });
+
+    let hint = likely_cause(&finding, container, observed);
     finding.with_hint(hint)
 }
 
-fn compare(pod: &Value, container: &Container<'_>, observed: &Observed) -> Option<Finding> {
+fn is_about(finding: &Finding, container: &Container<'_>) -> bool {
+    if let Some(log) = &finding.log {
+        return log.container == container.name();
+    }
+
+    // A finding about a container that could not start points to no log.
+    let has_start_error =
+        container.last_exit().is_some_and(|exit| exit.reason.as_deref() == Some("StartError"));
+    finding.object.is_none() && has_start_error
+}
+
+fn likely_cause(finding: &Finding, container: &Container<'_>, observed: &Observed) -> Option<Finding> {
+    if let Some(cause) = compare(container, observed) {
+        return Some(cause);
+    }
+    if finding.is_about_probe
+        && let Some(cause) = container_failure::undeclared_probe_port(container)
+    {
+        return Some(cause);
+    }
+    if let Some(cause) = dependency::unready_service(container, observed) {
+        return Some(cause);
+    }
+    dns::blocked(container.pod, observed)
+}
+
+/// Returns the most severe difference between what a container asks for and what it gets.
+fn compare(container: &Container<'_>, observed: &Observed) -> Option<Finding> {
     let findings = [
-        dependency::check(pod, container, observed),
-        api_access::check(pod, container, observed),
-        mounts::check(pod, container, observed),
+        dependency::check(container, observed),
+        api_access::check(container, observed),
+        mounts::check(container, observed),
         variables::unexpanded(container),
         variables::redefined(container),
-        image::moved_tag(pod, container, observed),
-        configuration::check(pod, container, observed),
+        image::moved_tag(container, observed),
+        configuration::check(container, observed),
     ];
     worst(findings.into_iter().flatten())
 }
 
-fn pending_resize(pod: &Value) -> Option<Finding> {
-    is_true(pod, "PodResizePending").then(|| {
-        Finding::warning("it runs with other resources than it asks for")
-            .detail(explanation(condition(pod, "PodResizePending")))
-    })
+/// Returns a mistaken unit as a warning, since the pod is ready in spite of it.
+fn mistaken_memory(container: &Container<'_>) -> Option<Finding> {
+    let mistake = container_failure::mistaken_memory_limit(container)
+        .or_else(|| container_failure::mistaken_memory_request(container))?;
+    Some(mistake.with_severity(Severity::Warning))
+}
+
+fn pending_resize(pod: &Pod) -> Option<Finding> {
+    let pending = pod.true_condition("PodResizePending")?;
+    Some(Finding::warning("it runs with other resources than it asks for").detail(pending.explanation()))
 }

@@ -1,10 +1,10 @@
 //! Explains what an object that is being deleted waits for.
 
-use serde_json::Value;
+use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Pod};
+use kube_ctrl_informer::Field;
 
-use super::object::{condition, explanation, group_kind, has_finished, is_deleting, is_true, name};
-use super::{Finding, Link, Observed, claim, pod};
-use crate::target::{items, text};
+use super::object::{Conditions, Metadata, PodExt, timestamp};
+use super::{Finding, Object, Observed, claim, pod};
 
 /// The conditions of a terminating Namespace, most specific first.
 const NAMESPACE_BLOCKERS: [&str; 4] = [
@@ -17,48 +17,70 @@ const NAMESPACE_BLOCKERS: [&str; 4] = [
 /// The time that cleanup may take after the grace period.
 const CLEANUP_SECONDS: i64 = 30;
 
-pub(super) fn diagnose(object: &Value, observed: &Observed) -> Option<Finding> {
-    if !is_deleting(object) {
+/// Diagnoses an object that has a deletion timestamp.
+pub(super) fn diagnose(object: &Object, observed: &Observed) -> Finding {
+    match object {
+        Object::Pod(pod) => diagnose_pod(pod, observed),
+        Object::Claim(claim) => terminating(object, claim_in_use(claim, observed)),
+        Object::Namespace(namespace) => terminating(object, remaining_content(namespace)),
+        _ => terminating(object, None),
+    }
+}
+
+/// Diagnoses a pod that has a deletion timestamp.
+pub(super) fn diagnose_pod(pod: &Pod, observed: &Observed) -> Finding {
+    let cause = pod::node_failure(pod, observed).or_else(|| pre_stop_failure(pod, observed));
+    terminating(pod, cause)
+}
+
+/// Whether the object should be gone by now. A deletion timestamp is the end of the grace period.
+pub(super) fn is_overdue(object: &Object, observed: &Observed) -> bool {
+    let deadline = timestamp(object.metadata().deletion_timestamp.as_ref());
+    observed.age(deadline).is_some_and(|age| age > CLEANUP_SECONDS)
+}
+
+/// Explains the deletion by a cause that is specific to the kind, or else by the object's finalizers.
+fn terminating(object: &dyn Metadata, cause: Option<Finding>) -> Finding {
+    match cause.or_else(|| remaining_finalizers(object)) {
+        Some(cause) => cause.causing("deletion has not finished"),
+        None => Finding::warning(format!("the {} is terminating", object.kind())),
+    }
+}
+
+fn claim_in_use(claim: &PersistentVolumeClaim, observed: &Observed) -> Option<Finding> {
+    let pod = claim::first_user(claim, observed)?;
+    let finding = Finding::warning(format!("pod {:?} still uses the claim", pod.name()));
+    Some(finding.remedy("The claim is deleted after its last pod.").about(pod.link()))
+}
+
+fn remaining_content(namespace: &Namespace) -> Option<Finding> {
+    let blocker = NAMESPACE_BLOCKERS.into_iter().find_map(|type_| namespace.true_condition(type_))?;
+    Some(Finding::warning("the namespace is not known to be empty").detail(blocker.explanation()))
+}
+
+fn pre_stop_failure(pod: &Pod, observed: &Observed) -> Option<Finding> {
+    let has_failed = observed.last_event(pod, &["FailedPreStopHook"]).is_some();
+    if !has_failed || pod.has_finished() {
         return None;
     }
-    let cause = match group_kind(object) {
-        ("", "Pod") => pod::node_failure(object, observed).or_else(|| pre_stop_failure(object, observed)),
-        ("", "PersistentVolumeClaim") => {
-            claim::users(object, observed).unwrap_or_default().first().map(|pod| {
-                let finding = Finding::warning(format!("pod {:?} still uses the claim", name(pod)));
-                finding.remedy("The claim is deleted after its last pod.").about(Link::to(pod))
-            })
-        }
-        ("", "Namespace") => NAMESPACE_BLOCKERS.into_iter().find(|it| is_true(object, it)).map(|blocker| {
-            Finding::warning("the namespace is not known to be empty")
-                .detail(explanation(condition(object, blocker)))
-        }),
-        _ => None,
-    };
-    let cause = cause.or_else(|| finalizers(object)).map(|it| it.causing("deletion has not finished"));
-    Some(cause.unwrap_or_else(|| Finding::warning(format!("the {} is terminating", text(&object["kind"])))))
-}
 
-pub(super) fn is_overdue(object: &Value, observed: &Observed) -> bool {
-    observed.age(&object["metadata"]["deletionTimestamp"]) > Some(CLEANUP_SECONDS)
-}
-
-fn pre_stop_failure(pod: &Value, observed: &Observed) -> Option<Finding> {
-    observed.last_event(pod, &["FailedPreStopHook"]).filter(|_| !has_finished(pod))?;
     let finding = Finding::warning("a preStop hook has failed, and the program has not exited");
     Some(finding.remedy("Correct the hook. The container is killed when its grace period ends."))
 }
 
-fn finalizers(object: &Value) -> Option<Finding> {
-    let names = Vec::from_iter(items(&object["metadata"]["finalizers"]).iter().map(Value::to_string));
-    let text = match &names[..] {
+fn remaining_finalizers(object: &dyn Metadata) -> Option<Finding> {
+    let text = match object.metadata().finalizers.items() {
         [] => return None,
-        [only] if only == "\"foregroundDeletion\"" => {
+        [only] if only == "foregroundDeletion" => {
             return Some(Finding::warning("its dependents are deleted first"));
         }
-        [only] => format!("finalizer {only} has not been removed"),
-        _ => format!("finalizers {} have not been removed", names.join(", ")),
+        [only] => format!("finalizer {only:?} has not been removed"),
+        several => {
+            let quoted: Vec<String> = several.iter().map(|finalizer| format!("{finalizer:?}")).collect();
+            format!("finalizers {} have not been removed", quoted.join(", "))
+        }
     };
+
     let remedy =
         "Check the controller that owns the finalizer. Removing it by hand skips that controller's cleanup.";
     Some(Finding::warning(text).remedy(remedy))

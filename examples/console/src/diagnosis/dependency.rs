@@ -1,167 +1,224 @@
 //! Compares the addresses that a container is given with the Services behind them.
 
-use serde_json::Value;
+use k8s_openapi::api::core::v1::{Namespace, Pod, Service, ServicePort};
+use kube_ctrl_informer::Field;
 
 use super::address::{Address, is_label_char};
-use super::kind::{NAMESPACE, SERVICE};
-use super::object::{name, namespace, plain, service_selects};
+use super::finding::worst;
+use super::object::{Metadata, ServiceExt, SpecAndStatus};
 use super::policy::{self, Source};
-use super::{Container, Finding, Link, Lookup, Observed, Severity, log, service};
-use crate::target::{items, text};
+use super::{Container, Finding, Lookup, Observed, Severity, log, ports, service};
 
-/// Returns an address that leads nowhere. A variable may be unused, so it is a guess unless the log agrees.
-pub(super) fn check(pod: &Value, container: &Container<'_>, observed: &Observed) -> Option<Finding> {
-    let findings = Address::all(pod, container, observed).into_iter().filter_map(|address| {
-        let (finding, service) = match resolve(pod, address.host, observed) {
-            Lookup::Found(service) => (unreachable_service(pod, &address, service, observed)?, service),
-            Lookup::Missing => (unknown_host(pod, &address, observed), &Value::Null),
-            Lookup::Unknown => return None,
-        };
-
-        let ip = service["spec"]["clusterIP"].as_str().unwrap_or(address.host);
-        let lines = log::tail(pod, container, observed);
-        let is_confirmed = lines.iter().filter(|line| log::is_failure(line)).any(|line| {
-            let mut words = line.split(|it| it != '.' && !is_label_char(it));
-            words.any(|word| word == address.host || word == ip)
-        });
-        match is_confirmed {
-            true => Some(container.with_log(finding.with_severity(Severity::Warning), None)),
-            false => (address.is_certain || service.is_object()).then_some(finding),
-        }
-    });
-    super::finding::worst(findings)
+/// Finds an address in the container's variables or arguments that leads nowhere.
+pub(super) fn check(container: &Container<'_>, observed: &Observed) -> Option<Finding> {
+    let addresses = Address::all(container, observed);
+    worst(addresses.iter().filter_map(|address| check_address(container, address, observed)))
 }
 
 /// Finds a Service without endpoints among the words of a failing container's command.
-pub(super) fn unready_service(
-    pod: &Value,
-    container: &Container<'_>,
-    observed: &Observed,
-) -> Option<Finding> {
-    let words = Vec::from_iter(container.arguments().flat_map(|it| it.split(|it| !is_label_char(it))));
-    let mut named = observed.list(SERVICE, namespace(pod))?.iter().filter(|it| words.contains(&name(it)));
-    named.find_map(|service| without_endpoints("it", pod, service, observed))
+pub(super) fn unready_service(container: &Container<'_>, observed: &Observed) -> Option<Finding> {
+    let pod = container.pod;
+    let words: Vec<&str> = container
+        .arguments()
+        .flat_map(|argument| argument.split(|character: char| !is_label_char(character)))
+        .collect();
+
+    observed
+        .list::<Service>(pod.namespace())?
+        .into_iter()
+        .filter(|service| words.contains(&service.name()))
+        .find_map(|service| without_endpoints("it", pod, service, observed))
 }
 
-/// Recognizes a service link, such as `WEB_PORT=tcp://10.96.0.7:80`, in the quoted log.
-pub(super) fn service_link(finding: &Finding, observed: &Observed) -> Option<Finding> {
-    let line = finding.log_lines.iter().rfind(|line| line.contains("tcp://"))?;
-    let services = observed.list(SERVICE, &finding.object.as_ref()?.namespace)?;
-    let service =
-        services.iter().find(|it| line.contains(&format!("tcp://{}:", text(&it["spec"]["clusterIP"]))))?;
+/// Adds an explanation if the quoted log shows a service link, such as `WEB_PORT=tcp://10.96.0.7:80`.
+pub(super) fn annotate_service_link(finding: Finding, observed: &Observed) -> Finding {
+    let Some(service) = linked_service(&finding, observed) else { return finding };
 
-    let variable = name(service).to_uppercase().replace('-', "_");
+    let variable = service.name().to_uppercase().replace('-', "_");
     let text = format!(
         "{}; its log shows the URL that Service {:?} puts in {variable}_PORT",
         finding.text,
-        name(service)
+        service.name()
     );
     let remedy =
         "If the program expects a number there, set the variable yourself, or set enableServiceLinks: false.";
-    Some(Finding { text, ..finding.clone() }.remedy(remedy))
+    Finding { text, ..finding }.remedy(remedy)
 }
 
-/// Resolves a host as cluster DNS does. A host that may be outside the cluster is unknown.
-fn resolve<'a>(pod: &Value, host: &str, observed: &'a Observed) -> Lookup<'a> {
-    let spec = &pod["spec"];
-    if host == spec["hostname"].as_str().unwrap_or(name(pod)) {
+fn linked_service<'o>(finding: &Finding, observed: &'o Observed) -> Option<&'o Service> {
+    let line = finding.log_lines.iter().rfind(|line| line.contains("tcp://"))?;
+    let pod = finding.object.as_ref()?;
+
+    observed.list::<Service>(&pod.namespace)?.into_iter().find(|service| {
+        let cluster_ip = service.spec().cluster_ip.as_deref().unwrap_or_default();
+        line.contains(&format!("tcp://{cluster_ip}:"))
+    })
+}
+
+fn check_address(container: &Container<'_>, address: &Address<'_>, observed: &Observed) -> Option<Finding> {
+    let pod = container.pod;
+    let service = match resolve(pod, address.host, observed) {
+        Lookup::Found(service) => Some(service),
+        Lookup::Missing => None,
+        Lookup::Unknown => return None,
+    };
+    let finding = match service {
+        Some(service) => unreachable_service(pod, address, service, observed)?,
+        None => unknown_host(pod, address, observed),
+    };
+
+    // A variable may be unused, so the finding is a guess unless the log agrees.
+    let cluster_ip = service.and_then(|service| service.spec().cluster_ip.as_deref());
+    let is_confirmed = log::tail(container, observed).iter().any(|line| {
+        log::is_failure(line)
+            && (mentions(line, address.host) || cluster_ip.is_some_and(|ip| mentions(line, ip)))
+    });
+
+    if is_confirmed {
+        Some(container.with_log(finding.with_severity(Severity::Warning)))
+    } else if address.is_certain || service.is_some() {
+        Some(finding)
+    } else {
+        None
+    }
+}
+
+/// Whether a line has `host` as a whole word, and not as a part of a longer name.
+fn mentions(line: &str, host: &str) -> bool {
+    line.split(|character: char| character != '.' && !is_label_char(character)).any(|word| word == host)
+}
+
+/// Resolves a host as the pod's resolver does. A host that may be outside the cluster is unknown.
+fn resolve<'o>(pod: &Pod, host: &str, observed: &'o Observed) -> Lookup<'o, Service> {
+    let spec = pod.spec();
+    let own_hostname = spec.hostname.as_deref().unwrap_or(pod.name());
+    if host == own_hostname {
         return Lookup::Unknown;
     }
 
-    let has_other_names = spec["hostAliases"].is_array()
-        || spec["dnsConfig"]["searches"].is_array()
-        || without_cluster_dns(pod).is_some();
+    let has_other_names = spec.host_aliases.is_some()
+        || spec.dns_config.as_ref().is_some_and(|config| config.searches.is_some())
+        || node_resolver_setting(pod).is_some();
     match find_service(pod, host, observed) {
         Lookup::Missing if has_other_names => Lookup::Unknown,
         lookup => lookup,
     }
 }
 
-/// Returns the setting that gives the pod its node's resolver.
-fn without_cluster_dns(pod: &Value) -> Option<&'static str> {
-    match text(&pod["spec"]["dnsPolicy"]) {
+/// Returns the setting that gives the pod its node's resolver instead of cluster DNS.
+fn node_resolver_setting(pod: &Pod) -> Option<&'static str> {
+    match pod.spec().dns_policy.as_deref().unwrap_or_default() {
         "Default" => Some("dnsPolicy Default"),
-        "" | "ClusterFirst" if pod["spec"]["hostNetwork"] == true => Some("hostNetwork"),
+        "" | "ClusterFirst" if pod.spec().host_network == Some(true) => Some("hostNetwork"),
         _ => None,
     }
 }
 
-fn find_service<'a>(pod: &Value, host: &str, observed: &'a Observed) -> Lookup<'a> {
-    let relative = host.strip_suffix(".cluster.local");
-    match Vec::from_iter(relative.unwrap_or(host).split('.'))[..] {
-        [.., service, scope, "svc"] => observed.get(SERVICE, scope, service),
+/// Finds the Service that cluster DNS resolves a host to, with the pod's search domains.
+fn find_service<'o>(pod: &Pod, host: &str, observed: &'o Observed) -> Lookup<'o, Service> {
+    let is_in_cluster_domain = host.ends_with(".cluster.local");
+    let labels: Vec<&str> = host.trim_suffix(".cluster.local").split('.').collect();
+
+    match labels[..] {
+        [.., service, namespace, "svc"] => observed.get(namespace, service),
         [.., "pod"] => Lookup::Unknown,
-        _ if relative.is_some() => Lookup::Missing,
-        [service] => observed.get(SERVICE, namespace(pod), service),
-        [service, scope] if observed.get(NAMESPACE, "", scope).found().is_some() => {
-            observed.get(SERVICE, scope, service)
+        _ if is_in_cluster_domain => Lookup::Missing,
+        [service] => observed.get(pod.namespace(), service),
+        // Without such a namespace, the host is an external one like `example.com`.
+        [service, namespace] if observed.get::<Namespace>("", namespace).found().is_some() => {
+            observed.get(namespace, service)
         }
         _ => Lookup::Unknown,
     }
 }
 
-fn unknown_host(pod: &Value, address: &Address<'_>, observed: &Observed) -> Finding {
-    let Address { source, host, .. } = address;
-    if Container::all(pod).iter().any(|it| it.name() == *host) {
+fn unknown_host(pod: &Pod, address: &Address<'_>, observed: &Observed) -> Finding {
+    let source = &address.source;
+    let host = address.host;
+    if Container::all(pod).iter().any(|container| container.name() == host) {
         return Finding::info(format!("{source} names container {host:?}, which is no host name"))
             .remedy("The containers of one pod reach each other at localhost.");
     }
 
-    let label = host.split('.').next().unwrap_or(host);
-    let elsewhere = observed.named_in_any_namespace(SERVICE, label).map(|it| {
-        format!("; Service {label:?} is in namespace {:?}, as {label}.{}", namespace(it), namespace(it))
-    });
-    Finding::info(format!(
-        "{source} names host {host:?}, which is no Service{}",
-        elsewhere.unwrap_or_default()
-    ))
-    .remedy("Create the Service, or correct the name. In another namespace, it is NAME.NAMESPACE.")
+    let mut text = format!("{source} names host {host:?}, which is no Service");
+    let name = host.split_once('.').map_or(host, |(name, _domain)| name);
+    if let Some(service) = observed.find_in_any_namespace::<Service>(name) {
+        let namespace = service.namespace();
+        text += &format!("; Service {name:?} is in namespace {namespace:?}, as {name}.{namespace}");
+    }
+    Finding::info(text)
+        .remedy("Create the Service, or correct the name. In another namespace, it is NAME.NAMESPACE.")
 }
 
+/// Returns why the pod cannot reach a Service that exists.
 fn unreachable_service(
-    pod: &Value,
+    pod: &Pod,
     address: &Address<'_>,
-    service: &Value,
+    service: &Service,
     observed: &Observed,
 ) -> Option<Finding> {
     let source = &address.source;
-    if let Some(setting) = without_cluster_dns(pod) {
-        let text = format!(
-            "{source} names Service {:?}, but with {setting} the pod does not use cluster DNS",
-            name(service)
-        );
+    let name = service.name();
+    if let Some(setting) = node_resolver_setting(pod) {
+        let text =
+            format!("{source} names Service {name:?}, but with {setting} the pod does not use cluster DNS");
         return Some(
             Finding::info(text).remedy("Set dnsPolicy to ClusterFirst, or ClusterFirstWithHostNet."),
         );
     }
 
-    let ports = items(&service["spec"]["ports"]);
-    let port = ports.iter().find(|it| address.port.is_none_or(|port| it["port"] == port));
-    let is_proxied = service["spec"]["clusterIP"] != "None" && service["spec"]["externalName"].is_null();
+    let service_ports = service.spec().ports.items();
+    let port = match address.port {
+        Some(number) => service_ports.iter().find(|port| port.port == i32::from(number)),
+        None => service_ports.first(),
+    };
 
-    if let Some(wanted) = address.port.filter(|_| is_proxied && port.is_none() && !ports.is_empty()) {
-        let numbers = Vec::from_iter(ports.iter().map(|it| plain(&it["port"]))).join(", ");
-        let text =
-            format!("{source} names port {wanted} of Service {:?}, which has only {numbers}", name(service));
+    // Without a cluster IP, a client connects directly, and so to any port.
+    let is_proxied = !service.is_headless() && service.spec().external_name.is_none();
+    if let Some(wanted) = address.port
+        && is_proxied
+        && port.is_none()
+        && !service_ports.is_empty()
+    {
+        let numbers = ports::list_numbers(service_ports);
+        let text = format!("{source} names port {wanted} of Service {name:?}, which has only {numbers}");
         let remedy = "A client connects to the Service's port, not to its target port.";
-        return Some(Finding::info(text).remedy(remedy).about(Link::to(service)));
+        return Some(Finding::info(text).remedy(remedy).about(service.link()));
     }
 
-    without_endpoints(source, pod, service, observed).or_else(|| {
-        let backends = service::backends(observed.pods_of(service)?, port?);
-        let client = format!("{}/{}", namespace(pod), name(pod));
-        let denial = policy::check(namespace(service), &backends, &Source::Named(&client), observed);
+    if let Some(finding) = without_endpoints(source, pod, service, observed) {
+        return Some(finding);
+    }
 
-        let text = format!("{source} names Service {:?}, and {}", name(service), denial.text);
-        (denial.severity == Severity::Error).then_some(Finding { severity: Severity::Info, text, ..denial })
-    })
+    let denial = denied_by_policy(pod, service, port?, observed)?;
+    let text = format!("{source} names Service {name:?}, and {}", denial.text);
+    Some(Finding { severity: Severity::Info, text, ..denial })
 }
 
-fn without_endpoints(source: &str, pod: &Value, service: &Value, observed: &Observed) -> Option<Finding> {
-    let is_down = service["spec"]["externalName"].is_null()
-        && !service_selects(service, &pod["metadata"]["labels"])
-        && service::endpoints(service, &Value::Null, observed).severity == Severity::Error;
+/// Returns an error if NetworkPolicies keep the pod from all backends of the port.
+fn denied_by_policy(
+    pod: &Pod,
+    service: &Service,
+    port: &ServicePort,
+    observed: &Observed,
+) -> Option<Finding> {
+    let pods = observed.pods_of(service)?;
+    let backends = service::backends(&pods, port);
+    let client = format!("{}/{}", pod.namespace(), pod.name());
 
-    let text = format!("{source} names Service {:?}, which has no ready endpoint", name(service));
-    is_down.then(|| Finding::info(text).remedy("Diagnose that Service first."))
+    let finding = policy::check(service.namespace(), &backends, &Source::Named(&client), observed);
+    if finding.severity == Severity::Error { Some(finding) } else { None }
+}
+
+fn without_endpoints(source: &str, pod: &Pod, service: &Service, observed: &Observed) -> Option<Finding> {
+    // The pod's own Service lacks endpoints as an effect of the failure, not as its cause.
+    if service.spec().external_name.is_some() || service.selects(pod.labels()) {
+        return None;
+    }
+    if service::check_endpoints(service, None, observed).severity != Severity::Error {
+        return None;
+    }
+
+    let text = format!("{source} names Service {:?}, which has no ready endpoint", service.name());
+    Some(Finding::info(text).remedy("Diagnose that Service first."))
 }

@@ -2,40 +2,52 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use k8s_openapi::api::core::v1::Pod;
+use kube_ctrl_informer::Field;
 
-use super::object::{created, explanation, is_active, name, namespace};
-use super::trace::unreadable;
+use super::object::{EventExt, Metadata, PodExt, SpecAndStatus, Workload, explanation, timestamp};
 use super::{Finding, Observed, Severity};
-use crate::target::{items, text};
 
-/// Evicted pods can stay for months. This is as long as Events do.
+/// The time for which an eviction counts. Evicted pods can stay for months, so this is the lifetime of Events.
 const RECENT_SECONDS: i64 = 3600;
 
-pub(super) fn recent(workload: &Value, observed: &Observed) -> Option<Finding> {
+/// Reports the recent evictions of pods that have the workload's newest template.
+pub(super) fn recent(workload: &Workload, observed: &Observed) -> Option<Finding> {
     // The prefix has a Deployment's template hash, so evictions from before a correction do not count.
     let pods = observed.pods_of(workload)?;
-    let newest = pods.iter().max_by_key(|pod| created(pod))?;
-    let prefix = newest["metadata"]["generateName"].as_str()?;
-    let is_sibling = |pod_name: &str| pod_name.strip_prefix(prefix).is_some_and(|it| !it.contains('-'));
+    let newest = pods.iter().max_by_key(|pod| pod.created())?;
+    let prefix = newest.metadata.generate_name.as_deref()?;
 
-    let evicted = pods.iter().filter(|pod| pod["status"]["reason"] == "Evicted" && is_sibling(name(pod)));
-    let recent = evicted.filter(|pod| has_changed_recently(pod, observed));
-    let mut causes =
-        BTreeMap::from_iter(recent.map(|pod| (text(&pod["metadata"]["uid"]), explanation(&pod["status"]))));
-
-    // StatefulSets and DaemonSets delete their evicted pods.
-    let events = observed.events_with_reason(namespace(workload), "Evicted");
-    for event in events.unwrap_or_default() {
-        let pod = &event["involvedObject"];
-        if event["type"] == "Warning" && is_sibling(text(&pod["name"])) && created(event) >= created(workload)
+    // A pod and its Event report the same eviction, so the causes are keyed by the pod's UID.
+    let mut causes = BTreeMap::new();
+    for pod in &pods {
+        let status = pod.status();
+        if status.reason.as_deref() == Some("Evicted")
+            && is_generated_from(pod.name(), prefix)
+            && has_changed_recently(pod, observed)
         {
-            causes.insert(text(&pod["uid"]), explanation(event));
+            causes.insert(pod.uid(), explanation(status.message.as_deref(), status.reason.as_deref()));
         }
     }
 
-    let Some(cause) = causes.values().next() else { return events.is_none().then(|| unreadable("Events")) };
-    let severity = if pods.iter().any(is_active) { Severity::Warning } else { Severity::Error };
+    // StatefulSets and DaemonSets delete their evicted pods, so only Events remain.
+    let events = observed.events_with_reason(workload.namespace(), "Evicted");
+    for event in events.iter().flatten() {
+        let pod = &event.involved_object;
+        if event.is_warning()
+            && is_generated_from(pod.name.as_deref().unwrap_or_default(), prefix)
+            && event.created() >= workload.created()
+        {
+            causes.insert(pod.uid.as_deref().unwrap_or_default(), event.explanation());
+        }
+    }
+
+    if causes.is_empty() && events.is_none() {
+        return Some(Finding::unreadable("Events"));
+    }
+    let cause = causes.values().next()?;
+
+    let severity = if pods.iter().any(|pod| pod.is_active()) { Severity::Warning } else { Severity::Error };
     let finding = match causes.len() {
         1 => Finding::info("a pod was evicted recently"),
         count => Finding::new(severity, format!("its pods were evicted {count} times recently")),
@@ -47,8 +59,15 @@ pub(super) fn recent(workload: &Value, observed: &Observed) -> Option<Finding> {
     )
 }
 
-fn has_changed_recently(pod: &Value, observed: &Observed) -> bool {
-    let transitions = items(&pod["status"]["conditions"]).iter().map(|it| &it["lastTransitionTime"]);
-    let times = transitions.chain([&pod["metadata"]["creationTimestamp"]]);
-    times.filter_map(|time| observed.age(time)).any(|age| age < RECENT_SECONDS)
+/// Whether a name is `prefix` and a suffix. A further dash means a workload whose name only starts alike.
+fn is_generated_from(name: &str, prefix: &str) -> bool {
+    name.strip_prefix(prefix).is_some_and(|suffix| !suffix.contains('-'))
+}
+
+fn has_changed_recently(pod: &Pod, observed: &Observed) -> bool {
+    let conditions = pod.status().conditions.items();
+    let last_transition =
+        conditions.iter().filter_map(|condition| timestamp(condition.last_transition_time.as_ref())).max();
+
+    observed.age(last_transition.max(pod.created())).is_some_and(|age| age < RECENT_SECONDS)
 }

@@ -1,11 +1,14 @@
 //! The result of a diagnosis.
 
+use std::cmp::Reverse;
+
 use serde::{Serialize, Serializer};
-use serde_json::Value;
 
 use super::kind::Kind;
-use super::log::{printable, truncated};
-use super::object;
+use super::text::{printable, truncated};
+
+/// The most characters of another component's message that a finding quotes.
+const MAX_DETAIL_CHARS: usize = 600;
 
 /// The severity of a finding, ordered from harmless to broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -40,13 +43,6 @@ impl Link {
             name: name.into(),
         }
     }
-
-    pub(crate) fn to(target: &Value) -> Self {
-        let (group, kind) = object::group_kind(target);
-        let namespace = object::namespace(target).into();
-        let name = object::name(target).into();
-        Self { group: group.into(), kind: kind.into(), namespace, name }
-    }
 }
 
 /// The container log that shows a failure.
@@ -57,24 +53,37 @@ pub(crate) struct LogRef {
     pub(crate) previous: bool,
 }
 
+/// A statement about an object's health, with its cause and remedy as far as they are known.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Finding {
     pub(crate) severity: Severity,
     /// A clause, so that it can follow "because". It is serialized as a sentence.
-    #[serde(serialize_with = "as_sentence")]
+    #[serde(serialize_with = "serialize_as_sentence")]
     pub(crate) text: String,
     pub(crate) remedy: Option<&'static str>,
     /// The object to look at next.
     pub(crate) object: Option<Link>,
+    /// The log to look at, which belongs to `object`.
     pub(crate) log: Option<LogRef>,
     /// The last lines of that log.
     pub(crate) log_lines: Vec<String>,
+    /// Whether a container fails one of its probes, or has not passed it yet.
+    #[serde(skip)]
+    pub(crate) is_about_probe: bool,
 }
 
 impl Finding {
     pub(crate) fn new(severity: Severity, text: impl Into<String>) -> Self {
-        Self { severity, text: text.into(), remedy: None, object: None, log: None, log_lines: Vec::new() }
+        Self {
+            severity,
+            text: text.into(),
+            remedy: None,
+            object: None,
+            log: None,
+            log_lines: Vec::new(),
+            is_about_probe: false,
+        }
     }
 
     pub(crate) fn ok(text: impl Into<String>) -> Self {
@@ -93,11 +102,28 @@ impl Finding {
         Self::new(Severity::Error, text)
     }
 
-    /// Appends a component's own message, unless it is empty.
+    /// Reports that a check was skipped because `objects` cannot be read, for example without permission.
+    pub(crate) fn unreadable(objects: &str) -> Self {
+        Self::info(format!("{objects} cannot be read"))
+    }
+
+    /// Reports a healthy `state`, with the concern if there is one.
+    pub(crate) fn healthy(state: &str, concern: Option<Self>) -> Self {
+        match concern {
+            Some(concern) => concern.despite(state),
+            None => Self::ok(state),
+        }
+    }
+
+    /// Appends a component's own message on one line, unless it is empty.
     pub(crate) fn detail(self, message: &str) -> Self {
-        const MAX_CHARS: usize = 600;
-        let message = truncated(Vec::from_iter(message.split_whitespace()).join(" "), MAX_CHARS);
-        if message.is_empty() { self } else { Self { text: format!("{}: {message}", self.text), ..self } }
+        let words: Vec<&str> = message.split_whitespace().collect();
+        if words.is_empty() {
+            return self;
+        }
+
+        let message = truncated(words.join(" "), MAX_DETAIL_CHARS);
+        Self { text: format!("{}: {message}", self.text), ..self }
     }
 
     pub(crate) fn remedy(self, remedy: &'static str) -> Self {
@@ -107,6 +133,10 @@ impl Finding {
     /// Sets the object to look at, unless a deeper cause has set one.
     pub(crate) fn about(self, link: Link) -> Self {
         Self { object: self.object.or(Some(link)), ..self }
+    }
+
+    pub(crate) fn about_probe(self) -> Self {
+        Self { is_about_probe: true, ..self }
     }
 
     /// Presents this finding as the cause of `effect`.
@@ -126,26 +156,29 @@ impl Finding {
         Self { text, remedy: self.remedy.or(hint.remedy), ..self }
     }
 
-    pub(crate) fn sentence(&self) -> String {
-        sentence(&self.text)
-    }
-
     pub(crate) fn with_severity(self, severity: Severity) -> Self {
         Self { severity, ..self }
+    }
+
+    pub(crate) fn sentence(&self) -> String {
+        to_sentence(&self.text)
     }
 }
 
 /// Returns the first of the most severe findings.
 pub(super) fn worst(findings: impl IntoIterator<Item = Finding>) -> Option<Finding> {
-    findings.into_iter().min_by_key(|it| std::cmp::Reverse(it.severity))
+    // `max_by_key` would return the last one.
+    findings.into_iter().min_by_key(|finding| Reverse(finding.severity))
 }
 
-fn as_sentence<S: Serializer>(clause: &str, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&sentence(clause))
+fn serialize_as_sentence<S: Serializer>(clause: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&to_sentence(clause))
 }
 
-fn sentence(clause: &str) -> String {
-    let mut chars = clause.trim_end_matches(['.', ':', ' ']).chars();
-    let first = chars.next().map(|it| it.to_ascii_uppercase());
-    printable(&String::from_iter(first.into_iter().chain(chars).chain(['.'])))
+fn to_sentence(clause: &str) -> String {
+    let mut sentence = format!("{}.", clause.trim_end_matches(['.', ':', ' ']));
+    if let Some(first_letter) = sentence.get_mut(..1) {
+        first_letter.make_ascii_uppercase();
+    }
+    printable(&sentence)
 }

@@ -1,28 +1,36 @@
 //! Compares a StatefulSet's `serviceName` with the Services, which give its pods their DNS names.
 
-use serde_json::Value;
+use k8s_openapi::api::core::v1::{Pod, Service};
+use kube_ctrl_informer::Field;
 
-use super::kind::{POD, SERVICE};
-use super::object::{name, namespace, service_selects};
-use super::trace::unreadable;
-use super::{Container, Finding, Link, Observed, Severity};
-use crate::target::{items, text};
+use super::object::{Metadata, ServiceExt, SpecAndStatus, Workload};
+use super::{Container, Finding, Observed, Severity};
 
-pub(super) fn check(set: &Value, observed: &Observed) -> Option<Finding> {
-    let wanted = set["spec"]["serviceName"].as_str().filter(|it| !it.is_empty())?;
-    let Some(services) = observed.list(SERVICE, namespace(set)) else { return Some(unreadable("Services")) };
-    let labels = &set["spec"]["template"]["metadata"]["labels"];
-    let selecting = Vec::from_iter(services.iter().filter(|it| service_selects(it, labels)));
+/// Returns why the pods of a StatefulSet lack DNS names. Returns `None` for other kinds of workloads.
+pub(super) fn check(set: &Workload, observed: &Observed) -> Option<Finding> {
+    let service_name = set.service_name.as_str();
+    if service_name.is_empty() {
+        return None;
+    }
 
-    let Some(service) = services.iter().find(|it| name(it) == wanted) else {
-        let is_missing = !observed.is_truncated(SERVICE, namespace(set));
-        return is_missing.then(|| missing(set, &selecting, observed));
+    let Some(services) = observed.list::<Service>(set.namespace()) else {
+        return Some(Finding::unreadable("Services"));
     };
-    let title = format!("Service {wanted:?}, its serviceName,");
-    let finding = if service["spec"]["selector"].is_object() && !service_selects(service, labels) {
+    let selecting: Vec<&Service> =
+        services.iter().copied().filter(|service| service.selects(&set.pod_labels)).collect();
+
+    let Some(service) = services.iter().copied().find(|service| service.name() == service_name) else {
+        if !observed.is_complete::<Service>(set.namespace()) {
+            return None;
+        }
+        return Some(missing_service(set, &selecting, observed));
+    };
+
+    let title = format!("Service {service_name:?}, its serviceName,");
+    let finding = if service.spec().selector.is_some() && !service.selects(&set.pod_labels) {
         Finding::warning(format!("{title} does not select its pods, so they have no DNS names"))
             .remedy("Make the Service's selector match the template's labels.")
-    } else if !is_headless(service) {
+    } else if !service.is_headless() {
         not_headless(&title, &selecting)
     } else if needs_unready_names(set, service, observed) {
         Finding::info(format!("{title} gives a pod its DNS name only once it is ready"))
@@ -30,58 +38,72 @@ pub(super) fn check(set: &Value, observed: &Observed) -> Option<Finding> {
     } else {
         return None;
     };
-    Some(finding.about(Link::to(service)))
+    Some(finding.about(service.link()))
 }
 
-fn not_headless(title: &str, selecting: &[&Value]) -> Finding {
-    match selecting.iter().find(|it| is_headless(it)) {
-        Some(headless) => Finding::warning(format!(
-            "{title} is not headless, and the pods have no DNS names under the headless Service {:?}",
-            name(headless)
-        ))
-        .remedy("Create the StatefulSet again, with the headless Service as its serviceName."),
-        None => Finding::info(format!("{title} is not headless, so the pods may have no DNS names"))
-            .remedy("If clients address single pods, use a Service with clusterIP: None."),
-    }
+fn not_headless(title: &str, selecting: &[&Service]) -> Finding {
+    let Some(headless) = selecting.iter().find(|service| service.is_headless()) else {
+        return Finding::info(format!("{title} is not headless, so the pods may have no DNS names"))
+            .remedy("If clients address single pods, use a Service with clusterIP: None.");
+    };
+
+    let text = format!(
+        "{title} is not headless, and the pods have no DNS names under the headless Service {:?}",
+        headless.name()
+    );
+    Finding::warning(text)
+        .remedy("Create the StatefulSet again, with the headless Service as its serviceName.")
 }
 
-/// The field used to be required, so it often names nothing. That is a fault only if the names are needed.
-fn missing(set: &Value, selecting: &[&Value], observed: &Observed) -> Finding {
-    let wanted = text(&set["spec"]["serviceName"]);
-    let text = format!("its serviceName {wanted:?} names no Service, so its pods have no DNS names");
+fn missing_service(set: &Workload, selecting: &[&Service], observed: &Observed) -> Finding {
+    let text =
+        format!("its serviceName {:?} names no Service, so its pods have no DNS names", set.service_name);
 
-    let finding = if let Some(headless) = selecting.iter().find(|it| is_headless(it)) {
-        Finding::warning(format!("{text}; the headless Service that selects them is {:?}", name(headless)))
+    // The field used to be required, so it often names nothing. That is a fault only if the names are needed.
+    let finding = if let Some(headless) = selecting.iter().find(|service| service.is_headless()) {
+        Finding::warning(format!("{text}; the headless Service that selects them is {:?}", headless.name()))
     } else if let Some(client) = client_of_pod_names(set, observed) {
-        Finding::warning(format!("{text}, which pod {:?} uses", name(client)))
+        Finding::warning(format!("{text}, which pod {:?} uses", client.name()))
     } else {
-        let has_clients = !selecting.is_empty() || set["spec"]["replicas"].as_u64() > Some(1);
-        Finding::new(if has_clients { Severity::Info } else { Severity::Ok }, text)
+        let may_have_clients = !selecting.is_empty() || set.replicas.desired > 1;
+        let severity = if may_have_clients { Severity::Info } else { Severity::Ok };
+        Finding::new(severity, text)
     };
     finding.remedy("Create a Service of that name with clusterIP: None. A serviceName cannot be changed.")
 }
 
-fn needs_unready_names(set: &Value, service: &Value, observed: &Observed) -> bool {
-    set["status"]["readyReplicas"].as_u64().unwrap_or(0) < set["spec"]["replicas"].as_u64().unwrap_or(1)
-        && service["spec"]["publishNotReadyAddresses"] != true
+/// Whether the pods may be waiting for each other's names, which the Service publishes only for ready pods.
+fn needs_unready_names(set: &Workload, service: &Service, observed: &Observed) -> bool {
+    set.replicas.ready < set.replicas.desired
+        && service.spec().publish_not_ready_addresses != Some(true)
         && client_of_pod_names(set, observed).is_some()
 }
 
-/// Finds a pod whose arguments or variables have a name such as `db-0.SERVICE` or `$(POD).SERVICE`.
-fn client_of_pod_names<'a>(set: &Value, observed: &'a Observed) -> Option<&'a Value> {
-    let domain = format!(".{}", text(&set["spec"]["serviceName"]));
-    let names_pod = |value: &str| {
-        value.match_indices(&domain).any(|(at, _)| {
-            value[..at].ends_with(|it: char| it.is_ascii_digit() || matches!(it, ')' | '}'))
-                || value[..at].rsplit([' ', '/', '=']).next().is_some_and(|it| it.contains('$'))
-        })
-    };
-    let is_client = |it: &Container<'_>| {
-        it.arguments().chain(items(&it.spec["env"]).iter().map(|it| text(&it["value"]))).any(names_pod)
-    };
-    observed.list(POD, namespace(set))?.iter().find(|pod| Container::all(pod).iter().any(is_client))
+/// Finds a pod whose arguments or variables have the DNS name of one of the StatefulSet's pods.
+fn client_of_pod_names<'o>(set: &Workload, observed: &'o Observed) -> Option<&'o Pod> {
+    let domain = format!(".{}", set.service_name);
+
+    for pod in observed.list::<Pod>(set.namespace())? {
+        for container in Container::all(pod) {
+            let variables =
+                container.spec.env.items().iter().filter_map(|variable| variable.value.as_deref());
+            let mut values = container.arguments().chain(variables);
+            if values.any(|value| has_pod_name(value, &domain)) {
+                return Some(pod);
+            }
+        }
+    }
+    None
 }
 
-fn is_headless(service: &Value) -> bool {
-    service["spec"]["clusterIP"] == "None"
+/// Whether `value` has a name such as `db-0.SERVICE`, `$(POD).SERVICE` or `$POD.SERVICE`.
+fn has_pod_name(value: &str, domain: &str) -> bool {
+    value.match_indices(domain).any(|(start, _)| {
+        let before = &value[..start];
+        let hostname = before.rsplit_once([' ', '/', '=']).map_or(before, |(_, hostname)| hostname);
+
+        let ends_in_ordinal = hostname.ends_with(|character: char| character.is_ascii_digit());
+        let has_variable = hostname.ends_with([')', '}']) || hostname.contains('$');
+        ends_in_ordinal || has_variable
+    })
 }

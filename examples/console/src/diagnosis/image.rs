@@ -1,12 +1,10 @@
 //! Compares a container's image and pull policy with the images on the nodes.
 
-use serde_json::Value;
+use k8s_openapi::api::core::v1::Node;
+use kube_ctrl_informer::Field;
 
-use super::kind::{NODE, SECRET};
-use super::object::{explanation, is_active, name, namespace};
-use super::secret::SecretFacts;
-use super::{Container, Finding, Link, Observed, references};
-use crate::target::{items, text};
+use super::object::{EventExt, Metadata, PodExt, RedactedSecret, SpecAndStatus, Workload};
+use super::{Container, Finding, Observed, references};
 
 const DOCKER_HUB: &str = "docker.io";
 
@@ -21,11 +19,23 @@ struct ImageName<'a> {
 
 impl<'a> ImageName<'a> {
     fn parse(image: &'a str) -> Self {
-        let (tagged, digest) = image.split_once('@').map_or((image, None), |(it, digest)| (it, Some(digest)));
-        let (path, tag) =
-            tagged.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((tagged, "latest"));
-        let is_host = |(first, _): &(&str, &str)| first.contains(['.', ':']) || *first == "localhost";
-        let (registry, repository) = path.split_once('/').filter(is_host).unwrap_or((DOCKER_HUB, path));
+        let (tagged, digest) = match image.split_once('@') {
+            Some((tagged, digest)) => (tagged, Some(digest)),
+            None => (image, None),
+        };
+
+        // A colon before a slash starts the registry's port, not a tag.
+        let (path, tag) = match tagged.rsplit_once(':') {
+            Some((path, tag)) if !tag.contains('/') => (path, tag),
+            _ => (tagged, "latest"),
+        };
+
+        let (registry, repository) = match path.split_once('/') {
+            Some((host, repository)) if host.contains(['.', ':']) || host == "localhost" => {
+                (host, repository)
+            }
+            _ => (DOCKER_HUB, path),
+        };
 
         Self {
             registry,
@@ -34,143 +44,192 @@ impl<'a> ImageName<'a> {
         }
     }
 
-    fn basename(&self) -> Option<&str> {
-        self.repository.rsplit('/').next()
+    /// Returns the last part of the repository.
+    fn basename(&self) -> &'a str {
+        self.repository.rsplit_once('/').map_or(self.repository, |(_, basename)| basename)
     }
 }
 
-/// Explains a container that waits for its image.
-pub(super) fn pull_failure(pod: &Value, container: &Container<'_>, observed: &Observed) -> Finding {
-    let image = text(&container.spec["image"]);
-    let waiting = &container.status["state"]["waiting"];
+/// Explains a container that waits for its image. `message` is that of its waiting state.
+pub(super) fn pull_failure(container: &Container<'_>, message: &str, observed: &Observed) -> Finding {
+    let image = container.image();
     let subject = format!("image {image:?} of {}", container.title());
 
     // During a back-off, only an Event still has the registry's answer.
     let prefix = format!("Failed to pull image {image:?}: ");
-    let events = container.events(observed);
-    let answer = events.into_iter().find_map(|it| text(&it["message"]).strip_prefix(&prefix));
-    let failure = match text(&container.spec["imagePullPolicy"]) {
-        "Never" => Finding::error(format!("{subject} is not on its node, and imagePullPolicy is Never")),
-        _ => Finding::error(format!("{subject} cannot be pulled"))
-            .detail(answer.unwrap_or(explanation(waiting))),
+    let answer =
+        container.events(observed).into_iter().find_map(|event| event.message().strip_prefix(&prefix));
+    let mut finding = if pull_policy(container) == "Never" {
+        Finding::error(format!("{subject} is not on its node, and imagePullPolicy is Never"))
+    } else {
+        Finding::error(format!("{subject} cannot be pulled")).detail(answer.unwrap_or(message))
     };
 
-    let from_nodes = compare_with_nodes(pod, container, observed);
-    let from_secrets = compare_with_secrets(pod, image, observed);
-    let text = match &from_secrets {
-        Some(cause) => format!("{}, and {}", cause.text, failure.text),
-        None => failure.text,
-    };
-    let text = from_nodes.as_ref().map_or(text.clone(), |it| format!("{text}; {}", it.text));
-    let remedy = from_secrets.or(from_nodes).and_then(|it| it.remedy);
-    Finding::error(text).remedy(remedy.unwrap_or(default_remedy(container)))
+    // The remedy is that of the most specific cause: a pull Secret, then the nodes' images, then the pull policy.
+    if let Some(cause) = compare_with_secrets(container, observed) {
+        finding.text = format!("{}, and {}", cause.text, finding.text);
+        finding.remedy = cause.remedy;
+    }
+    if let Some(hint) = compare_with_nodes(container, observed) {
+        finding.text = format!("{}; {}", finding.text, hint.text);
+        finding.remedy = finding.remedy.or(hint.remedy);
+    }
+    finding.remedy.get_or_insert(default_remedy(container));
+    finding
 }
 
 /// Finds a running container whose tag has moved to another image since it was pulled.
-pub(super) fn moved_tag(pod: &Value, container: &Container<'_>, observed: &Observed) -> Option<Finding> {
-    let image = text(&container.spec["image"]);
-    let running = digest(text(&container.status["imageID"])).filter(|_| !image.contains('@'))?;
-    let node = observed.get(NODE, "", text(&pod["spec"]["nodeName"])).found()?;
+pub(super) fn moved_tag(container: &Container<'_>, observed: &Observed) -> Option<Finding> {
+    let image = container.image();
+    let is_pinned = digest(image).is_some();
+    if is_pinned {
+        return None;
+    }
 
-    let current = Vec::from_iter(names_on(node, image)?.filter_map(digest));
-    (!current.is_empty() && !current.contains(&running)).then(|| {
-        let title = container.title();
-        Finding::info(format!("{title} runs an older image than the one that its node now has as {image:?}"))
-            .remedy("Restart the pod. A new tag or digest for each build starts a rollout by itself.")
-    })
+    let running = digest(&container.status.image_id)?;
+    let node = observed.get::<Node>("", container.pod.node_name()).found()?;
+    let current: Vec<&str> = names_on(node, image)?.iter().filter_map(|name| digest(name)).collect();
+    if current.is_empty() || current.contains(&running) {
+        return None;
+    }
+
+    let text =
+        format!("{} runs an older image than the one that its node now has as {image:?}", container.title());
+    let remedy = "Restart the pod. A new tag or digest for each build starts a rollout by itself.";
+    Some(Finding::info(text).remedy(remedy))
 }
 
 /// Finds two pods that run different images under one tag.
-pub(super) fn mixed_builds(workload: &Value, observed: &Observed) -> Option<Finding> {
-    let mut pods = observed.pods_of(workload)?.iter().filter(|pod| is_active(pod));
-    let first = pods.next()?;
-    let build = |it: &Container<'_>| Some(text(&it.status["imageID"]).rsplit_once("sha256:")?.1.to_owned());
+pub(super) fn mixed_builds(workload: &Workload, observed: &Observed) -> Option<Finding> {
+    let mut pods = observed.pods_of(workload)?.into_iter().filter(|pod| pod.is_active());
+    let first_pod = pods.next()?;
+    let first_containers = Container::all(first_pod);
 
-    pods.find_map(|pod| {
-        let mut pairs = Container::all(first).into_iter().zip(Container::all(pod));
-        let (_, other) = pairs.find(|(a, b)| {
-            a.spec["image"] == b.spec["image"] && build(a).zip(build(b)).is_some_and(|(a, b)| a != b)
-        })?;
-
-        let text = format!(
-            "pods {:?} and {:?} have different digests for image {}",
-            name(first),
-            name(pod),
-            other.spec["image"]
-        );
-        let remedy = "The tag may have moved. Use a new tag or a digest for each build.";
-        Some(Finding::info(text).remedy(remedy).about(Link::to(pod)))
-    })
+    for pod in pods {
+        for (first, other) in first_containers.iter().zip(Container::all(pod)) {
+            if first.image() == other.image()
+                && let Some(first_build) = build_id(first)
+                && let Some(other_build) = build_id(&other)
+                && first_build != other_build
+            {
+                let text = format!(
+                    "pods {:?} and {:?} have different digests for image {:?}",
+                    first_pod.name(),
+                    pod.name(),
+                    other.image()
+                );
+                let remedy = "The tag may have moved. Use a new tag or a digest for each build.";
+                return Some(Finding::info(text).remedy(remedy).about(pod.link()));
+            }
+        }
+    }
+    None
 }
 
-/// A node lists only its largest images, so an image that it does not list may be there.
-fn compare_with_nodes(pod: &Value, container: &Container<'_>, observed: &Observed) -> Option<Finding> {
-    let image = text(&container.spec["image"]);
-    let own = observed.get(NODE, "", text(&pod["spec"]["nodeName"])).found()?;
-    if names_on(own, image).is_some() {
-        let text =
-            format!("node {:?} has the image, but imagePullPolicy Always asks the registry", name(own));
+/// Finds the image, or a similar one, on a node.
+///
+/// A node lists only its largest images, so nothing follows from an image that it does not list.
+fn compare_with_nodes(container: &Container<'_>, observed: &Observed) -> Option<Finding> {
+    let image = container.image();
+    let own_node = observed.get::<Node>("", container.pod.node_name()).found()?;
+    let own_name = own_node.name();
+
+    if names_on(own_node, image).is_some() {
+        if pull_policy(container) != "Always" {
+            return None;
+        }
+        let text = format!("node {own_name:?} has the image, but imagePullPolicy Always asks the registry");
         let remedy =
             "Set imagePullPolicy: IfNotPresent. Always is the default for :latest and without a tag.";
-        return (container.spec["imagePullPolicy"] == "Always").then(|| Finding::info(text).remedy(remedy));
+        return Some(Finding::info(text).remedy(remedy));
     }
 
-    if let Some(other) = observed.list(NODE, "")?.iter().find(|node| names_on(node, image).is_some()) {
-        let text = format!("node {:?} has the image, but the pod is on {:?}", name(other), name(own));
+    let nodes = observed.list::<Node>("")?;
+    if let Some(other) = nodes.iter().find(|node| names_on(node, image).is_some()) {
+        let text = format!("node {:?} has the image, but the pod is on {own_name:?}", other.name());
         return Some(Finding::info(text).remedy("Load the image on every node, or let all of them pull it."));
     }
 
-    let wanted = ImageName::parse(image);
-    let names = items(&own["status"]["images"]).iter().flat_map(|it| items(&it["names"])).map(text);
-    let similar =
-        names.filter(|it| !it.contains('@') && ImageName::parse(it).basename() == wanted.basename());
-    let closest = similar.min_by_key(|it| ImageName::parse(it).version != wanted.version)?;
-    Some(Finding::info(format!("node {:?} has {closest:?}", name(own))))
+    let similar = similar_name_on(own_node, image)?;
+    Some(Finding::info(format!("node {own_name:?} has {similar:?}")))
 }
 
-fn compare_with_secrets(pod: &Value, image: &str, observed: &Observed) -> Option<Finding> {
-    let secrets = references::of_pull_secrets(&pod["spec"]);
+/// Finds a pull Secret that is missing, or that none of them is for the image's registry.
+fn compare_with_secrets(container: &Container<'_>, observed: &Observed) -> Option<Finding> {
+    let pod = container.pod;
+    let secrets = references::of_pull_secrets(pod.spec());
+    if secrets.is_empty() {
+        return None;
+    }
     if let Some(missing) = references::first_broken(pod, &secrets, observed) {
         return Some(
             missing.remedy("Create the pull Secret in the pod's namespace, and check the image's name."),
         );
     }
 
-    let registry = ImageName::parse(image).registry;
-    let mut known = Vec::new();
+    // A Secret that cannot be read or parsed may have the credentials, so there is no finding then.
+    let mut registries: Vec<&String> = Vec::new();
     for reference in &secrets {
-        let secret = observed.get(SECRET, namespace(pod), &reference.name).found()?;
-        match text(&secret["type"]) {
-            "kubernetes.io/dockerconfigjson" => known.extend(SecretFacts::of(secret).registries?),
+        let secret = observed.get::<RedactedSecret>(pod.namespace(), reference.name).found()?;
+        match secret.type_.as_str() {
+            "kubernetes.io/dockerconfigjson" => registries.extend(secret.registries.as_ref()?),
             "kubernetes.io/dockercfg" => return None,
             _ => {}
         }
     }
 
-    let may_match = |entry: &String| entry.contains(registry) || entry.contains('*');
-    (!secrets.is_empty() && !known.iter().any(may_match)).then(|| {
-        Finding::info(format!("no pull Secret has credentials for registry {registry:?}"))
-            .remedy("Check the image's name, or create a Secret of type docker-registry for that server.")
-    })
+    let registry = ImageName::parse(container.image()).registry;
+    if registries.iter().any(|entry| entry.contains(registry) || entry.contains('*')) {
+        return None;
+    }
+
+    let remedy = "Check the image's name, or create a Secret of type docker-registry for that server.";
+    Some(Finding::info(format!("no pull Secret has credentials for registry {registry:?}")).remedy(remedy))
 }
 
 fn default_remedy(container: &Container<'_>) -> &'static str {
-    match text(&container.spec["imagePullPolicy"]) {
+    match pull_policy(container) {
         "Never" => "Load the image on the node under this name, or change imagePullPolicy.",
         "Always" => {
-            "Check the image's name, the pull Secret and the registry. A loaded image needs imagePullPolicy: IfNotPresent."
+            "Check the image's name, the pull Secret and the registry. \
+             A loaded image needs imagePullPolicy: IfNotPresent."
         }
         _ => "Check the image's name and tag, the pull Secret, and that the node reaches the registry.",
     }
 }
 
-/// Returns all names that the node has for `image`.
-fn names_on<'a>(node: &'a Value, image: &str) -> Option<impl Iterator<Item = &'a str> + use<'a>> {
+fn pull_policy<'a>(container: &'a Container<'_>) -> &'a str {
+    container.spec.image_pull_policy.as_deref().unwrap_or_default()
+}
+
+/// Returns all names that the node has for `image`, or `None` if it does not list the image.
+fn names_on<'a>(node: &'a Node, image: &str) -> Option<&'a [String]> {
     let wanted = ImageName::parse(image);
-    let mut all = items(&node["status"]["images"]).iter().map(|it| items(&it["names"]).iter().map(text));
-    all.find(|names| names.clone().any(|it| ImageName::parse(it) == wanted))
+    node.status()
+        .images
+        .items()
+        .iter()
+        .map(|listed| listed.names.items())
+        .find(|names| names.iter().any(|name| ImageName::parse(name) == wanted))
+}
+
+/// Returns a tagged name on the node that has the image's basename, and if possible its tag too.
+fn similar_name_on<'a>(node: &'a Node, image: &str) -> Option<&'a String> {
+    let wanted = ImageName::parse(image);
+    node.status()
+        .images
+        .items()
+        .iter()
+        .flat_map(|listed| listed.names.items())
+        .filter(|name| digest(name).is_none() && ImageName::parse(name).basename() == wanted.basename())
+        .min_by_key(|name| ImageName::parse(name).version != wanted.version)
 }
 
 fn digest(reference: &str) -> Option<&str> {
-    Some(reference.split_once('@')?.1)
+    reference.split_once('@').map(|(_name, digest)| digest)
+}
+
+/// Returns the hash in the ID of the image that a container runs.
+fn build_id<'a>(container: &Container<'a>) -> Option<&'a str> {
+    container.status.image_id.rsplit_once("sha256:").map(|(_name, hash)| hash)
 }

@@ -1,12 +1,52 @@
-//! The built-in kinds that diagnoses read.
+//! The kinds that diagnoses read, and where the API server serves them.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Kind {
     pub(crate) group: &'static str,
     pub(crate) version: &'static str,
+    /// The plural in URLs, such as `pods`.
     pub(crate) resource: &'static str,
+    /// The value of an object's `kind` field, such as `Pod`.
     pub(crate) name: &'static str,
 }
+
+impl Kind {
+    /// Returns `None` for a kind that is not one of this module's constants.
+    pub(crate) fn find(group: &str, name: &str) -> Option<Self> {
+        ALL.iter().copied().find(|kind| kind.group == group && kind.name == name)
+    }
+}
+
+const ALL: &[Kind] = &[
+    AUTOSCALER,
+    BUDGET,
+    CLAIM,
+    CONFIG_MAP,
+    CRON_JOB,
+    DAEMON_SET,
+    DEPLOYMENT,
+    ENDPOINT_SLICE,
+    EVENT,
+    GATEWAY,
+    GRPC_ROUTE,
+    HTTP_ROUTE,
+    INGRESS,
+    INGRESS_CLASS,
+    JOB,
+    NAMESPACE,
+    NETWORK_POLICY,
+    NODE,
+    POD,
+    REPLICA_SET,
+    REPLICATION_CONTROLLER,
+    ROLE_BINDING,
+    SECRET,
+    SERVICE,
+    SERVICE_ACCOUNT,
+    STATEFUL_SET,
+    STORAGE_CLASS,
+    VOLUME,
+];
 
 const fn kind(group: &'static str, resource: &'static str, name: &'static str) -> Kind {
     Kind { group, version: "v1", resource, name }

@@ -1,38 +1,44 @@
 //! Checks that the programs behind a Service accept connections, and speak the expected protocol.
 
-use serde_json::Value;
+use k8s_openapi::api::core::v1::{Pod, Probe};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube_ctrl_informer::Field;
 
 use super::finding::worst;
-use super::object::{counted, name, namespace};
+use super::object::{Metadata, SpecAndStatus};
 use super::policy::{self, Backend, Source};
 use super::probe::{Outcome, Scheme};
-use super::service::declared_ports;
+use super::text::counted;
 use super::trace::TracedRequest;
-use super::{Container, Finding, Link, Observed, Severity};
-use crate::target::{items, text};
+use super::{Container, Finding, Observed, Severity, ports};
 
 const MAX_PROBED_PODS: usize = 16;
+/// The number of other ports that are probed when the target port refuses connections.
 const MAX_OTHER_PORTS: usize = 4;
 
-/// Returns `None` without backends.
+/// Probes the backends if the user has asked for that, and else reads their readiness probes. Returns `None` without
+/// backends.
 pub(super) fn check(
     backends: &[Backend<'_>],
     request: &TracedRequest<'_>,
     observed: &Observed,
 ) -> Option<Finding> {
-    let Backend { protocol, port, .. } = backends.first()?;
-    if *protocol != "TCP" {
-        return Some(Finding::info(format!("port {port}/{protocol} cannot be probed")));
+    let first = backends.first()?;
+    if first.protocol != "TCP" {
+        return Some(Finding::info(format!("port {}/{} cannot be probed", first.port, first.protocol)));
     }
     if !request.probe {
         return worst(backends.iter().map(|backend| from_readiness_probe(backend, request.scheme)));
     }
 
-    let probed = backends.iter().take(MAX_PROBED_PODS);
-    let findings = Vec::from_iter(probed.map(|backend| probe(backend, request.scheme, observed)));
-    let is_partial = findings.iter().any(|it| it.severity == Severity::Ok);
+    let findings: Vec<Finding> = backends
+        .iter()
+        .take(MAX_PROBED_PODS)
+        .map(|backend| probe(backend, request.scheme, observed))
+        .collect();
+    let some_answer = findings.iter().any(|finding| finding.severity == Severity::Ok);
     let finding = worst(findings)?;
-    let pods = counted(backends.len() as u64, "pod");
+    let pods = counted(backends.len(), "pod");
 
     Some(match finding.severity {
         Severity::Ok if backends.len() > MAX_PROBED_PODS => {
@@ -41,7 +47,7 @@ pub(super) fn check(
         Severity::Ok if backends.len() > 1 => {
             Finding::ok(format!("{pods} accept connections, and {}", finding.text))
         }
-        Severity::Error if is_partial => {
+        Severity::Error if some_answer => {
             finding.causing("some connections fail").with_severity(Severity::Warning)
         }
         _ => finding,
@@ -56,37 +62,61 @@ pub(super) fn responds(backend: &Backend<'_>, request: &TracedRequest<'_>, obser
         && matches!(observed.probe(backend.pod, backend.port, scheme), Some(Outcome::Answered(_)))
 }
 
-/// The kubelet connects to the pod's address too, so a ready pod listens on the port of its readiness probe.
+/// Judges a ready pod by its readiness probe. The kubelet connects to the pod's address too, so the pod listens on the
+/// port of that probe.
 fn from_readiness_probe(backend: &Backend<'_>, expected: Option<Scheme>) -> Finding {
     let port = backend.port;
-    let handler = |kind| readiness_handler(backend, kind);
-    let spoken =
-        handler("httpGet").map(|it| if it["scheme"] == "HTTPS" { Scheme::Https } else { Scheme::Http });
-    let listens = spoken.is_some() || handler("tcpSocket").or(handler("grpc")).is_some();
+    let probed_scheme = readiness_scheme(backend);
 
-    match (expected, spoken) {
-        (Some(expected), Some(spoken)) if expected != spoken => {
-            // One port can serve both.
-            let target = backend.describe();
-            Finding::info(format!("{expected} is sent to {target}, whose readiness probe uses {spoken}"))
-                .remedy("Probe the pods, to see whether the port speaks both.")
-                .about(Link::to(backend.pod))
-        }
-        (None, _) | (_, Some(_)) if listens => {
-            Finding::ok(format!("the pods pass a readiness probe on port {port}"))
-        }
-        _ => Finding::info(format!("it is not verified that the pods answer on port {port}"))
-            .remedy("Probe the pods, or give them a readiness probe on this port."),
+    // This is only a guess, since one port can serve both schemes.
+    if let Some(expected) = expected
+        && let Some(probed) = probed_scheme
+        && expected != probed
+    {
+        let target = backend.describe();
+        return Finding::info(format!("{expected} is sent to {target}, whose readiness probe uses {probed}"))
+            .remedy("Probe the pods, to see whether the port speaks both.")
+            .about(backend.pod.link());
     }
+
+    // A TCP or gRPC probe shows that the port is open, but not that it speaks the expected scheme.
+    if probed_scheme.is_some() || (expected.is_none() && has_tcp_or_grpc_probe(backend)) {
+        return Finding::ok(format!("the pods pass a readiness probe on port {port}"));
+    }
+
+    Finding::info(format!("it is not verified that the pods answer on port {port}"))
+        .remedy("Probe the pods, or give them a readiness probe on this port.")
 }
 
-fn readiness_handler<'a>(backend: &Backend<'a>, kind: &str) -> Option<&'a Value> {
-    let mut handlers = Container::all(backend.pod).into_iter().map(|it| &it.spec["readinessProbe"][kind]);
-    handlers.find(|it| {
-        text(&it["host"]).is_empty() && port_number(backend.pod, &it["port"]) == Some(backend.port)
+/// Returns the scheme of an HTTP readiness probe on the backend's port.
+fn readiness_scheme(backend: &Backend<'_>) -> Option<Scheme> {
+    let action = readiness_probes(backend.pod)
+        .filter_map(|probe| probe.http_get.as_ref())
+        .find(|action| connects_to(backend, action.host.as_deref(), &action.port))?;
+    Some(if action.scheme.as_deref() == Some("HTTPS") { Scheme::Https } else { Scheme::Http })
+}
+
+fn has_tcp_or_grpc_probe(backend: &Backend<'_>) -> bool {
+    readiness_probes(backend.pod).any(|probe| {
+        probe
+            .tcp_socket
+            .as_ref()
+            .is_some_and(|action| connects_to(backend, action.host.as_deref(), &action.port))
+            || probe.grpc.as_ref().is_some_and(|action| action.port == i32::from(backend.port))
     })
 }
 
+fn readiness_probes(pod: &Pod) -> impl Iterator<Item = &Probe> {
+    let containers = pod.spec().init_containers.items().iter().chain(&pod.spec().containers);
+    containers.filter_map(|container| container.readiness_probe.as_ref())
+}
+
+/// Whether a probe with this host and port connects to the backend's address and port.
+fn connects_to(backend: &Backend<'_>, host: Option<&str>, port: &IntOrString) -> bool {
+    host.is_none_or(str::is_empty) && ports::resolve(port, backend.pod) == Some(backend.port)
+}
+
+/// Judges a backend by its response to `GET /`.
 fn probe(backend: &Backend<'_>, expected: Option<Scheme>, observed: &Observed) -> Finding {
     let target = backend.describe();
     let scheme = expected.unwrap_or(Scheme::Http);
@@ -123,11 +153,12 @@ fn probe(backend: &Backend<'_>, expected: Option<Scheme>, observed: &Observed) -
         Outcome::TimedOut => timed_out(backend, expected),
         Outcome::Failed(cause) => Finding::warning(format!("{target} cannot be probed")).detail(cause),
     };
-    finding.about(Link::to(backend.pod))
+    finding.about(backend.pod.link())
 }
 
 fn timed_out(backend: &Backend<'_>, expected: Option<Scheme>) -> Finding {
-    let speaks_http = expected.is_some() || readiness_handler(backend, "httpGet").is_some();
+    // A program that speaks another protocol may rightly stay silent.
+    let speaks_http = expected.is_some() || readiness_scheme(backend).is_some();
     let severity = if speaks_http { Severity::Warning } else { Severity::Info };
 
     Finding::new(severity, format!("{} did not answer the probe in time", backend.describe()))
@@ -135,19 +166,20 @@ fn timed_out(backend: &Backend<'_>, expected: Option<Scheme>) -> Finding {
 }
 
 fn wrong_scheme(backend: &Backend<'_>, sent: Scheme) -> Finding {
+    let remedy = "Correct the target port, or the protocol: \
+        an Ingress's backend-protocol annotation, or the Service's port.";
     Finding::error(format!("{sent} is sent to {}, which speaks {}", backend.describe(), sent.other()))
-        .remedy("Correct the target port, or the protocol: an Ingress's backend-protocol annotation, or the Service's port.")
-        .about(Link::to(backend.pod))
+        .remedy(remedy)
+        .about(backend.pod.link())
 }
 
+/// Explains a refused connection.
 fn refused(backend: &Backend<'_>, observed: &Observed) -> Finding {
-    let containers = Container::all(backend.pod);
-    let running = || containers.iter().filter(|it| it.is_running());
-    let declares =
-        |it: &&Container<'_>| items(&it.spec["ports"]).iter().any(|it| it["containerPort"] == backend.port);
-    let server = running().find(declares).or(running().next());
+    let mut running = Container::all(backend.pod);
+    running.retain(Container::is_running);
+    let server = running.iter().find(|container| declares_port(container, backend.port)).or(running.first());
 
-    let cause = if let Some(address) = server.and_then(|it| loopback_argument(it, backend.port)) {
+    let cause = if let Some(address) = server.and_then(|server| loopback_argument(server, backend.port)) {
         Finding::error(format!("its program listens only on loopback ({address})"))
             .remedy("Make the program listen on 0.0.0.0 or [::].")
     } else if let Some(port) = other_open_port(backend, observed) {
@@ -162,39 +194,45 @@ fn refused(backend: &Backend<'_>, observed: &Observed) -> Finding {
 
     // Some network plugins reject what a policy denies, instead of dropping it.
     let policies =
-        policy::check(namespace(backend.pod), std::slice::from_ref(backend), &Source::Any, observed);
+        policy::check(backend.pod.namespace(), std::slice::from_ref(backend), &Source::Any, observed);
     if policies.severity != Severity::Ok {
-        finding.text += &format!(", unless a NetworkPolicy keeps the probe from {:?}", name(backend.pod));
+        finding.text += &format!(", unless a NetworkPolicy keeps the probe from {:?}", backend.pod.name());
         finding.severity = Severity::Warning;
     }
 
     match server {
-        Some(server) => server.with_log(finding, None),
+        Some(server) => server.with_log(finding),
         None => finding,
     }
 }
 
+fn declares_port(container: &Container<'_>, port: u16) -> bool {
+    container.spec.ports.items().iter().any(|declared| declared.container_port == i32::from(port))
+}
+
+/// Finds an argument that is a loopback address with this port, such as `127.0.0.1:8080`.
 fn loopback_argument(container: &Container<'_>, port: u16) -> Option<String> {
-    let mut addresses = ["127.0.0.1", "localhost", "[::1]"].into_iter().map(|host| format!("{host}:{port}"));
-    addresses.find(|address| {
-        container.arguments().flat_map(|it| it.split([' ', '=', ';'])).any(|it| it == address)
-    })
+    let words: Vec<&str> =
+        container.arguments().flat_map(|argument| argument.split([' ', '=', ';'])).collect();
+
+    ["127.0.0.1", "localhost", "[::1]"]
+        .into_iter()
+        .map(|host| format!("{host}:{port}"))
+        .find(|address| words.contains(&address.as_str()))
 }
 
-/// Tries only the ports that the pod declares.
+/// Finds another TCP port that accepts connections. Only the ports that the pod declares are probed.
 fn other_open_port(backend: &Backend<'_>, observed: &Observed) -> Option<u16> {
-    let tcp = declared_ports(backend.pod).filter(|it| matches!(text(&it["protocol"]), "" | "TCP"));
-    let numbers = tcp.filter_map(|it| port_number(backend.pod, &it["containerPort"]));
+    let candidates = ports::declared(backend.pod)
+        .filter(|declared| ports::protocol(declared.protocol.as_deref()) == "TCP")
+        .filter_map(|declared| u16::try_from(declared.container_port).ok())
+        .filter(|port| *port != backend.port);
 
-    numbers.filter(|port| *port != backend.port).take(MAX_OTHER_PORTS).find(|port| {
-        matches!(
-            observed.probe(backend.pod, *port, Scheme::Http),
-            Some(Outcome::Answered(_) | Outcome::Connected)
-        )
-    })
-}
-
-fn port_number(pod: &Value, port: &Value) -> Option<u16> {
-    let named = declared_ports(pod).find(|it| port.is_string() && it["name"] == *port);
-    named.map_or(port, |it| &it["containerPort"]).as_u64()?.try_into().ok()
+    for port in candidates.take(MAX_OTHER_PORTS) {
+        let outcome = observed.probe(backend.pod, port, Scheme::Http);
+        if matches!(outcome, Some(Outcome::Answered(_) | Outcome::Connected)) {
+            return Some(port);
+        }
+    }
+    None
 }

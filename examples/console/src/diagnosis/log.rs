@@ -1,21 +1,21 @@
 //! Quotes the end of a container's log, and recognizes failures in it.
 
-use serde_json::Value;
+use k8s_openapi::api::core::v1::{Event, Pod};
 
 use super::finding::LogRef;
-use super::kind::{POD, SECRET};
-use super::object::namespace;
-use super::{Container, Finding, Link, Lookup, Observed, Severity, references};
-use crate::target::text;
+use super::kind::SECRET;
+use super::object::{EventExt, Metadata, RedactedSecret, SpecAndStatus};
+use super::text::{printable, truncated};
+use super::{Container, Finding, Lookup, Object, Observed, Severity, references};
 
-/// It has none of the words below, so that it is not taken for a failure.
+/// Replaces output that cannot be redacted. It has none of the words below, so that it is not taken for a failure.
 const WITHHELD: &str = "<withheld, since a Secret of the pod is unreadable>";
 /// The reasons of a pod's Events that may quote a probe, a hook, or a command with its variables expanded.
 const OUTPUT_REASONS: [&str; 5] =
     ["Unhealthy", "ProbeWarning", "FailedPostStartHook", "FailedPreStopHook", "Failed"];
 const MAX_LINES: usize = 8;
 const MAX_LINE_CHARS: usize = 240;
-/// A failure that more lines than these have followed is taken to be over.
+/// The number of lines at the end of a log in which a failure counts. An earlier one is taken to be over.
 const RECENT_LINES: usize = 3;
 const FAILURE_WORDS: [&str; 12] = [
     "error",
@@ -54,118 +54,117 @@ const FAILURE_PHRASES: [&str; 18] = [
 ];
 
 /// Adds the last lines of the log that a warning or error points to.
-pub(super) fn quote(finding: Finding, observed: &Observed) -> Finding {
-    if finding.severity < Severity::Warning {
-        return finding;
+pub(super) fn quote(mut finding: Finding, observed: &Observed) -> Finding {
+    if finding.severity >= Severity::Warning
+        && let Some(link) = &finding.object
+        && let Some(log) = &finding.log
+        && let Some(pod) = observed.get::<Pod>(&link.namespace, &link.name).found()
+    {
+        finding.log_lines = last_lines(pod, log, observed);
     }
-    let (Some(link), Some(log)) = (&finding.object, &finding.log) else { return finding };
-    let Some(pod) = observed.get(POD, &link.namespace, &link.name).found() else { return finding };
-
-    let log_lines = last_lines(pod, log, observed);
-    Finding { log_lines, ..finding }
+    finding
 }
 
-/// Returns what a pod has written, without credentials and without the values of the Secrets that it uses.
-pub(super) fn redacted(pod: &Value, output: &str, observed: &Observed) -> String {
+/// Returns a pod's output without credentials, and without the values of the Secrets that the pod uses.
+pub(super) fn redacted(pod: &Pod, output: &str, observed: &Observed) -> String {
     if output.trim().is_empty() {
         return String::new();
     }
 
-    let mut used = references::of_volumes(&pod["spec"]);
-    for container in Container::all(pod) {
-        used.extend(references::of_environment(container.spec));
+    let containers = Container::all(pod);
+    let mut used = references::of_volumes(pod.spec());
+    for container in &containers {
+        used.extend(references::of_environment(&container.spec));
     }
 
     // Asking for a Secret makes its values known. There is no early exit, so that all are read in one round.
-    let mut is_known = true;
-    for secret in used.iter().filter(|it| it.kind == SECRET) {
-        is_known &= match observed.get(SECRET, namespace(pod), &secret.name) {
-            Lookup::Found(_) => true,
+    let mut knows_all_values = true;
+    for secret in used.iter().filter(|reference| reference.kind == SECRET) {
+        match observed.get::<RedactedSecret>(pod.namespace(), secret.name) {
+            Lookup::Found(_) => {}
+            Lookup::Missing if secret.optional => {}
             // A pod keeps the values of a Secret that is deleted after it has started.
-            Lookup::Missing => secret.optional,
-            Lookup::Unknown => false,
-        };
+            Lookup::Missing | Lookup::Unknown => knows_all_values = false,
+        }
     }
 
-    if is_known { observed.redactor.redact(output) } else { WITHHELD.to_owned() }
+    if knows_all_values { observed.redactor.redact(output) } else { WITHHELD.to_owned() }
 }
 
 /// Returns the message of an object's Event, which is redacted like a log if it may quote a container.
-pub(crate) fn event_message(object: &Value, event: &Value, observed: &Observed) -> String {
-    let message = text(&event["message"]);
-
+pub(crate) fn event_message(object: &Object, event: &Event, observed: &Observed) -> String {
     // A pod without a container has no output, and its Events name what is missing.
-    let has_container = Container::all(object).iter().any(|it| it.status["containerID"].is_string());
-    if has_container && OUTPUT_REASONS.contains(&text(&event["reason"])) {
-        return redacted(object, message, observed);
+    if let Object::Pod(pod) = object
+        && OUTPUT_REASONS.contains(&event.reason())
+        && Container::all(pod).iter().any(|container| container.status.container_id.is_some())
+    {
+        return redacted(pod, event.message(), observed);
     }
-    message.to_owned()
+    event.message().to_owned()
 }
 
 /// Returns the last lines of a container's current log.
-pub(super) fn tail(pod: &Value, container: &Container<'_>, observed: &Observed) -> Vec<String> {
-    last_lines(pod, &LogRef { container: container.name().into(), previous: false }, observed)
+pub(super) fn tail(container: &Container<'_>, observed: &Observed) -> Vec<String> {
+    let log = LogRef { container: container.name().into(), previous: false };
+    last_lines(container.pod, &log, observed)
 }
 
-pub(super) fn recent(pod: &Value, container: &Container<'_>, observed: &Observed) -> Vec<String> {
-    let mut lines = tail(pod, container, observed);
+/// Returns the lines of a container's current log in which a failure is taken to last.
+pub(super) fn recent(container: &Container<'_>, observed: &Observed) -> Vec<String> {
+    let mut lines = tail(container, observed);
     lines.split_off(lines.len().saturating_sub(RECENT_LINES))
 }
 
 /// Finds a failure at the end of the log of a container that Kubernetes takes to be healthy.
-pub(super) fn logged_failure(pod: &Value, container: &Container<'_>, observed: &Observed) -> Option<Finding> {
-    let lines = recent(pod, container, observed);
+pub(super) fn logged_failure(container: &Container<'_>, observed: &Observed) -> Option<Finding> {
+    let lines = recent(container, observed);
     let line = lines.iter().rfind(|line| is_failure(line))?;
 
     let finding = Finding::info(format!("the log of {} may show a failure", container.title())).detail(line);
-    Some(container.with_log(finding, None))
+    Some(container.with_log(finding))
 }
 
+/// Guesses whether a line of a log reports a failure.
 pub(super) fn is_failure(line: &str) -> bool {
     let line = line.to_lowercase();
-    // A word before `=` or in quotes before `:` is the name of a field, as in `failed=0`.
-    let mut words = line.split(|it: char| !it.is_alphanumeric() && !"_-=/".contains(it));
-    let has_word = words.any(|it| {
-        let word = it.rsplit('=').next().unwrap_or(it);
-        FAILURE_WORDS.contains(&word)
-            && ![format!("\"{word}\":"), format!(" 0 {word}")].iter().any(|it| line.contains(it))
-    });
-    has_word || FAILURE_PHRASES.iter().any(|it| line.contains(it))
+    has_failure_word(&line) || FAILURE_PHRASES.iter().any(|phrase| line.contains(phrase))
 }
 
-fn last_lines(pod: &Value, log: &LogRef, observed: &Observed) -> Vec<String> {
-    // The kubelet sends this error with status 200.
-    let log =
-        observed.log(&Link::to(pod), log).filter(|it| !it.starts_with("unable to retrieve container logs"));
-    // A line that is already truncated could end in the unrecognizable start of a secret.
-    let log = redacted(pod, log.unwrap_or_default(), observed);
+fn has_failure_word(line: &str) -> bool {
+    // Paths and identifiers stay whole, so that `GET /error` does not count.
+    for token in line.split(|character: char| !character.is_alphanumeric() && !"_-=/".contains(character)) {
+        // Only the value of a field counts: `level=error` does, and `failed=0` does not.
+        let word = token.rsplit_once('=').map_or(token, |(_name, value)| value);
+        if !FAILURE_WORDS.contains(&word) {
+            continue;
+        }
 
-    let lines = log.rsplit(['\n', '\r']).map(printable).filter(|it| !it.trim().is_empty());
-    let mut last = Vec::from_iter(lines.take(MAX_LINES).map(|line| truncated(line, MAX_LINE_CHARS)));
-    last.reverse();
-    last
-}
-
-/// Removes color sequences, control characters, and the characters that reorder text.
-pub(crate) fn printable(text: &str) -> String {
-    let mut chars = text.chars().peekable();
-    let mut kept = String::new();
-
-    while let Some(next) = chars.next() {
-        match next {
-            '\x1b' if chars.next_if_eq(&'[').is_some() => _ = chars.find(|it| ('@'..='~').contains(it)),
-            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {}
-            _ if next.is_whitespace() => kept.push(' '),
-            _ if next.is_control() => {}
-            _ => kept.push(next),
+        let is_json_key = line.contains(&format!("\"{word}\":"));
+        let is_zero_count = line.contains(&format!(" 0 {word}"));
+        if !is_json_key && !is_zero_count {
+            return true;
         }
     }
-    kept
+    false
 }
 
-pub(super) fn truncated(mut text: String, max_chars: usize) -> String {
-    if let Some((end, _)) = text.char_indices().nth(max_chars) {
-        text.replace_range(end.., "…");
+fn last_lines(pod: &Pod, log: &LogRef, observed: &Observed) -> Vec<String> {
+    let Some(log) = observed.log(pod, log) else { return Vec::new() };
+
+    // The kubelet sends this error with status 200.
+    if log.starts_with("unable to retrieve container logs") {
+        return Vec::new();
     }
-    text
+
+    // Redaction comes first, since a truncated line could end in the unrecognizable start of a secret.
+    let log = redacted(pod, log, observed);
+    let mut lines: Vec<String> = log
+        .rsplit(['\n', '\r'])
+        .map(printable)
+        .filter(|line| !line.trim().is_empty())
+        .take(MAX_LINES)
+        .map(|line| truncated(line, MAX_LINE_CHARS))
+        .collect();
+    lines.reverse();
+    lines
 }

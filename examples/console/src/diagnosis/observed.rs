@@ -1,122 +1,58 @@
-//! The related objects that a diagnosis has asked for.
+//! The related objects, logs and responses that a diagnosis has asked for.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
+use k8s_openapi::api::core::v1::{Event, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube_cluster_redact::Redactor;
-use serde_json::Value;
 
-use super::finding::{Link, LogRef};
-use super::kind::{EVENT, Kind, POD, SECRET};
-use super::object::{last_seen, name, namespace, selector_string};
+use super::finding::LogRef;
+use super::kind::{EVENT, Kind, REPLICA_SET, SECRET};
+use super::object::{DecodeError, EventExt, Metadata, Object, SelectsPods, TypedObject, Workload};
 use super::probe::{Outcome, Scheme};
-use super::request::{Reply, RequestQuery};
-use super::secret;
-use crate::target::text;
+use super::query::{Answers, LogQuery, Page, ProbeQuery, Query};
+use super::request::{Reply, RequestError, RequestQuery};
 
-/// A get if `name` is set, and otherwise a list.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Query {
-    pub(crate) kind: Kind,
-    pub(crate) namespace: String,
-    pub(crate) name: String,
-    pub(crate) labels: String,
-    pub(crate) fields: String,
-    /// Whether the first object of the list is enough.
-    pub(crate) is_sample: bool,
-}
+/// The annotation in which a mirror pod has the UID of its static pod.
+const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 
-impl Query {
-    fn all(kind: Kind, namespace: &str) -> Self {
-        let empty = String::new;
-        Self {
-            kind,
-            namespace: namespace.into(),
-            name: empty(),
-            labels: empty(),
-            fields: empty(),
-            is_sample: false,
-        }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct LogQuery {
-    pub(crate) pod: Link,
-    pub(crate) log: LogRef,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ProbeQuery {
-    pub(crate) pod: Link,
-    pub(crate) port: u16,
-    pub(crate) scheme: Scheme,
-}
-
-/// The answer to a [`Query`].
+/// The result of a query for one object.
 #[derive(Debug)]
-pub(crate) struct Page {
-    pub(crate) objects: Vec<Value>,
-    pub(crate) is_truncated: bool,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Lookup<'a> {
-    Found(&'a Value),
+pub(crate) enum Lookup<'a, K> {
+    Found(&'a K),
     Missing,
-    /// The object could not be read, for example without permission.
+    /// The object could not be read or decoded, for example without permission.
     Unknown,
 }
 
-impl<'a> Lookup<'a> {
-    pub(crate) fn found(self) -> Option<&'a Value> {
-        if let Self::Found(object) = self { Some(object) } else { None }
-    }
-}
-
-/// Answers to queries. A query without an answer reads as unknown and is recorded. The driver answers the recorded
-/// queries and runs the diagnosis again, so that only the diagnosis needs to know which objects matter.
-#[derive(Debug)]
-pub(crate) struct Answers<Q, A> {
-    known: BTreeMap<Q, A>,
-    unanswered: RefCell<BTreeSet<Q>>,
-}
-
-impl<Q: Ord, A> Answers<Q, A> {
-    fn new() -> Self {
-        Self { known: BTreeMap::new(), unanswered: RefCell::default() }
-    }
-
-    pub(crate) fn take_unanswered(&mut self) -> Vec<Q> {
-        Vec::from_iter(self.unanswered.take())
-    }
-
-    pub(crate) fn extend(&mut self, answers: impl IntoIterator<Item = (Q, A)>) {
-        self.known.extend(answers);
-    }
-
-    fn is_complete(&self) -> bool {
-        self.unanswered.borrow().is_empty()
-    }
-
-    fn ask(&self, query: Q) -> Option<&A> {
-        let answer = self.known.get(&query);
-        if answer.is_none() {
-            self.unanswered.borrow_mut().insert(query);
+impl<'a, K> Lookup<'a, K> {
+    pub(crate) fn found(self) -> Option<&'a K> {
+        match self {
+            Self::Found(object) => Some(object),
+            Self::Missing | Self::Unknown => None,
         }
-        answer
     }
 }
 
-/// The inputs of a diagnosis. An answer is `None` if it cannot be read.
+/// A [`Page`] whose objects have been decoded.
+#[derive(Debug)]
+pub(crate) struct DecodedPage {
+    objects: Vec<Object>,
+    skipped: Vec<DecodeError>,
+    is_truncated: bool,
+}
+
+/// The inputs of a diagnosis. A method returns `None` for an input that is not known yet or cannot be read.
+///
+/// An empty namespace stands for all namespaces, and is also used for the kinds that have none.
 #[derive(Debug)]
 pub(crate) struct Observed {
     now: Timestamp,
-    pub(crate) objects: Answers<Query, Option<Page>>,
+    pub(crate) objects: Answers<Query, Option<DecodedPage>>,
     pub(crate) logs: Answers<LogQuery, Option<String>>,
     pub(crate) probes: Answers<ProbeQuery, Outcome>,
-    pub(crate) requests: Answers<RequestQuery, Result<Reply, String>>,
+    pub(crate) requests: Answers<RequestQuery, Result<Reply, RequestError>>,
     /// Knows the values of the Secrets in `objects`, which has none of them.
     pub(super) redactor: Redactor,
 }
@@ -133,18 +69,11 @@ impl Observed {
         }
     }
 
-    /// Adds answers about objects. The values of Secrets move to the redactor.
+    /// Decodes and adds answers about objects. The values of Secrets move to the redactor.
     pub(crate) fn add_objects(&mut self, answers: Vec<(Query, Option<Page>)>) {
-        for (query, mut page) in answers {
-            if query.kind == SECRET
-                && let Some(page) = &mut page
-            {
-                for object in &mut page.objects {
-                    self.redactor.learn_secret_data(&object["data"]);
-                    secret::redact(object);
-                }
-            }
-            self.objects.known.insert(query, page);
+        for (query, page) in answers {
+            let decoded = page.map(|page| self.decode_page(query.kind, page));
+            self.objects.insert(query, decoded);
         }
     }
 
@@ -152,34 +81,40 @@ impl Observed {
         self.now
     }
 
-    /// Returns the seconds since an RFC 3339 time.
-    pub(crate) fn age(&self, time: &Value) -> Option<i64> {
-        Some(self.now.as_second() - time.as_str()?.parse::<Timestamp>().ok()?.as_second())
+    /// Returns the seconds since `time`.
+    pub(crate) fn age(&self, time: Option<Timestamp>) -> Option<i64> {
+        time.map(|time| self.now.as_second() - time.as_second())
     }
 
-    pub(crate) fn log(&self, pod: &Link, log: &LogRef) -> Option<&str> {
-        self.logs.ask(LogQuery { pod: pod.clone(), log: log.clone() })?.as_deref()
+    pub(crate) fn log(&self, pod: &Pod, log: &LogRef) -> Option<&str> {
+        self.logs.ask(LogQuery { pod: pod.link(), log: log.clone() })?.as_deref()
     }
 
     /// Makes the driver connect to the pod, so it is only for a user who asked for a probe.
-    pub(crate) fn probe(&self, pod: &Value, port: u16, scheme: Scheme) -> Option<&Outcome> {
-        self.probes.ask(ProbeQuery { pod: Link::to(pod), port, scheme })
+    pub(crate) fn probe(&self, pod: &Pod, port: u16, scheme: Scheme) -> Option<&Outcome> {
+        self.probes.ask(ProbeQuery { pod: pod.link(), port, scheme })
     }
 
     /// Makes the driver connect to an ingress controller, so it is only for a user who asked for a request.
-    pub(crate) fn request(&self, query: &RequestQuery) -> Option<&Result<Reply, String>> {
+    pub(crate) fn request(&self, query: &RequestQuery) -> Option<&Result<Reply, RequestError>> {
         self.requests.ask(query.clone())
     }
 
-    pub(crate) fn named_in_any_namespace(&self, kind: Kind, wanted: &str) -> Option<&Value> {
-        let query = Query { fields: format!("metadata.name={wanted}"), ..Query::all(kind, "") };
-        self.answer(query)?.iter().find(|it| name(it) == wanted)
+    pub(crate) fn get<K: TypedObject>(&self, namespace: &str, name: &str) -> Lookup<'_, K> {
+        match self.get_object(K::KIND, namespace, name) {
+            Lookup::Found(object) => K::from_object(object).map_or(Lookup::Unknown, Lookup::Found),
+            Lookup::Missing => Lookup::Missing,
+            Lookup::Unknown => Lookup::Unknown,
+        }
     }
 
-    pub(crate) fn get(&self, kind: Kind, namespace: &str, name: &str) -> Lookup<'_> {
+    /// Like [`get`](Self::get), for a kind that is only known at run time.
+    pub(crate) fn get_object(&self, kind: Kind, namespace: &str, name: &str) -> Lookup<'_, Object> {
+        // Without a name, the query would be a list.
         if name.is_empty() {
             return Lookup::Missing;
         }
+
         match self.answer(Query { name: name.into(), ..Query::all(kind, namespace) }) {
             Some([object, ..]) => Lookup::Found(object),
             Some([]) => Lookup::Missing,
@@ -187,71 +122,157 @@ impl Observed {
         }
     }
 
-    pub(crate) fn list(&self, kind: Kind, namespace: &str) -> Option<&[Value]> {
-        self.answer(Query::all(kind, namespace))
+    /// Returns an object of this name from any namespace.
+    pub(crate) fn find_in_any_namespace<K: TypedObject>(&self, name: &str) -> Option<&K> {
+        let query = Query { fields: format!("metadata.name={name}"), ..Query::all(K::KIND, "") };
+        self.typed_answer::<K>(query)?.into_iter().find(|object| object.name() == name)
     }
 
-    pub(crate) fn first(&self, kind: Kind, namespace: &str) -> Option<&Value> {
-        self.answer(Query { is_sample: true, ..Query::all(kind, namespace) })?.first()
+    /// Returns the first page of a list.
+    pub(crate) fn list<K: TypedObject>(&self, namespace: &str) -> Option<Vec<&K>> {
+        self.typed_answer(Query::all(K::KIND, namespace))
     }
 
-    pub(crate) fn select(&self, kind: Kind, namespace: &str, labels: String) -> Option<&[Value]> {
-        self.answer(Query { labels, ..Query::all(kind, namespace) })
+    /// Returns the first object of a list, without reading the others.
+    pub(crate) fn first<K: TypedObject>(&self, namespace: &str) -> Option<&K> {
+        let query = Query { is_sample: true, ..Query::all(K::KIND, namespace) };
+        K::from_object(self.answer(query)?.first()?)
     }
 
-    /// Returns the pods that a workload or Service selects.
-    pub(crate) fn pods_of(&self, object: &Value) -> Option<&[Value]> {
-        match selector_string(&object["spec"]["selector"]) {
-            labels if labels.is_empty() => Some(&[]),
-            labels => self.select(POD, namespace(object), labels),
+    /// Returns the objects that match a label selector.
+    pub(crate) fn select<K: TypedObject>(&self, namespace: &str, labels: String) -> Option<Vec<&K>> {
+        self.typed_answer(Query { labels, ..Query::all(K::KIND, namespace) })
+    }
+
+    /// Whether [`list`](Self::list) is known to lack the later pages.
+    pub(crate) fn is_truncated<K: TypedObject>(&self, namespace: &str) -> bool {
+        self.page(Query::all(K::KIND, namespace)).is_some_and(|page| page.is_truncated)
+    }
+
+    /// Whether [`list`](Self::list) has every object, so that one that it lacks does not exist.
+    pub(crate) fn is_complete<K: TypedObject>(&self, namespace: &str) -> bool {
+        self.page(Query::all(K::KIND, namespace))
+            .is_some_and(|page| !page.is_truncated && page.skipped.is_empty())
+    }
+
+    /// Returns the workloads of one kind, or none if they cannot be read.
+    pub(crate) fn workloads(&self, kind: Kind, namespace: &str) -> Vec<&Workload> {
+        let objects = self.answer(Query::all(kind, namespace)).unwrap_or_default();
+        objects.iter().filter_map(Object::as_workload).collect()
+    }
+
+    /// Returns the ReplicaSets of a Deployment, or none if they cannot be read.
+    pub(crate) fn replica_sets_of(&self, deployment: &Workload) -> Vec<&Workload> {
+        let query =
+            Query { labels: deployment.pod_selector(), ..Query::all(REPLICA_SET, deployment.namespace()) };
+        let objects = self.answer(query).unwrap_or_default();
+        objects.iter().filter_map(Object::as_workload).filter(|set| set.is_owned_by(deployment)).collect()
+    }
+
+    /// Returns the pods that an object selects.
+    pub(crate) fn pods_of(&self, object: &dyn SelectsPods) -> Option<Vec<&Pod>> {
+        // An empty selector would list all pods.
+        let selector = object.pod_selector();
+        if selector.is_empty() {
+            return Some(Vec::new());
         }
+        self.select(object.namespace(), selector)
+    }
+
+    /// Returns the object's owner of this kind, but not a later object of the same name.
+    pub(crate) fn owner(&self, object: &dyn Metadata, kind: Kind) -> Option<&Object> {
+        let reference = object.owner_references().iter().find(|reference| reference.kind == kind.name)?;
+        let owner = self.get_object(kind, object.namespace(), &reference.name).found();
+        owner.filter(|owner| owner.uid() == reference.uid)
     }
 
     /// Returns the object's Events, newest first, without those of an earlier object of the same name.
-    pub(crate) fn events(&self, object: &Value) -> Vec<&Value> {
-        let escaped = name(object).replace('\\', r"\\").replace(',', r"\,").replace('=', r"\=");
-        let fields = format!("involvedObject.kind={},involvedObject.name={escaped}", text(&object["kind"]));
-        let all = self.answer(Query { fields, ..Query::all(EVENT, namespace(object)) });
-        // A kubelet puts its node's name in place of the UID, and a static pod's UID in place of its mirror's.
-        let meta = &object["metadata"];
-        let uids =
-            [&Value::Null, &meta["uid"], &meta["name"], &meta["annotations"]["kubernetes.io/config.mirror"]];
-        let is_current = |event: &&Value| uids.contains(&&event["involvedObject"]["uid"]);
-        let mut events = Vec::from_iter(all.unwrap_or_default().iter().filter(is_current));
+    pub(crate) fn events(&self, object: &dyn Metadata) -> Vec<&Event> {
+        let escaped_name = object.name().replace('\\', r"\\").replace(',', r"\,").replace('=', r"\=");
+        let fields = format!("involvedObject.kind={},involvedObject.name={escaped_name}", object.kind());
+        let query = Query { fields, ..Query::all(EVENT, object.namespace()) };
+
+        let mut events = self.typed_answer::<Event>(query).unwrap_or_default();
+        events.retain(|event| has_uid_of(event, object));
         // Names end in the time of creation, which orders the Events of one second.
-        events.sort_by_key(|&event| std::cmp::Reverse((last_seen(event), name(event))));
+        events.sort_by_key(|&event| Reverse((event.last_seen().map(Timestamp::as_second), event.name())));
         events
     }
 
     /// Returns the object's newest Event with one of these reasons.
-    pub(crate) fn last_event(&self, object: &Value, reasons: &[&str]) -> Option<&Value> {
-        self.events(object).into_iter().find(|event| reasons.contains(&text(&event["reason"])))
+    pub(crate) fn last_event(&self, object: &dyn Metadata, reasons: &[&str]) -> Option<&Event> {
+        self.events(object).into_iter().find(|event| reasons.contains(&event.reason()))
     }
 
-    pub(crate) fn events_with_reason(&self, namespace: &str, reason: &str) -> Option<&[Value]> {
-        self.answer(Query { fields: format!("reason={reason}"), ..Query::all(EVENT, namespace) })
+    pub(crate) fn events_with_reason(&self, namespace: &str, reason: &str) -> Option<Vec<&Event>> {
+        self.typed_answer(Query { fields: format!("reason={reason}"), ..Query::all(EVENT, namespace) })
     }
 
-    pub(crate) fn is_truncated(&self, kind: Kind, namespace: &str) -> bool {
-        matches!(self.objects.ask(Query::all(kind, namespace)), Some(Some(page)) if page.is_truncated)
-    }
-
-    /// Returns sentences on what the driver's limits have kept from the diagnoses so far.
+    /// Returns sentences on the inputs that the diagnoses so far have had to do without.
     pub(crate) fn omissions(&self) -> Vec<String> {
-        let truncated = self.objects.known.iter().filter_map(|(query, page)| {
-            let page = page.as_ref().filter(|it| it.is_truncated)?;
-            Some(format!("Only the first {} related {} were read.", page.objects.len(), query.kind.resource))
-        });
+        let mut notes = Vec::new();
+        // Several queries can return the same object.
+        let mut skipped = BTreeSet::new();
 
-        let mut notes = Vec::from_iter(truncated);
-        let are_pods_complete = self.probes.is_complete() && self.logs.is_complete();
-        if !(self.objects.is_complete() && are_pods_complete && self.requests.is_complete()) {
+        for (query, page) in self.objects.answered() {
+            let Some(page) = page else { continue };
+            if page.is_truncated {
+                let count = page.objects.len() + page.skipped.len();
+                notes.push(format!("Only the first {count} related {} were read.", query.kind.resource));
+            }
+            skipped.extend(page.skipped.iter().map(DecodeError::note));
+        }
+        notes.extend(skipped);
+
+        if self.objects.has_unanswered()
+            || self.probes.has_unanswered()
+            || self.logs.has_unanswered()
+            || self.requests.has_unanswered()
+        {
             notes.push("Some checks were skipped at the request limit. Name fewer objects.".into());
         }
         notes
     }
 
-    fn answer(&self, query: Query) -> Option<&[Value]> {
-        Some(&self.objects.ask(query)?.as_ref()?.objects)
+    fn decode_page(&mut self, kind: Kind, page: Page) -> DecodedPage {
+        let mut objects = Vec::new();
+        let mut skipped = Vec::new();
+
+        for json in page.objects {
+            if kind == SECRET {
+                self.redactor.learn_secret_data(&json["data"]);
+            }
+            match Object::decode_as(kind, &json) {
+                Ok(object) => objects.push(object),
+                Err(error) => skipped.push(error),
+            }
+        }
+        DecodedPage { objects, skipped, is_truncated: page.is_truncated }
     }
+
+    fn page(&self, query: Query) -> Option<&DecodedPage> {
+        self.objects.ask(query)?.as_ref()
+    }
+
+    fn answer(&self, query: Query) -> Option<&[Object]> {
+        let page = self.page(query)?;
+
+        // An empty answer would claim that the skipped objects do not exist.
+        if page.objects.is_empty() && !page.skipped.is_empty() {
+            return None;
+        }
+        Some(page.objects.as_slice())
+    }
+
+    fn typed_answer<K: TypedObject>(&self, query: Query) -> Option<Vec<&K>> {
+        Some(self.answer(query)?.iter().filter_map(K::from_object).collect())
+    }
+}
+
+/// Whether an Event has the object's UID, or none.
+fn has_uid_of(event: &Event, object: &dyn Metadata) -> bool {
+    let Some(uid) = event.involved_object.uid.as_deref() else { return true };
+
+    // A kubelet puts its node's name in place of the UID, and a static pod's UID in place of its mirror's.
+    uid == object.uid() || uid == object.name() || object.annotation(MIRROR_ANNOTATION) == Some(uid)
 }

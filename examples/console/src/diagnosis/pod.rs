@@ -1,17 +1,21 @@
 //! Diagnoses a pod, in the order in which it starts: scheduling, node, volumes, containers, readiness.
 
-use serde_json::Value;
+use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
+use kube_ctrl_informer::Field;
 
-use super::container::{ResourceBound, Role};
-use super::kind::{CLAIM, NODE};
-use super::object::{condition, counted, explanation, is_deleting, is_true, name, namespace};
+use super::container::Role;
+use super::finding::worst;
+use super::kind::CLAIM;
+use super::object::{Conditions, EventExt, Metadata, PodExt, SpecAndStatus};
+use super::text::counted;
 use super::{
-    Container, Finding, Link, Lookup, Observed, Severity, claim, concern, job, node, placement, references,
+    Container, Finding, Lookup, Observed, Severity, claim, concern, container_failure, deletion, job, node,
+    placement, references,
 };
-use crate::target::{items, text};
 
 /// The number of pods that are examined for one workload or Service.
 pub(super) const MAX_PODS: usize = 4;
+/// The reasons of the Events about a step that must succeed before the containers are created.
 const SETUP_FAILURES: [&str; 6] = [
     "FailedMount",
     "FailedAttachVolume",
@@ -21,145 +25,187 @@ const SETUP_FAILURES: [&str; 6] = [
     "NetworkNotReady",
 ];
 
-pub(super) fn diagnose(pod: &Value, observed: &Observed) -> Finding {
-    let status = &pod["status"];
+pub(super) fn diagnose(pod: &Pod, observed: &Observed) -> Finding {
+    // Ephemeral containers are for debugging, and do not affect the pod's phase or readiness.
     let mut containers = Container::all(pod);
-    containers.retain(|it| it.role != Role::Ephemeral);
-    let failure = || {
-        let mistake = containers.iter().find_map(|it| it.memory_unit_mistake(ResourceBound::Limit));
-        mistake.or_else(|| containers.iter().find_map(|it| it.failure(observed)))
-    };
-    match (text(&status["phase"]), text(&status["reason"])) {
-        ("Succeeded", _) => return Finding::ok("the pod has completed"),
-        ("Failed", "") => {
-            let finding = failure().unwrap_or_else(|| Finding::error("the pod has failed"));
-            return concern::annotate(finding, pod, observed);
-        }
-        ("Failed", "Evicted") => {
-            return Finding::error("the pod was evicted").detail(text(&status["message"]));
-        }
-        ("Failed", reason) => {
-            return Finding::error(format!("the pod has failed ({reason})")).detail(text(&status["message"]));
-        }
-        _ if text(&pod["spec"]["nodeName"]).is_empty() => return unscheduled(pod, observed),
-        _ => {}
+    containers.retain(|container| container.role != Role::Ephemeral);
+
+    match pod.phase() {
+        "Succeeded" => Finding::ok("the pod has completed"),
+        "Failed" => diagnose_failed(pod, &containers, observed),
+        _ if pod.node_name().is_empty() => diagnose_unscheduled(pod, observed),
+        _ if pod.is_true("Ready") => Finding::healthy("the pod is ready", concern::of_pod(pod, observed)),
+        _ => diagnose_unready(pod, &containers, observed),
     }
-    if is_true(pod, "Ready") {
-        let state = "the pod is ready";
-        return concern::of_pod(pod, observed).map_or_else(|| Finding::ok(state), |it| it.despite(state));
-    }
-    node_failure(pod, observed)
-        .or_else(failure)
-        .or_else(|| containers.iter().find_map(|it| it.unreadiness(observed)))
-        .map(|finding| concern::annotate(finding, pod, observed))
-        .or_else(|| setup(pod, &containers, observed))
-        .or_else(|| job::lingering_container(pod, observed))
-        .or_else(|| readiness_gate(pod))
-        .unwrap_or_else(|| {
-            Finding::warning("the pod is not ready").detail(explanation(condition(pod, "Ready")))
-        })
 }
 
-pub(super) fn describe_ready(ready: u64, total: u64) -> String {
+/// Formats two counts, such as `1 of 2 pods ready`.
+pub(super) fn describe_ready(ready: usize, total: usize) -> String {
     format!("{ready} of {} ready", counted(total, "pod"))
 }
 
 /// Returns the most severe finding among the first few pods that are not ready.
-pub(super) fn worst_of<'a>(
-    pods: impl IntoIterator<Item = &'a Value>,
-    observed: &Observed,
-) -> Option<Finding> {
-    let is_unready = |pod: &&Value| !is_true(pod, "Ready") && pod["status"]["phase"] != "Succeeded";
-    let mut pods = Vec::from_iter(pods.into_iter().filter(is_unready));
+pub(super) fn worst_of(pods: &[&Pod], observed: &Observed) -> Option<Finding> {
+    let mut unready = pods.to_vec();
+    unready.retain(|pod| !pod.is_true("Ready") && pod.phase() != "Succeeded");
+
     // Pods that were evicted or are terminating have been replaced, so they rarely are the cause.
-    let is_current = |pod: &&Value| !is_deleting(pod) && pod["status"]["phase"] != "Failed";
-    if pods.iter().any(is_current) {
-        pods.retain(is_current);
+    if unready.iter().any(|pod| pod.is_active()) {
+        unready.retain(|pod| pod.is_active());
     }
-    let candidates = pods.into_iter().take(MAX_PODS);
-    super::finding::worst(
-        candidates.filter_map(|pod| Some(super::diagnose(pod, observed)?.about(Link::to(pod)))),
-    )
+
+    let mut findings = Vec::new();
+    for pod in unready.into_iter().take(MAX_PODS) {
+        let finding =
+            if pod.is_deleting() { deletion::diagnose_pod(pod, observed) } else { diagnose(pod, observed) };
+        findings.push(finding.about(pod.link()));
+    }
+    worst(findings)
 }
 
 /// Returns an error if the pod's node is gone or not ready.
-pub(super) fn node_failure(pod: &Value, observed: &Observed) -> Option<Finding> {
-    let node_name = pod["spec"]["nodeName"].as_str()?;
-    match observed.get(NODE, "", node_name) {
-        Lookup::Found(node) if !is_true(node, "Ready") => Some(node::diagnose(node).about(Link::to(node))),
+pub(super) fn node_failure(pod: &Pod, observed: &Observed) -> Option<Finding> {
+    let node_name = pod.spec().node_name.as_deref()?;
+    match observed.get::<Node>("", node_name) {
+        Lookup::Found(node) if !node.is_true("Ready") => Some(node::diagnose(node).about(node.link())),
         Lookup::Missing => Some(Finding::error(format!("the pod's node {node_name:?} does not exist"))),
         Lookup::Found(_) | Lookup::Unknown => None,
     }
 }
 
-fn unscheduled(pod: &Value, observed: &Observed) -> Finding {
-    let spec = &pod["spec"];
-    let scheduled = condition(pod, "PodScheduled");
-    if let Some(gate) = items(&spec["schedulingGates"]).first() {
-        return Finding::warning(format!("the pod is held by scheduling gate {:?}", text(&gate["name"])))
+fn diagnose_failed(pod: &Pod, containers: &[Container<'_>], observed: &Observed) -> Finding {
+    let message = pod.status().message.as_deref().unwrap_or_default();
+
+    match pod.status().reason.as_deref().unwrap_or_default() {
+        "" => {
+            let finding = failing_container(containers, observed)
+                .unwrap_or_else(|| Finding::error("the pod has failed"));
+            concern::annotate(finding, pod, observed)
+        }
+        "Evicted" => Finding::error("the pod was evicted").detail(message),
+        reason => Finding::error(format!("the pod has failed ({reason})")).detail(message),
+    }
+}
+
+fn diagnose_unscheduled(pod: &Pod, observed: &Observed) -> Finding {
+    if let Some(gate) = pod.spec().scheduling_gates.items().first() {
+        return Finding::warning(format!("the pod is held by scheduling gate {:?}", gate.name))
             .remedy("The controller that added the gate removes it.");
     }
-    let mut claims = references::of_volumes(spec);
-    claims.retain(|it| it.kind == CLAIM);
-    if let Some(finding) =
-        references::first_broken(pod, &claims, observed).or_else(|| claim_failure(pod, observed))
-    {
+    if let Some(finding) = claim_failure(pod, observed) {
         return finding;
     }
-    if scheduled.is_null() {
-        let scheduler = spec["schedulerName"].as_str().unwrap_or("default-scheduler");
+
+    let Some(scheduled) = pod.condition("PodScheduled") else {
+        let scheduler = pod.spec().scheduler_name.as_deref().unwrap_or("default-scheduler");
         return Finding::warning(format!("scheduler {scheduler:?} has not placed the pod yet"))
             .remedy("If this lasts, check that a scheduler of that name runs.");
-    }
-    // The rest of the message is about attempts to make room, and repeats the counts.
-    let message = explanation(scheduled);
-    let end = [" no new claims to deallocate", " preemption: "].into_iter().find_map(|it| message.find(it));
-    let finding =
-        Finding::error("the pod cannot be scheduled").detail(&message[..end.unwrap_or(message.len())]);
-    finding.with_hint(placement::check(pod, observed))
-}
-
-fn claim_failure(pod: &Value, observed: &Observed) -> Option<Finding> {
-    references::claim_names(pod).find_map(|claim_name| {
-        let claim = observed.get(CLAIM, namespace(pod), &claim_name).found()?;
-        let finding = match is_deleting(claim) {
-            true => Finding::error("it is being deleted"),
-            false => Some(claim::diagnose(claim, observed)).filter(|it| it.severity == Severity::Error)?,
-        };
-        Some(finding.causing(&format!("the pod cannot use claim {:?}", name(claim))).about(Link::to(claim)))
-    })
-}
-
-/// Explains why the next container has not been created yet.
-fn setup(pod: &Value, containers: &[Container<'_>], observed: &Observed) -> Option<Finding> {
-    let next = containers.iter().find(|it| !it.is_running() && it.last_exit().is_none())?;
-    let events = observed.events(pod);
-    let awaits_hook = next.spec["lifecycle"]["postStart"].is_object()
-        && next.events(observed).iter().any(|it| it["reason"] == "Started");
-    let is_step = |it: &&Value| {
-        SETUP_FAILURES.contains(&text(&it["reason"])) || matches!(text(&it["reason"]), "Pulling" | "Pulled")
     };
-    let broken = references::first_broken(pod, &references::of_volumes(&pod["spec"]), observed);
-    Some(broken.unwrap_or_else(|| {
-        match events.into_iter().find(is_step) {
-            Some(event) if event["reason"] == "Pulling" => {
-                Finding::warning("the pod waits for an image").detail(explanation(event))
-            }
-            Some(event) if event["reason"] != "Pulled" => {
-                Finding::error("the pod cannot start").detail(explanation(event))
-            }
-            _ if awaits_hook => Finding::warning("the pod waits for a postStart hook to finish")
-                .remedy("A container counts as running only after its hook has returned."),
-            _ => Finding::warning("the pod's containers are being created"),
-        }
-    }))
+
+    // The rest of the scheduler's message is about attempts to make room, and repeats the counts.
+    let message = scheduled.explanation();
+    let end = message.find(" no new claims to deallocate").or_else(|| message.find(" preemption: "));
+    Finding::error("the pod cannot be scheduled")
+        .detail(&message[..end.unwrap_or(message.len())])
+        .with_hint(placement::check(pod, observed))
 }
 
-fn readiness_gate(pod: &Value) -> Option<Finding> {
-    let mut gates = items(&pod["spec"]["readinessGates"]).iter().map(|gate| text(&gate["conditionType"]));
-    let gate = gates.find(|gate| !is_true(pod, gate))?;
-    Some(
-        Finding::warning(format!("the pod waits for readiness gate {gate:?}"))
-            .detail(explanation(condition(pod, gate))),
-    )
+fn diagnose_unready(pod: &Pod, containers: &[Container<'_>], observed: &Observed) -> Finding {
+    if let Some(finding) = runtime_failure(pod, containers, observed) {
+        return concern::annotate(finding, pod, observed);
+    }
+    if let Some(finding) = pending_setup(pod, containers, observed) {
+        return finding;
+    }
+    if let Some(finding) = job::lingering_container(pod, observed) {
+        return finding;
+    }
+
+    for gate in pod.spec().readiness_gates.items() {
+        let condition = &gate.condition_type;
+        if !pod.is_true(condition) {
+            return Finding::warning(format!("the pod waits for readiness gate {condition:?}"))
+                .detail(&pod.explain_condition(condition));
+        }
+    }
+    Finding::warning("the pod is not ready").detail(&pod.explain_condition("Ready"))
+}
+
+/// Returns a fault of the pod's node or of one of its containers.
+fn runtime_failure(pod: &Pod, containers: &[Container<'_>], observed: &Observed) -> Option<Finding> {
+    if let Some(finding) = node_failure(pod, observed) {
+        return Some(finding);
+    }
+    if let Some(finding) = failing_container(containers, observed) {
+        return Some(finding);
+    }
+    containers.iter().find_map(|container| container_failure::check_readiness(container, observed))
+}
+
+fn failing_container(containers: &[Container<'_>], observed: &Observed) -> Option<Finding> {
+    // A limit of a few bytes explains any failure that follows from it.
+    if let Some(mistake) = containers.iter().find_map(container_failure::mistaken_memory_limit) {
+        return Some(mistake);
+    }
+    containers.iter().find_map(|container| container_failure::check(container, observed))
+}
+
+/// Finds a claim of the pod that is missing, is being deleted, or cannot be bound.
+fn claim_failure(pod: &Pod, observed: &Observed) -> Option<Finding> {
+    let mut claims = references::of_volumes(pod.spec());
+    claims.retain(|reference| reference.kind == CLAIM);
+    if let Some(missing) = references::first_broken(pod, &claims, observed) {
+        return Some(missing);
+    }
+
+    for name in references::claim_names(pod) {
+        let Some(claim) = observed.get::<PersistentVolumeClaim>(pod.namespace(), &name).found() else {
+            continue;
+        };
+        let cause = if claim.is_deleting() {
+            Finding::error("it is being deleted")
+        } else {
+            claim::diagnose(claim, observed)
+        };
+
+        if cause.severity == Severity::Error {
+            return Some(cause.causing(&format!("the pod cannot use claim {name:?}")).about(claim.link()));
+        }
+    }
+    None
+}
+
+/// Explains why the next container has not been created yet. Returns `None` if all have been.
+fn pending_setup(pod: &Pod, containers: &[Container<'_>], observed: &Observed) -> Option<Finding> {
+    let next =
+        containers.iter().find(|container| !container.is_running() && container.last_exit().is_none())?;
+
+    // A pull comes after the other steps, so it shows that their earlier failures are over.
+    let last_step = observed.events(pod).into_iter().find(|event| {
+        SETUP_FAILURES.contains(&event.reason()) || matches!(event.reason(), "Pulling" | "Pulled")
+    });
+
+    if let Some(broken) = references::first_broken(pod, &references::of_volumes(pod.spec()), observed) {
+        return Some(broken);
+    }
+
+    let finding = match last_step {
+        Some(event) if event.reason() == "Pulling" => {
+            Finding::warning("the pod waits for an image").detail(event.explanation())
+        }
+        Some(event) if event.reason() != "Pulled" => {
+            Finding::error("the pod cannot start").detail(event.explanation())
+        }
+        _ if awaits_post_start_hook(next, observed) => {
+            Finding::warning("the pod waits for a postStart hook to finish")
+                .remedy("A container counts as running only after its hook has returned.")
+        }
+        _ => Finding::warning("the pod's containers are being created"),
+    };
+    Some(finding)
+}
+
+fn awaits_post_start_hook(container: &Container<'_>, observed: &Observed) -> bool {
+    let has_hook = container.spec.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.post_start.is_some());
+    has_hook && container.events(observed).iter().any(|event| event.reason() == "Started")
 }

@@ -2,9 +2,7 @@
 
 use std::fmt;
 
-use serde_json::Value;
-
-use crate::target::text;
+use serde::Deserialize;
 
 /// Errors of Go's and Rust's HTTP clients that occur only after the connection was accepted.
 const AFTER_CONNECT: [&str; 15] = [
@@ -32,21 +30,37 @@ pub(crate) enum Scheme {
 }
 
 impl Scheme {
+    /// Parses `http` or `https`, in any case.
     pub(super) fn parse(name: &str) -> Option<Self> {
-        [Self::Http, Self::Https].into_iter().find(|it| it.to_string().eq_ignore_ascii_case(name))
+        [Self::Http, Self::Https].into_iter().find(|scheme| scheme.as_str().eq_ignore_ascii_case(name))
+    }
+
+    /// Returns the scheme as it is written in a URL.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Http => "http",
+            Self::Https => "https",
+        }
     }
 
     pub(super) fn other(self) -> Self {
-        if self == Self::Http { Self::Https } else { Self::Http }
+        match self {
+            Self::Http => Self::Https,
+            Self::Https => Self::Http,
+        }
     }
 }
 
 impl fmt::Display for Scheme {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if *self == Self::Http { "HTTP" } else { "HTTPS" })
+        f.write_str(match self {
+            Self::Http => "HTTP",
+            Self::Https => "HTTPS",
+        })
     }
 }
 
+/// The result of probing one port of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// The pod answered with this HTTP status.
@@ -55,31 +69,47 @@ pub(crate) enum Outcome {
     Connected,
     Refused,
     TimedOut,
-    /// The probe says nothing about the pod, for example because it is forbidden.
+    /// The probe says nothing about the pod, for example because it is forbidden. The finding quotes the text.
     Failed(String),
+}
+
+/// The body of an error response. k8s-openapi's `Status` would also accept a pod's own JSON without a `kind`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ErrorBody {
+    kind: String,
+    message: String,
 }
 
 impl Outcome {
     /// Tells the API server's own errors, which are `Status` objects, from the pod's responses.
     pub(crate) fn of_response(code: u16, body: &[u8]) -> Self {
-        let status: Value = serde_json::from_slice(body).unwrap_or_default();
-        let message = text(&status["message"]);
+        // A body that is not JSON is the pod's own.
+        let ErrorBody { kind, message } = serde_json::from_slice(body).unwrap_or_default();
+        // A pod that is itself an API server refuses with a `Status` too, but names a path instead of a resource.
         let is_extension_server = message.contains("cannot get path");
-        if code < 400 || status["kind"] != "Status" || is_extension_server {
+        if code < 400 || kind != "Status" || is_extension_server {
             return Self::Answered(code);
+        }
+        if code == 403 {
+            return Self::Failed("you may not get pods/proxy".into());
         }
 
         let cause =
             message.strip_prefix("error trying to reach service: ").unwrap_or_default().to_lowercase();
-        let mentions = |phrases: &[&str]| phrases.iter().any(|it| cause.contains(it));
-        match code {
-            403 => Self::Failed("you may not get pods/proxy".into()),
+        if cause.contains("dial unix") || cause.contains("proxy") {
             // The API server's tunnel to the pod network has failed.
-            _ if mentions(&["dial unix", "proxy"]) => Self::Failed(message.into()),
-            _ if mentions(&["connection refused"]) => Self::Refused,
-            _ if mentions(&["timeout", "timed out"]) => Self::TimedOut,
-            _ if mentions(&AFTER_CONNECT) && !mentions(&["dial tcp"]) => Self::Connected,
-            _ => Self::Failed(message.into()),
+            return Self::Failed(message);
+        }
+
+        if cause.contains("connection refused") {
+            Self::Refused
+        } else if cause.contains("timeout") || cause.contains("timed out") {
+            Self::TimedOut
+        } else if AFTER_CONNECT.iter().any(|phrase| cause.contains(phrase)) && !cause.contains("dial tcp") {
+            Self::Connected
+        } else {
+            Self::Failed(message)
         }
     }
 }

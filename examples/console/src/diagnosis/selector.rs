@@ -2,130 +2,175 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use k8s_openapi::api::core::v1::{Container as ContainerSpec, Pod, Service};
+use kube_ctrl_informer::Field;
 
-use super::kind::{DAEMON_SET, DEPLOYMENT, POD, STATEFUL_SET};
-use super::object::{counted, has_finished, name, namespace, selector_string, service_selects};
-use super::service::{declares_target, is_target};
-use super::{Finding, Link, Observed, Severity, workload};
-use crate::target::{items, text};
+use super::finding::worst;
+use super::kind::{DAEMON_SET, DEPLOYMENT, STATEFUL_SET};
+use super::object::{Labels, Metadata, PodExt, SelectsPods, ServiceExt, SpecAndStatus, Workload};
+use super::text::counted;
+use super::{Finding, Observed, Severity, ports, workload};
 
-pub(super) fn check(service: &Value, pods: &[&Value], observed: &Observed) -> Finding {
-    let selector = selector_string(&service["spec"]["selector"]);
+/// The number of characters that a pod's labels must share with the selector for the pod to be suggested.
+const MIN_SIMILARITY: usize = 2;
+
+/// Judges the `pods` that the Service selects.
+pub(super) fn check(service: &Service, pods: &[&Pod], observed: &Observed) -> Finding {
     if pods.is_empty() {
-        return no_pods(service, &selector, observed);
+        return explain_empty_selection(service, observed);
     }
-
-    foreign_pod(service, &selector, pods).unwrap_or_else(|| {
-        Finding::ok(format!("selector {selector} matches {}", counted(pods.len() as u64, "pod")))
-    })
+    if let Some(finding) = foreign_pod(service, pods) {
+        return finding;
+    }
+    Finding::ok(format!("selector {} matches {}", service.pod_selector(), counted(pods.len(), "pod")))
 }
 
 /// Finds a pod of another workload that runs something else. A canary differs only in its image's tag.
-fn foreign_pod(service: &Value, selector: &str, pods: &[&Value]) -> Option<Finding> {
-    let serves = |pod: &Value| items(&service["spec"]["ports"]).iter().any(|port| declares_target(pod, port));
+fn foreign_pod(service: &Service, pods: &[&Pod]) -> Option<Finding> {
+    // The Service's own pod is the one that declares a target port, and whose workload is named most like the Service.
     let own = pods.iter().copied().min_by_key(|pod| {
         let workload = workload_name(pod);
-        (!serves(pod), !workload.starts_with(name(service)), workload.len())
+        (!declares_any_target(pod, service), !workload.starts_with(service.name()), workload.len())
     })?;
-    let command = |pod: &Value| {
-        servers(service, pod).first().map(|it| ["command", "args"].map(|field| it[field].clone()))
-    };
-    // Headless Services often span the components of one application, for discovery.
-    let likely = if service["spec"]["clusterIP"] == "None" { Severity::Info } else { Severity::Warning };
 
     let others = pods.iter().filter(|pod| workload_name(pod) != workload_name(own));
-    super::finding::worst(others.filter_map(|pod| {
-        let (severity, difference) = if serves(own) && !serves(pod) {
-            (likely, "declares no target port, unlike")
-        } else if images_differ(service, pod, own) {
-            (Severity::Info, "runs another image than")
-        } else if command(pod) != command(own) {
-            (Severity::Info, "runs another command than")
-        } else {
-            return None;
-        };
+    worst(others.filter_map(|other| compare_pods(service, own, other)))
+}
 
-        let text = format!(
-            "selector {selector} also takes pod {:?}, which {difference} pod {:?}",
-            name(pod),
-            name(own)
-        );
-        let remedy = "Unless that is intended, select by a label that only the Service's own pods have.";
-        Some(Finding::new(severity, text).remedy(remedy).about(Link::to(pod)))
-    }))
+fn compare_pods(service: &Service, own: &Pod, other: &Pod) -> Option<Finding> {
+    let (severity, difference) = if declares_any_target(own, service) && !declares_any_target(other, service)
+    {
+        // Headless Services often span the components of one application, for discovery.
+        let severity = if service.is_headless() { Severity::Info } else { Severity::Warning };
+        (severity, "declares no target port, unlike")
+    } else if images_differ(service, own, other) {
+        (Severity::Info, "runs another image than")
+    } else if commands_differ(service, own, other) {
+        (Severity::Info, "runs another command than")
+    } else {
+        return None;
+    };
+
+    let text = format!(
+        "selector {} also takes pod {:?}, which {difference} pod {:?}",
+        service.pod_selector(),
+        other.name(),
+        own.name()
+    );
+    let remedy = "Unless that is intended, select by a label that only the Service's own pods have.";
+    Some(Finding::new(severity, text).remedy(remedy).about(other.link()))
+}
+
+fn declares_any_target(pod: &Pod, service: &Service) -> bool {
+    service.spec().ports.items().iter().any(|port| ports::declares_target(pod, port))
 }
 
 /// Returns the name of the pod's Deployment or other owner, or else its own.
-fn workload_name(pod: &Value) -> &str {
-    let owner = pod["metadata"]["ownerReferences"][0]["name"].as_str().unwrap_or(name(pod));
-    let hash = text(&pod["metadata"]["labels"]["pod-template-hash"]);
+fn workload_name(pod: &Pod) -> &str {
+    // A Deployment names each ReplicaSet after itself and the template's hash.
+    let owner = pod.owner_references().first().map_or(pod.name(), |owner| owner.name.as_str());
+    let hash = pod.label("pod-template-hash").unwrap_or_default();
     owner.trim_suffix(hash).trim_end_matches('-')
 }
 
 /// Returns the containers that declare a target port, or all if none does.
-fn servers<'a>(service: &Value, pod: &'a Value) -> Vec<&'a Value> {
-    let is_targeted =
-        |declared: &Value| items(&service["spec"]["ports"]).iter().any(|port| is_target(declared, port));
-    let serves = |container: &&Value| items(&container["ports"]).iter().any(is_targeted);
+fn servers<'a>(service: &Service, pod: &'a Pod) -> Vec<&'a ContainerSpec> {
+    let containers = &pod.spec().containers;
+    let targeted: Vec<&ContainerSpec> =
+        containers.iter().filter(|container| is_targeted(container, service)).collect();
+    if targeted.is_empty() { containers.iter().collect() } else { targeted }
+}
 
-    let mut containers = Vec::from_iter(items(&pod["spec"]["containers"]));
-    if containers.iter().any(serves) {
-        containers.retain(serves);
-    }
-    containers
+fn is_targeted(container: &ContainerSpec, service: &Service) -> bool {
+    let service_ports = service.spec().ports.items();
+    container
+        .ports
+        .items()
+        .iter()
+        .any(|declared| service_ports.iter().any(|port| ports::is_target(declared, port)))
 }
 
 /// Whether each pod serves with an image that the other lacks. A shared or an added sidecar does not count.
-fn images_differ(service: &Value, a: &Value, b: &Value) -> bool {
-    let [a, b] =
-        [a, b].map(|pod| BTreeSet::from_iter(servers(service, pod).into_iter().filter_map(repository)));
-    !a.is_subset(&b) && !b.is_subset(&a)
+fn images_differ(service: &Service, own: &Pod, other: &Pod) -> bool {
+    let own_images: BTreeSet<&str> = servers(service, own).into_iter().map(image_basename).collect();
+    let other_images: BTreeSet<&str> = servers(service, other).into_iter().map(image_basename).collect();
+    !own_images.is_subset(&other_images) && !other_images.is_subset(&own_images)
+}
+
+fn commands_differ(service: &Service, own: &Pod, other: &Pod) -> bool {
+    let Some(own_server) = servers(service, own).first().copied() else { return false };
+    let Some(other_server) = servers(service, other).first().copied() else { return false };
+    own_server.command != other_server.command || own_server.args != other_server.args
 }
 
 /// Returns the name of a container's image, without registry, tag and digest.
-fn repository(container: &Value) -> Option<&str> {
-    text(&container["image"]).rsplit('/').next()?.split([':', '@']).next()
+fn image_basename(container: &ContainerSpec) -> &str {
+    let image = container.image.as_deref().unwrap_or_default();
+    let tagged = image.rsplit_once('/').map_or(image, |(_path, tagged)| tagged);
+    tagged.split_once([':', '@']).map_or(tagged, |(name, _version)| name)
 }
 
 /// Explains an empty selection by the workload that should have pods, or by the labels that come closest.
-fn no_pods(service: &Value, selector: &str, observed: &Observed) -> Finding {
-    let effect = format!("selector {selector} of Service {:?} matches no pod", name(service));
-    let lists = [DEPLOYMENT, STATEFUL_SET, DAEMON_SET].map(|kind| observed.list(kind, namespace(service)));
-    let workloads = lists.into_iter().flatten().flatten();
-    let selected =
-        workloads.filter(|it| service_selects(service, &it["spec"]["template"]["metadata"]["labels"]));
-    let is_idle = |workload: &Value| workload["spec"]["replicas"] == 0;
+fn explain_empty_selection(service: &Service, observed: &Observed) -> Finding {
+    let effect =
+        format!("selector {} of Service {:?} matches no pod", service.pod_selector(), service.name());
 
-    if let Some(owner) = selected.min_by_key(|it| is_idle(it)) {
-        let cause = workload::diagnose_replicated(owner, observed).about(Link::to(owner));
-        let text = format!("{effect}, and for {} {:?}, {}", text(&owner["kind"]), name(owner), cause.text);
+    if let Some(owner) = selected_workload(service, observed) {
+        let cause = workload::diagnose(owner, observed).about(owner.link());
+        let text = format!("{effect}, and for {} {:?}, {}", owner.kind.name, owner.name(), cause.text);
         // The idle half of a blue/green pair is a fault only for a client.
-        let severity = if is_idle(owner) { Severity::Info } else { Severity::Error };
+        let severity = if owner.is_scaled_to_zero() { Severity::Info } else { Severity::Error };
         return Finding { text, severity, ..cause };
     }
-    let finding = match closest_pod(service, observed) {
-        Some((pod, labels)) => {
-            Finding::error(format!("{effect}; the closest is {:?}, with {labels}", name(pod)))
-                .about(Link::to(pod))
-        }
-        None => Finding::error(effect),
+
+    let finding = if let Some(selector) = &service.spec().selector
+        && let Some(pod) = closest_pod(selector, service.namespace(), observed)
+    {
+        let labels = describe_mismatch(selector, pod);
+        Finding::error(format!("{effect}; the closest is {:?}, with {labels}", pod.name())).about(pod.link())
+    } else {
+        Finding::error(effect)
     };
     finding.remedy("Make the selector match the labels of pods in the Service's namespace.")
 }
 
-/// Returns the pod whose labels are most like the selector, and how they differ.
-fn closest_pod<'a>(service: &Value, observed: &'a Observed) -> Option<(&'a Value, String)> {
-    let selector = service["spec"]["selector"].as_object()?;
-    let likeness = |pod: &Value| -> usize {
-        let common = |a: &str, b: &str| a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count();
-        selector.iter().map(|(key, value)| common(text(value), text(&pod["metadata"]["labels"][key]))).sum()
-    };
-    let pods = observed.list(POD, namespace(service))?.iter().filter(|pod| !has_finished(pod));
-    let pod = pods.max_by_key(|pod| likeness(pod)).filter(|pod| likeness(pod) > 1)?;
-    let labels = &pod["metadata"]["labels"];
-    let differences = selector.iter().filter(|(key, value)| labels[*key] != **value).map(|(key, _)| {
-        labels[key].as_str().map_or_else(|| format!("no label {key}"), |value| format!("{key}={value}"))
-    });
-    Some((pod, Vec::from_iter(differences).join(" and ")))
+/// Returns a workload whose template the Service selects, and if possible one that wants pods.
+fn selected_workload<'o>(service: &Service, observed: &'o Observed) -> Option<&'o Workload> {
+    [DEPLOYMENT, STATEFUL_SET, DAEMON_SET]
+        .into_iter()
+        .flat_map(|kind| observed.workloads(kind, service.namespace()))
+        .filter(|workload| service.selects(&workload.pod_labels))
+        .min_by_key(|workload| workload.is_scaled_to_zero())
+}
+
+/// Returns the pod whose labels are most like the selector, unless none is similar.
+fn closest_pod<'o>(selector: &Labels, namespace: &str, observed: &'o Observed) -> Option<&'o Pod> {
+    observed
+        .list::<Pod>(namespace)?
+        .into_iter()
+        .filter(|pod| !pod.has_finished() && similarity(selector, pod) >= MIN_SIMILARITY)
+        .max_by_key(|pod| similarity(selector, pod))
+}
+
+/// Sums the lengths of the common prefixes of the selector's values and the pod's labels.
+fn similarity(selector: &Labels, pod: &Pod) -> usize {
+    let mut total = 0;
+    for (key, wanted) in selector {
+        let actual = pod.label(key).unwrap_or_default();
+        total += wanted.bytes().zip(actual.bytes()).take_while(|(wanted, actual)| wanted == actual).count();
+    }
+    total
+}
+
+/// Describes the pod's labels that do not match the selector, such as `app=web and no label tier`.
+fn describe_mismatch(selector: &Labels, pod: &Pod) -> String {
+    let mut differences = Vec::new();
+    for (key, wanted) in selector {
+        match pod.label(key) {
+            Some(actual) if actual == wanted.as_str() => {}
+            Some(actual) => differences.push(format!("{key}={actual}")),
+            None => differences.push(format!("no label {key}")),
+        }
+    }
+    differences.join(" and ")
 }

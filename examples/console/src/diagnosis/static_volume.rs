@@ -1,54 +1,70 @@
 //! Compares a pending claim with the existing PersistentVolumes of its class.
 
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use kube_api_values::quantity::parse_nanos;
-use serde_json::Value;
+use kube_ctrl_informer::Field;
 
-use super::kind::VOLUME;
-use super::object::name;
-use super::{Finding, Link, Observed};
-use crate::target::{items, text};
+use super::claim::requested_storage;
+use super::object::{Metadata, SpecAndStatus, quantity};
+use super::{Finding, Observed};
 
-const MATCH_REMEDY: &str =
-    "Create a volume that fits the claim, or create the claim again with what the volume offers.";
+/// Explains why no unused volume fits the claim. Returns `None` if the class has no unused volume, or one may fit.
+pub(super) fn check(claim: &PersistentVolumeClaim, observed: &Observed) -> Option<Finding> {
+    let volumes = observed.list::<PersistentVolume>("")?;
+    if !observed.is_complete::<PersistentVolume>("") {
+        return None;
+    }
 
-/// Names what keeps a volume from the claim. Returns `None` if the class has no unused volume, or one may fit.
-pub(super) fn check(claim: &Value, observed: &Observed) -> Option<Finding> {
-    let class = |object: &Value| text(&object["spec"]["storageClassName"]).to_owned();
-    let volumes = observed.list(VOLUME, "").filter(|_| !observed.is_truncated(VOLUME, ""))?;
-    let unused = volumes.iter().filter(|it| class(it) == class(claim) && it["status"]["phase"] != "Bound");
+    let class = claim.spec().storage_class_name.as_deref().unwrap_or_default();
+    let mismatches: Vec<Option<Finding>> = volumes
+        .into_iter()
+        .filter(|volume| volume.spec().storage_class_name.as_deref().unwrap_or_default() == class)
+        .filter(|volume| volume.status().phase.as_deref() != Some("Bound"))
+        .map(|volume| mismatch(claim, volume))
+        .collect();
 
-    let mismatches: Vec<_> = unused.map(|volume| mismatch(claim, volume)).collect::<Option<_>>()?;
-    mismatches.into_iter().next()
+    let may_fit = mismatches.iter().any(Option::is_none);
+    if may_fit {
+        return None;
+    }
+    mismatches.into_iter().flatten().next()
 }
 
-fn mismatch(claim: &Value, volume: &Value) -> Option<Finding> {
-    let (cause, remedy) = match volume["status"]["phase"] == "Released" {
-        true => (
-            format!(
-                "is Released, and still reserved for the deleted claim {}",
-                volume["spec"]["claimRef"]["name"]
-            ),
-            "If its data may be reused, remove the volume's claimRef.",
-        ),
-        false => (difference(&claim["spec"], &volume["spec"])?, MATCH_REMEDY),
+/// Returns why the volume does not fit the claim, or `None` if it may.
+fn mismatch(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<Finding> {
+    let subject = format!("no volume fits the claim: PersistentVolume {:?}", volume.name());
+
+    let finding = if volume.status().phase.as_deref() == Some("Released") {
+        let owner =
+            volume.spec().claim_ref.as_ref().and_then(|owner| owner.name.as_deref()).unwrap_or_default();
+        Finding::error(format!("{subject} is Released, and still reserved for the deleted claim {owner:?}"))
+            .remedy("If its data may be reused, remove the volume's claimRef.")
+    } else {
+        let remedy =
+            "Create a volume that fits the claim, or create the claim again with what the volume offers.";
+        Finding::error(format!("{subject} {}", difference(claim, volume)?)).remedy(remedy)
     };
-
-    let text = format!("no volume fits the claim: PersistentVolume {:?} {cause}", name(volume));
-    Some(Finding::error(text).remedy(remedy).about(Link::to(volume)))
+    Some(finding.about(volume.link()))
 }
 
-fn difference(wanted: &Value, offered: &Value) -> Option<String> {
-    let request = text(&wanted["resources"]["requests"]["storage"]);
-    let capacity = text(&offered["capacity"]["storage"]);
+/// Describes the first requirement of the claim that the volume does not meet.
+fn difference(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<String> {
+    let wanted = claim.spec();
+    let offered = volume.spec();
+
+    let request = requested_storage(claim);
+    let capacity = quantity(offered.capacity.as_ref(), "storage").unwrap_or_default();
     if parse_nanos(capacity) < parse_nanos(request) {
         return Some(format!("has {capacity}, not {request}"));
     }
 
-    let modes = items(&offered["accessModes"]);
-    if let Some(mode) = items(&wanted["accessModes"]).iter().find(|it| !modes.contains(it)) {
-        return Some(format!("lacks access mode {}", text(mode)));
+    let offered_modes = offered.access_modes.items();
+    if let Some(mode) = wanted.access_modes.items().iter().find(|mode| !offered_modes.contains(mode)) {
+        return Some(format!("lacks access mode {mode}"));
     }
 
-    (wanted["volumeMode"] != offered["volumeMode"])
-        .then(|| format!("has volumeMode {}", text(&offered["volumeMode"])))
+    if wanted.volume_mode != offered.volume_mode {
+        return Some(format!("has volumeMode {}", offered.volume_mode.as_deref().unwrap_or_default()));
+    }
+    None
 }

@@ -1,96 +1,142 @@
 //! Checks the TLS Secrets of an Ingress or Gateway against the hosts that it routes.
 
-use serde_json::Value;
+use k8s_openapi::api::networking::v1::{Ingress, IngressTLS};
+use kube_ctrl_informer::Field;
 
 use super::certificate::covers;
+use super::finding::worst;
 use super::kind::SECRET;
-use super::object::namespace;
-use super::secret::SecretFacts;
-use super::trace::unreadable;
+use super::object::gateway_api::{Gateway, GatewayRoute, Listener, ParentRef};
+use super::object::{Metadata, RedactedSecret, SpecAndStatus};
 use super::{Finding, Link, Lookup, Observed};
-use crate::target::{items, text};
 
 pub(super) const SECRET_TYPE: &str = "kubernetes.io/tls";
 
 /// Returns a finding for each entry of `spec.tls`, and one for a host that they leave out.
-pub(super) fn of_ingress(ingress: &Value, observed: &Observed) -> Vec<Finding> {
-    let entries = items(&ingress["spec"]["tls"]);
-    let routed = Vec::from_iter(items(&ingress["spec"]["rules"]).iter().filter_map(|it| it["host"].as_str()));
+pub(super) fn of_ingress(ingress: &Ingress, observed: &Observed) -> Vec<Finding> {
+    let entries = ingress.spec().tls.items();
+    let routed: Vec<&str> =
+        ingress.spec().rules.items().iter().filter_map(|rule| rule.host.as_deref()).collect();
 
-    let findings = entries.iter().map(|entry| {
-        let Some(secret) = entry["secretName"].as_str() else {
-            return Finding::info("it uses the controller's default certificate, which is not checked");
+    let mut findings = Vec::new();
+    for entry in entries {
+        let Some(secret_name) = &entry.secret_name else {
+            findings
+                .push(Finding::info("it uses the controller's default certificate, which is not checked"));
+            continue;
         };
-        let hosts = match hosts(entry) {
-            listed if listed.is_empty() && entries.len() == 1 => routed.clone(),
-            listed => served_hosts(listed, &routed),
+
+        // A single entry without hosts must serve all rules.
+        let listed = listed_hosts(entry);
+        let hosts = if listed.is_empty() && entries.len() == 1 {
+            routed.clone()
+        } else {
+            served_hosts(listed, &routed)
         };
-        check_secret(&Link::new(SECRET, namespace(ingress), secret), &hosts, observed)
-    });
-    findings.chain(unlisted_host(ingress, &routed)).collect()
+        findings.push(check_secret(&Link::new(SECRET, ingress.namespace(), secret_name), &hosts, observed));
+    }
+
+    if let Some(finding) = unlisted_host(ingress, &routed) {
+        findings.push(finding);
+    }
+    findings
 }
 
 /// Returns a finding for each of the Gateway's listeners that terminates TLS for the route.
 pub(super) fn of_gateway(
-    gateway: &Value,
-    parent: &Value,
-    route: &Value,
+    gateway: &Gateway,
+    parent: &ParentRef,
+    route: &GatewayRoute,
     observed: &Observed,
 ) -> Vec<Finding> {
-    let routed = Vec::from_iter(items(&route["spec"]["hostnames"]).iter().map(text));
-    let is_attached = |listener: &&Value| {
-        let selects = |key, field| parent[key].is_null() || parent[key] == listener[field];
-        listener["protocol"] == "HTTPS" && selects("sectionName", "name") && selects("port", "port")
-    };
-
-    let findings = items(&gateway["spec"]["listeners"]).iter().filter(is_attached).filter_map(|listener| {
-        let hosts = match listener["hostname"].as_str() {
-            None => routed.clone(),
-            Some(own) if routed.is_empty() || routed.iter().any(|it| covers(it, own)) => vec![own],
-            Some(own) => Vec::from_iter(routed.iter().copied().filter(|it| covers(own, it))),
-        };
-        let references = items(&listener["tls"]["certificateRefs"]).iter();
-        let secrets = Vec::from_iter(references.filter(|it| matches!(text(&it["kind"]), "" | "Secret")));
-
-        // One certificate is enough for each host.
-        let best = |host: &str| {
-            let findings = secrets.iter().map(|it| {
-                let scope = it["namespace"].as_str().unwrap_or(namespace(gateway));
-                check_secret(&Link::new(SECRET, scope, text(&it["name"])), &[host], observed)
-            });
-            findings.min_by_key(|it| it.severity)
-        };
-        super::finding::worst(hosts.into_iter().filter_map(best))
-    });
-    findings.collect()
+    gateway
+        .spec
+        .listeners
+        .iter()
+        .filter(|listener| listener.protocol == "HTTPS" && attaches_to(parent, listener))
+        .filter_map(|listener| check_listener(gateway, listener, route, observed))
+        .collect()
 }
 
 /// Whether the Ingress asks for HTTPS for this host.
-pub(super) fn is_listed(ingress: &Value, host: &str) -> bool {
-    let mut entries = items(&ingress["spec"]["tls"]).iter().map(hosts);
-    entries.any(|listed| listed.is_empty() || listed.iter().any(|it| covers(it, host)))
+pub(super) fn is_listed(ingress: &Ingress, host: &str) -> bool {
+    ingress.spec().tls.items().iter().any(|entry| {
+        let listed = entry.hosts.items();
+        listed.is_empty() || listed.iter().any(|pattern| covers(pattern, host))
+    })
 }
 
-fn hosts(entry: &Value) -> Vec<&str> {
-    items(&entry["hosts"]).iter().map(text).collect()
+fn attaches_to(parent: &ParentRef, listener: &Listener) -> bool {
+    parent.section_name.as_ref().is_none_or(|name| *name == listener.name)
+        && parent.port.is_none_or(|port| port == listener.port)
 }
 
-/// Returns the routed hosts that a TLS entry applies to, or else its own.
+/// Returns `None` if the listener serves none of the route's hosts, or has no Secret.
+fn check_listener(
+    gateway: &Gateway,
+    listener: &Listener,
+    route: &GatewayRoute,
+    observed: &Observed,
+) -> Option<Finding> {
+    let secrets: Vec<Link> = listener
+        .tls
+        .certificate_refs
+        .iter()
+        .filter(|reference| matches!(reference.kind.as_str(), "" | "Secret"))
+        .map(|reference| {
+            Link::new(SECRET, reference.namespace.as_deref().unwrap_or(gateway.namespace()), &reference.name)
+        })
+        .collect();
+
+    // One certificate is enough for each host, so the best one counts.
+    let mut findings = Vec::new();
+    for host in common_hosts(listener, route) {
+        let candidates = secrets.iter().map(|secret| check_secret(secret, &[host], observed));
+        if let Some(best) = candidates.min_by_key(|finding| finding.severity) {
+            findings.push(best);
+        }
+    }
+    worst(findings)
+}
+
+/// Returns the hosts that both the listener and the route match. One without a hostname matches all.
+fn common_hosts<'a>(listener: &'a Listener, route: &'a GatewayRoute) -> Vec<&'a str> {
+    let mut routed: Vec<&str> = route.spec.hostnames.iter().map(String::as_str).collect();
+    let Some(hostname) = listener.hostname.as_deref() else { return routed };
+
+    if routed.is_empty() || routed.iter().any(|pattern| covers(pattern, hostname)) {
+        return vec![hostname];
+    }
+    routed.retain(|host| covers(hostname, host));
+    routed
+}
+
+fn listed_hosts(entry: &IngressTLS) -> Vec<&str> {
+    entry.hosts.items().iter().map(String::as_str).collect()
+}
+
+/// Returns the hosts that both a TLS entry and a rule match, or else the entry's own. Either may have a wildcard.
 fn served_hosts<'a>(listed: Vec<&'a str>, routed: &[&'a str]) -> Vec<&'a str> {
-    let applies = |host: &&str| listed.iter().any(|it| covers(it, host));
-    let under_wildcard = listed.iter().copied().filter(|host| routed.iter().any(|it| covers(it, host)));
-    let served = Vec::from_iter(routed.iter().copied().filter(applies).chain(under_wildcard));
+    let routed_and_listed = routed.iter().filter(|host| listed.iter().any(|pattern| covers(pattern, host)));
+    let listed_and_routed = listed.iter().filter(|host| routed.iter().any(|pattern| covers(pattern, host)));
+
+    let served: Vec<&str> = routed_and_listed.chain(listed_and_routed).copied().collect();
     if served.is_empty() { listed } else { served }
 }
 
-/// A host may be meant for HTTP only. It is a mistake if a TLS host has no rule either.
-fn unlisted_host(ingress: &Value, routed: &[&str]) -> Option<Finding> {
-    let listed = Vec::from_iter(items(&ingress["spec"]["tls"]).iter().flat_map(hosts));
-    let host = routed.iter().find(|host| !listed.is_empty() && !is_listed(ingress, host))?;
-    let is_routed = |own: &&&str| routed.iter().any(|it| covers(own, it) || covers(it, own));
-
+/// Finds a routed host that `spec.tls` leaves out, although it lists others.
+fn unlisted_host(ingress: &Ingress, routed: &[&str]) -> Option<Finding> {
+    let listed: Vec<&str> = ingress.spec().tls.items().iter().flat_map(listed_hosts).collect();
+    if listed.is_empty() {
+        return None;
+    }
+    let host = routed.iter().find(|host| !is_listed(ingress, host))?;
     let text = format!("host {host:?} is not in spec.tls, so it may get the default certificate");
-    let finding = match listed.iter().find(|own| !is_routed(own)) {
+
+    // The host may be meant for HTTP only. It is a mistake if a TLS host has no rule either.
+    let unused =
+        listed.iter().find(|listed| !routed.iter().any(|host| covers(listed, host) || covers(host, listed)));
+    let finding = match unused {
         Some(unused) => Finding::warning(format!("{text}, while TLS host {unused:?} has no rule")),
         None => Finding::info(text),
     };
@@ -99,29 +145,36 @@ fn unlisted_host(ingress: &Value, routed: &[&str]) -> Option<Finding> {
 
 fn check_secret(link: &Link, hosts: &[&str], observed: &Observed) -> Finding {
     let title = format!("TLS Secret {:?}", link.name);
-    let secret = match observed.get(SECRET, &link.namespace, &link.name) {
-        Lookup::Found(secret) => secret,
-        Lookup::Unknown => return unreadable(&title),
-        Lookup::Missing => {
-            return Finding::error(format!("{title} does not exist, so clients get no matching certificate"))
-                .remedy("Create the Secret in the same namespace, or check the issuer that should.");
-        }
-    };
 
-    let facts = SecretFacts::of(secret);
-    let missing = ["tls.crt", "tls.key"].into_iter().find(|key| text(&secret["data"][key]).is_empty());
-    let finding = match (missing, facts.certificate) {
-        _ if secret["type"] != SECRET_TYPE => {
-            Finding::warning(format!("{title} is not of type {SECRET_TYPE}, which controllers may require"))
+    match observed.get::<RedactedSecret>(&link.namespace, &link.name) {
+        Lookup::Found(secret) => check_contents(secret, &title, hosts, observed).about(link.clone()),
+        Lookup::Unknown => Finding::unreadable(&title),
+        Lookup::Missing => {
+            Finding::error(format!("{title} does not exist, so clients get no matching certificate"))
+                .remedy("Create the Secret in the same namespace, or check the issuer that should.")
         }
-        (Some(key), _) => Finding::error(format!("{title} has no {key}")),
-        (None, None) => Finding::error(format!("the tls.crt of {title} is no PEM certificate"))
-            .remedy("Create the Secret with kubectl create secret tls, which encodes the files once."),
-        (None, Some(_)) if facts.has_wrong_key => {
-            Finding::error(format!("the tls.key of {title} is not the key of its first certificate"))
-                .remedy("Use the matching key, and put the server's certificate before its issuers.")
+    }
+}
+
+fn check_contents(secret: &RedactedSecret, title: &str, hosts: &[&str], observed: &Observed) -> Finding {
+    if secret.type_ != SECRET_TYPE {
+        return Finding::warning(format!(
+            "{title} is not of type {SECRET_TYPE}, which controllers may require"
+        ));
+    }
+    for key in ["tls.crt", "tls.key"] {
+        if !secret.keys_with_value.contains(key) {
+            return Finding::error(format!("{title} has no {key}"));
         }
-        (None, Some(it)) => it.check(&format!("the certificate in {title}"), hosts, observed),
+    }
+
+    let Some(certificate) = &secret.certificate else {
+        return Finding::error(format!("the tls.crt of {title} is no PEM certificate"))
+            .remedy("Create the Secret with kubectl create secret tls, which encodes the files once.");
     };
-    finding.about(link.clone())
+    if secret.has_wrong_key {
+        return Finding::error(format!("the tls.key of {title} is not the key of its first certificate"))
+            .remedy("Use the matching key, and put the server's certificate before its issuers.");
+    }
+    certificate.check(&format!("the certificate in {title}"), hosts, observed)
 }

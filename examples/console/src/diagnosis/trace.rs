@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::finding::worst;
 use super::policy::Source;
 use super::probe::Scheme;
 use super::request::Destination;
@@ -34,16 +35,16 @@ pub(super) struct TracedRequest<'a> {
 }
 
 impl<'a> TracedRequest<'a> {
+    /// The request comes from `default_client` unless the user has named one.
     pub(super) fn new(options: &'a TraceOptions, default_client: Source<'a>) -> Self {
-        Self {
-            client: Source::named(&options.from).unwrap_or(default_client),
-            scheme: None,
-            probe: options.probe,
-            has_client: Source::named(&options.from).is_some(),
-        }
+        let from = options.from.trim();
+        let has_client = !from.is_empty();
+        let client = if has_client { Source::Named(from) } else { default_client };
+        Self { client, scheme: None, probe: options.probe, has_client }
     }
 }
 
+/// One link of a route, with the finding about it.
 #[derive(Debug, Serialize)]
 pub(crate) struct Step {
     pub(crate) name: &'static str,
@@ -57,34 +58,35 @@ pub(crate) struct Route {
     pub(crate) steps: Vec<Step>,
 }
 
+/// A request cannot get past the route's last step, so the links after it are not checked.
+#[derive(Debug)]
+pub(super) struct BrokenLink;
+
 impl Route {
-    /// Runs `follow`, which adds steps and returns early at a broken one.
-    pub(super) fn follow(title: String, follow: impl FnOnce(&mut Self) -> Option<()>) -> Self {
+    /// Runs `add_steps`, which returns early at a broken link.
+    pub(super) fn follow(title: String, add_steps: impl FnOnce(&mut Self) -> Result<(), BrokenLink>) -> Self {
         let mut route = Self { title, steps: Vec::new() };
-        follow(&mut route);
+        // The error only ends the walk. The steps say what is broken.
+        let _ = add_steps(&mut route);
         route
     }
 
-    /// Adds a step. Returns `None` if the link is broken.
-    pub(super) fn check(&mut self, name: &'static str, finding: Finding) -> Option<()> {
-        let holds = finding.severity != Severity::Error;
+    /// Adds a step, and fails if its finding is an error.
+    pub(super) fn check(&mut self, name: &'static str, finding: Finding) -> Result<(), BrokenLink> {
+        let is_broken = finding.severity == Severity::Error;
         self.steps.push(Step { name, finding });
-        holds.then_some(())
+        if is_broken { Err(BrokenLink) } else { Ok(()) }
     }
 }
 
 /// Returns the first broken link, or else the first doubtful one, or `None` without routes.
-pub(crate) fn first_broken_link(routes: &[Route]) -> Option<Finding> {
-    let worst =
-        super::finding::worst(routes.iter().flat_map(|route| &route.steps).map(|step| step.finding.clone()))?;
-    Some(match worst.severity {
-        Severity::Ok => Finding::ok("every link to its backends holds"),
-        Severity::Info => worst.despite("no link is known to be broken"),
-        Severity::Warning | Severity::Error => worst,
-    })
-}
+pub(super) fn first_broken_link(routes: &[Route]) -> Option<Finding> {
+    let steps = routes.iter().flat_map(|route| &route.steps);
+    let finding = worst(steps.map(|step| step.finding.clone()))?;
 
-/// Returns the finding for a link that the user may not read.
-pub(super) fn unreadable(what: &str) -> Finding {
-    Finding::info(format!("{what} cannot be read"))
+    Some(match finding.severity {
+        Severity::Ok => Finding::ok("every link to its backends holds"),
+        Severity::Info => finding.despite("no link is known to be broken"),
+        Severity::Warning | Severity::Error => finding,
+    })
 }

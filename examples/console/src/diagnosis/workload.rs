@@ -1,95 +1,96 @@
-//! Diagnoses the controllers of pods.
+//! Diagnoses a Deployment, StatefulSet, DaemonSet, ReplicaSet or ReplicationController.
 
-use serde_json::Value;
-
-use super::kind::REPLICA_SET;
-use super::object::{condition, explanation, is_owned_by, is_true, name, namespace, selector_string};
+use super::finding::worst;
+use super::kind::{DAEMON_SET, DEPLOYMENT};
+use super::object::{Conditions, EventExt, Metadata, Workload};
 use super::{
-    Finding, Link, Observed, Severity, autoscaler, concern, daemon_set, eviction, governing_service, image,
-    pod, template,
+    Finding, Observed, Severity, autoscaler, concern, daemon_set, eviction, governing_service, image, pod,
+    template,
 };
-use crate::target::text;
 
-/// A workload's pod counts, which each kind reports in its own fields.
-struct Replicas {
-    desired: u64,
-    existing: u64,
-    ready: u64,
-    updated: u64,
-}
+/// Parts of the messages with which the scheduler, the attach controller and the kubelet refuse a volume that another
+/// pod holds.
+const VOLUME_IN_USE: [&str; 3] = ["ReadWriteOncePod", "Multi-Attach", "already mounted"];
 
-impl Replicas {
-    fn of(workload: &Value) -> Self {
-        let spec = &workload["spec"];
-        let count = |field: &str| workload["status"][field].as_u64().unwrap_or(0);
-        let mut replicas = match text(&workload["kind"]) {
-            "DaemonSet" => Self {
-                desired: count("desiredNumberScheduled"),
-                existing: count("currentNumberScheduled"),
-                ready: count("numberReady"),
-                updated: count("updatedNumberScheduled"),
-            },
-            _ => Self {
-                desired: spec["replicas"].as_u64().unwrap_or(1),
-                existing: count("replicas"),
-                ready: count("readyReplicas"),
-                updated: count("updatedReplicas"),
-            },
-        };
-        let strategy = &spec["updateStrategy"];
-        let is_manual =
-            strategy["type"] == "OnDelete" || strategy["rollingUpdate"]["partition"].as_u64() > Some(0);
-        if is_manual || matches!(text(&workload["kind"]), "ReplicaSet" | "ReplicationController") {
-            replicas.updated = replicas.existing;
-        }
-        replicas
+pub(super) fn diagnose(workload: &Workload, observed: &Observed) -> Finding {
+    let replicas = workload.replicas;
+    let state = pod::describe_ready(replicas.ready, replicas.desired);
+
+    if replicas.ready < replicas.desired {
+        explain(&state, workload, observed)
+    } else if is_rolling_out(workload) {
+        explain("the rollout has not finished", workload, observed)
+    } else if !workload.is_observed() {
+        unobserved()
+    } else if replicas.desired > 0 {
+        Finding::healthy(&state, worst_concern(workload, observed))
+    } else if workload.kind == DAEMON_SET {
+        Finding::info("no node matches its node selector, affinity and tolerations")
+            .with_hint(daemon_set::excluded_node(workload, observed))
+    } else {
+        Finding::info("it is scaled to zero")
     }
 }
 
-pub(super) fn diagnose_replicated(workload: &Value, observed: &Observed) -> Finding {
-    let Replicas { desired, existing, ready, updated } = Replicas::of(workload);
-    let is_current =
-        workload["status"]["observedGeneration"].as_u64() >= workload["metadata"]["generation"].as_u64();
-    let state = pod::describe_ready(ready, desired);
-    let effect = match (ready < desired, updated < desired || updated < existing) {
-        (true, _) => state,
-        (false, true) => "the rollout has not finished".to_owned(),
-        (false, false) if !is_current => return unobserved(),
-        (false, false) if desired > 0 => {
-            return concern(workload, observed).map_or_else(|| Finding::ok(&state), |it| it.despite(&state));
-        }
-        (false, false) if workload["kind"] == "DaemonSet" => {
-            return Finding::info("no node matches its node selector, affinity and tolerations")
-                .with_hint(daemon_set::excluded_node(workload, observed));
-        }
-        (false, false) => return Finding::info("it is scaled to zero"),
-    };
-    let refusal = || refusal_event(workload, observed).filter(|_| existing < desired);
-    let from_pods = pod::worst_of(observed.pods_of(workload).unwrap_or_default(), observed);
+/// Returns why the API server refuses new pods, from the Events of a kind that has no `ReplicaFailure` condition.
+pub(super) fn refusal_event(owner: &dyn Metadata, observed: &Observed) -> Option<Finding> {
+    // A later success shows that the refusal is over.
+    let event = observed.last_event(owner, &["FailedCreate", "SuccessfulCreate"])?;
+    if event.reason() != "FailedCreate" {
+        return None;
+    }
+    Some(refused(event.explanation()))
+}
+
+/// Returns the finding for an object whose status describes an earlier generation.
+pub(super) fn unobserved() -> Finding {
+    Finding::warning("its controller has not seen the last change yet")
+        .remedy("If this lasts, check that the controller manager runs, with this controller enabled.")
+}
+
+fn is_rolling_out(workload: &Workload) -> bool {
+    // Pods that the controller leaves on an old template on purpose count as updated.
+    let replicas = workload.replicas;
+    let is_manual = workload.updates_on_delete || workload.partition > 0;
+    let updated = if is_manual { replicas.existing } else { replicas.updated };
+    updated < replicas.desired || updated < replicas.existing
+}
+
+/// Explains `effect`, which says that pods are not ready or not updated.
+fn explain(effect: &str, workload: &Workload, observed: &Observed) -> Finding {
+    if let Some(cause) = worst_cause(workload, observed) {
+        // Only a program that has started can miss the DNS names of its peers.
+        let naming = if cause.log.is_some() { governing_service::check(workload, observed) } else { None };
+        return cause.causing(effect).with_hint(naming.filter(|naming| naming.severity > Severity::Ok));
+    }
+
+    if !workload.is_observed() {
+        unobserved().causing(effect)
+    } else if observed.pods_of(workload).is_none() {
+        Finding::warning(format!("{effect}, and its pods cannot be read"))
+    } else {
+        Finding::warning(effect)
+    }
+}
+
+fn worst_cause(workload: &Workload, observed: &Observed) -> Option<Finding> {
+    let pods = observed.pods_of(workload).unwrap_or_default();
+    let lacks_pods = workload.replicas.existing < workload.replicas.desired;
+
+    // Of equally severe causes, the first one is reported.
     let causes = [
         replica_failure(workload, observed),
         template::stuck_pod(workload, observed),
-        eviction::recent(workload, observed).filter(|it| it.severity >= Severity::Warning),
-        from_pods.map(|cause| exclusive_volume(workload, cause)),
-        refusal(),
+        eviction::recent(workload, observed).filter(|evictions| evictions.severity >= Severity::Warning),
+        pod::worst_of(&pods, observed).map(|cause| suggest_recreate(workload, cause)),
+        if lacks_pods { refusal_event(workload, observed) } else { None },
         stalled_rollout(workload),
     ];
-    match super::finding::worst(causes.into_iter().flatten()) {
-        Some(cause) => {
-            // Only a program that has started can miss the DNS names of its peers.
-            let naming = cause.log.as_ref().and_then(|_| governing_service::check(workload, observed));
-            cause.causing(&effect).with_hint(naming.filter(|it| it.severity > Severity::Ok))
-        }
-        None if !is_current => unobserved().causing(&effect),
-        None if observed.pods_of(workload).is_none() => {
-            Finding::warning(format!("{effect}, and its pods cannot be read"))
-        }
-        None => Finding::warning(effect),
-    }
+    worst(causes.into_iter().flatten())
 }
 
 /// Returns what is wrong with a workload although all its pods are ready.
-fn concern(workload: &Value, observed: &Observed) -> Option<Finding> {
+fn worst_concern(workload: &Workload, observed: &Observed) -> Option<Finding> {
     let findings = [
         template::check(workload, observed),
         governing_service::check(workload, observed),
@@ -99,52 +100,41 @@ fn concern(workload: &Value, observed: &Observed) -> Option<Finding> {
         autoscaler::of_workload(workload, observed),
         concern::of_pods(workload, observed),
     ];
-    super::finding::worst(findings.into_iter().flatten())
-}
-
-/// Returns the ReplicaSets of a Deployment.
-pub(crate) fn replica_sets<'a>(deployment: &Value, observed: &'a Observed) -> Vec<&'a Value> {
-    let labels = selector_string(&deployment["spec"]["selector"]);
-    let all = observed.select(REPLICA_SET, namespace(deployment), labels).unwrap_or_default();
-    all.iter().filter(|it| is_owned_by(it, deployment)).collect()
+    worst(findings.into_iter().flatten())
 }
 
 /// Returns why the API server refuses the pods of a ReplicaSet, or of one of a Deployment's ReplicaSets.
-fn replica_failure(workload: &Value, observed: &Observed) -> Option<Finding> {
-    let sets = if workload["kind"] == "Deployment" { replica_sets(workload, observed) } else { Vec::new() };
-    let failing = sets.into_iter().chain([workload]).find(|it| is_true(it, "ReplicaFailure"))?;
-    let finding = refused(explanation(condition(failing, "ReplicaFailure")));
-    Some(if name(failing) == name(workload) { finding } else { finding.about(Link::to(failing)) })
-}
-
-/// Returns a refusal from the Events of a kind that has no `ReplicaFailure` condition.
-pub(super) fn refusal_event(workload: &Value, observed: &Observed) -> Option<Finding> {
-    let event = observed.last_event(workload, &["FailedCreate", "SuccessfulCreate"])?;
-    (event["reason"] == "FailedCreate").then(|| refused(explanation(event)))
-}
-
-fn refused(message: &str) -> Finding {
-    // The prefix names a pod that never existed.
-    let message = message.split_once("is forbidden: ").map_or(message, |(_, cause)| cause);
-    let finding = Finding::error("new pods are refused").detail(message);
-    match message.contains("quota") {
-        true => finding.remedy("Raise the ResourceQuota, or set requests and limits that fit it."),
-        false => {
-            finding.remedy("Change the pod template, or the policy that refuses it. The controller retries.")
+fn replica_failure(workload: &Workload, observed: &Observed) -> Option<Finding> {
+    if workload.kind == DEPLOYMENT {
+        for set in observed.replica_sets_of(workload) {
+            if let Some(failure) = set.true_condition("ReplicaFailure") {
+                return Some(refused(failure.explanation()).about(set.link()));
+            }
         }
     }
+
+    let failure = workload.true_condition("ReplicaFailure")?;
+    Some(refused(failure.explanation()))
 }
 
-pub(super) fn unobserved() -> Finding {
-    Finding::warning("its controller has not seen the last change yet")
-        .remedy("If this lasts, check that the controller manager runs, with this controller enabled.")
+/// Explains the message with which the API server has refused a pod.
+fn refused(message: &str) -> Finding {
+    // The prefix names a pod that never existed.
+    let message = message.split_once("is forbidden: ").map_or(message, |(_prefix, cause)| cause);
+
+    let remedy = if message.contains("quota") {
+        "Raise the ResourceQuota, or set requests and limits that fit it."
+    } else {
+        "Change the pod template, or the policy that refuses it. The controller retries."
+    };
+    Finding::error("new pods are refused").detail(message).remedy(remedy)
 }
 
-/// A rolling update keeps the old pod until the new one is ready, so they cannot hand over a volume.
-fn exclusive_volume(workload: &Value, cause: Finding) -> Finding {
-    let is_in_use =
-        ["ReadWriteOncePod", "Multi-Attach", "already mounted"].iter().any(|it| cause.text.contains(it));
-    if !is_in_use || workload["kind"] != "Deployment" || Replicas::of(workload).ready == 0 {
+/// Replaces the remedy if a new pod waits for a volume that an old pod holds. A rolling update keeps the old pod until
+/// the new one is ready, so they cannot hand over a volume.
+fn suggest_recreate(workload: &Workload, cause: Finding) -> Finding {
+    let is_in_use = VOLUME_IN_USE.iter().any(|phrase| cause.text.contains(phrase));
+    if !is_in_use || workload.kind != DEPLOYMENT || workload.replicas.ready == 0 {
         return cause;
     }
     cause.remedy(
@@ -152,13 +142,15 @@ fn exclusive_volume(workload: &Value, cause: Finding) -> Finding {
     )
 }
 
-fn stalled_rollout(workload: &Value) -> Option<Finding> {
-    if workload["spec"]["paused"] == true {
-        return Some(
-            Finding::warning("the Deployment is paused").remedy("Resume it with kubectl rollout resume."),
-        );
+fn stalled_rollout(workload: &Workload) -> Option<Finding> {
+    if workload.is_paused {
+        let remedy = "Resume it with kubectl rollout resume.";
+        return Some(Finding::warning("the Deployment is paused").remedy(remedy));
     }
-    let progressing = condition(workload, "Progressing");
-    (progressing["status"] == "False")
-        .then(|| Finding::warning("it makes no progress").detail(explanation(progressing)))
+
+    let progressing = workload.condition("Progressing")?;
+    if !progressing.is_false() {
+        return None;
+    }
+    Some(Finding::warning("it makes no progress").detail(progressing.explanation()))
 }

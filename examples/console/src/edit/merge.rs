@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::value::Index;
+use serde_json::{Map, Value};
 
 /// A field that both sides changed differently. The values are JSON text, or empty if the field was removed.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,42 +17,82 @@ pub(crate) struct Conflict {
 /// Applies the changes from `base` to `mine` to `theirs`. Where they conflict, the result has the value of `mine`.
 pub(crate) fn merge(base: &Value, mine: &Value, theirs: &Value) -> (Value, Vec<Conflict>) {
     let mut conflicts = Vec::new();
-    let merged = merge_field("", [Some(base), Some(mine), Some(theirs)], &mut conflicts);
+    let versions = Versions { base: Some(base), mine: Some(mine), theirs: Some(theirs) };
+    let merged = merge_field("", versions, &mut conflicts);
     (merged.unwrap_or_default(), conflicts)
 }
 
-fn merge_field(path: &str, sides: [Option<&Value>; 3], conflicts: &mut Vec<Conflict>) -> Option<Value> {
-    match sides {
-        [base, mine, theirs] if mine == base || mine == theirs => theirs.cloned(),
-        [base, mine, theirs] if theirs == base => mine.cloned(),
-        [None | Some(Value::Object(_)), Some(Value::Object(mine)), Some(Value::Object(theirs))] => {
-            let keys = BTreeSet::from_iter(mine.keys().chain(theirs.keys()));
-            let fields = keys.into_iter().filter_map(|key| {
-                let value =
-                    merge_field(&format!("{path}.{key}"), sides.map(|side| side?.get(key)), conflicts)?;
-                Some((key.clone(), value))
-            });
-            Some(Value::Object(fields.collect()))
+/// The three versions of one field. `None` means that the field is absent in that version.
+#[derive(Clone, Copy)]
+struct Versions<'a> {
+    base: Option<&'a Value>,
+    mine: Option<&'a Value>,
+    theirs: Option<&'a Value>,
+}
+
+impl Versions<'_> {
+    /// Returns the versions of an object's field or of an array's item.
+    fn child(self, index: impl Index + Copy) -> Self {
+        Self {
+            base: self.base.and_then(|value| value.get(index)),
+            mine: self.mine.and_then(|value| value.get(index)),
+            theirs: self.theirs.and_then(|value| value.get(index)),
         }
-        [Some(Value::Array(base)), Some(Value::Array(mine)), Some(Value::Array(theirs))]
+    }
+}
+
+/// Returns the merged value, or `None` if the field is removed.
+fn merge_field(path: &str, versions: Versions<'_>, conflicts: &mut Vec<Conflict>) -> Option<Value> {
+    let Versions { base, mine, theirs } = versions;
+    if mine == base || mine == theirs {
+        return theirs.cloned();
+    }
+    if theirs == base {
+        return mine.cloned();
+    }
+
+    // Both sides have changed the field, but they may have changed different parts of it.
+    match (base, mine, theirs) {
+        (None | Some(Value::Object(_)), Some(Value::Object(mine)), Some(Value::Object(theirs))) => {
+            let keys: BTreeSet<&String> = mine.keys().chain(theirs.keys()).collect();
+            let mut fields = Map::new();
+            for key in keys {
+                if let Some(value) = merge_field(&format!("{path}.{key}"), versions.child(key), conflicts) {
+                    fields.insert(key.clone(), value);
+                }
+            }
+            Some(Value::Object(fields))
+        }
+        (Some(Value::Array(base)), Some(Value::Array(mine)), Some(Value::Array(theirs)))
             if has_same_names(base, mine) && has_same_names(base, theirs) =>
         {
-            let item =
-                |at: usize| merge_field(&format!("{path}[{at}]"), sides.map(|side| side?.get(at)), conflicts);
-            Some(Value::Array((0..base.len()).filter_map(item).collect()))
+            let mut items = Vec::new();
+            for index in 0..base.len() {
+                if let Some(item) = merge_field(&format!("{path}[{index}]"), versions.child(index), conflicts)
+                {
+                    items.push(item);
+                }
+            }
+            Some(Value::Array(items))
         }
-        [_, mine, theirs] => {
-            let [mine_text, theirs] =
-                [mine, theirs].map(|side| side.map(Value::to_string).unwrap_or_default());
-            conflicts.push(Conflict { path: path.trim_start_matches('.').into(), theirs, mine: mine_text });
+        _ => {
+            conflicts.push(Conflict {
+                path: path.trim_start_matches('.').into(),
+                theirs: theirs.map_or_default(Value::to_string),
+                mine: mine.map_or_default(Value::to_string),
+            });
             mine.cloned()
         }
     }
 }
 
 /// Whether two lists hold the same named items, such as containers, in the same order. Other lists are atomic.
-fn has_same_names(a: &[Value], b: &[Value]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a["name"].is_string() && a["name"] == b["name"])
+fn has_same_names(base: &[Value], edited: &[Value]) -> bool {
+    base.len() == edited.len()
+        && base
+            .iter()
+            .zip(edited)
+            .all(|(base, edited)| base["name"].is_string() && base["name"] == edited["name"])
 }
 
 #[cfg(test)]

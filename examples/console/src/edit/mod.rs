@@ -14,11 +14,13 @@ use crate::error::{Result, invalid};
 /// Parses YAML 1.1 as kubectl does, so that `0644` is octal.
 pub(crate) fn from_yaml(text: &str) -> Result<Value> {
     let decoded = decode(text.as_bytes(), MediaType::Yaml).map_err(invalid)?;
-    match decoded.duplicates.first() {
-        Some(path) => Err(invalid(format!("the field {path} appears twice"))),
-        None if !decoded.value["metadata"].is_object() => Err(invalid("the text is not a Kubernetes object")),
-        None => Ok(decoded.value),
+    if let Some(path) = decoded.duplicates.first() {
+        return Err(invalid(format!("the field {path} appears twice")));
     }
+    if !decoded.value["metadata"].is_object() {
+        return Err(invalid("the text is not a Kubernetes object"));
+    }
+    Ok(decoded.value)
 }
 
 /// Formats an object without its `managedFields`.

@@ -1,31 +1,92 @@
 //! The fields of each kind that its summary shows.
+//!
+//! Like a CRD's printer columns, this is a table of labels and paths into an object's JSON. The values are only
+//! displayed, and nothing is decided from them.
 
 use serde_json::Value;
 
-use crate::diagnosis::object::plain;
+use crate::target::text;
 
-/// Labels and paths. In a path, `*` stands for each item of a list, and a final `#` for the keys of a map.
-type Fields = &'static [(&'static str, &'static str)];
+/// A label and a path. In a path, `*` stands for each item of a list, and a final `#` for the keys of a map.
+type Column = (&'static str, &'static str);
 
-const IMAGES: (&str, &str) = ("Images", "spec.template.spec.containers.*.image");
-const SELECTOR: (&str, &str) = ("Selector", "spec.selector.matchLabels");
-const REPLICATED: Fields = &[
-    ("Desired", "spec.replicas"),
-    ("Ready", "status.readyReplicas"),
-    ("Updated", "status.updatedReplicas"),
-    ("Strategy", "spec.strategy.type"),
-    ("Strategy", "spec.updateStrategy.type"),
-    SELECTOR,
+const IMAGES: Column = ("Images", "spec.template.spec.containers.*.image");
+const SELECTOR: Column = ("Selector", "spec.selector.matchLabels");
+/// The columns that follow those of the kind.
+const METADATA: &[Column] =
+    &[("Finalizers", "metadata.finalizers.*"), ("Created", "metadata.creationTimestamp")];
+
+/// Returns the label and text of each field that the object has.
+pub(super) fn of(object: &Value) -> Vec<(&'static str, String)> {
+    let mut facts = Vec::new();
+    for &(label, path) in columns(text(&object["kind"])).iter().chain(METADATA) {
+        let value = read(object, path).join(", ");
+        if !value.is_empty() {
+            facts.push((label, value));
+        }
+    }
+    facts
+}
+
+/// Formats a string without quotes, null as an empty string, and anything else as JSON.
+pub(super) fn plain(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+fn columns(kind: &str) -> &'static [Column] {
+    match kind {
+        "ConfigMap" => CONFIG_MAP,
+        "CronJob" => CRON_JOB,
+        "DaemonSet" => DAEMON_SET,
+        "Deployment" | "ReplicaSet" | "StatefulSet" => REPLICATED,
+        "Ingress" => INGRESS,
+        "Job" => JOB,
+        "Node" => NODE,
+        "PersistentVolume" | "PersistentVolumeClaim" => STORAGE,
+        "Pod" => POD,
+        "Secret" => SECRET,
+        "Service" => SERVICE,
+        _ => &[],
+    }
+}
+
+/// Returns the texts at a path. A map at its end yields `KEY=VALUE` for each entry.
+fn read(value: &Value, path: &str) -> Vec<String> {
+    let (field, rest) = path.split_once('.').unwrap_or((path, ""));
+
+    match (field, value) {
+        (_, Value::Null) => Vec::new(),
+        ("", Value::Object(map)) => {
+            map.iter().map(|(key, value)| format!("{key}={}", plain(value))).collect()
+        }
+        ("", _) => vec![plain(value)],
+        ("#", Value::Object(map)) => map.keys().cloned().collect(),
+        ("*", Value::Array(items)) => items.iter().flat_map(|item| read(item, rest)).collect(),
+        _ => read(&value[field], rest),
+    }
+}
+
+const CONFIG_MAP: &[Column] = &[("Keys", "data.#"), ("Binary keys", "binaryData.#")];
+const CRON_JOB: &[Column] =
+    &[("Schedule", "spec.schedule"), ("Time zone", "spec.timeZone"), ("Last run", "status.lastScheduleTime")];
+const DAEMON_SET: &[Column] =
+    &[("Desired", "status.desiredNumberScheduled"), ("Ready", "status.numberReady"), SELECTOR, IMAGES];
+const INGRESS: &[Column] = &[
+    ("Class", "spec.ingressClassName"),
+    ("Hosts", "spec.rules.*.host"),
+    ("TLS hosts", "spec.tls.*.hosts.*"),
+];
+const JOB: &[Column] = &[
+    ("Completions", "spec.completions"),
+    ("Succeeded", "status.succeeded"),
+    ("Failed", "status.failed"),
     IMAGES,
 ];
-const POD: Fields = &[
-    ("Phase", "status.phase"),
-    ("IP", "status.podIPs.*.ip"),
-    ("QoS class", "status.qosClass"),
-    ("Priority class", "spec.priorityClassName"),
-    ("Restart policy", "spec.restartPolicy"),
-];
-const NODE: Fields = &[
+const NODE: &[Column] = &[
     ("Addresses", "status.addresses.*.address"),
     ("Kubelet", "status.nodeInfo.kubeletVersion"),
     ("Runtime", "status.nodeInfo.containerRuntimeVersion"),
@@ -34,7 +95,24 @@ const NODE: Fields = &[
     ("Pod CIDRs", "spec.podCIDRs.*"),
     ("Taints", "spec.taints.*.key"),
 ];
-const SERVICE: Fields = &[
+const POD: &[Column] = &[
+    ("Phase", "status.phase"),
+    ("IP", "status.podIPs.*.ip"),
+    ("QoS class", "status.qosClass"),
+    ("Priority class", "spec.priorityClassName"),
+    ("Restart policy", "spec.restartPolicy"),
+];
+const REPLICATED: &[Column] = &[
+    ("Desired", "spec.replicas"),
+    ("Ready", "status.readyReplicas"),
+    ("Updated", "status.updatedReplicas"),
+    ("Strategy", "spec.strategy.type"),
+    ("Strategy", "spec.updateStrategy.type"),
+    SELECTOR,
+    IMAGES,
+];
+const SECRET: &[Column] = &[("Type", "type"), ("Keys", "data.#")];
+const SERVICE: &[Column] = &[
     ("Type", "spec.type"),
     ("Cluster IP", "spec.clusterIPs.*"),
     ("Ports", "spec.ports.*.port"),
@@ -42,7 +120,7 @@ const SERVICE: Fields = &[
     ("Selector", "spec.selector"),
     ("External name", "spec.externalName"),
 ];
-const STORAGE: Fields = &[
+const STORAGE: &[Column] = &[
     ("Phase", "status.phase"),
     ("Requested", "spec.resources.requests.storage"),
     ("Capacity", "status.capacity.storage"),
@@ -50,67 +128,3 @@ const STORAGE: Fields = &[
     ("Access modes", "spec.accessModes.*"),
     ("Reclaim policy", "spec.persistentVolumeReclaimPolicy"),
 ];
-const KINDS: [(&str, Fields); 14] = [
-    ("ConfigMap", &[("Keys", "data.#"), ("Binary keys", "binaryData.#")]),
-    (
-        "CronJob",
-        &[
-            ("Schedule", "spec.schedule"),
-            ("Time zone", "spec.timeZone"),
-            ("Last run", "status.lastScheduleTime"),
-        ],
-    ),
-    (
-        "DaemonSet",
-        &[("Desired", "status.desiredNumberScheduled"), ("Ready", "status.numberReady"), SELECTOR, IMAGES],
-    ),
-    ("Deployment", REPLICATED),
-    (
-        "Ingress",
-        &[
-            ("Class", "spec.ingressClassName"),
-            ("Hosts", "spec.rules.*.host"),
-            ("TLS hosts", "spec.tls.*.hosts.*"),
-        ],
-    ),
-    (
-        "Job",
-        &[
-            ("Completions", "spec.completions"),
-            ("Succeeded", "status.succeeded"),
-            ("Failed", "status.failed"),
-            IMAGES,
-        ],
-    ),
-    ("Node", NODE),
-    ("PersistentVolume", STORAGE),
-    ("PersistentVolumeClaim", STORAGE),
-    ("Pod", POD),
-    ("ReplicaSet", REPLICATED),
-    ("Secret", &[("Type", "type"), ("Keys", "data.#")]),
-    ("Service", SERVICE),
-    ("StatefulSet", REPLICATED),
-];
-
-/// Returns the label and text of each field that the object has.
-pub(super) fn of(object: &Value) -> Vec<(&'static str, String)> {
-    let fields =
-        KINDS.iter().filter(|(kind, _)| object["kind"] == *kind).flat_map(|(_, fields)| fields.iter());
-    let fields =
-        fields.chain(&[("Finalizers", "metadata.finalizers.*"), ("Created", "metadata.creationTimestamp")]);
-    let facts = fields.map(|(label, path)| (*label, read(object, path).join(", ")));
-    facts.filter(|(_, text)| !text.is_empty()).collect()
-}
-
-fn read(value: &Value, path: &str) -> Vec<String> {
-    match (path.split_once('.').unwrap_or((path, "")), value) {
-        (_, Value::Null) => Vec::new(),
-        (("", _), Value::Object(map)) => {
-            map.iter().map(|(key, value)| format!("{key}={}", plain(value))).collect()
-        }
-        (("", _), value) => vec![plain(value)],
-        (("#", _), Value::Object(map)) => map.keys().cloned().collect(),
-        (("*", rest), Value::Array(items)) => items.iter().flat_map(|item| read(item, rest)).collect(),
-        ((field, rest), value) => read(&value[field], rest),
-    }
-}

@@ -1,19 +1,24 @@
-//! Finds an object's owners, its dependents, and what it uses or is used by.
+//! Finds an object's owners, its dependents, and the objects that it uses or is used by.
 
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod, PodSpec, Service};
+use k8s_openapi::api::networking::v1::Ingress;
+use kube_ctrl_informer::Field;
 use serde::Serialize;
-use serde_json::Value;
 
-use crate::diagnosis::ingress::Rule;
+use crate::diagnosis::ingress_rule::Rule;
 use crate::diagnosis::kind::{
-    CLAIM, INGRESS, JOB, Kind, NODE, POD, REPLICA_SET, SECRET, SERVICE, SERVICE_ACCOUNT, STORAGE_CLASS,
-    VOLUME,
+    CLAIM, DEPLOYMENT, JOB, Kind, NODE, REPLICA_SET, SECRET, SERVICE, SERVICE_ACCOUNT, STORAGE_CLASS, VOLUME,
 };
-use crate::diagnosis::object::{group_kind, is_owned_by, name, namespace, service_selects};
-use crate::diagnosis::{Link, Observed, references, workload};
-use crate::target::{items, text};
+use crate::diagnosis::object::{
+    Labels, Metadata, SelectsPods, ServiceExt, SpecAndStatus, Workload, api_group,
+};
+use crate::diagnosis::{Link, Object, Observed, cron_job, references};
 
 const MAX_LINKS: usize = 8;
 
+/// The objects that are related to another in one way.
 #[derive(Debug, Serialize)]
 pub(super) struct Relation {
     title: &'static str,
@@ -22,102 +27,182 @@ pub(super) struct Relation {
     more: bool,
 }
 
-pub(super) fn of(object: &Value, observed: &Observed) -> Vec<Relation> {
-    let all = [
-        ("Owners", owners(object, observed)),
-        ("Dependents", dependents(object, observed).into_iter().map(Link::to).collect()),
-        ("Uses", uses(object)),
-        ("Used by", users(object, observed).into_iter().map(Link::to).collect()),
-    ];
-    let relation = |(title, mut links): (&'static str, Vec<Link>)| {
-        let mut seen = std::collections::BTreeSet::new();
-        links.retain(|link| !link.name.is_empty() && seen.insert(link.clone()));
+impl Relation {
+    /// Keeps the first links, without repeated ones, and without the nameless ones that stand for unset fields.
+    fn new(title: &'static str, mut links: Vec<Link>) -> Self {
+        links.retain(|link| !link.name.is_empty());
+        let mut seen = BTreeSet::new();
+        links.retain(|link| seen.insert(link.clone()));
+
         let more = links.len() > MAX_LINKS;
         links.truncate(MAX_LINKS);
-        (!links.is_empty()).then_some(Relation { title, links, more })
-    };
-    all.into_iter().filter_map(relation).collect()
+        Self { title, links, more }
+    }
+}
+
+/// Returns the relations in which the object has at least one link.
+pub(super) fn of(object: &Object, observed: &Observed) -> Vec<Relation> {
+    let mut relations = vec![
+        Relation::new("Owners", owners(object, observed)),
+        Relation::new("Dependents", dependents(object, observed)),
+        Relation::new("Uses", uses(object)),
+        Relation::new("Used by", users(object, observed)),
+    ];
+    relations.retain(|relation| !relation.links.is_empty());
+    relations
 }
 
 /// Returns the owners, and the Deployment or CronJob above a ReplicaSet or Job.
-fn owners(object: &Value, observed: &Observed) -> Vec<Link> {
-    let direct = |of: &Value| {
-        Vec::from_iter(items(&of["metadata"]["ownerReferences"]).iter().map(|owner| {
-            let (group, kind) = group_kind(owner);
-            let name = text(&owner["name"]).into();
-            Link { group: group.into(), kind: kind.into(), namespace: namespace(object).into(), name }
-        }))
-    };
-    let parent = |link: &Link| {
-        let kind =
-            [REPLICA_SET, JOB].into_iter().find(|it| it.group == link.group && it.name == link.kind)?;
-        observed.get(kind, &link.namespace, &link.name).found()
-    };
-    let mut all = direct(object);
-    let above = Vec::from_iter(all.iter().filter_map(parent).flat_map(direct));
-    all.extend(above);
-    all
-}
+fn owners(object: &Object, observed: &Observed) -> Vec<Link> {
+    let mut links = direct_owners(object);
 
-fn dependents<'a>(object: &Value, observed: &'a Observed) -> Vec<&'a Value> {
-    let owned = |all: Option<&'a [Value]>| {
-        Vec::from_iter(all.unwrap_or_default().iter().filter(|it| is_owned_by(it, object)))
-    };
-    match group_kind(object) {
-        ("apps", "Deployment") => {
-            let mut all = workload::replica_sets(object, observed);
-            all.retain(|set| set["spec"]["replicas"] != 0);
-            all.into_iter().chain(observed.pods_of(object).unwrap_or_default()).collect()
+    for link in direct_owners(object) {
+        if let Some(kind @ (REPLICA_SET | JOB)) = Kind::find(&link.group, &link.kind)
+            && let Some(owner) = observed.get_object(kind, &link.namespace, &link.name).found()
+        {
+            links.extend(direct_owners(owner));
         }
-        ("apps", "ReplicaSet" | "StatefulSet" | "DaemonSet") | ("batch", "Job") => {
-            owned(observed.pods_of(object))
-        }
-        ("batch", "CronJob") => owned(observed.list(JOB, namespace(object))),
-        _ => Vec::new(),
     }
+    links
 }
 
-fn uses(object: &Value) -> Vec<Link> {
-    let spec = &object["spec"];
-    let scope = namespace(object);
-    let link = |kind: Kind, name: &Value| Link::new(kind, scope, text(name));
-    let of_pod = |spec: &Value| {
-        let named = references::of_spec(spec).into_iter().map(|it| Link::new(it.kind, scope, &it.name));
-        let node = link(NODE, &spec["nodeName"]);
-        let account = link(SERVICE_ACCOUNT, &spec["serviceAccountName"]);
-        Vec::from_iter([node].into_iter().chain(named).chain([account]))
-    };
-    match group_kind(object) {
-        ("", "Pod") => of_pod(spec),
-        ("apps", _) | ("batch", "Job") => of_pod(&spec["template"]["spec"]),
-        ("batch", "CronJob") => of_pod(&spec["jobTemplate"]["spec"]["template"]["spec"]),
-        ("", "PersistentVolumeClaim" | "PersistentVolume") => {
-            let claim =
-                Link::new(CLAIM, text(&spec["claimRef"]["namespace"]), text(&spec["claimRef"]["name"]));
-            vec![link(VOLUME, &spec["volumeName"]), claim, link(STORAGE_CLASS, &spec["storageClassName"])]
+fn direct_owners(object: &Object) -> Vec<Link> {
+    object
+        .owner_references()
+        .iter()
+        .map(|reference| Link {
+            group: api_group(&reference.api_version).to_owned(),
+            kind: reference.kind.clone(),
+            namespace: object.namespace().to_owned(),
+            name: reference.name.clone(),
+        })
+        .collect()
+}
+
+fn dependents(object: &Object, observed: &Observed) -> Vec<Link> {
+    match object {
+        Object::Workload(deployment) if deployment.kind == DEPLOYMENT => {
+            deployment_dependents(deployment, observed)
         }
-        ("networking.k8s.io", "Ingress") => {
-            let services =
-                Rule::all(object).into_iter().map(|rule| link(SERVICE, &rule.backend["service"]["name"]));
-            services.chain(items(&spec["tls"]).iter().map(|it| link(SECRET, &it["secretName"]))).collect()
+        Object::Workload(workload) => owned_pods(&**workload, observed),
+        Object::Job(job) => owned_pods(&**job, observed),
+        Object::CronJob(cron_job) => {
+            let jobs = cron_job::jobs_of(cron_job, observed).unwrap_or_default();
+            jobs.iter().map(|job| job.link()).collect()
         }
         _ => Vec::new(),
     }
 }
 
-fn users<'a>(object: &Value, observed: &'a Observed) -> Vec<&'a Value> {
-    let all = |kind: Kind| observed.list(kind, namespace(object)).unwrap_or_default().iter();
-    let selecting = |labels: &Value| Vec::from_iter(all(SERVICE).filter(|it| service_selects(it, labels)));
-    let is_used_by = |user: &&Value| {
-        uses(user).iter().any(|link| object["kind"] == link.kind.as_str() && link.name == name(object))
-    };
-    match group_kind(object) {
-        ("", "Pod") => selecting(&object["metadata"]["labels"]),
-        ("apps", _) => selecting(&object["spec"]["template"]["metadata"]["labels"]),
-        ("", "Service") => all(INGRESS).filter(is_used_by).collect(),
-        ("", "ConfigMap" | "Secret" | "PersistentVolumeClaim" | "ServiceAccount") => {
-            all(POD).filter(is_used_by).collect()
+/// Returns the pods, and the ReplicaSets that are not just kept as history.
+fn deployment_dependents(deployment: &Workload, observed: &Observed) -> Vec<Link> {
+    let sets = observed.replica_sets_of(deployment);
+    let pods = observed.pods_of(deployment).unwrap_or_default();
+
+    let current_sets = sets.iter().filter(|set| !set.is_scaled_to_zero()).map(|set| set.link());
+    current_sets.chain(pods.iter().map(|pod| pod.link())).collect()
+}
+
+fn owned_pods(owner: &impl SelectsPods, observed: &Observed) -> Vec<Link> {
+    let pods = observed.pods_of(owner).unwrap_or_default();
+    pods.iter().filter(|pod| pod.is_owned_by(owner)).map(|pod| pod.link()).collect()
+}
+
+fn uses(object: &Object) -> Vec<Link> {
+    match object {
+        Object::Claim(claim) => used_by_claim(claim),
+        Object::Volume(volume) => used_by_volume(volume),
+        Object::Ingress(ingress) => used_by_ingress(ingress),
+        _ => pod_spec(object).map_or_default(|spec| used_by_pod(spec, object.namespace())),
+    }
+}
+
+/// Returns the spec of a pod, or of the pods that an object creates.
+fn pod_spec(object: &Object) -> Option<&PodSpec> {
+    match object {
+        Object::Pod(pod) => Some(pod.spec()),
+        Object::Workload(workload) => Some(&workload.pod_spec),
+        Object::Job(job) => job.spec().template.spec.as_ref(),
+        Object::CronJob(cron_job) => cron_job.spec().job_template.spec.as_ref()?.template.spec.as_ref(),
+        _ => None,
+    }
+}
+
+fn used_by_pod(spec: &PodSpec, namespace: &str) -> Vec<Link> {
+    let mut links = vec![optional_link(NODE, namespace, spec.node_name.as_deref())];
+    for reference in references::of_spec(spec) {
+        links.push(Link::new(reference.kind, namespace, reference.name));
+    }
+    links.push(optional_link(SERVICE_ACCOUNT, namespace, spec.service_account_name.as_deref()));
+    links
+}
+
+fn used_by_claim(claim: &PersistentVolumeClaim) -> Vec<Link> {
+    vec![
+        optional_link(VOLUME, claim.namespace(), claim.spec().volume_name.as_deref()),
+        optional_link(STORAGE_CLASS, claim.namespace(), claim.spec().storage_class_name.as_deref()),
+    ]
+}
+
+fn used_by_volume(volume: &PersistentVolume) -> Vec<Link> {
+    let mut links = Vec::new();
+    if let Some(claim) = &volume.spec().claim_ref {
+        links.push(optional_link(
+            CLAIM,
+            claim.namespace.as_deref().unwrap_or_default(),
+            claim.name.as_deref(),
+        ));
+    }
+    links.push(optional_link(STORAGE_CLASS, "", volume.spec().storage_class_name.as_deref()));
+    links
+}
+
+fn used_by_ingress(ingress: &Ingress) -> Vec<Link> {
+    let mut links = Vec::new();
+    for rule in Rule::all(ingress) {
+        links.push(optional_link(SERVICE, ingress.namespace(), rule.service_name()));
+    }
+    for entry in ingress.spec().tls.items() {
+        links.push(optional_link(SECRET, ingress.namespace(), entry.secret_name.as_deref()));
+    }
+    links
+}
+
+/// Returns a link without a name for a field that is not set. [`Relation::new`] drops it.
+fn optional_link(kind: Kind, namespace: &str, name: Option<&str>) -> Link {
+    Link::new(kind, namespace, name.unwrap_or_default())
+}
+
+fn users(object: &Object, observed: &Observed) -> Vec<Link> {
+    let namespace = object.namespace();
+
+    match object {
+        Object::Pod(pod) => selecting_services(pod.labels(), namespace, observed),
+        Object::Workload(workload) => selecting_services(&workload.pod_labels, namespace, observed),
+        Object::Service(_) => {
+            let mut ingresses = observed.list::<Ingress>(namespace).unwrap_or_default();
+            ingresses.retain(|ingress| is_among(object, &used_by_ingress(ingress)));
+            ingresses.iter().map(|ingress| ingress.link()).collect()
+        }
+        Object::Claim(_) | Object::ConfigMap(_) | Object::Secret(_) => using_pods(object, observed),
+        _ if Kind::find(object.group(), object.kind()) == Some(SERVICE_ACCOUNT) => {
+            using_pods(object, observed)
         }
         _ => Vec::new(),
     }
+}
+
+fn selecting_services(pod_labels: &Labels, namespace: &str, observed: &Observed) -> Vec<Link> {
+    let services = observed.list::<Service>(namespace).unwrap_or_default();
+    services.iter().filter(|service| service.selects(pod_labels)).map(|service| service.link()).collect()
+}
+
+fn using_pods(object: &Object, observed: &Observed) -> Vec<Link> {
+    let mut pods = observed.list::<Pod>(object.namespace()).unwrap_or_default();
+    pods.retain(|pod| is_among(object, &used_by_pod(pod.spec(), pod.namespace())));
+    pods.iter().map(|pod| pod.link()).collect()
+}
+
+fn is_among(object: &Object, links: &[Link]) -> bool {
+    links.iter().any(|link| link.kind == object.kind() && link.name == object.name())
 }

@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use k8s_openapi::api::networking::v1::Ingress;
 use kube::Client;
-use serde_json::Value;
 
 use super::report::{Entry, Scope};
 use super::selection::Selection;
 use super::{DiagnosisError, Report};
+use crate::diagnosis::ingress_rule::best_matches;
+use crate::diagnosis::object::{Metadata, TypedObject};
 use crate::diagnosis::request::Destination;
-use crate::diagnosis::{Finding, Link, Observed, TraceOptions, explain, ingress, trace};
+use crate::diagnosis::{Finding, Link, Object, Observed, TraceOptions, explain, trace};
 use crate::driver::evaluate;
 use crate::error::Result;
 
@@ -80,29 +82,45 @@ impl Diagnoser {
     /// With a probe or a source, it adds the Services that select the targets' pods.
     ///
     /// # Errors
-    /// Fails if a target cannot be read. Related objects that cannot be read only make the report less certain.
+    /// Fails if a target cannot be read. Related objects that cannot be read only make the report less certain. An
+    /// object that cannot be decoded is skipped, and named in a note.
     pub async fn diagnose(&self, targets: &[&str]) -> Result<Report, DiagnosisError> {
         let selection = self.select(targets).await.map_err(DiagnosisError::new)?;
 
-        let url_matches = ingress::best_matches(&selection.objects, &self.options.url);
-        let without_url = TraceOptions { url: String::new(), ..self.options.clone() };
-        let options = |object: &Value| {
-            if url_matches.contains(&Link::to(object)) { &self.options } else { &without_url }
-        };
+        let ingresses: Vec<&Ingress> = selection.objects.iter().filter_map(Ingress::from_object).collect();
+        let url_matches = best_matches(&ingresses, &self.options.url);
 
+        // The selection and several batches can have the same note, such as that about one object.
+        let mut notes: BTreeSet<String> = selection.notes.into_iter().collect();
         let mut entries = Vec::new();
-        let mut notes = BTreeSet::from_iter(selection.notes);
         for batch in selection.objects.chunks(BATCH) {
-            let compute = |observed: &Observed| {
-                let diagnosed = Vec::from_iter(batch.iter().map(|it| entry(it, options(it), observed)));
+            let (diagnosed, omissions) = evaluate(&self.client, |observed| {
+                let diagnosed = self.diagnose_batch(batch, &url_matches, observed);
                 (diagnosed, observed.omissions())
-            };
-            let (diagnosed, omissions) = evaluate(&self.client, compute).await;
+            })
+            .await;
             entries.extend(diagnosed);
             notes.extend(omissions);
         }
+
         let scope = if self.namespace.is_empty() { Scope::Cluster } else { Scope::Namespace };
-        Ok(Report::new(entries, Vec::from_iter(notes), scope))
+        Ok(Report::new(entries, notes.into_iter().collect(), scope))
+    }
+
+    /// Diagnoses objects. The URL applies only to those among `url_matches`.
+    fn diagnose_batch(&self, batch: &[Object], url_matches: &[Link], observed: &Observed) -> Vec<Entry> {
+        let without_url = TraceOptions { url: String::new(), ..self.options.clone() };
+
+        let mut entries = Vec::new();
+        for object in batch {
+            let link = object.link();
+            let options = if url_matches.contains(&link) { &self.options } else { &without_url };
+            let routes = trace(object, options, observed);
+            let finding =
+                explain(object, &routes, observed).unwrap_or_else(|| Finding::info("it reports no health"));
+            entries.push(Entry { object: link, finding, routes });
+        }
+        entries
     }
 
     async fn select(&self, targets: &[&str]) -> Result<Selection> {
@@ -114,15 +132,15 @@ impl Diagnoser {
         if self.options.probe || !self.options.from.is_empty() {
             selection.add_services(&self.client, &self.namespace).await?;
         }
-        if !self.options.url.is_empty() && !selection.has_kind(&["Ingress"]) {
-            selection
-                .notes
-                .push("The URL was not checked, because there is no Ingress among the objects.".into());
+
+        let has_ingress = selection.objects.iter().any(|object| matches!(object, Object::Ingress(_)));
+        if !has_ingress && !self.options.url.is_empty() {
+            let note = "The URL was not checked, because there is no Ingress among the objects.";
+            selection.notes.push(note.into());
         }
-        if self.options.request.is_some() && !selection.has_kind(&["Ingress"]) {
-            selection
-                .notes
-                .push("No request was sent, because there is no Ingress among the objects.".into());
+        if !has_ingress && self.options.request.is_some() {
+            let note = "No request was sent, because there is no Ingress among the objects.";
+            selection.notes.push(note.into());
         }
         Ok(selection)
     }
@@ -137,8 +155,60 @@ impl std::fmt::Debug for Diagnoser {
     }
 }
 
-fn entry(object: &Value, options: &TraceOptions, observed: &Observed) -> Entry {
-    let routes = trace(object, options, observed);
-    let finding = explain(object, &routes, observed).unwrap_or_else(|| Finding::info("it reports no health"));
-    Entry { object: Link::to(object), finding, routes }
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use http::{Request, Response};
+    use kube::client::Body;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Answers for a cluster with a Service and its two pods, one of which has a string in place of a number.
+    fn respond(path: &str) -> Value {
+        let pod = |name: &str, priority: Value| {
+            let metadata = json!({"namespace": "shop", "name": name, "labels": {"app": "web"}});
+            json!({"metadata": metadata, "spec": {"priority": priority}})
+        };
+
+        match path {
+            "/api/v1" => json!({"groupVersion": "v1", "resources": [
+                {"name": "pods", "kind": "Pod", "namespaced": true, "verbs": ["list"]},
+                {"name": "services", "kind": "Service", "namespaced": true, "verbs": ["list"]},
+            ]}),
+            "/api/v1/namespaces/shop/pods" => {
+                let pods = [pod("bad", json!("high")), pod("good", json!(1))];
+                json!({"apiVersion": "v1", "kind": "PodList", "items": pods})
+            }
+            "/api/v1/namespaces/shop/services" => {
+                json!({"apiVersion": "v1", "kind": "ServiceList", "items": [
+                    {"metadata": {"namespace": "shop", "name": "web"}, "spec": {"selector": {"app": "web"}}},
+                ]})
+            }
+            _ => json!({}),
+        }
+    }
+
+    #[tokio::test]
+    async fn undecodable_object_is_named_once_and_skipped() {
+        let server = tower::service_fn(|request: Request<Body>| {
+            let body = Body::from(respond(request.uri().path()).to_string().into_bytes());
+            std::future::ready(Ok::<_, Infallible>(Response::new(body)))
+        });
+        let diagnoser = Diagnoser::new(Client::new(server, "shop"), "shop");
+
+        // The pod is both a target and a related object of the Service.
+        let printed = diagnoser.diagnose(&["pods", "services"]).await.unwrap().to_string();
+
+        assert_eq!(printed.matches("bad").count(), 1, "{printed}");
+        assert!(
+            printed.contains(r#"Pod shop/bad cannot be decoded: invalid type: string "high""#),
+            "{printed}"
+        );
+        assert!(
+            printed.contains("pod/good:") && printed.contains("service/web: 0 of 1 pod ready"),
+            "{printed}"
+        );
+    }
 }

@@ -1,5 +1,6 @@
 //! The findings about a set of objects, as text and as JSON.
 
+use std::cmp::Reverse;
 use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
@@ -18,6 +19,7 @@ pub struct Report {
     scope: Scope,
 }
 
+/// The namespaces that a report covers.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Scope {
     Namespace,
@@ -25,6 +27,7 @@ pub(super) enum Scope {
     Cluster,
 }
 
+/// The diagnosis of one object.
 #[derive(Debug, Serialize)]
 pub(super) struct Entry {
     pub(super) object: Link,
@@ -34,13 +37,14 @@ pub(super) struct Entry {
 
 impl Report {
     pub(super) fn new(mut items: Vec<Entry>, mut notes: Vec<String>, scope: Scope) -> Self {
-        items.sort_by_key(|it| std::cmp::Reverse(it.finding.severity));
+        items.sort_by_key(|entry| Reverse(entry.finding.severity));
         if items.is_empty() {
             notes.push("No objects were found.".into());
         }
 
+        // A note means that something was not checked, so the report cannot be `Ok`.
         let least = if notes.is_empty() { Severity::Ok } else { Severity::Info };
-        let severity = items.first().map_or(least, |it| it.finding.severity.max(least));
+        let severity = items.first().map_or(least, |entry| entry.finding.severity.max(least));
         Self { severity, items, notes, scope }
     }
 
@@ -51,20 +55,22 @@ impl Report {
 
     /// Counts the objects whose finding has at least this severity.
     pub fn count(&self, severity: Severity) -> usize {
-        self.items.iter().filter(|it| it.finding.severity >= severity).count()
+        self.items.iter().filter(|entry| entry.finding.severity >= severity).count()
     }
 }
 
 impl Display for Report {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let mut lines = Vec::from_iter(self.items.iter().flat_map(|it| it.lines(self.scope)));
+        let mut lines: Vec<String> = self.items.iter().flat_map(|entry| entry.lines(self.scope)).collect();
         if let [only] = &self.items[..] {
             lines.extend(only.routes.iter().flat_map(route_lines));
         }
         lines.extend(self.notes.iter().map(|note| labeled("note", note)));
-        lines.dedup_by(|a, b| a.is_empty() && b.is_empty());
+        lines.dedup_by(|line, previous| line.is_empty() && previous.is_empty());
 
-        f.write_str(Vec::from_iter(lines.iter().map(|line| printable(line))).join("\n").trim_end())
+        // The lines quote the cluster's data, which must not control the terminal.
+        let lines: Vec<String> = lines.iter().map(|line| printable(line)).collect();
+        f.write_str(lines.join("\n").trim_end())
     }
 }
 
@@ -77,11 +83,19 @@ impl Entry {
             return lines;
         }
 
-        lines.extend(finding.log_lines.iter().map(|line| labeled("", &format!("| {line}"))));
-        lines.extend(finding.remedy.map(|remedy| labeled("", remedy)));
+        for line in &finding.log_lines {
+            lines.push(labeled("", &format!("| {line}")));
+        }
+        if let Some(remedy) = finding.remedy {
+            lines.push(labeled("", remedy));
+        }
+
         if finding.severity >= Severity::Warning {
-            let other = finding.object.as_ref().filter(|it| **it != self.object);
-            lines.extend(other.map(|it| labeled("", &format!("See {}", self.reference(it, scope)))));
+            if let Some(other) = &finding.object
+                && *other != self.object
+            {
+                lines.push(labeled("", &format!("See {}", self.reference(other, scope))));
+            }
             lines.push(String::new());
         }
         lines
@@ -97,10 +111,12 @@ impl Entry {
 }
 
 fn route_lines(route: &Route) -> Vec<String> {
-    let steps = route.steps.iter().map(|step| {
-        labeled(label(step.finding.severity), &format!("{:<14} {}", step.name, step.finding.sentence()))
-    });
-    [String::new(), route.title.clone()].into_iter().chain(steps).collect()
+    let mut lines = vec![String::new(), route.title.clone()];
+    for step in &route.steps {
+        let text = format!("{:<14} {}", step.name, step.finding.sentence());
+        lines.push(labeled(label(step.finding.severity), &text));
+    }
+    lines
 }
 
 fn labeled(label: &str, text: &str) -> String {

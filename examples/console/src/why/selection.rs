@@ -2,21 +2,23 @@
 
 use std::collections::BTreeSet;
 
+use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use serde_json::Value;
 
-use crate::calls::kinds;
+use crate::calls::kinds::{self, ServedKind};
 use crate::diagnosis::kind::{self, Kind, NAMESPACE, SERVICE};
-use crate::diagnosis::object::{self, service_selects};
-use crate::diagnosis::{Link, Observed, needs_own_diagnosis};
-use crate::driver::{resource, typed_items};
+use crate::diagnosis::object::{Labels, Metadata, ServiceExt, SpecAndStatus};
+use crate::diagnosis::{Link, Object, Observed, needs_own_diagnosis};
+use crate::driver::resource;
 use crate::error::{ConsoleError, Result, invalid};
-use crate::target::{JSON, ResourceRef, items, memory_size, text};
+use crate::target::{JSON, ResourceRef, memory_size, take_items};
 
 const MAX_PAGES: usize = 10;
 /// The memory for all listed objects, in bytes. Beyond it, only the first page of each kind is read.
 const MAX_LISTED_BYTES: usize = 256 << 20;
+/// The kinds that the diagnosis of a whole namespace covers.
 const NAMESPACE_KINDS: [Kind; 16] = [
     kind::DEPLOYMENT,
     kind::STATEFUL_SET,
@@ -36,27 +38,30 @@ const NAMESPACE_KINDS: [Kind; 16] = [
     kind::GRPC_ROUTE,
 ];
 
+/// The objects to diagnose.
 #[derive(Default)]
 pub(super) struct Selection {
-    pub(super) objects: Vec<Value>,
+    pub(super) objects: Vec<Object>,
     /// Sentences on what was left out.
     pub(super) notes: Vec<String>,
     listed_bytes: usize,
 }
 
 impl Selection {
+    /// Selects a whole namespace, or all of them if `namespace` is empty.
     pub(super) async fn of_namespace(client: &Client, namespace: &str) -> Result<Self> {
         check_namespace(client, namespace).await?;
 
-        // A kind that is not installed is forbidden too, for most users.
+        // A kind that is not installed is forbidden too, for most users, and would be reported as left out.
         let served = kinds::list(client).await?;
-        let is_served = |kind: &Kind| {
-            kind.group != kind::GATEWAY.group || served.iter().any(|it| it["group"] == kind.group)
-        };
+        let has_gateway_api = served.iter().any(|served| served.group == kind::GATEWAY.group);
 
         let mut selection = Self::default();
         let mut forbidden = Vec::new();
-        for kind in NAMESPACE_KINDS.into_iter().filter(is_served) {
+        for kind in NAMESPACE_KINDS {
+            if kind.group == kind::GATEWAY.group && !has_gateway_api {
+                continue;
+            }
             match selection.list(client, resource(kind).named(namespace, "")).await {
                 Ok(objects) => selection.objects.extend(objects),
                 Err(ConsoleError::Rejected { code: 403, .. }) => forbidden.push(kind.resource),
@@ -65,6 +70,7 @@ impl Selection {
             }
         }
 
+        // A report without pods could pass although the namespace is broken.
         if forbidden.contains(&kind::POD.resource) {
             let message = match namespace {
                 "" => "you may not list pods in all namespaces".to_owned(),
@@ -80,13 +86,17 @@ impl Selection {
         Ok(selection)
     }
 
+    /// Selects each `KIND/NAME` or `KIND`.
     pub(super) async fn of_targets(client: &Client, namespace: &str, targets: &[&str]) -> Result<Self> {
         let served = kinds::list(client).await?;
         let mut selection = Self::default();
 
         for target in targets {
             let objects = match target.split_once('/') {
-                Some((kind, name)) => vec![resolve(&served, kind, namespace, name)?.get(client).await?],
+                Some((kind, name)) => {
+                    let object: Value = resolve(&served, kind, namespace, name)?.get(client).await?;
+                    selection.decode_all(vec![object])
+                }
                 None => {
                     let all = resolve(&served, target, namespace, "")?;
                     if !all.namespace.is_empty() {
@@ -95,7 +105,7 @@ impl Selection {
                     selection.list(client, all).await?
                 }
             };
-            selection.extend(objects);
+            selection.add_missing(objects);
         }
         Ok(selection)
     }
@@ -103,41 +113,50 @@ impl Selection {
     /// Adds the Services in front of the selected pods and workloads.
     pub(super) async fn add_services(&mut self, client: &Client, namespace: &str) -> Result<()> {
         let mut services = match self.list(client, resource(SERVICE).named(namespace, "")).await {
+            Ok(services) => services,
             Err(ConsoleError::Rejected { code: 403, .. }) => Vec::new(),
-            result => result?,
+            Err(error) => return Err(error),
         };
-        let selects = |service: &Value, it: &Value| {
-            object::namespace(service) == object::namespace(it) && service_selects(service, pod_labels(it))
-        };
-        services.retain(|service| self.objects.iter().any(|it| selects(service, it)));
-        self.extend(services);
+        services.retain(|object| matches!(object, Object::Service(service) if self.has_pods_of(service)));
+        self.add_missing(services);
 
-        if !self.has_kind(&["Service", "Ingress", "HTTPRoute", "GRPCRoute"]) {
+        let has_routes = self
+            .objects
+            .iter()
+            .any(|object| matches!(object, Object::Service(_) | Object::Ingress(_) | Object::Route(_)));
+        if !has_routes {
             self.notes
                 .push("No connection was checked, because no Service was found for these objects.".into());
         }
         Ok(())
     }
 
-    pub(super) fn has_kind(&self, kinds: &[&str]) -> bool {
-        self.objects.iter().any(|it| kinds.contains(&text(&it["kind"])))
+    /// Whether the Service selects one of the objects, or the pods of one.
+    fn has_pods_of(&self, service: &Service) -> bool {
+        self.objects
+            .iter()
+            .filter(|object| object.namespace() == service.namespace())
+            .filter_map(pod_labels)
+            .any(|labels| service.selects(labels))
     }
 
-    fn extend(&mut self, objects: Vec<Value>) {
-        let known = BTreeSet::from_iter(self.objects.iter().map(Link::to));
-        self.objects.extend(objects.into_iter().filter(|it| !known.contains(&Link::to(it))));
+    /// Adds the objects that are not selected yet.
+    fn add_missing(&mut self, objects: Vec<Object>) {
+        let selected: BTreeSet<Link> = self.objects.iter().map(Object::link).collect();
+        self.objects.extend(objects.into_iter().filter(|object| !selected.contains(&object.link())));
     }
 
-    async fn list(&mut self, client: &Client, target: ResourceRef) -> Result<Vec<Value>> {
+    /// Lists objects up to the limits, and notes if there are more.
+    async fn list(&mut self, client: &Client, target: ResourceRef) -> Result<Vec<Object>> {
         let mut objects = Vec::new();
         let mut token = String::new();
 
         for _ in 0..MAX_PAGES {
             let (page, next) = target.page(client, JSON, &token).await?;
             self.listed_bytes += memory_size(&page);
-            objects.extend(typed_items(page));
+            objects.extend(take_items(page));
             if next.is_empty() {
-                return Ok(objects);
+                return Ok(self.decode_all(objects));
             }
             if self.listed_bytes > MAX_LISTED_BYTES {
                 break;
@@ -146,18 +165,33 @@ impl Selection {
         }
 
         self.notes.push(format!("Only the first {} {} were read.", objects.len(), target.resource));
-        Ok(objects)
+        Ok(self.decode_all(objects))
+    }
+
+    /// Returns the objects that can be decoded, and notes the others.
+    fn decode_all(&mut self, objects: Vec<Value>) -> Vec<Object> {
+        let mut decoded = Vec::new();
+        for json in objects {
+            match Object::decode(&json) {
+                Ok(object) => decoded.push(object),
+                Err(error) => self.notes.push(error.note()),
+            }
+        }
+        decoded
     }
 
     /// Removes the objects that the diagnosis of their owner covers.
     fn remove_dependents(&mut self, observed: &Observed) {
-        let uids = BTreeSet::from_iter(self.objects.iter().map(|it| text(&it["metadata"]["uid"]).to_owned()));
-        let covers = |owner: &Value| owner["kind"] != "Pod" && uids.contains(text(&owner["uid"]));
+        let uids: BTreeSet<String> = self.objects.iter().map(|object| object.uid().to_owned()).collect();
 
         self.objects.retain(|object| {
-            let is_covered = items(&object["metadata"]["ownerReferences"]).iter().any(covers)
-                && !needs_own_diagnosis(object, observed);
-            !(is_covered && matches!(text(&object["kind"]), "Pod" | "ReplicaSet" | "Job"))
+            // The diagnosis of a pod does not look at the objects that the pod owns.
+            let has_selected_owner = object
+                .owner_references()
+                .iter()
+                .any(|owner| owner.kind != "Pod" && uids.contains(&owner.uid));
+            let is_covered = has_selected_owner && matches!(object.kind(), "Pod" | "ReplicaSet" | "Job");
+            !is_covered || needs_own_diagnosis(object, observed)
         });
     }
 }
@@ -173,36 +207,38 @@ async fn check_namespace(client: &Client, namespace: &str) -> Result<()> {
     }
 }
 
-fn pod_labels(object: &Value) -> &Value {
-    let pod = if object["kind"] == "Pod" { object } else { &object["spec"]["template"] };
-    &pod["metadata"]["labels"]
+/// Returns the labels of a pod, or of the pods that an object creates.
+fn pod_labels(object: &Object) -> Option<&Labels> {
+    match object {
+        Object::Pod(pod) => Some(pod.labels()),
+        Object::Workload(workload) => Some(&workload.pod_labels),
+        Object::Job(job) => job.spec().template.metadata.as_ref()?.labels.as_ref(),
+        Object::Generic(generic) => Some(&generic.pod_labels),
+        _ => None,
+    }
 }
 
 /// Resolves a kind, plural or short name, with an optional `.GROUP`. Built-in kinds win over custom ones.
-fn resolve(served: &[Value], spelling: &str, namespace: &str, name: &str) -> Result<ResourceRef> {
+fn resolve(served: &[ServedKind], spelling: &str, namespace: &str, name: &str) -> Result<ResourceRef> {
     let (alias, group) = spelling.split_once('.').unwrap_or((spelling, ""));
-    let matches = |kind: &&Value| {
-        let mut aliases = items(&kind["shortNames"]).iter().chain([&kind["kind"], &kind["resource"]]);
-        aliases.any(|it| text(it).eq_ignore_ascii_case(alias)) && (group.is_empty() || kind["group"] == group)
-    };
-    let is_custom =
-        |kind: &&Value| text(&kind["group"]).contains('.') && !text(&kind["group"]).ends_with(".k8s.io");
-
-    let unknown = || {
-        invalid(format!(
+    let found = served
+        .iter()
+        .filter(|kind| kind.has_alias(alias) && (group.is_empty() || kind.group == group))
+        .min_by_key(|kind| kind.is_custom());
+    let Some(kind) = found else {
+        return Err(invalid(format!(
             "the cluster has no kind {spelling:?}: name an object as KIND/NAME, such as deploy/web"
-        ))
+        )));
     };
-    let kind = served.iter().filter(matches).min_by_key(is_custom).ok_or_else(unknown)?;
-    if kind["namespaced"] == true && namespace.is_empty() && !name.is_empty() {
+
+    if kind.namespaced && namespace.is_empty() && !name.is_empty() {
         return Err(invalid(format!(
             "{spelling}/{name} needs a namespace, so it cannot be read from all of them"
         )));
     }
 
-    let scope = if kind["namespaced"] == true { namespace } else { "" };
-    Ok(ResourceRef::new(text(&kind["group"]), text(&kind["version"]), text(&kind["resource"]))
-        .named(scope, name))
+    let scope = if kind.namespaced { namespace } else { "" };
+    Ok(ResourceRef::new(&kind.group, &kind.version, &kind.resource).named(scope, name))
 }
 
 #[cfg(test)]
@@ -215,20 +251,25 @@ mod tests {
     fn namespace_keeps_stuck_dependents() {
         let observed = Observed::at("2026-01-01T01:00:00Z".parse().unwrap());
         for (kind, field, time, condition, is_kept) in [
-            ("Pod", "creationTimestamp", "00:00:00", "Ready", false),
-            ("Pod", "deletionTimestamp", "00:00:00", "Ready", true),
-            ("Pod", "deletionTimestamp", "00:59:55", "Ready", false),
-            ("Job", "creationTimestamp", "00:00:00", "", true),
-            ("Job", "creationTimestamp", "00:59:55", "", false),
-            ("Job", "creationTimestamp", "00:00:00", "Failed", false),
+            (kind::POD, "creationTimestamp", "00:00:00", "Ready", false),
+            (kind::POD, "deletionTimestamp", "00:00:00", "Ready", true),
+            (kind::POD, "deletionTimestamp", "00:59:55", "Ready", false),
+            (kind::JOB, "creationTimestamp", "00:00:00", "", true),
+            (kind::JOB, "creationTimestamp", "00:59:55", "", false),
+            (kind::JOB, "creationTimestamp", "00:00:00", "Failed", false),
         ] {
             let owner = json!({"metadata": {"uid": "u"}});
-            let dependent = json!({"kind": kind, "status": {"conditions": [{"type": condition, "status": "True"}]},
+            let dependent = json!({"status": {"conditions": [{"type": condition, "status": "True"}]},
                 "metadata": {"ownerReferences": [{"uid": "u"}], field: format!("2026-01-01T{time}Z")}});
-            let mut selection = Selection { objects: vec![owner, dependent.clone()], ..Selection::default() };
+            let objects = vec![Object::decode(&owner).unwrap(), Object::decode_as(kind, &dependent).unwrap()];
+            let mut selection = Selection { objects, ..Selection::default() };
 
             selection.remove_dependents(&observed);
-            assert_eq!(selection.objects.contains(&dependent), is_kept, "{dependent}");
+            assert_eq!(
+                selection.objects.iter().any(|object| object.kind() == kind.name),
+                is_kept,
+                "{dependent}"
+            );
         }
     }
 

@@ -1,26 +1,17 @@
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, date_time_ymd};
-
 use super::*;
 
 const TITLE: &str = r#"the certificate in TLS Secret "tls""#;
 
-/// Returns a patch with a redacted Secret, whose certificate is valid from 2025 until the start of `end_year`.
+/// Returns a patch with a Secret, whose certificate is valid from 2025 until the start of `end_year`.
 fn tls_secret(names: &[&str], end_year: i32, edit: impl Fn(&mut Value)) -> String {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
-    let mut params = CertificateParams::new(Vec::from_iter(names.iter().map(|it| (*it).to_owned()))).unwrap();
-    params.not_before = date_time_ymd(2025, 1, 1);
-    params.not_after = date_time_ymd(end_year, 1, 1);
-
-    let certificate = STANDARD.encode(params.self_signed(&key).unwrap().pem());
-    let mut secret =
-        json!({"data": {"tls.crt": certificate, "tls.key": STANDARD.encode(key.serialize_pem())}});
+    let mut secret = json!({"data": tls_data(names, end_year)});
     edit(&mut secret["data"]);
-    secret::redact(&mut secret);
-
-    assert_eq!(secret["data"]["tls.key"], "(hidden)");
     format!("Secret/tls: {secret}")
+}
+
+fn check_tls(object: &Object, observed: &Observed) -> Finding {
+    let Object::Ingress(ingress) = object else { panic!("not an Ingress: {object:?}") };
+    tls::of_ingress(ingress, observed).remove(0)
 }
 
 #[test]
@@ -36,7 +27,7 @@ fn certificate_is_compared_with_host_and_time() {
     ] {
         let ingress = "Ingress/web: {spec: {tls: [{secretName: tls, hosts: [a.shop.example]}]}}";
         let finding = format!("{ingress}, {}", tls_secret(names, end_year, |_| {}));
-        let entry = evaluate("Ingress/web", &finding, |it, observed| tls::of_ingress(it, observed).remove(0));
+        let entry = evaluate("Ingress/web", &finding, check_tls);
         assert_starts_with(&entry, if expected == HOLDS { "Ok" } else { expected }, &finding);
     }
 }

@@ -61,10 +61,11 @@ fn image_is_compared_with_node_and_pull_policy() {
             &format!("containers: [{container}], imagePullSecrets: [{secrets}]"),
             "containerStatuses: [{name: app, state: {waiting: {reason: ErrImagePull}}}]",
         );
-        let others = "Node/n1: {status: {images: [{names: ['docker.io/library/web:latest']}]}},
-            Node/n2: {status: {images: [{names: ['db:1']}]}},
-            Secret/pull: {type: kubernetes.io/dockerconfigjson, facts: {registries: [other.example]}}";
-        check_mentions("Pod/web", &format!("{pod}, {others}"), "Error", cause);
+        let nodes = "Node/n1: {status: {images: [{names: ['docker.io/library/web:latest']}]}},
+            Node/n2: {status: {images: [{names: ['db:1']}]}}";
+        let config = STANDARD.encode(r#"{"auths": {"other.example": {}}}"#);
+        let secret = json!({"type": "kubernetes.io/dockerconfigjson", "data": {".dockerconfigjson": config}});
+        check_mentions("Pod/web", &format!("{pod}, {nodes}, Secret/pull: {secret}"), "Error", cause);
     }
 }
 
@@ -93,7 +94,7 @@ fn template_is_compared_with_pods() {
         ("StatefulSet", "web:2", "", &format!(r#"{GUESS} pod "web" differs"#)),
     ] {
         let template = format!("{{spec: {{containers: [{{name: app, image: '{image}'}}]}}}}");
-        let spec = format!("selector: {{app: web}}, template: {template}, updateStrategy: {{{strategy}}}");
+        let spec = format!("{SELECTOR}, template: {template}, updateStrategy: {{{strategy}}}");
         let status =
             "observedGeneration: 2, replicas: 1, readyReplicas: 1, updatedReplicas: 1, updateRevision: b";
 
@@ -109,7 +110,8 @@ fn cron_job(policy: &str, image: &str, job_status: Value) -> String {
     let template = |image: &str| json!({"spec": {"containers": [{"name": "app", "image": image}]}});
     let cron_job = json!({"apiVersion": "batch/v1", "status": {"active": [{"name": "run"}]},
         "spec": {"concurrencyPolicy": policy, "jobTemplate": {"spec": {"template": template(image)}}}});
-    let job = json!({"apiVersion": "batch/v1", "spec": {"selector": {"app": "web"}, "template": template("web")},
+    let job = json!({"apiVersion": "batch/v1",
+        "spec": {"selector": {"matchLabels": {"app": "web"}}, "template": template("web")},
         "metadata": {"ownerReferences": [{"kind": "CronJob", "name": "x"}]}, "status": job_status});
     format!("CronJob/x: {cron_job}, Job/run: {job}")
 }
@@ -142,7 +144,8 @@ fn listed_failure_is_judged_by_its_owner() {
     let ended = |type_: &str| json!({"conditions": [{"type": type_, "status": "True"}]});
     let pod = "Pod/web: {metadata: {ownerReferences: [{kind: Job, name: run}]}, status: {phase: Failed}}";
     let later = json!({"apiVersion": "batch/v1", "status": ended("Complete"),
-        "metadata": {"creationTimestamp": "2026", "ownerReferences": [{"kind": "CronJob", "name": "x"}]}});
+        "metadata": {"creationTimestamp": "2026-01-01T00:00:00Z",
+            "ownerReferences": [{"kind": "CronJob", "name": "x"}]}});
 
     for (target, outcome, others, expected) in [
         ("Pod/web", "Complete", String::new(), Severity::Info),
@@ -234,7 +237,7 @@ fn daemon_set_is_compared_with_nodes() {
     for (spec, expected) in
         [("", GUESS), ("tolerations: [{operator: Exists}]", READY), ("nodeSelector: {a: b}", READY)]
     {
-        let spec = format!("selector: {{app: web}}, template: {{spec: {{{spec}}}}}");
+        let spec = format!("{SELECTOR}, template: {{spec: {{{spec}}}}}");
         let set = format!("DaemonSet/x: {{apiVersion: apps/v1, spec: {{{spec}}}, status: {{{status}}}}}");
         check(
             "DaemonSet/x",
@@ -311,7 +314,7 @@ fn failing_probe_is_compared_with_declared_ports() {
 #[test]
 fn configuration_explains_a_container_that_crashes() {
     let exit = "lastState: {terminated: {exitCode: 1}}, state: {waiting: {reason: CrashLoopBackOff}}";
-    let secret = "Secret/db: {data: {password: a}, facts: {keys_with_newline: [password]}}";
+    let secret = format!("Secret/db: {{data: {{password: '{}'}}}}", STANDARD.encode("a\n"));
     for (fields, cause) in [
         ("volumeMounts: [{name: v, subPath: typo}]", "a subPath mounts an empty directory"),
         ("envFrom: [{secretRef: {name: db}}]", "ends in a newline"),

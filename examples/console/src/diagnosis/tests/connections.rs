@@ -172,7 +172,7 @@ fn shared_sidecar_does_not_hide_foreign_pod() {
 
 #[test]
 fn truncated_list_and_spent_budget_are_noted() {
-    let omissions = |object: &Value, observed: &Observed| {
+    let omissions = |object: &Object, observed: &Observed| {
         diagnose(object, observed);
         observed.omissions().concat()
     };
@@ -181,5 +181,6 @@ fn truncated_list_and_spent_budget_are_noted() {
     assert!(evaluate("Ingress/web", "truncated: Pod", omissions).contains("related pods"));
 
     let unanswered = Observed::at(k8s_openapi::jiff::Timestamp::UNIX_EPOCH);
-    assert!(omissions(&json!({"kind": "Service"}), &unanswered).contains("request limit"));
+    let service = Object::decode(&json!({"kind": "Service"})).unwrap();
+    assert!(omissions(&service, &unanswered).contains("request limit"));
 }

@@ -10,10 +10,21 @@ mod requests;
 mod routes;
 mod workloads;
 
+use std::sync::LazyLock;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use kube_api_values::selector::LabelSelector;
+use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, date_time_ymd};
 use serde_json::{Value, json};
 
+use super::dispatch::diagnose;
+use super::trace::first_broken_link;
 use super::*;
+use crate::target::{items, text};
+
+/// The `data` of `Secret/tls`.
+static TLS_DATA: LazyLock<Value> = LazyLock::new(|| tls_data(&["*.shop.example"], 2027));
 
 /// Objects by `KIND/NAME`, by default in the namespace `shop`. A patch may add `forbidden`, a list of kinds that cannot
 /// be read, `truncated`, a kind whose lists have more pages,
@@ -24,10 +35,7 @@ const HEALTHY: &str = "
 Node/n1: {status: {conditions: [{type: Ready, status: 'True'}]}}
 Namespace/shop: {}
 ConfigMap/settings: {data: {mode: fast}}
-Secret/tls:
-  type: kubernetes.io/tls
-  data: {tls.crt: a, tls.key: a}
-  facts: {certificate: {names: ['*.shop.example'], not_before: 1767225600, not_after: 1798761600}}
+Secret/tls: {type: kubernetes.io/tls}
 StorageClass/local: {provisioner: example.com/disk}
 PersistentVolumeClaim/data: {spec: {storageClassName: local, volumeName: pv}, status: {phase: Bound}}
 Pod/web:
@@ -72,30 +80,47 @@ Ingress/web:
   status: {loadBalancer: {ingress: [{ip: 192.0.2.9}]}}
 ";
 
+/// Returns the `data` of a TLS Secret, whose certificate is valid from 2025 until the start of `end_year`.
+fn tls_data(names: &[&str], end_year: i32) -> Value {
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
+    let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+    let mut params = CertificateParams::new(names).unwrap();
+    params.not_before = date_time_ymd(2025, 1, 1);
+    params.not_after = date_time_ymd(end_year, 1, 1);
+
+    let certificate = params.self_signed(&key).unwrap();
+    json!({"tls.crt": STANDARD.encode(certificate.pem()), "tls.key": STANDARD.encode(key.serialize_pem())})
+}
+
 /// Runs `compute` on the object `target` of the patched cluster, answering its queries as the driver does.
-fn evaluate<T>(target: &str, patch: &str, compute: impl Fn(&Value, &Observed) -> T) -> T {
+fn evaluate<T>(target: &str, patch: &str, compute: impl Fn(&Object, &Observed) -> T) -> T {
     let mut cluster: Value = serde_saphyr::from_str(HEALTHY).unwrap();
+    cluster["Secret/tls"]["data"] = TLS_DATA.clone();
     json_patch::merge(&mut cluster, &serde_saphyr::from_str::<Value>(&format!("{{{patch}}}")).expect(patch));
     for (key, object) in cluster.as_object_mut().unwrap() {
         let Some((kind, name)) = key.split_once('/') else { continue };
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or("shop").to_owned();
         json_patch::merge(object, &json!({"kind": kind, "metadata": {"name": name, "namespace": namespace}}));
     }
+    let target = Object::decode(&cluster[target]).expect(patch);
     let mut observed = Observed::at("2026-01-03T00:00:00Z".parse().unwrap());
     loop {
-        let result = compute(&cluster[target], &observed);
+        let result = compute(&target, &observed);
         let objects = observed.objects.take_unanswered();
         let probes = observed.probes.take_unanswered();
         let logs = observed.logs.take_unanswered();
         let requests = observed.requests.take_unanswered();
         if objects.is_empty() && probes.is_empty() && logs.is_empty() {
             if requests.is_empty() {
+                // A fixture that is skipped by mistake could let a row pass for the wrong reason.
+                let notes = observed.omissions().concat();
+                assert!(patch.contains(UNDECODABLE) || !notes.contains("cannot be decoded"), "{notes}");
                 return result;
             }
             observed.requests.extend(requests.into_iter().map(|it| (it.clone(), Ok(reply(&cluster, &it)))));
         }
 
-        observed.objects.extend(objects.into_iter().map(|it| (it.clone(), page(&cluster, &it))));
+        observed.add_objects(objects.into_iter().map(|it| (it.clone(), page(&cluster, &it))).collect());
         observed.probes.extend(probes.into_iter().map(|it| (it.clone(), answer_probe(&cluster, &it))));
         observed.logs.extend(logs.into_iter().map(|it| (it, cluster["log"].as_str().map(Into::into))));
     }
@@ -144,7 +169,7 @@ fn answer(cluster: &Value, query: &Query) -> Option<Vec<Value>> {
     let selector = LabelSelector::parse(&query.labels).unwrap();
     let matches = |it: &&Value| {
         it["kind"] == query.kind.name
-            && (query.name.is_empty() || object::name(it) == query.name)
+            && (query.name.is_empty() || it["metadata"]["name"] == query.name)
             && selector.matches_object(&it["metadata"]["labels"])
     };
     Some(cluster.as_object().unwrap().values().filter(matches).cloned().collect())
@@ -182,6 +207,10 @@ fn crashed(exit: &str) -> String {
     )
 }
 
+/// The field with which a workload or Job selects `Pod/web`.
+const SELECTOR: &str = "selector: {matchLabels: {app: web}}";
+/// A field with which no object can be decoded.
+const UNDECODABLE: &str = "metadata: {generation: never}";
 const READY: &str = "Ok: 1 of 1 pod ready";
 const BUT: &str = "Warning: 1 of 1 pod ready, but";
 const GUESS: &str = "Info: 1 of 1 pod ready, but";

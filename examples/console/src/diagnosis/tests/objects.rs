@@ -51,7 +51,7 @@ fn workload_diagnosis_covers_other_controllers() {
         "",
         "phase: Failed, containerStatuses: [{name: app, state: {terminated: {exitCode: 137, reason: OOMKilled}}}]",
     );
-    let selects = format!("spec: {{selector: {{app: web}}}}, {failed}");
+    let selects = format!("spec: {{{SELECTOR}}}, {failed}");
     let run = format!(
         "Job/run: {{{batch}, metadata: {{ownerReferences: [{{kind: CronJob, name: x}}]}}, {failed}}}"
     );
@@ -171,7 +171,7 @@ fn claim_diagnosis_explains_why_it_is_not_bound() {
             r#"Error: PersistentVolume "pv" is reserved for another claim, shop/old"#,
         ),
         (
-            "metadata: {deletionTimestamp: t}",
+            "metadata: {deletionTimestamp: '2026-01-02T00:00:00Z'}",
             &*used,
             r#"Warning: deletion has not finished, because pod "web" still uses"#,
         ),
@@ -188,10 +188,10 @@ fn claim_diagnosis_explains_why_it_is_not_bound() {
 fn any_kind_is_diagnosed_by_finalizers_and_conditions() {
     for (fields, expected) in [
         (
-            "metadata: {deletionTimestamp: t, finalizers: [a]}",
+            "metadata: {deletionTimestamp: '2026-01-02T00:00:00Z', finalizers: [a]}",
             r#"Warning: deletion has not finished, because finalizer "a" has not"#,
         ),
-        ("metadata: {deletionTimestamp: t}", "Warning: the Offer is terminating"),
+        ("metadata: {deletionTimestamp: '2026-01-02T00:00:00Z'}", "Warning: the Offer is terminating"),
         (
             "status: {conditions: [{type: Ready, status: 'False', message: sold out}]}",
             "Error: it is not ready: sold out",
@@ -203,10 +203,30 @@ fn any_kind_is_diagnosed_by_finalizers_and_conditions() {
 }
 
 #[test]
+fn undecodable_related_object_is_named_and_not_taken_for_missing() {
+    for (object, expected) in
+        [("Service/web", UNVERIFIED), ("Secret/tls", UNVERIFIED), ("Ingress/other", HOLDS)]
+    {
+        let patch = format!("{object}: {{{UNDECODABLE}}}");
+        check("Ingress/web", &patch, expected);
+
+        let notes = evaluate("Ingress/web", &patch, |ingress, observed| {
+            diagnose(ingress, observed);
+            observed.omissions()
+        });
+        let start = format!("{} cannot be decoded", object.replace('/', " shop/"));
+        assert!(notes.len() == 1 && notes[0].starts_with(&start), "{notes:?}");
+
+        // The decoder's message quotes the value, so it is left out for a Secret.
+        assert_eq!(notes[0].contains("never"), object != "Secret/tls", "{notes:?}");
+    }
+}
+
+#[test]
 fn summary_links_owners_dependents_and_users() {
     let relations = |target| {
         let summary = evaluate(target, "", |it, observed| {
-            crate::summary::summarize(it, &TraceOptions::default(), observed)
+            crate::summary::summarize(it, &Value::Null, &TraceOptions::default(), observed)
         });
         let links =
             |it: &Value| Vec::from_iter(items(&it["links"]).iter().map(|link| text(&link["kind"]))).join(" ");

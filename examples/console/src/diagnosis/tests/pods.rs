@@ -194,7 +194,7 @@ fn pod_diagnosis_covers_the_rest_of_the_lifecycle() {
             r#"Info: the pod is ready, but container "app" had 1 restart"#,
         ),
         (
-            format!("Pod/web: {{metadata: {{deletionTimestamp: t}}}}, {node_down}"),
+            format!("Pod/web: {{metadata: {{deletionTimestamp: '2026-01-02T00:00:00Z'}}}}, {node_down}"),
             "Error: deletion has not finished, because node",
         ),
     ] {

@@ -1,6 +1,3 @@
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-
 use super::*;
 
 const VALUE: &str = "correct horse";
@@ -19,9 +16,10 @@ fn summarize_crash(reason: &str, value: &str, secrets: Option<Vec<Value>>) -> St
     // The second line is truncated in the middle of the value.
     let log = format!("cannot use {value}\n{}{value}\n", "- ".repeat(116));
 
+    let object = Object::decode(&pod).unwrap();
     let mut observed = Observed::at(k8s_openapi::jiff::Timestamp::UNIX_EPOCH);
     loop {
-        let summary = crate::summary::summarize(&pod, &TraceOptions::default(), &observed);
+        let summary = crate::summary::summarize(&object, &pod, &TraceOptions::default(), &observed);
         let queries = observed.objects.take_unanswered();
         let logs = observed.logs.take_unanswered();
         if queries.is_empty() && logs.is_empty() {

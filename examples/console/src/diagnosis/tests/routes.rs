@@ -183,11 +183,13 @@ fn gateway_route_needs_current_parent_and_service_backends() {
 #[test]
 fn url_applies_to_ingresses_that_match_best() {
     let all = [("root", "a", "/"), ("api", "a", "/api"), ("other", "b", "/")].map(|(name, host, path)| {
-        json!({"kind": "Ingress", "metadata": {"name": name},
-            "spec": {"rules": [{"host": host, "http": {"paths": [{"path": path}]}}]}})
+        let ingress = json!({"metadata": {"name": name},
+            "spec": {"rules": [{"host": host, "http": {"paths": [{"path": path}]}}]}});
+        object::decode_typed::<k8s_openapi::api::networking::v1::Ingress>(&ingress).unwrap()
     });
     for (url, expected) in [("a/x", "root"), ("a/api", "api"), ("c/", "root api other")] {
-        let names = Vec::from_iter(ingress::best_matches(&all, url).into_iter().map(|it| it.name));
+        let names =
+            Vec::from_iter(ingress_rule::best_matches(&all.each_ref(), url).into_iter().map(|it| it.name));
         assert_eq!(names.join(" "), expected);
     }
 }

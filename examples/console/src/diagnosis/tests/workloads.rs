@@ -43,7 +43,8 @@ fn memory_in_thousandths_of_bytes_is_named() {
 #[test]
 fn stateful_set_stuck_on_old_pod_is_named() {
     for (partition, cause) in [(0, r#"pod "web" is stuck on an old template"#), (1, "container")] {
-        let spec = json!({"selector": {"app": "web"}, "updateStrategy": {"rollingUpdate": {"partition": partition}}});
+        let spec = json!({"selector": {"matchLabels": {"app": "web"}},
+            "updateStrategy": {"rollingUpdate": {"partition": partition}}});
         let set = json!({"apiVersion": "apps/v1", "spec": spec, "status": {"updateRevision": "new"}});
         let patch = format!("StatefulSet/x: {set}, {}", with_status(&crashed("exitCode: 1")));
         check("StatefulSet/x", &patch, &format!("Error: 0 of 1 pod ready, because {cause}"));
@@ -58,7 +59,7 @@ fn sidecar_that_keeps_job_open_is_named() {
         let statuses = json!([{"name": "app", "state": {"terminated": {"exitCode": 0}}},
             {"name": name, "ready": true, "state": {"running": {}}}]);
         let pod = unready(&spec, &format!("containerStatuses: {statuses}"));
-        let patch = format!("Job/x: {{apiVersion: batch/v1, spec: {{selector: {{app: web}}}}}}, {pod}");
+        let patch = format!("Job/x: {{apiVersion: batch/v1, spec: {{{SELECTOR}}}}}, {pod}");
         check("Job/x", &patch, &format!("{severity}: the Job has not finished, because container {name:?}"));
     }
 }
@@ -148,7 +149,8 @@ fn workload_is_unverified_if_related_objects_are_unreadable() {
 
 #[test]
 fn running_job_reports_concerns_of_its_pods() {
-    let job = "Job/x: {apiVersion: batch/v1, spec: {selector: {app: web}}, status: {ready: 1}}";
+    let job =
+        "Job/x: {apiVersion: batch/v1, spec: {selector: {matchLabels: {app: web}}}, status: {ready: 1}}";
     let mistake = "Pod/web: {spec: {containers: [{name: app, resources: {requests: {memory: 128m}}}]}}";
     for (others, expected) in [
         ("", "Ok: the Job is running"),
