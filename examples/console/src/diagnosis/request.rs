@@ -163,7 +163,8 @@ impl RuleRequest<'_> {
             ..400 => Finding::ok(state),
             404 => self.judge_not_found(state),
             400..500 => {
-                let remedy = "Check the Ingress's access annotations, and the hosts and protocol that the backend accepts.";
+                let remedy = "Check the Ingress's access annotations, \
+                    and the hosts and protocol that the backend accepts.";
                 Finding::info(format!("{state}, so the request is refused")).remedy(remedy)
             }
             502..=504 => {
