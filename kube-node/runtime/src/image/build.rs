@@ -1,16 +1,14 @@
 //! Builds container images from host files.
 
-use std::fmt::Write as _;
 use std::fs;
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use kube_node_seam::image_name::normalize;
 use kube_node_seam::{Error, Result};
-use sha2::{Digest, Sha256};
 
-use super::layer::format_digest;
+use super::layer::digest_of;
 use super::record::{Image, ImageConfig};
 use super::store::{ImageStore, blocking};
 
@@ -67,24 +65,21 @@ impl ImageStore {
     }
 
     fn build_blocking(&self, name: String, files: &[ImageFile], config: ImageConfig) -> Result<String> {
-        let context = || format!("build image {name}");
-        let fingerprint = fingerprint(files).map_err(Error::io(context()))?;
-        let layer = format_digest(&Sha256::digest(fingerprint.as_bytes()));
+        let fingerprint = fingerprint(files).map_err(Error::io(format!("build image {name}")))?;
+        let layer = digest_of(fingerprint.as_bytes());
+
+        // The lease keeps garbage collection and other builds away until the image is in the index.
         let lease = self.lease(&layer);
         let _guard = lease.blocking_lock();
         let size = if self.layer_dir(&layer).is_dir() {
             self.recover_layer(&layer)
         } else {
-            let dir = self.temp_path("build");
-            let size = write_files(&dir, files);
-            let size = size.and_then(|size| fsync_tree(&dir).map(|()| size));
-            // A partial copy would keep the disk full.
-            let size = size.inspect_err(|_| drop(fs::remove_dir_all(&dir))).map_err(Error::io(context()))?;
-            self.commit_layer(&dir, &layer, size)?;
-            size
+            self.build_layer(&name, &layer, files)?
         };
-        let text = serde_json::to_string(&config).map_err(|error| Error::Invalid(error.to_string()))?;
-        let id = format_digest(&Sha256::digest(format!("{layer} {text}").as_bytes()));
+
+        let config_json =
+            serde_json::to_string(&config).map_err(|error| Error::Invalid(error.to_string()))?;
+        let id = digest_of(format!("{layer} {config_json}").as_bytes());
         let image = Image {
             id: id.clone(),
             tags: [name].into(),
@@ -96,53 +91,66 @@ impl ImageStore {
         self.add(image)?;
         Ok(id)
     }
+
+    /// Creates the layer of the image `name`, and returns its size.
+    fn build_layer(&self, name: &str, layer: &str, files: &[ImageFile]) -> Result<u64> {
+        let dir = self.temp_path("build");
+        match write_files(&dir, files) {
+            Ok(size) => {
+                self.commit_layer(&dir, layer, size)?;
+                Ok(size)
+            }
+            Err(source) => {
+                // A partial copy would keep the disk full. If it cannot be removed, the next start removes it.
+                let _ = fs::remove_dir_all(&dir);
+                Err(Error::Io { operation: format!("build image {name}"), source })
+            }
+        }
+    }
 }
 
 /// Computes a fingerprint of an image's files, using only metadata for host files.
 fn fingerprint(files: &[ImageFile]) -> io::Result<String> {
     let mut text = String::new();
     for file in files {
-        // Writing to a `String` cannot fail.
-        let _infallible = write!(text, "{:?} {:o} ", file.path, file.mode);
-        let _infallible = match &file.source {
+        let content = match &file.source {
             Source::Host(path) => {
                 let meta = fs::metadata(path)?;
-                writeln!(
-                    text,
-                    "{path:?} {} {} {} {}",
-                    meta.len(),
-                    meta.mtime(),
-                    meta.mtime_nsec(),
-                    meta.ino()
-                )
+                format!("{path:?} {} {} {} {}", meta.len(), meta.mtime(), meta.mtime_nsec(), meta.ino())
             }
-            Source::Bytes(bytes) => writeln!(text, "{}", format_digest(&Sha256::digest(bytes))),
-            Source::Link(target) => writeln!(text, "-> {target:?}"),
+            Source::Bytes(bytes) => digest_of(bytes),
+            Source::Link(target) => format!("-> {target:?}"),
         };
+        text.push_str(&format!("{:?} {:o} {content}\n", file.path, file.mode));
     }
     Ok(text)
 }
 
+/// Writes the files into `dir` and syncs them. Returns their total size.
 fn write_files(dir: &Path, files: &[ImageFile]) -> io::Result<u64> {
-    let mut size = 0;
     ensure_dir(dir)?;
+
+    let mut size = 0;
     for file in files {
+        // A `..` would lead out of the layer.
         let relative = file.path.trim_prefix("/");
-        if relative.components().any(|part| !matches!(part, std::path::Component::Normal(_))) {
+        if relative.components().any(|part| !matches!(part, Component::Normal(_))) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
                 format!("{}: not a plain absolute path", file.path.display()),
             ));
         }
-        let target = dir.join(relative);
-        if let Some(parent) = relative.parent() {
-            parent.iter().try_fold(dir.to_owned(), |at, part| {
-                let at = at.join(part);
-                ensure_dir(&at).map(|()| at)
-            })?;
+
+        // Unlike `create_dir_all`, this gives each parent its mode regardless of the umask.
+        let mut parent = dir.to_owned();
+        for part in relative.parent().unwrap_or(Path::new("")) {
+            parent.push(part);
+            ensure_dir(&parent)?;
         }
-        size += write_file(&file.source, &target, file.mode)?;
+        size += write_file(&file.source, &dir.join(relative), file.mode)?;
     }
+
+    fsync_tree(dir)?;
     Ok(size)
 }
 
@@ -171,22 +179,32 @@ fn ensure_dir(path: &Path) -> io::Result<()> {
 
 fn write_file(source: &Source, target: &Path, mode: u32) -> io::Result<u64> {
     match source {
-        Source::Link(to) => std::os::unix::fs::symlink(to, target).map(|()| 0),
+        Source::Link(to) => {
+            std::os::unix::fs::symlink(to, target)?;
+            Ok(0)
+        }
         Source::Bytes(bytes) => {
             fs::write(target, bytes)?;
             fs::set_permissions(target, fs::Permissions::from_mode(mode))?;
             Ok(bytes.len() as u64)
         }
-        Source::Host(path) => {
-            // `/proc/self/exe` stays readable after its file has been replaced, but has no real path then.
-            let real = fs::canonicalize(path).unwrap_or_else(|_| path.clone());
-            let meta = fs::metadata(&real)?;
-            let same_mode = meta.mode() & 0o7777 == mode && meta.uid() == 0;
-            if !same_mode || fs::hard_link(&real, target).is_err() {
-                fs::copy(&real, target)?;
-                fs::set_permissions(target, fs::Permissions::from_mode(mode))?;
-            }
-            Ok(meta.len())
-        }
+        Source::Host(path) => link_or_copy(path, target, mode),
     }
+}
+
+/// Hard-links a host file to `target` if possible, and copies it otherwise. Returns its size.
+fn link_or_copy(path: &Path, target: &Path, mode: u32) -> io::Result<u64> {
+    // `/proc/self/exe` stays readable after its file has been replaced, but has no real path then.
+    let real = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let meta = fs::metadata(&real)?;
+
+    // A hard link shares the host file's mode and owner, so they must already be right.
+    let can_link = meta.mode() & 0o7777 == mode && meta.uid() == 0;
+    if can_link && fs::hard_link(&real, target).is_ok() {
+        return Ok(meta.len());
+    }
+
+    fs::copy(&real, target)?;
+    fs::set_permissions(target, fs::Permissions::from_mode(mode))?;
+    Ok(meta.len())
 }

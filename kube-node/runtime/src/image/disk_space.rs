@@ -79,7 +79,7 @@ impl DiskSpace {
     }
 }
 
-/// Starts with the text of `ENOSPC`, which users and `cluster why` search for.
+/// Returns the error for a full disk. It starts with the text of `ENOSPC`, which users and `cluster why` search for.
 fn does_not_fit(cause: String) -> Error {
     Error::new(ErrorKind::StorageFull, format!("no space left on device for the image: {cause}"))
 }

@@ -14,7 +14,10 @@ pub(super) use self::complexity::check_complexity;
 use self::platform::Platform;
 pub(super) use self::platform::architecture;
 use super::record::ImageConfig;
+use super::registry::is_digest;
 
+/// The maximum nesting depth of image indexes.
+pub(super) const MAX_INDEX_DEPTH: usize = 4;
 /// The maximum size of a manifest or image config, in bytes.
 pub(super) const MAX_DOCUMENT_BYTES: u64 = 4 << 20;
 /// The maximum number of values in a manifest or index. An index of a thousand images has about 32,000.
@@ -48,10 +51,17 @@ impl ManifestOrIndex {
     /// Returns the manifests in this index that can run on the host, best match first and those without a
     /// platform last.
     pub(super) fn compatible_manifests(&self) -> Vec<&Self> {
-        let rank = |entry: &Self| entry.platform.as_ref().map_or(Some(usize::MAX), Platform::rank);
-        let mut usable: Vec<&Self> = self.manifests.iter().filter(|entry| rank(entry).is_some()).collect();
-        usable.sort_by_key(|entry| rank(entry));
+        let mut usable: Vec<&Self> = self.manifests.iter().filter(|entry| entry.rank().is_some()).collect();
+        usable.sort_by_key(|entry| entry.rank());
         usable
+    }
+
+    /// Ranks an index entry like [`Platform::rank`]. One without a platform is the last resort.
+    fn rank(&self) -> Option<usize> {
+        match &self.platform {
+            Some(platform) => platform.rank(),
+            None => Some(usize::MAX),
+        }
     }
 }
 
@@ -76,35 +86,35 @@ impl ImageConfigFile {
     pub(super) fn parse(bytes: &[u8]) -> serde_json::Result<Self> {
         let mut json: Value = decode_within(bytes, MAX_CONFIG_VALUES)?;
         if let Some(Value::Object(config)) = json.get_mut("config") {
-            let canonical_key = |key: String| {
-                CONFIG_FIELDS
-                    .iter()
-                    .find(|field| field.eq_ignore_ascii_case(&key))
-                    .map_or(key, |field| (*field).to_owned())
-            };
-            *config =
-                std::mem::take(config).into_iter().map(|(key, value)| (canonical_key(key), value)).collect();
+            for (key, value) in std::mem::take(config) {
+                config.insert(canonical_field_name(key), value);
+            }
         }
+
         let mut file: Self = serde_json::from_value(json)?;
         file.config.limit_size()?;
-        match file
-            .rootfs
-            .diff_ids
-            .iter()
-            .find(|id| !id.starts_with("sha256:") || !super::registry::is_digest(id))
-        {
-            Some(id) => Err(serde::de::Error::custom(format!("diff id {id:?} is not a SHA-256 digest"))),
-            None => Ok(file),
+        for id in &file.rootfs.diff_ids {
+            if !id.starts_with("sha256:") || !is_digest(id) {
+                return Err(serde::de::Error::custom(format!("diff id {id:?} is not a SHA-256 digest")));
+            }
         }
+        Ok(file)
+    }
+}
+
+/// Returns the spelling of a key that [`ImageConfig`] expects. An unknown key stays as it is.
+fn canonical_field_name(key: String) -> String {
+    match CONFIG_FIELDS.into_iter().find(|field| field.eq_ignore_ascii_case(&key)) {
+        Some(field) => field.to_owned(),
+        None => key,
     }
 }
 
 /// Returns the platform that an image config names, if the host cannot run it.
 pub(super) fn foreign_platform(config: &[u8]) -> Option<String> {
-    decode_within::<Platform>(config, MAX_CONFIG_VALUES)
-        .ok()
-        .filter(|platform| !platform.may_run())
-        .map(|platform| platform.to_string())
+    // A malformed config is reported when the image is unpacked.
+    let platform: Platform = decode_within(config, MAX_CONFIG_VALUES).ok()?;
+    if platform.may_run() { None } else { Some(platform.to_string()) }
 }
 
 /// Decodes a manifest or index, treating `null` fields as absent, because Go encodes nil slices and maps as `null`.
@@ -121,7 +131,11 @@ fn decode_within<T: DeserializeOwned>(bytes: &[u8], max_values: usize) -> serde_
 
 fn drop_nulls(json: &mut Value) {
     match json {
-        Value::Array(items) => items.iter_mut().for_each(drop_nulls),
+        Value::Array(items) => {
+            for item in items {
+                drop_nulls(item);
+            }
+        }
         Value::Object(fields) => fields.retain(|key, value| {
             // `Volumes` and `ExposedPorts` are sets, so their keys are kept even if the values are `null`.
             if key != "Volumes" && key != "ExposedPorts" {

@@ -21,6 +21,7 @@ impl Default for DownloadLimits {
 }
 
 impl DownloadLimits {
+    /// Waits for a permit to download from `registry`. There always is one, because the semaphore is never closed.
     pub(super) async fn acquire(&self, registry: &str) -> Option<OwnedSemaphorePermit> {
         let permits =
             self.by_registry.get_or_insert_with(registry, || Semaphore::new(MAX_DOWNLOADS_PER_REGISTRY));

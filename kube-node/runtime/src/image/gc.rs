@@ -1,14 +1,17 @@
 //! Garbage collection of unused image layers and partial downloads.
+//!
+//! Deletion is best effort: whatever cannot be deleted is found again by the next collection or the next start.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirEntry};
 use std::path::Path;
 use std::time::Duration;
 
+use kube_node_host::files;
 use kube_node_host::safe_dir::SafeDir;
 use kube_node_seam::Result;
 
-use super::file_names::{is_download, is_layer, is_scratch_dir};
+use super::file_names::{dir_entries, is_download, is_layer, is_scratch_dir};
 use super::store::{ImageStore, blocking};
 
 /// The time an interrupted download is kept so that a retry can resume it.
@@ -24,70 +27,104 @@ impl ImageStore {
         let store = self.clone();
         blocking(move || {
             store.prune_downloads(Duration::ZERO);
-            let is_own = |entry: &DirEntry| {
-                let may_link = store.shared_layers().is_some();
-                entry.file_type().is_ok_and(|kind| kind.is_dir() || (may_link && kind.is_symlink()))
-            };
-            let layers = entries(&store.layers_dir()).filter(|(name, entry)| is_layer(name) && is_own(entry));
-            let unused = layers.filter(|(name, _)| !in_use.contains(name));
-            unused.for_each(|(name, entry)| store.remove_layer(&name, &entry.path()));
+            store.prune_layers(&in_use);
             store.update_index(|index| index.layers.retain(|layer, _| store.layer_dir(layer).is_dir()))
         })
         .await
     }
 
-    /// Removes an unused layer, renaming its directory first so that a half-deleted one is never mistaken for
-    /// a layer.
-    fn remove_layer(&self, name: &str, dir: &Path) {
-        let trash = self.temp_path("garbage");
-        let moved = || !self.is_layer_referenced(name) && fs::rename(dir, &trash).is_ok();
-        if self.leases().run_if_unused(name, moved) == Some(true) {
-            // Ignore fsync errors: on a full disk, freeing space matters more than ordering after a power loss.
-            let _unsynced = kube_node_host::files::sync_parent(dir);
-            let _busy = SafeDir::remove_path(&trash);
+    fn prune_layers(&self, in_use: &BTreeSet<String>) {
+        for entry in dir_entries(&self.layers_dir()) {
+            let name = name_of(&entry);
+            if is_layer(&name) && self.has_layer_file_type(&entry) && !in_use.contains(&name) {
+                self.remove_layer_if_unused(&name, &entry.path());
+            }
         }
     }
 
-    /// Removes the downloads that no pull is using and that have not been written to for `age`. Blocks the thread.
-    pub(super) fn prune_downloads(&self, age: Duration) {
-        let is_old = |entry: &DirEntry| {
-            let written = entry.metadata().and_then(|meta| meta.modified());
-            written.ok().and_then(|written| written.elapsed().ok()).is_none_or(|since| since >= age)
-        };
-        let downloads = entries(&self.downloads_dir()).filter(|(name, _)| is_download(name));
-        for (name, entry) in downloads.filter(|(_, entry)| is_old(entry)) {
-            self.blobs().run_if_unused(&name, || fs::remove_file(entry.path()));
+    /// Returns whether an entry is a directory, or a symlink in a store that links to shared layers.
+    fn has_layer_file_type(&self, entry: &DirEntry) -> bool {
+        let Ok(kind) = entry.file_type() else { return false };
+        kind.is_dir() || (kind.is_symlink() && self.shared_layers().is_some())
+    }
+
+    /// Removes a layer that no image and no pull needs. Its directory is renamed first, so that a half-deleted
+    /// one is never mistaken for a layer.
+    fn remove_layer_if_unused(&self, name: &str, dir: &Path) {
+        let trash = self.temp_path("garbage");
+
+        // No pull can lease the layer between the check and the rename.
+        let renamed = self.leases().run_if_unused(name, || {
+            if self.is_layer_referenced(name) {
+                return false;
+            }
+            fs::rename(dir, &trash).is_ok()
+        });
+        if renamed != Some(true) {
+            return;
+        }
+
+        // Ignore fsync errors: on a full disk, freeing space matters more than ordering after a power loss.
+        let _ = files::sync_parent(dir);
+        tracing::debug!(layer = name, "deleting an unused image layer");
+        remove_tree(&trash);
+    }
+
+    /// Removes the downloads that no pull is using and that have not been written to for `max_age`. Blocks the
+    /// thread.
+    pub(super) fn prune_downloads(&self, max_age: Duration) {
+        for entry in dir_entries(&self.downloads_dir()) {
+            let name = name_of(&entry);
+            if !is_download(&name) || age(&entry).is_some_and(|age| age < max_age) {
+                continue;
+            }
+
+            let removed = self.blobs().run_if_unused(&name, || fs::remove_file(entry.path()));
+            if let Some(Err(error)) = removed {
+                tracing::debug!(file = name, %error, "failed to delete an interrupted download");
+            }
         }
     }
 }
 
 /// Removes the leftovers of interrupted imports and pulls.
 pub(super) fn remove_scratch_dirs(tmp: &Path) {
-    for (_, entry) in subdirs(tmp).filter(|(name, _)| is_scratch_dir(name)) {
-        let _busy = SafeDir::remove_path(&entry.path());
+    for entry in dir_entries(tmp) {
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) && is_scratch_dir(&name_of(&entry)) {
+            remove_tree(&entry.path());
+        }
     }
 }
 
-fn subdirs(dir: &Path) -> impl Iterator<Item = (String, DirEntry)> + use<> {
-    entries(dir).filter(|(_, entry)| entry.file_type().is_ok_and(|kind| kind.is_dir()))
-}
-
-fn entries(dir: &Path) -> impl Iterator<Item = (String, DirEntry)> + use<> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry))
-}
-
-/// Returns the total size of the files under a directory, in bytes.
+/// Returns the total size of the files under a directory, in bytes. Unreadable files count as empty.
 pub(super) fn dir_size(dir: &Path) -> u64 {
     let mut bytes = 0;
-    let mut dirs = vec![dir.to_owned()];
-    while let Some(dir) = dirs.pop() {
-        for (_, entry) in entries(&dir) {
-            match entry.metadata() {
-                Ok(meta) if meta.is_dir() => dirs.push(entry.path()),
-                meta => bytes += meta.map_or(0, |meta| meta.len()),
+    let mut pending = vec![dir.to_owned()];
+    while let Some(dir) = pending.pop() {
+        for entry in dir_entries(&dir) {
+            let Ok(metadata) = entry.metadata() else { continue };
+            if metadata.is_dir() {
+                pending.push(entry.path());
+            } else {
+                bytes += metadata.len();
             }
         }
     }
     bytes
+}
+
+fn remove_tree(path: &Path) {
+    if let Err(error) = SafeDir::remove_path(path) {
+        tracing::debug!(path = %path.display(), %error, "failed to delete a directory, leaving it for the next start");
+    }
+}
+
+/// Returns the time since a file was last written, if it can be determined.
+fn age(entry: &DirEntry) -> Option<Duration> {
+    let modified = entry.metadata().ok()?.modified().ok()?;
+    modified.elapsed().ok()
+}
+
+fn name_of(entry: &DirEntry) -> String {
+    entry.file_name().to_string_lossy().into_owned()
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use kube_node_seam::{Error, Result};
 use kube_shared_base::next_poll;
 
+use super::file_names::dir_entries;
 use super::import::source_fingerprint;
 use super::store::ImageStore;
 
@@ -58,22 +59,30 @@ impl ImportFolder {
     /// completes. From this call until the first scan finishes, and during later imports, lookups of a
     /// missing image wait for the import.
     pub fn watch(self, store: &ImageStore) -> impl Future<Output = ()> + Send + use<> {
-        let (store, first) = (store.clone(), store.begin_import());
+        // The guard is taken outside the future, so that lookups wait even before it is first polled.
+        let first_import = store.begin_import();
+        let store = store.clone();
+
         async move {
-            let mut seen = self.scan();
-            import(&store, seen.keys()).await;
-            drop(first);
-            let mut tried = seen.clone();
+            let mut previous = self.scan();
+            import(&store, previous.keys()).await;
+            drop(first_import);
+
+            let mut attempted = previous.clone();
             loop {
                 tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
-                let before = std::mem::replace(&mut seen, self.scan());
-                tried.retain(|path, fingerprint| seen.get(path) == Some(fingerprint));
-                let mut due = seen.clone();
+                let current = self.scan();
+
+                // A file that has changed gets a new attempt, once two scans agree that it is complete.
+                attempted.retain(|path, fingerprint| current.get(path) == Some(fingerprint));
+                let mut due = current.clone();
                 due.retain(|path, fingerprint| {
-                    before.get(path) == Some(fingerprint) && !tried.contains_key(path)
+                    previous.get(path) == Some(fingerprint) && !attempted.contains_key(path)
                 });
+
                 import(&store, due.keys()).await;
-                tried.append(&mut due);
+                attempted.append(&mut due);
+                previous = current;
             }
         }
     }
@@ -81,17 +90,28 @@ impl ImportFolder {
     /// Imports the existing files and releases the lock.
     pub(super) async fn import_once(self, store: &ImageStore) {
         import(store, self.scan().keys()).await;
+
         // Unlock explicitly: closing the file is not enough if a process forked in the meantime shares the
-        // descriptor.
-        let _closed_anyway = self.lock_file.unlock();
+        // descriptor. If this fails, the file is closed anyway.
+        let _ = self.lock_file.unlock();
     }
 
     fn scan(&self) -> ImportDirSnapshot {
-        let entries = fs::read_dir(&self.path).into_iter().flatten().flatten();
-        // Skip hidden files, which tools such as rsync use for incomplete transfers.
-        let visible = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
-        let visible = visible.filter(|entry| entry.path().is_file() || entry.path().is_dir());
-        visible.map(|entry| (entry.path(), source_fingerprint(&entry.path()).unwrap_or_default())).collect()
+        let mut snapshot = ImportDirSnapshot::new();
+        for entry in dir_entries(&self.path) {
+            // Skip hidden files, which tools such as rsync use for incomplete transfers.
+            if entry.file_name().as_encoded_bytes().starts_with(b".") {
+                continue;
+            }
+
+            let path = entry.path();
+            if path.is_file() || path.is_dir() {
+                // An entry without a fingerprint is listed too, so that its import reports the error.
+                let fingerprint = source_fingerprint(&path).unwrap_or_default();
+                snapshot.insert(path, fingerprint);
+            }
+        }
+        snapshot
     }
 }
 
@@ -100,7 +120,9 @@ async fn import(store: &ImageStore, paths: impl Iterator<Item = &PathBuf>) {
     for path in paths {
         match store.import(path).await {
             Ok(ids) => tracing::info!(path = %path.display(), images = ids.len(), "images imported"),
-            Err(error) => tracing::warn!(path = %path.display(), %error, "image import failed"),
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "image import failed, skipping the file");
+            }
         }
     }
 }

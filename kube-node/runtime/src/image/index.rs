@@ -4,15 +4,14 @@
 //! nothing else on disk holds an image's names. If the index is corrupt or missing, it is rebuilt from the
 //! records of the images whose layers still exist.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use kube_node_host::files;
 use serde::{Deserialize, Serialize};
 
-use super::file_names::is_record;
+use super::file_names::{dir_entries, is_record};
 use super::record::Image;
 use super::store::ImageStore;
 
@@ -34,13 +33,18 @@ impl ImageIndex {
     /// necessary.
     pub(super) fn load(dir: &Path) -> io::Result<Self> {
         let stored: Option<Self> = files::read_json(&dir.join(INDEX_FILE))?;
-        let mut index = stored.clone().unwrap_or_else(|| Self::rebuild_from_records(&dir.join(RECORDS_DIR)));
+        let mut index = match &stored {
+            Some(stored) => stored.clone(),
+            None => Self::rebuild_from_records(&dir.join(RECORDS_DIR)),
+        };
         index.drop_incomplete_images(&dir.join("layers"));
+
         let stored = stored.unwrap_or_default();
         if stored == index {
-            index.write_records(dir, &stored);
+            // A store of the first release has an index, but no records yet.
+            index.update_records(dir, &stored);
         } else if let Err(error) = index.save(dir, &stored) {
-            tracing::warn!(%error, "failed to write the image index");
+            tracing::warn!(%error, "failed to write the image index, continuing with the one in memory");
         }
         Ok(index)
     }
@@ -48,7 +52,7 @@ impl ImageIndex {
     /// Writes the image index, and the per-image files in `records/` that changed since `before`.
     pub(super) fn save(&self, dir: &Path, before: &Self) -> io::Result<()> {
         files::write_json(&dir.join(INDEX_FILE), self)?;
-        self.write_records(dir, before);
+        self.update_records(dir, before);
         Ok(())
     }
 
@@ -58,10 +62,14 @@ impl ImageIndex {
         for other in &mut self.images {
             let had_tags = !other.tags.is_empty();
             other.tags.retain(|tag| !image.tags.contains(tag));
+
             // An imported image that loses its last tag becomes eligible for garbage collection, even if it
             // still has a digest.
-            other.imported &= !(had_tags && other.tags.is_empty()) || other.id == image.id;
+            if had_tags && other.tags.is_empty() && other.id != image.id {
+                other.imported = false;
+            }
         }
+
         match self.images.iter_mut().find(|existing| existing.id == image.id) {
             Some(existing) => {
                 existing.tags.extend(image.tags);
@@ -73,26 +81,39 @@ impl ImageIndex {
             }
             None => self.images.push(image),
         }
+
         self.images.retain(|image| !image.tags.is_empty() || !image.digests.is_empty());
     }
 
-    fn rebuild_from_records(records: &Path) -> Self {
-        let mut found: Vec<((i64, i64), Self)> = Vec::new();
-        for entry in std::fs::read_dir(records).into_iter().flatten().flatten() {
-            let path = entry.path();
+    /// Adds tags to the image with this ID. Returns `false` if there is no such image.
+    pub(super) fn tag(&mut self, id: &str, tags: BTreeSet<String>) -> bool {
+        let Some(image) = self.images.iter().find(|image| image.id == id).cloned() else { return false };
+        self.add(Image { tags, ..image });
+        true
+    }
+
+    fn rebuild_from_records(records_dir: &Path) -> Self {
+        // An unreadable record costs only its own image, which is pulled or imported again.
+        let mut records = Vec::new();
+        for entry in dir_entries(records_dir) {
             if entry.file_name().to_str().is_some_and(is_record)
-                && let (Ok(Some(record)), Ok(meta)) = (files::read_json(&path), entry.metadata())
+                && let Ok(Some(record)) = files::read_json::<Self>(&entry.path())
+                && let Ok(modified) = entry.metadata().and_then(|metadata| metadata.modified())
             {
-                found.push(((meta.mtime(), meta.mtime_nsec()), record));
+                records.push((modified, record));
             }
         }
+
         // If several per-image files in `records/` have the same tag, the most recently written file wins.
-        found.sort_by_key(|(written, _)| *written);
+        records.sort_by_key(|(modified, _)| *modified);
         let mut index = Self::default();
-        for (_, record) in found {
+        for (_, record) in records {
             index.layers.extend(record.layers);
-            record.images.into_iter().for_each(|image| index.add(image));
+            for image in record.images {
+                index.add(image);
+            }
         }
+
         if !index.images.is_empty() {
             tracing::warn!(images = index.images.len(), "rebuilt the image index from the image records");
         }
@@ -100,10 +121,10 @@ impl ImageIndex {
     }
 
     /// Drops images with missing layers, so that they are pulled or imported again.
-    fn drop_incomplete_images(&mut self, layers: &Path) {
-        let exists = |layer: &String| layers.join(ImageStore::layer_name(layer)).is_dir();
-        let is_incomplete = |image: &mut Image| !image.layers.iter().all(exists);
-        for image in self.images.extract_if(.., is_incomplete) {
+    fn drop_incomplete_images(&mut self, layers_dir: &Path) {
+        let exists = |layer: &String| layers_dir.join(ImageStore::layer_name(layer)).is_dir();
+
+        for image in self.images.extract_if(.., |image| !image.layers.iter().all(exists)) {
             tracing::warn!(id = image.id, names = ?image.tags, "dropped an image with missing layers");
             // Clear the fingerprints of imported archives, or unchanged archives would not be reimported.
             self.sources.clear();
@@ -111,28 +132,41 @@ impl ImageIndex {
         self.layers.retain(|layer, _| exists(layer));
     }
 
-    /// Writes each image's file in `records/`. Failures are only logged, because these files are needed only
-    /// if the index is corrupt too.
-    fn write_records(&self, dir: &Path, before: &Self) {
-        let write = |image: &Image| {
-            let path = record_path(dir, image);
-            if before.images.contains(image) && path.exists() {
-                return Ok(());
+    /// Brings `records/` up to date. Failures are only logged, because these files are needed only if the index
+    /// is corrupt too.
+    fn update_records(&self, dir: &Path, before: &Self) {
+        if let Err(error) = self.write_changed_records(dir, before) {
+            tracing::warn!(%error, "failed to write an image record, so a rebuilt index may lack the image");
+        }
+
+        for image in &before.images {
+            let is_removed = self.images.iter().all(|other| other.id != image.id);
+            if is_removed && let Err(error) = std::fs::remove_file(record_path(dir, image)) {
+                tracing::debug!(id = image.id, %error, "failed to delete the record of a removed image");
             }
-            let layers = self.layers.iter().filter(|(layer, _)| image.layers.contains(layer));
-            let layers = layers.map(|(layer, size)| (layer.clone(), *size)).collect();
-            files::write_json(&path, &Self { images: vec![image.clone()], sources: BTreeMap::new(), layers })
-        };
-        let written = std::fs::create_dir_all(dir.join(RECORDS_DIR))
-            .and_then(|()| self.images.iter().try_for_each(write));
-        if let Err(error) = written {
-            tracing::warn!(%error, "failed to write an image record");
         }
-        for removed in
-            before.images.iter().filter(|image| self.images.iter().all(|other| other.id != image.id))
-        {
-            let _ignored = std::fs::remove_file(record_path(dir, removed));
+    }
+
+    fn write_changed_records(&self, dir: &Path, before: &Self) -> io::Result<()> {
+        std::fs::create_dir_all(dir.join(RECORDS_DIR))?;
+        for image in &self.images {
+            let path = record_path(dir, image);
+            if !before.images.contains(image) || !path.exists() {
+                files::write_json(&path, &self.record_of(image))?;
+            }
         }
+        Ok(())
+    }
+
+    /// Returns an image's record, which is an index of only that image and its layers.
+    fn record_of(&self, image: &Image) -> Self {
+        let layers = self
+            .layers
+            .iter()
+            .filter(|(layer, _)| image.layers.contains(layer))
+            .map(|(layer, size)| (layer.clone(), *size))
+            .collect();
+        Self { images: vec![image.clone()], sources: BTreeMap::new(), layers }
     }
 }
 

@@ -26,31 +26,23 @@ use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
+use sha2::{Digest, Sha256};
 use tokio_util::sync::CancellationToken;
 
 use self::entry::TarEntryWriter;
 pub(super) use self::owners::restore_owners;
+use self::pipe::ChunkWriter;
 pub(super) use self::stream::is_zstd;
 use self::stream::{HashingReader, MAX_LAYER_BYTES, decompress};
 use self::tree::LayerTree;
+pub(crate) use self::tree::clean;
 use super::disk_space::DiskSpaceGuard;
 use super::memory_limits::MemoryLimits;
 
 /// The buffer size for reading, piping and writing layer data, in bytes.
 const CHUNK_BYTES: usize = 256 << 10;
-
-/// Returns the xattr of an opaque directory. A user namespace cannot write `trusted.` xattrs.
-fn opaque_attribute() -> &'static CStr {
-    if kube_node_host::user_namespace::is_nested() {
-        c"user.overlay.opaque"
-    } else {
-        c"trusted.overlay.opaque"
-    }
-}
-
-pub(super) fn format_digest(hash: &[u8]) -> String {
-    format!("sha256:{}", hex::encode(hash))
-}
+/// The maximum length of an error message that may quote an archive.
+const MAX_MESSAGE_CHARS: usize = 500;
 
 /// The result of extracting a layer.
 #[derive(Debug)]
@@ -63,6 +55,21 @@ pub(super) struct ExtractedLayer {
     implicit_dirs: Vec<PathBuf>,
 }
 
+impl ExtractedLayer {
+    /// Gives the implicit directories in `target` the metadata they have in the lower layers (lowest first),
+    /// so that a missing archive entry does not change what a container sees.
+    pub(super) fn inherit_from_lower(&self, target: &Path, lower_dirs: &[PathBuf]) -> io::Result<()> {
+        // No directory is added here, so the tree needs no memory for their paths.
+        let tree = LayerTree::open(target, 0)?;
+        for path in &self.implicit_dirs {
+            if let Some(dir) = tree.open_dir_if_exists(path)? {
+                lower::inherit(&dir, path, target, lower_dirs)?;
+            }
+        }
+        Ok(())
+    }
+}
+
 /// Extracts a plain, gzip or Zstandard layer into the existing empty directory `target`. A second thread
 /// decompresses and hashes while the calling thread writes files.
 pub(super) fn extract(
@@ -72,17 +79,14 @@ pub(super) fn extract(
     cancel: &CancellationToken,
 ) -> io::Result<ExtractedLayer> {
     let (sink, archive) = pipe::pipe(limits.chunks_in_flight);
-    let decode = move || {
-        let source = BufReader::with_capacity(CHUNK_BYTES, source);
-        let mut plain = HashingReader::new(decompress(source, limits.zstd_window_log)?);
-        sink.fill_from(&mut plain, cancel)?;
-        plain.finish()
-    };
     std::thread::scope(|scope| {
-        let decoding =
-            std::thread::Builder::new().name("uncompress".to_owned()).spawn_scoped(scope, decode)?;
+        let decoder = std::thread::Builder::new()
+            .name("uncompress".to_owned())
+            .spawn_scoped(scope, move || decode_into(source, sink, limits, cancel))?;
         let written = write_entries(archive, target, limits);
-        match (decoding.join().map_err(|_| io::Error::other("uncompressing panicked"))?, written) {
+        let decoded = decoder.join().map_err(|_| io::Error::other("uncompressing panicked"))?;
+
+        match (decoded, written) {
             (Ok((diff_id, bytes)), Ok(implicit_dirs)) => Ok(ExtractedLayer { diff_id, bytes, implicit_dirs }),
             // When the decompressing or the writing thread fails, the other sees a closed pipe. Report the
             // root cause instead.
@@ -92,53 +96,81 @@ pub(super) fn extract(
     })
 }
 
+/// Decompresses `source` into the pipe. Returns the digest and the size of the uncompressed archive.
+fn decode_into(
+    source: impl Read,
+    sink: ChunkWriter,
+    limits: MemoryLimits,
+    cancel: &CancellationToken,
+) -> io::Result<(String, u64)> {
+    let source = BufReader::with_capacity(CHUNK_BYTES, source);
+    let mut plain = HashingReader::new(decompress(source, limits.zstd_window_log)?);
+    sink.fill_from(&mut plain, cancel)?;
+    plain.finish()
+}
+
+/// Writes the entries of an uncompressed archive, and returns the implicit directories.
+fn write_entries(source: impl Read, target: &Path, limits: MemoryLimits) -> io::Result<Vec<PathBuf>> {
+    let disk = DiskSpaceGuard::new(File::open(target)?.into());
+    let mut writer = TarEntryWriter::new(LayerTree::open(target, limits.dir_path_bytes)?, disk);
+
+    headers::for_each_entry(source, MAX_LAYER_BYTES, |entry, pax_header| {
+        let path = clean(sparse::name(pax_header).unwrap_or(&entry.path()?));
+        writer
+            .write(entry, &path, pax_header)
+            .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+    })
+    .map_err(sanitize)?;
+    writer.finish()
+}
+
 /// Reads all entries of an archive, and returns whether one has any of these paths.
 pub(super) fn contains_any(source: impl Read, paths: &[&str]) -> io::Result<bool> {
     let source = BufReader::with_capacity(CHUNK_BYTES, source);
     let plain = decompress(source, MemoryLimits::default().zstd_window_log)?;
+
+    // The scan goes on after a match, so that a truncated archive is an error.
     let mut is_found = false;
-
-    let read = headers::for_each_entry(plain, MAX_LAYER_BYTES, |entry, _| {
-        is_found |= tree::clean(&entry.path()?).to_str().is_some_and(|path| paths.contains(&path));
-        Ok(())
-    });
-    read.map(|()| is_found)
-        .map_err(|error| io::Error::new(error.kind(), sanitize_message(&error.to_string())))
-}
-
-fn write_entries(source: impl Read, target: &Path, limits: MemoryLimits) -> io::Result<Vec<PathBuf>> {
-    let disk = DiskSpaceGuard::new(File::open(target)?.into());
-    let mut writer = TarEntryWriter::new(LayerTree::open(target, limits.dir_path_bytes)?, disk);
-    let written = headers::for_each_entry(source, MAX_LAYER_BYTES, |entry, pax_header| {
-        let path = tree::clean(sparse::name(pax_header).unwrap_or(&entry.path()?));
-        let written = writer.write(entry, &path, pax_header);
-        written.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
-    });
-    written.map_err(|error| io::Error::new(error.kind(), sanitize_message(&error.to_string())))?;
-    writer.finish()
-}
-
-/// Strips control characters from an error message and truncates it, because it may quote untrusted archive
-/// data and reach a terminal.
-fn sanitize_message(text: &str) -> String {
-    text.chars()
-        .filter(|letter| !letter.is_control() && *letter != char::REPLACEMENT_CHARACTER)
-        .take(500)
-        .collect()
-}
-
-impl ExtractedLayer {
-    /// Gives the implicit directories in `target` the metadata they have in the lower layers (lowest first),
-    /// so that a missing archive entry does not change what a container sees.
-    pub(super) fn inherit_from_lower(&self, target: &Path, lower_dirs: &[PathBuf]) -> io::Result<()> {
-        let tree = LayerTree::open(target, 0)?;
-        for path in &self.implicit_dirs {
-            if let Some(dir) = tree.open_dir_if_exists(path)? {
-                lower::inherit(&dir, path, target, lower_dirs)?;
-            }
+    headers::for_each_entry(plain, MAX_LAYER_BYTES, |entry, _| {
+        let path = clean(&entry.path()?);
+        if path.to_str().is_some_and(|path| paths.contains(&path)) {
+            is_found = true;
         }
         Ok(())
+    })
+    .map_err(sanitize)?;
+    Ok(is_found)
+}
+
+/// Strips control characters from an error's message and truncates it, because it may quote untrusted archive
+/// data and reach a terminal.
+fn sanitize(error: io::Error) -> io::Error {
+    let message: String = error
+        .to_string()
+        .chars()
+        .filter(|character| !character.is_control() && *character != char::REPLACEMENT_CHARACTER)
+        .take(MAX_MESSAGE_CHARS)
+        .collect();
+    io::Error::new(error.kind(), message)
+}
+
+/// Returns the xattr of an opaque directory. A user namespace cannot write `trusted.` xattrs.
+fn opaque_attribute() -> &'static CStr {
+    if kube_node_host::user_namespace::is_nested() {
+        c"user.overlay.opaque"
+    } else {
+        c"trusted.overlay.opaque"
     }
+}
+
+/// Returns the SHA-256 digest of `content`, as `sha256:…`.
+pub(super) fn digest_of(content: &[u8]) -> String {
+    format_digest(&Sha256::digest(content))
+}
+
+/// Formats a SHA-256 hash as `sha256:…`.
+pub(super) fn format_digest(hash: &[u8]) -> String {
+    format!("sha256:{}", hex::encode(hash))
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
 //! Finds the images in an OCI layout or an extracted `docker save` archive.
+//!
+//! An OCI layout lists its images in `index.json`, and a `docker save` archive in `manifest.json`. A directory
+//! may have both. Their content is untrusted, so each path is resolved within the directory.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -7,19 +10,30 @@ use kube_node_seam::image_name::{digest_name, normalize, repository};
 use kube_shared_base::bounded;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use sha2::{Digest, Sha256};
 
 use super::document::{
-    ImageConfigFile, MAX_DOCUMENT_BYTES, ManifestOrIndex, architecture, decode, foreign_platform,
+    ImageConfigFile, MAX_DOCUMENT_BYTES, MAX_INDEX_DEPTH, ManifestOrIndex, architecture, decode,
+    foreign_platform,
 };
-use super::layer::format_digest;
+use super::layer::digest_of;
 use super::registry::ImageReference;
 
-/// The maximum nesting depth of image indexes.
-const MAX_INDEX_DEPTH: u8 = 4;
 /// The limit for the configs of all images in an archive, in bytes. Many entries may name the same large one.
 const MAX_TOTAL_CONFIG_BYTES: usize = 64 << 20;
+/// The extensions of archives, in the order in which they are stripped from a file name.
+const ARCHIVE_EXTENSIONS: [&str; 5] = [".gz", ".zst", ".tgz", ".tzst", ".tar"];
+/// The number of an image ID's hex digits that tag an unnamed image.
+const SHORT_ID_DIGITS: usize = 12;
 
+/// An image found in an OCI layout or `docker save` directory.
+pub(super) struct OciLayoutImage {
+    pub(super) config: Vec<u8>,
+    pub(super) layers: Vec<PathBuf>,
+    /// The image's normalized tag and digest references. Never empty.
+    pub(super) names: Vec<String>,
+}
+
+/// An entry of the `manifest.json` that `docker save` writes.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct DockerManifest {
@@ -30,30 +44,43 @@ struct DockerManifest {
     layers: Vec<PathBuf>,
 }
 
-/// An image found in an OCI layout or `docker save` directory.
-pub(super) struct OciLayoutImage {
-    pub(super) config: Vec<u8>,
-    pub(super) layers: Vec<PathBuf>,
-    /// The image's normalized tag and digest references. Never empty.
-    pub(super) names: Vec<String>,
+/// The descriptors in an OCI image manifest.
+struct OciManifest {
+    config: ManifestOrIndex,
+    layers: Vec<ManifestOrIndex>,
 }
 
 /// Returns the images for the host platform, and fails if there are none. Unnamed images are named after `file`.
 pub(super) fn images(dir: &Path, file: &str) -> io::Result<Vec<OciLayoutImage>> {
-    let stem = [".gz", ".zst", ".tgz", ".tzst", ".tar"].iter().fold(file, |name, end| name.trim_suffix(end));
-    let images = match ["manifest.json", "index.json"].map(|name| dir.join(name).exists()) {
-        [true, false] => docker_images(dir, stem)?,
-        [true, true] => merge(docker_images(dir, stem)?, oci_images(dir, stem).unwrap_or_default()),
-        [false, true] => oci_images(dir, stem)?,
-        _ => {
-            return Err(invalid(
-                "it has neither manifest.json nor index.json, as `docker save` and OCI layouts have",
-            ));
-        }
+    let stem = archive_stem(file);
+    let has_docker_manifest = dir.join("manifest.json").exists();
+    let has_oci_index = dir.join("index.json").exists();
+
+    let images = if has_docker_manifest && has_oci_index {
+        // The index only adds to `manifest.json`, so an unusable one does not fail the import.
+        merge(docker_images(dir, stem)?, oci_images(dir, stem).unwrap_or_default())
+    } else if has_docker_manifest {
+        docker_images(dir, stem)?
+    } else if has_oci_index {
+        oci_images(dir, stem)?
+    } else {
+        return Err(invalid(
+            "it has neither manifest.json nor index.json, as `docker save` and OCI layouts have",
+        ));
     };
 
-    images.iter().flat_map(|image| &image.names).try_for_each(|name| check_name(name, stem))?;
+    for name in images.iter().flat_map(|image| &image.names) {
+        check_name(name, stem)?;
+    }
     for_host_platform(images)
+}
+
+fn archive_stem(file: &str) -> &str {
+    let mut stem = file;
+    for extension in ARCHIVE_EXTENSIONS {
+        stem = stem.trim_suffix(extension);
+    }
+    stem
 }
 
 /// Refuses a name that a pull would refuse. One that is made from the file's name need only be printable.
@@ -62,78 +89,106 @@ fn check_name(name: &str, stem: &str) -> io::Result<()> {
     if is_from_file && !name.contains(char::is_control) {
         return Ok(());
     }
-    ImageReference::parse(name).map(drop).map_err(|_| invalid(format!("{name:?} is no valid image name")))
+    if ImageReference::parse(name).is_err() {
+        return Err(invalid(format!("{name:?} is no valid image name")));
+    }
+    Ok(())
 }
 
 /// Drops the images of other platforms, and fails if none remains.
-fn for_host_platform(mut images: Vec<OciLayoutImage>) -> io::Result<Vec<OciLayoutImage>> {
-    let mut skipped = String::new();
-    images.retain(|image| {
-        let Some(platform) = foreign_platform(&image.config) else { return true };
-        let name = image.names.last().map_or("", String::as_str);
-        tracing::warn!(image = name, platform, "skipped an image for another platform");
-        skipped = format!(": {name} is for {platform}");
-        false
-    });
-    match images.is_empty() {
-        true => Err(invalid(format!("it has no image for linux/{}{skipped}", architecture()))),
-        false => Ok(images),
+fn for_host_platform(images: Vec<OciLayoutImage>) -> io::Result<Vec<OciLayoutImage>> {
+    let mut runnable = Vec::new();
+    let mut last_skipped = String::new();
+    for image in images {
+        match foreign_platform(&image.config) {
+            None => runnable.push(image),
+            Some(platform) => {
+                let name = image.names.last().map_or("", String::as_str);
+                tracing::warn!(image = name, platform, "skipped an image for another platform");
+                last_skipped = format!(": {name} is for {platform}");
+            }
+        }
     }
+
+    if runnable.is_empty() {
+        return Err(invalid(format!("it has no image for linux/{}{last_skipped}", architecture())));
+    }
+    Ok(runnable)
 }
 
 fn docker_images(dir: &Path, stem: &str) -> io::Result<Vec<OciLayoutImage>> {
-    let manifests: Vec<DockerManifest> = read_document(&resolve_within(dir, Path::new("manifest.json"))?)?;
+    let manifests: Vec<DockerManifest> = read_document(dir, "manifest.json")?;
+    let mut images = Vec::new();
     let mut config_bytes = 0;
-    let parts = |manifest: DockerManifest| {
+
+    for manifest in manifests {
         let layers =
             manifest.layers.iter().map(|layer| resolve_within(dir, layer)).collect::<io::Result<_>>()?;
         let config = read_bounded(&resolve_within(dir, &manifest.config)?)?;
-        count_config(&mut config_bytes, &config)?;
+        config_bytes += config.len();
+        check_total_config_size(config_bytes)?;
+
         let mut names: Vec<String> = manifest.repo_tags.iter().map(|name| normalize(name)).collect();
         if names.is_empty() {
-            let id: String =
-                format_digest(&Sha256::digest(&config)).chars().skip("sha256:".len()).take(12).collect();
-            names.push(format!("localhost/{stem}:{id}"));
+            let id = digest_of(&config);
+            let short_id: String = id.trim_prefix("sha256:").chars().take(SHORT_ID_DIGITS).collect();
+            names.push(format!("localhost/{stem}:{short_id}"));
         }
-        Ok(OciLayoutImage { config, layers, names })
-    };
-    manifests.into_iter().map(parts).collect()
+        images.push(OciLayoutImage { config, layers, names });
+    }
+    Ok(images)
 }
 
 /// Combines the images of `manifest.json` and `index.json`. The former has only tags, and of a multi-platform
 /// image only the platform of the machine that saved it.
 fn merge(mut images: Vec<OciLayoutImage>, indexed: Vec<OciLayoutImage>) -> Vec<OciLayoutImage> {
+    // An image that is in both files gets its digest references from the index.
     for image in &mut images {
-        let names =
-            indexed.iter().filter(|other| other.config == image.config).flat_map(|other| &other.names);
-        image.names.extend(names.filter(|name| name.contains('@')).cloned());
+        for other in &indexed {
+            if other.config == image.config {
+                image.names.extend(other.names.iter().filter(|name| name.contains('@')).cloned());
+            }
+        }
     }
-    let is_missing = |other: &OciLayoutImage| {
-        images.iter().all(|image| image.config != other.config)
-            && ImageConfigFile::parse(&other.config).is_ok()
-    };
-    let missing: Vec<_> = indexed.into_iter().filter(is_missing).collect();
+
+    let mut only_indexed = Vec::new();
+    for other in indexed {
+        let is_known = images.iter().any(|image| image.config == other.config);
+        if !is_known && ImageConfigFile::parse(&other.config).is_ok() {
+            only_indexed.push(other);
+        }
+    }
+
+    // The indexed images were chosen for the host platform, so they win the names that both files use.
     for image in &mut images {
-        image.names.retain(|name| !missing.iter().any(|other| other.names.contains(name)));
+        image.names.retain(|name| !only_indexed.iter().any(|other| other.names.contains(name)));
     }
     images.retain(|image| !image.names.is_empty());
-    images.extend(missing);
+    images.extend(only_indexed);
     images
 }
 
 fn oci_images(dir: &Path, stem: &str) -> io::Result<Vec<OciLayoutImage>> {
-    let index: ManifestOrIndex = read_document(&resolve_within(dir, Path::new("index.json"))?)?;
+    let index: ManifestOrIndex = read_document(dir, "index.json")?;
     let mut images = Vec::new();
     let mut config_bytes = 0;
+
     // Process the best platform last, so that it wins a name shared by several manifests.
     for entry in index.compatible_manifests().into_iter().rev() {
-        let Some((config, layers)) = find_manifest(dir, &entry.digest, 0)? else { continue };
-        let layers = layers.iter().map(|layer| blob_path(dir, &layer.digest)).collect::<io::Result<_>>()?;
+        let Some(manifest) = find_manifest(dir, &entry.digest, 0)? else { continue };
+        let layers =
+            manifest.layers.iter().map(|layer| blob_path(dir, &layer.digest)).collect::<io::Result<_>>()?;
+        let config = read_verified(dir, &manifest.config.digest)?;
+        config_bytes += config.len();
+        check_total_config_size(config_bytes)?;
+
+        // A `localhost/` image is in no registry, so it gets no digest reference.
         let name = normalize(&oci_name(entry, stem));
-        let by_digest = (!name.starts_with("localhost/")).then(|| digest_name(&name, &entry.digest));
-        let names = by_digest.into_iter().chain([name]).collect();
-        let config = read_verified(dir, &config.digest)?;
-        count_config(&mut config_bytes, &config)?;
+        let names = if name.starts_with("localhost/") {
+            vec![name]
+        } else {
+            vec![digest_name(&name, &entry.digest), name]
+        };
         images.push(OciLayoutImage { config, layers, names });
     }
     Ok(images)
@@ -150,21 +205,23 @@ fn oci_name(entry: &ManifestOrIndex, stem: &str) -> String {
     }
 }
 
-/// Resolves a digest to its manifest's config and layer descriptors, following multi-platform indexes.
-fn find_manifest(
-    dir: &Path,
-    digest: &str,
-    depth: u8,
-) -> io::Result<Option<(ManifestOrIndex, Vec<ManifestOrIndex>)>> {
+/// Resolves a digest to its manifest, following multi-platform indexes.
+fn find_manifest(dir: &Path, digest: &str, depth: usize) -> io::Result<Option<OciManifest>> {
     let document: ManifestOrIndex = decode(&read_verified(dir, digest)?)?;
     if let Some(config) = document.config {
-        return Ok(Some((*config, document.layers)));
+        return Ok(Some(OciManifest { config: *config, layers: document.layers }));
     }
+    if depth >= MAX_INDEX_DEPTH {
+        return Ok(None);
+    }
+
     // `docker save` lists every platform of an image, but contains only those that were pulled.
-    match document.compatible_manifests().into_iter().find(|entry| blob_path(dir, &entry.digest).is_ok()) {
-        Some(entry) if depth < MAX_INDEX_DEPTH => find_manifest(dir, &entry.digest, depth + 1),
-        _ => Ok(None),
+    for entry in document.compatible_manifests() {
+        if blob_path(dir, &entry.digest).is_ok() {
+            return find_manifest(dir, &entry.digest, depth + 1);
+        }
     }
+    Ok(None)
 }
 
 fn blob_path(dir: &Path, digest: &str) -> io::Result<PathBuf> {
@@ -173,14 +230,15 @@ fn blob_path(dir: &Path, digest: &str) -> io::Result<PathBuf> {
 
 fn read_verified(dir: &Path, digest: &str) -> io::Result<Vec<u8>> {
     let bytes = read_bounded(&blob_path(dir, digest)?)?;
-    match format_digest(&Sha256::digest(&bytes)) == digest {
-        true => Ok(bytes),
-        false => Err(invalid(format!("{digest}: digest mismatch"))),
+    if digest_of(&bytes) != digest {
+        return Err(invalid(format!("{digest}: digest mismatch")));
     }
+    Ok(bytes)
 }
 
-fn read_document<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
-    Ok(decode(&read_bounded(path)?)?)
+fn read_document<T: DeserializeOwned>(dir: &Path, file: &str) -> io::Result<T> {
+    let bytes = read_bounded(&resolve_within(dir, Path::new(file))?)?;
+    Ok(decode(&bytes)?)
 }
 
 fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
@@ -189,9 +247,8 @@ fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
         .map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))
 }
 
-fn count_config(total_bytes: &mut usize, config: &[u8]) -> io::Result<()> {
-    *total_bytes += config.len();
-    if *total_bytes > MAX_TOTAL_CONFIG_BYTES {
+fn check_total_config_size(total_bytes: usize) -> io::Result<()> {
+    if total_bytes > MAX_TOTAL_CONFIG_BYTES {
         let limit = MAX_TOTAL_CONFIG_BYTES >> 20;
         return Err(invalid(format!("the configs of its images are larger than the limit of {limit} MiB")));
     }
@@ -200,12 +257,12 @@ fn count_config(total_bytes: &mut usize, config: &[u8]) -> io::Result<()> {
 
 /// Resolves a path from a manifest, requiring a regular file under `dir`.
 fn resolve_within(dir: &Path, path: &Path) -> io::Result<PathBuf> {
-    let full =
+    let resolved =
         fs::canonicalize(dir.join(path)).map_err(|error| invalid(format!("{}: {error}", path.display())))?;
-    match full.starts_with(fs::canonicalize(dir)?) && full.is_file() {
-        true => Ok(full),
-        false => Err(invalid(format!("{}: path escapes the image", path.display()))),
+    if !resolved.starts_with(fs::canonicalize(dir)?) || !resolved.is_file() {
+        return Err(invalid(format!("{}: path escapes the image", path.display())));
     }
+    Ok(resolved)
 }
 
 fn invalid(text: impl Into<String>) -> io::Error {

@@ -4,10 +4,20 @@
 const MAX_ZSTD_WINDOW_LOG: u32 = 27;
 /// Image builders use windows of up to 32 MiB, unless they are asked for long-distance matching.
 const MIN_ZSTD_WINDOW_LOG: u32 = 25;
-/// So many chunks are enough that a run of small files does not stall decompression.
+/// All Zstandard windows together may take one part in this many of the machine's memory.
+const ZSTD_MEMORY_DIVISOR: u64 = 8;
+
+/// An extraction buffers one chunk for each this many bytes of the machine's memory.
+const MEMORY_BYTES_PER_CHUNK: u64 = 256 << 20;
+const MIN_CHUNKS_IN_FLIGHT: u64 = 2;
+/// This many chunks are enough that a run of small files does not stall decompression.
 const MAX_CHUNKS_IN_FLIGHT: u64 = 16;
+
+/// The directory paths of one layer may take one part in this many of the machine's memory.
+const DIR_PATH_MEMORY_DIVISOR: u64 = 16;
 const MAX_DIR_PATH_BYTES: u64 = 128 << 20;
 
+/// The limits on the memory that extracting layers takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MemoryLimits {
     /// The base 2 logarithm of the largest Zstandard window, which a decoder holds in memory.
@@ -21,17 +31,25 @@ pub(super) struct MemoryLimits {
 }
 
 impl MemoryLimits {
+    /// Returns the limits for a machine with `memory` bytes.
     pub(super) fn for_machine(memory: u64) -> Self {
-        let to_usize = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
-        let zstd_bytes = (memory / 8).max(1);
+        let zstd_bytes = (memory / ZSTD_MEMORY_DIVISOR).max(1);
         let zstd_window_log = zstd_bytes.ilog2().clamp(MIN_ZSTD_WINDOW_LOG, MAX_ZSTD_WINDOW_LOG);
+        let zstd_decoders = (zstd_bytes >> zstd_window_log).max(1);
+
+        let chunks = (memory / MEMORY_BYTES_PER_CHUNK).clamp(MIN_CHUNKS_IN_FLIGHT, MAX_CHUNKS_IN_FLIGHT);
+        let dir_path_bytes = (memory / DIR_PATH_MEMORY_DIVISOR).min(MAX_DIR_PATH_BYTES);
         Self {
             zstd_window_log,
-            zstd_decoders: to_usize((zstd_bytes >> zstd_window_log).max(1)),
-            chunks_in_flight: to_usize((memory >> 28).clamp(2, MAX_CHUNKS_IN_FLIGHT)),
-            dir_path_bytes: to_usize(MAX_DIR_PATH_BYTES.min(memory / 16)),
+            zstd_decoders: saturating_usize(zstd_decoders),
+            chunks_in_flight: saturating_usize(chunks),
+            dir_path_bytes: saturating_usize(dir_path_bytes),
         }
     }
+}
+
+fn saturating_usize(number: u64) -> usize {
+    usize::try_from(number).unwrap_or(usize::MAX)
 }
 
 impl Default for MemoryLimits {

@@ -56,6 +56,8 @@ pub use elf::program_files;
 pub use import_dir::ImportFolder;
 pub use kube_node_seam::image_name::normalize;
 pub use kube_node_seam::progress::Progress;
+pub(crate) use layer::clean as clean_path;
+pub(crate) use record::nullable;
 pub use record::{Image, ImageConfig};
 pub use registry::RegistryAccess;
 pub use shared_layers::SharedLayers;

@@ -45,14 +45,13 @@ impl ImageConfig {
         while self.exposed_ports.len() > MAX_EXPOSED_PORTS {
             self.exposed_ports.pop_last();
         }
-        for unused in self.exposed_ports.values_mut().chain(self.volumes.values_mut()) {
-            *unused = serde_json::Map::new().into();
+
+        // Both maps are sets. Their values are never read, but an image could make them large.
+        for value in self.exposed_ports.values_mut().chain(self.volumes.values_mut()) {
+            *value = serde_json::Map::new().into();
         }
 
-        let lists = self.env.iter().chain(&self.entrypoint).chain(&self.cmd);
-        let keys = self.exposed_ports.keys().chain(self.volumes.keys());
-        let strings = lists.chain(keys).chain([&self.user, &self.working_dir, &self.stop_signal]);
-        if strings.map(|text| text.len() + STRING_OVERHEAD_BYTES).sum::<usize>() > MAX_SETTINGS_BYTES {
+        if self.string_bytes() > MAX_SETTINGS_BYTES {
             return Err(serde::de::Error::custom(format!(
                 "the environment, command and volumes are larger than the limit of {} KiB",
                 MAX_SETTINGS_BYTES >> 10
@@ -60,11 +59,20 @@ impl ImageConfig {
         }
         Ok(())
     }
+
+    /// Estimates the memory that all strings take.
+    fn string_bytes(&self) -> usize {
+        let lists = self.env.iter().chain(&self.entrypoint).chain(&self.cmd);
+        let keys = self.exposed_ports.keys().chain(self.volumes.keys());
+        let strings = lists.chain(keys).chain([&self.user, &self.working_dir, &self.stop_signal]);
+        strings.map(|text| text.len() + STRING_OVERHEAD_BYTES).sum()
+    }
 }
 
-fn nullable<'de, D: serde::Deserializer<'de>, T: Default + Deserialize<'de>>(
+/// Deserializes `null` as the default value, because Go programs write `null` for an empty list or map.
+pub(crate) fn nullable<'de, D: serde::Deserializer<'de>, T: Default + Deserialize<'de>>(
     from: D,
-) -> std::result::Result<T, D::Error> {
+) -> Result<T, D::Error> {
     Option::<T>::deserialize(from).map(Option::unwrap_or_default)
 }
 
@@ -98,8 +106,12 @@ impl Image {
             repo_digests: self.digests.iter().cloned().collect(),
             size: self.size,
             user: self.config.user.clone(),
-            pinned: self.imported
-                || (self.tags.iter().all(|tag| tag.starts_with("localhost/")) && !self.tags.is_empty()),
+            pinned: self.imported || self.has_only_local_tags(),
         }
+    }
+
+    /// Returns whether the image is tagged only as `localhost/…`, so that it could not be pulled again.
+    fn has_only_local_tags(&self) -> bool {
+        !self.tags.is_empty() && self.tags.iter().all(|tag| tag.starts_with("localhost/"))
     }
 }

@@ -25,14 +25,18 @@ impl ScratchDir {
 
     /// Removes the directory immediately. Blocks the thread.
     pub(super) fn remove(self) {
-        let _ignored = SafeDir::remove_path(&self.0);
+        // After a failure, `drop` tries again.
+        let _ = SafeDir::remove_path(&self.0);
     }
 }
 
 impl Drop for ScratchDir {
     fn drop(&mut self) {
+        // A cancelled pull drops this on an async worker thread, which must not block.
         let path = std::mem::take(&mut self.0);
-        if let (true, Ok(runtime)) = (path.exists(), tokio::runtime::Handle::try_current()) {
+        if path.exists()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
             runtime.spawn_blocking(move || SafeDir::remove_path(&path));
         }
     }

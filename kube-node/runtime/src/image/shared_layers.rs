@@ -33,7 +33,10 @@ pub struct SharedLayers {
 /// The locks with which a store may create one layer.
 #[derive(Debug)]
 pub(super) struct LayerLock {
-    _files: [File; 2],
+    /// The exclusive lock on `NAME.lock`.
+    _layer: File,
+    /// The shared lock on `lock`.
+    _directory: File,
 }
 
 impl SharedLayers {
@@ -50,18 +53,25 @@ impl SharedLayers {
     /// # Errors
     /// Fails if the directory exists and cannot be read.
     pub fn sizes(&self) -> io::Result<BTreeMap<String, u64>> {
-        let size = |name: &str| fs::read_to_string(self.lock_path(name)).ok()?.parse().ok();
-        let layers = self.names()?.into_iter().filter(|name| is_layer(name));
-        Ok(layers.map(|name| (name.clone(), size(&name).unwrap_or_default())).collect())
+        let mut sizes = BTreeMap::new();
+        for name in self.names()? {
+            if is_layer(&name) {
+                let size = self.recorded_size(&name).unwrap_or(0);
+                sizes.insert(name, size);
+            }
+        }
+        Ok(sizes)
     }
 
-    /// Blocks until no store creates a layer or links to one, and keeps them from it while the file is open.
+    /// Takes the exclusive lock, blocking until no store is creating or linking a layer. Stores wait for as long
+    /// as the returned file is open.
     ///
     /// # Errors
     /// Fails if the lock file cannot be opened.
     pub fn lock_all(&self) -> io::Result<File> {
         let file = open_lock(&self.dir.join("lock"))?;
-        file.lock().map(|()| file)
+        file.lock()?;
+        Ok(file)
     }
 
     /// Takes layers out of use. Returns their directories and those of interrupted pulls, for the caller to delete.
@@ -84,8 +94,10 @@ impl SharedLayers {
         Ok(names.iter().filter(|name| is_scratch_dir(name)).map(|name| self.dir.join(name)).collect())
     }
 
+    /// Returns the shared layers of the store in `store_dir`, if it uses any.
     pub(super) fn of_store(store_dir: &Path) -> Option<Self> {
-        Some(Self::new(store_dir.join(Self::DIR_NAME))).filter(|shared| shared.dir.is_dir())
+        let dir = store_dir.join(Self::DIR_NAME);
+        if dir.is_dir() { Some(Self::new(dir)) } else { None }
     }
 
     pub(super) fn dir(&self) -> &Path {
@@ -100,10 +112,11 @@ impl SharedLayers {
         self.dir.join(scratch_name(purpose))
     }
 
+    /// Waits until this store may create the layer `name` or link to it.
     pub(super) async fn lock(&self, name: &str) -> io::Result<LayerLock> {
-        let all = acquire(&self.dir.join("lock"), File::try_lock_shared).await?;
-        let own = acquire(&self.lock_path(name), File::try_lock).await?;
-        Ok(LayerLock { _files: [own, all] })
+        let directory = acquire(&self.dir.join("lock"), File::try_lock_shared).await?;
+        let layer = acquire(&self.lock_path(name), File::try_lock).await?;
+        Ok(LayerLock { _layer: layer, _directory: directory })
     }
 
     /// Moves an extracted layer from a [`temp_path`](Self::temp_path) into place.
@@ -127,11 +140,19 @@ impl SharedLayers {
         self.dir.join(format!("{name}.lock"))
     }
 
+    /// Returns the size in a layer's lock file, or `None` if the file is missing or holds no number.
+    fn recorded_size(&self, name: &str) -> Option<u64> {
+        let text = fs::read_to_string(self.lock_path(name)).ok()?;
+        text.parse().ok()
+    }
+
     fn names(&self) -> io::Result<Vec<String>> {
-        match fs::read_dir(&self.dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-            entries => entries?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
-        }
+        let entries = match fs::read_dir(&self.dir) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) => return Err(error),
+        };
+        entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
     }
 }
 
@@ -139,7 +160,7 @@ fn open_lock(path: &Path) -> io::Result<File> {
     File::options().create(true).append(true).open(path)
 }
 
-/// Polls, because a thread that waits for the lock could not be cancelled.
+/// Waits for a file lock by polling, because a thread that waits for the lock could not be cancelled.
 async fn acquire(path: &Path, try_lock: fn(&File) -> Result<(), TryLockError>) -> io::Result<File> {
     let file = open_lock(path)?;
     loop {

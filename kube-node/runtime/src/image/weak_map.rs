@@ -19,17 +19,23 @@ impl<T> WeakValueMap<T> {
     /// Returns the live value for `key`, or inserts a new one.
     pub(super) fn get_or_insert_with(&self, key: &str, make: impl FnOnce() -> T) -> Arc<T> {
         let mut entries = self.0.lock();
-        entries.get(key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            entries.retain(|_, value| value.strong_count() > 0);
-            let value = Arc::new(make());
-            entries.insert(key.to_owned(), Arc::downgrade(&value));
-            value
-        })
+        if let Some(value) = entries.get(key).and_then(Weak::upgrade) {
+            return value;
+        }
+
+        // Dropping a value does not remove its entry, so each insertion clears out the dead ones.
+        entries.retain(|_, value| value.strong_count() > 0);
+        let value = Arc::new(make());
+        entries.insert(key.to_owned(), Arc::downgrade(&value));
+        value
     }
 
     /// Runs `action` if `key` has no live value, keeping the map locked so that none is created meanwhile.
     pub(super) fn run_if_unused<R>(&self, key: &str, action: impl FnOnce() -> R) -> Option<R> {
         let entries = self.0.lock();
-        entries.get(key).is_none_or(|value| value.strong_count() == 0).then(action)
+        if entries.get(key).is_some_and(|value| value.strong_count() > 0) {
+            return None;
+        }
+        Some(action())
     }
 }

@@ -7,11 +7,15 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::stack::LayerArchive;
 
-/// The last slot is only for a layer whose download is complete. So nobody waits for a slot that is held while
-/// waiting for a registry.
+/// The permits to run a Zstandard decoder.
+///
+/// One slot is reserved for layers whose download is complete, and only that slot is ever waited for. So a
+/// registry that hangs cannot hold up the layers of other images.
 #[derive(Debug)]
 pub(super) struct ZstdSlots {
+    /// The slots that a layer may take while it is still downloading.
     streaming: Semaphore,
+    /// The reserved slot.
     downloaded: Semaphore,
 }
 
@@ -28,9 +32,14 @@ impl ZstdSlots {
         }
 
         archive.wait_until_complete()?;
-        let slot =
-            self.streaming.try_acquire().or_else(|_| Handle::current().block_on(self.downloaded.acquire()));
-        Ok(slot.ok())
+
+        // A slot may have become free during the download.
+        if let Ok(slot) = self.streaming.try_acquire() {
+            return Ok(Some(slot));
+        }
+
+        // Acquiring cannot fail, because the semaphore is never closed.
+        Ok(Handle::current().block_on(self.downloaded.acquire()).ok())
     }
 }
 

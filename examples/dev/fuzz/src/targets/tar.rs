@@ -20,7 +20,7 @@ const MAX_BYTES: u64 = 64 << 10;
 #[derive(Debug, PartialEq)]
 struct ParsedEntry {
     path: PathBuf,
-    extents: Vec<(u64, u64)>,
+    extents: Vec<sparse::Extent>,
     sparse_size: Option<u64>,
     content: Vec<u8>,
 }

@@ -16,7 +16,7 @@ use tar::{Entry, EntryType};
 
 use super::CHUNK_BYTES;
 use super::fields::{TarEntryMetadata, device, times};
-use super::sparse;
+use super::sparse::{self, Extent};
 use super::tree::{LayerTree, clean};
 use super::xattrs::XattrWriter;
 use crate::image::disk_space::DiskSpaceGuard;
@@ -29,6 +29,7 @@ const EARLY_WRITEBACK_BYTES: u64 = 1 << 20;
 /// The disk space of a directory, and at most that of a file beyond its content.
 const BLOCK_BYTES: u64 = 4096;
 
+/// Writes the entries of one archive, in order.
 pub(super) struct TarEntryWriter {
     tree: LayerTree,
     disk: DiskSpaceGuard,
@@ -50,24 +51,28 @@ impl TarEntryWriter {
     ) -> io::Result<()> {
         let Some(kind) = entry_file_type(entry) else { return Ok(()) };
         let fields = TarEntryMetadata::from_header(entry.header())?;
-        // The announced size refuses a huge file before any of it is written. A GNU sparse file's includes its holes,
-        // and each part of the path may become a directory.
-        let content = if entry.header().entry_type().is_gnu_sparse() { 0 } else { entry.size() };
-        self.disk.charge(content + BLOCK_BYTES * path.iter().count() as u64 + pax_header.len() as u64)?;
 
+        // Refuse a huge file before any of it is written. The size of a GNU sparse file is not charged, because it
+        // includes the holes. Each component of the path may become a directory.
+        let content_bytes = if is_gnu_sparse(entry) { 0 } else { entry.size() };
+        let dir_bytes = BLOCK_BYTES * path.iter().count() as u64;
+        self.disk.charge(content_bytes + dir_bytes + pax_header.len() as u64)?;
+
+        // An entry without a name describes the layer's root directory.
         let Some(name) = path.file_name() else { return self.apply_dir_metadata(path, &fields, pax_header) };
         self.tree.enter(path.parent().unwrap_or(Path::new("")))?;
-        if let Some(hidden) = name.as_bytes().strip_prefix(WHITEOUT_PREFIX) {
-            let is_opaque = name.as_bytes() == OPAQUE_WHITEOUT;
-            return if is_opaque {
-                self.tree.make_opaque(None)
-            } else {
-                self.tree.whiteout(OsStr::from_bytes(hidden))
-            };
+
+        if name.as_bytes() == OPAQUE_WHITEOUT {
+            return self.tree.make_opaque(None);
         }
+        if let Some(hidden) = name.as_bytes().strip_prefix(WHITEOUT_PREFIX) {
+            return self.tree.whiteout(OsStr::from_bytes(hidden));
+        }
+
         match kind {
             FileType::Directory => {
-                self.tree.create_dir(name).and_then(|()| self.apply_dir_metadata(path, &fields, pax_header))
+                self.tree.create_dir(name)?;
+                self.apply_dir_metadata(path, &fields, pax_header)
             }
             FileType::RegularFile if entry.header().entry_type() == EntryType::Link => {
                 self.write_hard_link(entry, path, name)
@@ -102,18 +107,28 @@ impl TarEntryWriter {
         pax_header: &[u8],
     ) -> io::Result<()> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let file = File::from(
-            self.tree.replace(name, |parent| openat(parent, name, flags, Mode::from_raw_mode(0o600)))?,
-        );
+        let fd = self.tree.replace(name, |parent| openat(parent, name, flags, Mode::from_raw_mode(0o600)))?;
+        let file = File::from(fd);
+
         let stored = entry.size();
         let layout = sparse::layout(pax_header, entry, stored)?;
-        layout.extents.into_iter().try_for_each(|piece| self.copy_extent(entry, &file, piece))?;
-        let sparse_size = layout.size.or(entry.header().entry_type().is_gnu_sparse().then_some(stored));
-        sparse_size.map_or(Ok(()), |size| file.set_len(size))?;
-        if entry.size() >= EARLY_WRITEBACK_BYTES {
-            // `DONTNEED` starts writeback; pages that are being written stay in the page cache.
-            let _best_effort = fadvise(&file, 0, None, Advice::DontNeed);
+        for extent in layout.extents {
+            self.copy_extent(entry, &file, extent)?;
         }
+
+        // A sparse file may end with a hole, which no write has covered.
+        if let Some(size) = layout.size {
+            file.set_len(size)?;
+        } else if is_gnu_sparse(entry) {
+            file.set_len(stored)?;
+        }
+
+        if stored >= EARLY_WRITEBACK_BYTES {
+            // `DONTNEED` starts writeback; pages that are being written stay in the page cache. It is only a hint,
+            // so a failure does not matter.
+            let _ = fadvise(&file, 0, None, Advice::DontNeed);
+        }
+
         self.apply_metadata(&file, fields, pax_header)?;
         Ok(futimens(&file, &times(fields.mtime))?)
     }
@@ -122,21 +137,26 @@ impl TarEntryWriter {
         &mut self,
         content: &mut Entry<'_, impl Read>,
         file: &File,
-        (mut offset, mut remaining): (u64, u64),
+        extent: Extent,
     ) -> io::Result<()> {
         // The `tar` crate reads the holes of these files as zeros, with which one header could fill the disk.
-        let has_holes = content.header().entry_type().is_gnu_sparse();
+        let has_holes = is_gnu_sparse(content);
+        let mut offset = extent.offset;
+        let mut remaining = extent.length;
+
         while remaining > 0 {
-            let chunk = &mut self.buffer
-                [..usize::try_from(remaining).map_or(CHUNK_BYTES, |remaining| remaining.min(CHUNK_BYTES))];
+            let chunk_size = usize::try_from(remaining).unwrap_or(usize::MAX).min(CHUNK_BYTES);
+            let chunk = &mut self.buffer[..chunk_size];
             content.read_exact(chunk)?;
-            if !has_holes || chunk.iter().any(|byte| *byte != 0) {
-                // Other writers share the disk, so the check of the whole file does not last.
-                self.disk.charge(BLOCK_BYTES.max(chunk.len() as u64))?;
+
+            let is_hole = has_holes && chunk.iter().all(|byte| *byte == 0);
+            if !is_hole {
+                // Other writers share the disk, so the space that was free for the whole file may be gone.
+                self.disk.charge(BLOCK_BYTES.max(chunk_size as u64))?;
                 file.write_all_at(chunk, offset)?;
             }
-            offset = offset.saturating_add(chunk.len() as u64);
-            remaining -= chunk.len() as u64;
+            offset = offset.saturating_add(chunk_size as u64);
+            remaining -= chunk_size as u64;
         }
         Ok(())
     }
@@ -208,6 +228,10 @@ fn entry_file_type(entry: &Entry<'_, impl Read>) -> Option<FileType> {
         EntryType::Fifo => FileType::Fifo,
         _ => return None,
     })
+}
+
+fn is_gnu_sparse(entry: &Entry<'_, impl Read>) -> bool {
+    entry.header().entry_type().is_gnu_sparse()
 }
 
 fn link_target(entry: &Entry<'_, impl Read>) -> io::Result<PathBuf> {

@@ -17,7 +17,10 @@ use tar::{Archive, Entry, EntryType, Header};
 const MAX_HEADER_BYTES: usize = 4 << 20;
 /// The size limit for what follows the last entry, in bytes. Tools pad an archive by a few KiB.
 const MAX_TRAILING_BYTES: u64 = 64 << 20;
-const BLOCK: usize = 512;
+/// The size of a tar header, and the unit to which content is padded.
+pub(super) const BLOCK: usize = 512;
+/// The position of the checksum in a header.
+const CHECKSUM_FIELD: std::ops::Range<usize> = 148..156;
 
 /// Calls `visit` with each entry and its PAX header, and then reads `source` to its end. Fails if the entries have
 /// more than `max_bytes` of content, with the holes of GNU sparse files, which the `tar` crate reads as zeros.
@@ -77,40 +80,61 @@ impl TarHeaderRecorder {
         self.next_header = Some(self.padding_end);
     }
 
+    /// Advances past `bytes`, and keeps them if they belong to an entry's headers.
+    fn record(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.position += bytes.len();
+        let Some(recorded) = &mut self.recorded else { return Ok(()) };
+
+        recorded.extend_from_slice(bytes);
+        if recorded.len() > MAX_HEADER_BYTES {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the headers of an entry are too long"));
+        }
+        Ok(())
+    }
+
     /// Stops recording, and returns the records of the entry's PAX (POSIX.1-2001) extended header, if it has one.
     fn end(&mut self) -> Vec<u8> {
         let recorded = self.recorded.take().unwrap_or_default();
-        // Skip the previous entry's padding.
-        let began = self.position.saturating_sub(recorded.len());
-        find_pax_header(recorded.get(began.next_multiple_of(BLOCK) - began..).unwrap_or_default()).to_vec()
+
+        // The recording starts with the previous entry's padding.
+        let start = self.position.saturating_sub(recorded.len());
+        let padding = start.next_multiple_of(BLOCK) - start;
+        let headers = recorded.get(padding..).unwrap_or_default();
+        find_pax_header(headers).unwrap_or_default().to_vec()
     }
 }
 
-fn find_pax_header(mut headers: &[u8]) -> &[u8] {
-    while let Some((header, rest)) = headers.split_first_chunk::<BLOCK>() {
+/// Returns the content of the PAX header among an entry's headers. GNU long names may precede it.
+fn find_pax_header(mut headers: &[u8]) -> Option<&[u8]> {
+    loop {
+        let (header, rest) = headers.split_first_chunk::<BLOCK>()?;
         let header = Header::from_byte_slice(header);
-        let size = header.entry_size().ok().and_then(|size| usize::try_from(size).ok()).unwrap_or(usize::MAX);
+        let size = usize::try_from(header.entry_size().ok()?).ok()?;
         match header.entry_type() {
-            EntryType::XHeader => return rest.get(..size).unwrap_or_default(),
+            EntryType::XHeader => return rest.get(..size),
             EntryType::GNULongName | EntryType::GNULongLink => {
-                headers = rest.get(size.saturating_add(BLOCK - 1) / BLOCK * BLOCK..).unwrap_or_default();
+                let padded_size = size.checked_next_multiple_of(BLOCK)?;
+                headers = rest.get(padded_size..)?;
             }
-            _ => break,
+            _ => return None,
         }
     }
-    &[]
 }
 
 /// Iterates over the `LENGTH KEY=VALUE\n` records of a PAX header, where the length covers the whole record.
 /// Stops at the first malformed record.
 pub(super) fn pax_records(mut header: &[u8]) -> impl Iterator<Item = (&str, &[u8])> {
     std::iter::from_fn(move || {
+        // The length delimits the record, because a value may contain newlines.
         let space = header.iter().position(|byte| *byte == b' ')?;
-        let length: usize = str::from_utf8(header.get(..space)?).ok()?.parse().ok()?;
-        let record = header.get(space + 1..length.checked_sub(1)?)?;
+        let length: usize = str::from_utf8(&header[..space]).ok()?.parse().ok()?;
+        let newline = length.checked_sub(1)?;
+        let record = header.get(space + 1..newline)?;
         header = header.get(length..)?;
+
         let equals = record.iter().position(|byte| *byte == b'=')?;
-        Some((str::from_utf8(record.get(..equals)?).ok()?, record.get(equals + 1..)?))
+        let key = str::from_utf8(&record[..equals]).ok()?;
+        Some((key, &record[equals + 1..]))
     })
 }
 
@@ -122,63 +146,78 @@ pub(super) struct TarHeaderRecordingReader<R> {
 
 impl<R: Read> Read for TarHeaderRecordingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let mut n = self.inner.read(buffer)?;
+        let mut count = self.inner.read(buffer)?;
         let mut headers = self.headers.borrow_mut();
-        if n > 0
-            && headers.next_header == Some(headers.position)
+
+        if count == 0 {
+            // Some tools omit the padding after the last entry. Go's `archive/tar` accepts that, so supply the
+            // padding.
+            count = headers.padding_end.saturating_sub(headers.position).min(buffer.len());
+            buffer[..count].fill(0);
+        } else if headers.next_header == Some(headers.position)
             && let Some(block) = buffer.first_chunk_mut::<BLOCK>()
         {
-            self.inner.read_exact(block.get_mut(n..).unwrap_or_default())?;
-            n = n.max(BLOCK);
-            headers.next_header = normalize_header(block).and_then(|extension| {
-                (headers.position + BLOCK)
-                    .checked_add(usize::try_from(extension).ok()?.checked_next_multiple_of(BLOCK)?)
-            });
+            // Only a whole header can be normalized, so a short read is completed.
+            self.inner.read_exact(block.get_mut(count..).unwrap_or_default())?;
+            count = count.max(BLOCK);
+
+            let position = headers.position;
+            let extension_size = normalize_header(block);
+            headers.next_header = extension_size.and_then(|size| end_of_extension(position, size));
         }
-        // Some tools omit the padding after the last entry. Go's `archive/tar` accepts that, so supply the padding.
-        if n == 0 {
-            n = headers.padding_end.saturating_sub(headers.position).min(buffer.len());
-            buffer[..n].fill(0);
-        }
-        headers.position += n;
-        if let Some(recorded) = &mut headers.recorded {
-            recorded.extend_from_slice(buffer.get(..n).unwrap_or_default());
-            if recorded.len() > MAX_HEADER_BYTES {
-                return Err(io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    "the headers of an entry are too long",
-                ));
-            }
-        }
-        Ok(n)
+
+        headers.record(buffer.get(..count).unwrap_or_default())?;
+        Ok(count)
     }
+}
+
+/// Returns the offset after an extension header at `position` and its `size` bytes of content.
+fn end_of_extension(position: usize, size: u64) -> Option<usize> {
+    let padded_size = usize::try_from(size).ok()?.checked_next_multiple_of(BLOCK)?;
+    (position + BLOCK).checked_add(padded_size)
 }
 
 /// Rewrites headers that Go's `archive/tar` accepts but the `tar` crate does not: a blank size, a size on an
 /// entry type without content, or a signed checksum. Returns the content size if the header only extends the
 /// next one (PAX or GNU long name).
-fn normalize_header(block: &mut [u8; 512]) -> Option<u64> {
+///
+/// A header that is invalid in Go too is left as it is, for the `tar` crate to report.
+fn normalize_header(block: &mut [u8; BLOCK]) -> Option<u64> {
     use EntryType::{Block, Char, Directory, Fifo, GNULongLink, GNULongName, Link, Symlink, XHeader};
+
     let mut header = Header::from_byte_slice(block).clone();
-    let checksummed_bytes = || block[..148].iter().chain(b"        ").chain(&block[156..]);
-    let sums = [
-        checksummed_bytes().map(|byte| i64::from(*byte)).sum(),
-        checksummed_bytes().map(|byte| i64::from(byte.cast_signed())).sum::<i64>(),
-    ];
-    let checksum = header.cksum().ok().map(i64::from).filter(|checksum| sums.contains(checksum))?;
-    let has_content = !matches!(header.entry_type(), Link | Symlink | Char | Block | Directory | Fifo);
-    let size =
-        if has_content { default_if_blank(&header.as_old().size, header.entry_size()).ok()? } else { 0 };
-    if checksum != sums[0] || header.entry_size().ok() != Some(size) {
+    let stated_checksum = i64::from(header.cksum().ok()?);
+    let has_unsigned_checksum = stated_checksum == checksum(block, i64::from);
+    if !has_unsigned_checksum && stated_checksum != checksum(block, |byte| i64::from(byte.cast_signed())) {
+        return None;
+    }
+
+    let size = match header.entry_type() {
+        Link | Symlink | Char | Block | Directory | Fifo => 0,
+        _ => default_if_blank(&header.as_old().size, header.entry_size()).ok()?,
+    };
+    if !has_unsigned_checksum || header.entry_size().ok() != Some(size) {
         header.set_size(size);
         header.set_cksum();
         *block = *header.as_bytes();
     }
-    matches!(header.entry_type(), XHeader | GNULongName | GNULongLink).then_some(size)
+
+    match header.entry_type() {
+        XHeader | GNULongName | GNULongLink => Some(size),
+        _ => None,
+    }
 }
 
-pub(super) fn default_if_blank<T: Default>(raw: &[u8], read: io::Result<T>) -> io::Result<T> {
-    if raw.iter().all(|byte| matches!(byte, 0 | b' ')) { Ok(T::default()) } else { read }
+/// Sums the bytes of a header, with spaces in place of its checksum field.
+fn checksum(block: &[u8; BLOCK], value_of: impl Fn(u8) -> i64) -> i64 {
+    let before = &block[..CHECKSUM_FIELD.start];
+    let after = &block[CHECKSUM_FIELD.end..];
+    before.iter().chain(b"        ").chain(after).copied().map(value_of).sum()
+}
+
+/// Returns the `parsed` value of a numeric header field, or zero if its `raw` bytes are blank.
+pub(super) fn default_if_blank<T: Default>(raw: &[u8], parsed: io::Result<T>) -> io::Result<T> {
+    if raw.iter().all(|byte| matches!(byte, 0 | b' ')) { Ok(T::default()) } else { parsed }
 }
 
 #[cfg(test)]

@@ -24,10 +24,9 @@ pub(super) fn inherit(dir: &OwnedFd, path: &Path, top: &Path, lower_dirs: &[Path
         ownership.remember(dir);
     }
 
-    let time = |seconds, nanoseconds| Timespec { tv_sec: seconds, tv_nsec: nanoseconds };
     let times = Timestamps {
-        last_access: time(stat.st_atime, stat.st_atime_nsec as _),
-        last_modification: time(stat.st_mtime, stat.st_mtime_nsec as _),
+        last_access: Timespec { tv_sec: stat.st_atime, tv_nsec: stat.st_atime_nsec as _ },
+        last_modification: Timespec { tv_sec: stat.st_mtime, tv_nsec: stat.st_mtime_nsec as _ },
     };
     Ok(futimens(dir, &times)?)
 }
@@ -37,6 +36,8 @@ fn find_lower_dir(path: &Path, top: &Path, lower_dirs: &[PathBuf]) -> io::Result
     if lookup(top, path)?.hides_lower {
         return Ok(None);
     }
+
+    // As in overlayfs, the topmost layer that has the path or hides it decides.
     for layer in lower_dirs.iter().rev() {
         let found = lookup(layer, path)?;
         if found.dir.is_some() || found.hides_lower {

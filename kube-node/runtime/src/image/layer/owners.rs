@@ -29,18 +29,28 @@ pub(super) struct Ownership {
 }
 
 impl Ownership {
+    /// Returns whether the node's user namespace has both IDs.
     pub(super) fn is_mapped(self) -> bool {
         has_uid(self.uid) && has_gid(self.gid)
     }
 
+    /// Reads the ownership that [`remember`](Self::remember) has stored on a file, if any.
     pub(super) fn read(file: &impl AsFd) -> Option<Self> {
-        let [uid, gid, mode]: [u32; 3] = serde_json::from_slice(&read_xattr(file, OWNER_XATTR)?).ok()?;
-        (uid.max(gid) < u32::MAX).then_some(Self { uid, gid, mode })
+        let value = read_xattr(file, OWNER_XATTR)?;
+        let [uid, gid, mode]: [u32; 3] = serde_json::from_slice(&value).ok()?;
+
+        // To `chown`, -1 is not an ID.
+        if uid == u32::MAX || gid == u32::MAX {
+            return None;
+        }
+        Some(Self { uid, gid, mode })
     }
 
+    /// Stores this ownership in an xattr of the file, as the JSON array `[UID,GID,MODE]`.
     pub(super) fn remember(self, file: &impl AsFd) {
         let value = format!("[{},{},{}]", self.uid, self.gid, self.mode);
-        let _unsupported = fsetxattr(file, OWNER_XATTR, value.as_bytes(), XattrFlags::empty());
+        // On a file system without user xattrs, the file stays with root.
+        let _ = fsetxattr(file, OWNER_XATTR, value.as_bytes(), XattrFlags::empty());
     }
 
     fn apply(self, file: &File) -> io::Result<()> {
@@ -72,18 +82,20 @@ pub(in crate::image) fn restore_owners(layers: &Path) -> io::Result<()> {
         }
     }
 
+    // The owners must be on disk before the xattr that makes the next start skip them.
     if restored > 0 {
         rustix::fs::syncfs(&dir)?;
     }
     Ok(fsetxattr(&dir, IDS_XATTR, ids.as_bytes(), XattrFlags::empty())?)
 }
 
-/// Returns the number of restored files. Nothing writes to a layer, so a checked path cannot turn into a link.
+/// Restores the owners in one layer, and returns the number of restored files.
 fn restore_tree(root: &Path) -> io::Result<usize> {
     let mut pending = vec![root.to_owned()];
     let mut restored = 0;
 
     while let Some(path) = pending.pop() {
+        // Nothing writes to a layer, so a path cannot turn into a link between this check and its use.
         let kind = path.symlink_metadata()?.file_type();
         if kind.is_dir() {
             pending.extend(fs::read_dir(&path)?.flatten().map(|entry| entry.path()));
@@ -100,8 +112,11 @@ fn restore_tree(root: &Path) -> io::Result<usize> {
     Ok(restored)
 }
 
+/// Reads one of this module's xattrs, all of which are short. Returns `None` if the file does not have it.
 fn read_xattr(file: &impl AsFd, name: &CStr) -> Option<Vec<u8>> {
-    let mut value = [0; 64];
+    const MAX_VALUE_BYTES: usize = 64;
+
+    let mut value = [0; MAX_VALUE_BYTES];
     let length = fgetxattr(file, name, &mut value).ok()?;
     value.get(..length).map(<[u8]>::to_vec)
 }

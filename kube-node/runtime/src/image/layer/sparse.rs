@@ -6,18 +6,25 @@ use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use super::headers::pax_records;
+use super::headers::{BLOCK, pax_records};
 
 /// The maximum number of extents in one sparse file. Go's `archive/tar` reads a map of 1 MiB, which holds fewer.
 const MAX_EXTENTS: u64 = 1 << 18;
-const BLOCK: usize = 512;
+/// The number of decimal digits of the largest `u64`.
+const MAX_DIGITS: usize = 20;
 
 /// The positions of a tar entry's data within the extracted file.
 pub(super) struct SparseMap {
-    /// The `(offset, length)` of each data extent.
-    pub(super) extents: Vec<(u64, u64)>,
+    pub(super) extents: Vec<Extent>,
     /// The file's full size, if it is sparse.
     pub(super) size: Option<u64>,
+}
+
+/// A range of a file that holds data, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Extent {
+    pub(super) offset: u64,
+    pub(super) length: u64,
 }
 
 /// Returns the real name of a sparse file, whose tar entry has a placeholder name.
@@ -27,31 +34,37 @@ pub(super) fn name(pax_header: &[u8]) -> Option<&Path> {
         .map(|(_, name)| Path::new(OsStr::from_bytes(name)))
 }
 
-/// Returns the sparse map of an entry with `stored` bytes of content. Format 1.0 stores the map at the start
-/// of that content.
+/// Returns the sparse map of an entry with `stored` bytes of content. A file that is not sparse has one extent.
 pub(super) fn layout(pax_header: &[u8], content: &mut impl Read, stored: u64) -> io::Result<SparseMap> {
+    // The map is a list of numbers, in which each offset is followed by a length.
     let mut numbers = Vec::new();
     let mut size = None;
-    let mut is_in_content = false;
+    let mut is_map_in_content = false;
     for (key, value) in pax_records(pax_header) {
         match key.strip_prefix("GNU.sparse.") {
             Some("size" | "realsize") => size = Some(parse_number(value)?),
-            Some("major") => is_in_content = value == b"1",
+            // Format 0.0 has a record for each number.
             Some("offset" | "numbytes") => numbers.push(parse_number(value)?),
+            // Format 0.1 has one record for the whole map.
             Some("map") => {
-                numbers = value.split(|byte| *byte == b',').map(parse_number).collect::<io::Result<_>>()?
+                numbers = value.split(|byte| *byte == b',').map(parse_number).collect::<io::Result<_>>()?;
             }
+            // Format 1.0 stores the map at the start of the content.
+            Some("major") => is_map_in_content = value == b"1",
             _ => {}
         }
     }
+
     if size.is_none() {
-        return Ok(SparseMap { extents: vec![(0, stored)], size });
+        return Ok(SparseMap { extents: vec![Extent { offset: 0, length: stored }], size });
     }
-    let numbers = if is_in_content { read_inline_map(content)? } else { numbers };
-    Ok(SparseMap {
-        extents: numbers.as_chunks().0.iter().map(|[offset, length]| (*offset, *length)).collect(),
-        size,
-    })
+    if is_map_in_content {
+        numbers = read_inline_map(content)?;
+    }
+
+    let (pairs, _) = numbers.as_chunks::<2>();
+    let extents = pairs.iter().map(|&[offset, length]| Extent { offset, length }).collect();
+    Ok(SparseMap { extents, size })
 }
 
 /// Reads a format 1.0 sparse map: a count and that many pairs, one number per line, padded to whole blocks.
@@ -62,23 +75,31 @@ fn read_inline_map(content: &mut impl Read) -> io::Result<Vec<u64>> {
     loop {
         content.read_exact(&mut block)?;
         for byte in block {
-            match byte {
-                b'\n' => numbers.push(parse_number(&std::mem::take(&mut line))?),
-                _ => line.push(byte),
-            }
-            match numbers.first() {
-                count if count.is_some_and(|count| *count > MAX_EXTENTS) || line.len() > 20 => {
+            if byte != b'\n' {
+                line.push(byte);
+                if line.len() > MAX_DIGITS {
                     return Err(invalid());
                 }
-                Some(count) if numbers.len() as u64 > 2 * count => return Ok(numbers.split_off(1)),
-                _ => {}
+                continue;
+            }
+
+            numbers.push(parse_number(&line)?);
+            line.clear();
+
+            let extent_count = numbers[0];
+            if extent_count > MAX_EXTENTS {
+                return Err(invalid());
+            }
+            if numbers.len() as u64 == 1 + 2 * extent_count {
+                return Ok(numbers.split_off(1));
             }
         }
     }
 }
 
 fn parse_number(text: &[u8]) -> io::Result<u64> {
-    str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or_else(invalid)
+    let text = str::from_utf8(text).map_err(|_| invalid())?;
+    text.parse().map_err(|_| invalid())
 }
 
 fn invalid() -> io::Error {

@@ -49,15 +49,18 @@ pub(super) fn decompress<'a>(
     mut source: impl BufRead + 'a,
     window_log: u32,
 ) -> io::Result<Box<dyn Read + 'a>> {
-    Ok(match source.fill_buf()? {
-        [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(source)),
-        start if is_zstd(start) => {
-            let mut decoder = zstd::Decoder::with_buffer(source)?;
-            decoder.window_log_max(window_log)?;
-            Box::new(ZstdReader { decoder, window_log })
-        }
-        _ => Box::new(source),
-    })
+    const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
+    let start = source.fill_buf()?;
+    if start.starts_with(&GZIP_MAGIC) {
+        return Ok(Box::new(MultiGzDecoder::new(source)));
+    }
+    if is_zstd(start) {
+        let mut decoder = zstd::Decoder::with_buffer(source)?;
+        decoder.window_log_max(window_log)?;
+        return Ok(Box::new(ZstdReader { decoder, window_log }));
+    }
+    Ok(Box::new(source))
 }
 
 /// Returns whether an archive starts with a Zstandard frame, or a skippable frame such as those holding a chunk index.

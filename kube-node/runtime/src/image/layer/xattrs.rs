@@ -15,6 +15,7 @@ const PAX_XATTR_PREFIX: &str = "SCHILY.xattr.";
 const MAX_XATTR_BYTES: usize = 64 << 10;
 /// The maximum number of skipped xattr names that are logged.
 const MAX_LOGGED_NAMES: usize = 16;
+const MAX_LOGGED_NAME_CHARS: usize = 100;
 
 /// Returns whether an image may set an xattr. Xattrs that control the node are forbidden: `trusted.` is
 /// reserved for the administrator, overlayfs acts on it and on `user.overlay.` (a directory could expose
@@ -42,10 +43,12 @@ impl XattrWriter {
             let Some(name) = key.strip_prefix(PAX_XATTR_PREFIX) else { continue };
             if !is_allowed(name) {
                 self.record_skipped(name);
-            } else if let Err(error) = fsetxattr(file, name, value, XattrFlags::empty())
-                && name == "security.capability"
-            {
-                return Err(error.into());
+                continue;
+            }
+
+            let result = fsetxattr(file, name, value, XattrFlags::empty());
+            if name == "security.capability" {
+                result?;
             }
         }
         Ok(())
@@ -53,7 +56,7 @@ impl XattrWriter {
 
     fn record_skipped(&mut self, name: &str) {
         if self.skipped.len() < MAX_LOGGED_NAMES {
-            self.skipped.insert(name.chars().take(100).collect());
+            self.skipped.insert(name.chars().take(MAX_LOGGED_NAME_CHARS).collect());
         }
     }
 

@@ -4,7 +4,7 @@ use super::*;
 
 /// Stores a blob, and returns its descriptor.
 fn put(dir: &Path, json: &Value) -> Value {
-    let digest = format_digest(&Sha256::digest(json.to_string()));
+    let digest = digest_of(json.to_string().as_bytes());
     fs::create_dir_all(dir.join("blobs/sha256")).unwrap();
     fs::write(dir.join("blobs").join(digest.replace(':', "/")), json.to_string()).unwrap();
     json!({"digest": digest})

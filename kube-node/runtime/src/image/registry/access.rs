@@ -1,17 +1,17 @@
 //! The node's registry configuration: mirrors, credentials, TLS and proxies.
 
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kube_node_seam::RegistryAuth;
-use kube_node_seam::{Error, Result};
+use kube_node_seam::{Error, RegistryAuth, Result};
 use kube_shared_base::{bounded, text};
 use kube_shared_transport::Proxies;
 
-use super::config::RegistriesConfig;
-use super::connect::TlsSettings;
+use super::config::{RegistriesConfig, RegistryTlsConfig};
 use super::endpoint::RegistryEndpoint;
 use super::reference::ImageReference;
+use super::tls::TlsSettings;
 
 /// The maximum size of `registries.yaml`, in bytes.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -33,7 +33,7 @@ pub struct RegistryAccess {
 pub(super) struct ConfiguredEndpoint {
     pub(super) endpoint: RegistryEndpoint,
     pub(super) auth: Option<RegistryAuth>,
-    pub(super) trust: TlsSettings,
+    pub(super) tls: TlsSettings,
 }
 
 impl RegistryAccess {
@@ -49,35 +49,36 @@ impl RegistryAccess {
     }
 
     /// Returns the endpoints to try for an image, in order. Blocks the thread.
-    pub(super) fn routes(&self, reference: &ImageReference) -> Result<Vec<ConfiguredEndpoint>> {
+    pub(super) fn endpoints(&self, reference: &ImageReference) -> Result<Vec<ConfiguredEndpoint>> {
         let registries = self.read_config()?;
-        let route = |endpoint: RegistryEndpoint| {
+
+        let mut configured = Vec::new();
+        for endpoint in registries.endpoints(reference) {
             let host = registries.host(&endpoint);
-            Ok(ConfiguredEndpoint {
-                trust: self.load_tls(&endpoint.authority, host.tls.as_ref())?,
-                auth: host.auth,
-                endpoint,
-            })
-        };
-        registries.endpoints(reference).into_iter().map(route).collect()
+            let tls = self.load_tls(&endpoint.authority, host.tls.as_ref())?;
+            configured.push(ConfiguredEndpoint { endpoint, auth: host.auth, tls });
+        }
+        Ok(configured)
     }
 
     fn read_config(&self) -> Result<RegistriesConfig> {
         let Some(path) = &self.registries_file else { return Ok(RegistriesConfig::default()) };
         match bounded::read_regular(path, MAX_FILE_BYTES).and_then(text::decode) {
-            Ok(text) => RegistriesConfig::parse(&text).map_err(|cause| self.invalid(&cause)),
+            Ok(text) => RegistriesConfig::parse(&text).map_err(|error| self.invalid(error)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(RegistriesConfig::default()),
-            Err(error) => Err(self.invalid(&error.to_string())),
+            Err(error) => Err(self.invalid(error)),
         }
     }
 
-    fn load_tls(&self, host: &str, tls: Option<&super::config::RegistryTlsConfig>) -> Result<TlsSettings> {
+    /// Loads a host's certificates. Their paths are relative to `registries.yaml`.
+    fn load_tls(&self, host: &str, config: Option<&RegistryTlsConfig>) -> Result<TlsSettings> {
+        let Some(config) = config else { return Ok(TlsSettings::default()) };
         let dir = self.registries_file.as_deref().and_then(Path::parent).unwrap_or(Path::new(""));
-        let trust = tls.map_or_else(|| Ok(TlsSettings::default()), |tls| TlsSettings::read(tls, dir));
-        trust.map_err(|cause| self.invalid(&format!("tls of {host:?}: {cause}")))
+        TlsSettings::read(config, dir).map_err(|error| self.invalid(format!("tls of {host:?}: {error}")))
     }
 
-    fn invalid(&self, cause: &str) -> Error {
-        Error::Invalid(format!("{}: {cause}", self.registries_file.clone().unwrap_or_default().display()))
+    fn invalid(&self, cause: impl Display) -> Error {
+        let file = self.registries_file.as_deref().unwrap_or(Path::new(""));
+        Error::Invalid(format!("{}: {cause}", file.display()))
     }
 }

@@ -4,7 +4,7 @@ use http::{StatusCode, Uri, header::CONTENT_RANGE};
 
 use super::{
     BlobDownload, RegistryError, RepositoryClient,
-    manifest::verify_digest,
+    digest::DigestVerifier,
     response::RegistryResponse,
     retry::{Backoff, with_retries},
     transport::RegistryRequest,
@@ -17,37 +17,40 @@ const MIN_PROGRESS_BYTES: u64 = 1 << 20;
 impl RepositoryClient<'_> {
     /// Fetches an image's config blob.
     pub(super) async fn fetch_config(&self, blob: &ManifestOrIndex) -> Result<Vec<u8>, RegistryError> {
-        if !super::is_digest(&blob.digest) {
-            return Err(RegistryError::Content(format!("unsupported digest algorithm {:?}", blob.digest)));
-        }
+        // This validates the digest before it becomes part of a request path.
+        let verifier = DigestVerifier::require(&blob.digest)?;
         let uri = self.uri("blobs", &blob.digest)?;
-        let attempt = || async {
-            match self.send(RegistryRequest { uri: uri.clone(), ..RegistryRequest::default() }).await? {
-                response if response.status() == StatusCode::OK => {
-                    response.read_body(MAX_DOCUMENT_BYTES).await
-                }
-                response => Err(blob_error(response, &uri).await),
-            }
-        };
-        let bytes = with_retries(&self.transport.limits, attempt).await?;
-        verify_digest("blob", &bytes, &blob.digest).map(|()| bytes)
+
+        let bytes = with_retries(&self.transport.limits, || self.fetch_small_blob(&uri)).await?;
+        verifier.verify(&bytes, &format!("blob {}", blob.digest))?;
+        Ok(bytes)
+    }
+
+    async fn fetch_small_blob(&self, uri: &Uri) -> Result<Vec<u8>, RegistryError> {
+        let response = self.send(RegistryRequest::get(uri.clone())).await?;
+        if response.status() != StatusCode::OK {
+            return Err(blob_error(response, uri).await);
+        }
+        response.read_body(MAX_DOCUMENT_BYTES).await
     }
 
     /// Fetches the remainder of a download. On failure the received bytes are kept, so that another endpoint
     /// can resume.
     pub(super) async fn fetch_blob(&self, download: &mut BlobDownload) -> Result<(), RegistryError> {
         let limits = &self.transport.limits;
-        // The furthest offset downloaded only rises, so a download that keeps restarting from the beginning
-        // eventually runs out of retries.
         let mut backoff = Backoff::new(limits);
-        let mut high_water = download.received;
+        let mut received_at_reset = download.received;
         let mut supports_ranges = true;
+
         while download.received < download.size {
             let result = self.resume_blob(download, &mut supports_ranges).await;
             download.flush().await?;
-            if download.received >= high_water + MIN_PROGRESS_BYTES {
+
+            // Only new bytes count as progress, so a download that keeps restarting from the beginning
+            // eventually runs out of retries.
+            if download.received >= received_at_reset + MIN_PROGRESS_BYTES {
                 backoff = Backoff::new(limits);
-                high_water = download.received;
+                received_at_reset = download.received;
             }
             if let Err(error) = result {
                 backoff.wait(error).await?;
@@ -56,39 +59,43 @@ impl RepositoryClient<'_> {
         Ok(())
     }
 
+    /// Makes one attempt at the remainder of a download. Clears `supports_ranges` if the server mishandles a
+    /// `Range` request, so that the next attempt asks for the whole blob.
     async fn resume_blob(
         &self,
         download: &mut BlobDownload,
         supports_ranges: &mut bool,
     ) -> Result<(), RegistryError> {
         let uri = self.uri("blobs", &download.digest)?;
-        let from = if *supports_ranges { download.received } else { 0 };
-        let mut response = self
-            .send(RegistryRequest { uri: uri.clone(), range_start: from, ..RegistryRequest::default() })
-            .await?;
+        let range_start = if *supports_ranges { download.received } else { 0 };
+        let request = RegistryRequest { range_start, ..RegistryRequest::get(uri.clone()) };
+        let mut response = self.send(request).await?;
+
         let mut to_skip = match response.status() {
-            StatusCode::PARTIAL_CONTENT if starts_at(response.headers(), download.received) => 0,
+            StatusCode::PARTIAL_CONTENT if content_range_start(&response) == Some(download.received) => 0,
+            // The server sends the whole blob, whose start is already in the file.
             StatusCode::OK => download.received,
-            StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE if from > 0 => {
+            StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE if range_start > 0 => {
                 *supports_ranges = false;
-                return Err(RegistryError::Broken(format!("{}: cannot be resumed", response.request_label)));
+                return Err(response.broken("cannot be resumed"));
             }
             _ => return Err(blob_error(response, &uri).await),
         };
+
         while let Some(bytes) = response.next_chunk().await? {
-            let skipped = usize::try_from(to_skip).map_or(bytes.len(), |to_skip| to_skip.min(bytes.len()));
+            let skipped = usize::try_from(to_skip).unwrap_or(usize::MAX).min(bytes.len());
             to_skip -= skipped as u64;
             download.push_chunk(bytes.slice(skipped..)).await?;
         }
-        match download.received == download.size {
-            true => Ok(()),
-            false => {
-                Err(RegistryError::Broken(format!("{}: the response ended early", response.request_label)))
-            }
+
+        if download.received != download.size {
+            return Err(response.broken("the response ended early"));
         }
+        Ok(())
     }
 }
 
+/// Converts an unsuccessful response to an error. A missing blob does not mean that the image is missing.
 async fn blob_error(response: RegistryResponse, uri: &Uri) -> RegistryError {
     match response.into_error().await {
         RegistryError::NotFound => RegistryError::Content(format!("content at {uri} not found: not found")),
@@ -96,9 +103,9 @@ async fn blob_error(response: RegistryResponse, uri: &Uri) -> RegistryError {
     }
 }
 
-/// Returns whether a partial response's `Content-Range` starts at `offset`.
-fn starts_at(headers: &http::HeaderMap, offset: u64) -> bool {
-    let range = headers.get(CONTENT_RANGE).and_then(|value| value.to_str().ok());
-    let start = range.and_then(|range| range.strip_prefix("bytes ")?.split('-').next()?.trim().parse().ok());
-    start == Some(offset)
+/// Returns the first offset of a `Content-Range` header such as `bytes 100-199/200`.
+fn content_range_start(response: &RegistryResponse) -> Option<u64> {
+    let range = response.header(CONTENT_RANGE)?.strip_prefix("bytes ")?;
+    let start = range.split('-').next()?;
+    start.trim().parse().ok()
 }

@@ -20,71 +20,106 @@ pub(super) enum AuthChallenge {
     Basic,
 }
 
+/// A challenge of any scheme. The scheme and the parameter names are lowercase.
+struct RawChallenge {
+    scheme: String,
+    params: BTreeMap<String, String>,
+}
+
+impl RawChallenge {
+    /// Removes and returns a parameter. An empty one counts as absent.
+    fn take(&mut self, name: &str) -> Option<String> {
+        self.params.remove(name).filter(|value| !value.is_empty())
+    }
+}
+
 /// Picks the best challenge from the header values. Bearer is preferred to Basic, so that the password is
 /// sent less often.
 pub(super) fn parse<'a>(lines: impl Iterator<Item = &'a str>) -> Option<AuthChallenge> {
     let mut basic = None;
-    for (scheme, mut params) in lines.flat_map(challenges) {
-        if scheme == "basic" {
+    for mut challenge in lines.flat_map(parse_line) {
+        if challenge.scheme == "basic" {
             basic = Some(AuthChallenge::Basic);
-        } else if scheme == "bearer" && params.contains_key("realm") {
-            let mut take = |key| params.remove(key).filter(|word: &String| !word.is_empty());
-            let service = take("service");
-            let scope = take("scope");
-            let error = take("error");
+        } else if challenge.scheme == "bearer"
+            && let Some(realm) = challenge.params.remove("realm")
+        {
             return Some(AuthChallenge::Bearer {
-                realm: take("realm").unwrap_or_default(),
-                service,
-                scope,
-                error,
+                realm,
+                service: challenge.take("service"),
+                scope: challenge.take("scope"),
+                error: challenge.take("error"),
             });
         }
     }
     basic
 }
 
-/// Parses a header value into lowercase schemes with their parameters. One value may hold several challenges,
-/// and commas separate both challenges and parameters.
-fn challenges(line: &str) -> Vec<(String, BTreeMap<String, String>)> {
-    let mut found: Vec<(String, BTreeMap<String, String>)> = Vec::new();
+/// Parses one header value. It may hold several challenges, and commas separate both challenges and parameters.
+fn parse_line(line: &str) -> Vec<RawChallenge> {
+    let mut challenges = Vec::new();
     for item in split_unquoted_commas(line) {
-        let (before, value) = item.split_once('=').map_or((item, None), |(key, value)| (key, Some(value)));
-        let (scheme, key) = match before.trim().rsplit_once(char::is_whitespace) {
-            Some((scheme, key)) => (Some(scheme.trim()), key),
-            None if value.is_none() => (Some(before.trim()), ""),
-            None => (None, before.trim()),
+        // An item is `SCHEME`, `SCHEME NAME=VALUE`, or a further `NAME=VALUE` of the previous challenge.
+        let (words, value) = match item.split_once('=') {
+            Some((words, value)) => (words.trim(), Some(value.trim())),
+            None => (item.trim(), None),
         };
-        found.extend(scheme.filter(|s| !s.is_empty()).map(|s| (s.to_lowercase(), BTreeMap::new())));
-        if let (Some(value), Some((_, params))) = (value, found.last_mut()) {
-            params.insert(key.to_lowercase(), unquote(value.trim()));
+        let (scheme, name) = match words.rsplit_once(char::is_whitespace) {
+            Some((scheme, name)) => (scheme.trim(), name),
+            None if value.is_none() => (words, ""),
+            None => ("", words),
+        };
+
+        if !scheme.is_empty() {
+            challenges.push(RawChallenge { scheme: scheme.to_lowercase(), params: BTreeMap::new() });
+        }
+        if let Some(value) = value
+            && let Some(challenge) = challenges.last_mut()
+        {
+            challenge.params.insert(name.to_lowercase(), unquote(value));
         }
     }
-    found
+    challenges
 }
 
 /// Splits a header value at the commas outside quoted strings.
 fn split_unquoted_commas(line: &str) -> Vec<&str> {
-    let mut quoted = false;
-    let mut escaped = false;
-    let is_comma = |c: char| {
-        let comma = c == ',' && !quoted;
-        quoted ^= c == '"' && !escaped;
-        escaped = c == '\\' && quoted && !escaped;
-        comma
-    };
-    line.split(is_comma).collect()
+    let mut items = Vec::new();
+    let mut start = 0;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    for (position, character) in line.char_indices() {
+        match character {
+            _ if is_escaped => is_escaped = false,
+            '\\' if is_quoted => is_escaped = true,
+            '"' => is_quoted = !is_quoted,
+            ',' if !is_quoted => {
+                items.push(&line[start..position]);
+                start = position + 1;
+            }
+            _ => {}
+        }
+    }
+    items.push(&line[start..]);
+    items
 }
 
+/// Removes the quotes and backslash escapes of a quoted string. Any other value is returned as it is.
 fn unquote(value: &str) -> String {
     let Some(inner) = value.strip_circumfix('"', '"') else {
         return value.to_owned();
     };
-    let mut escaped = false;
-    let keep = |c: &char| {
-        escaped = *c == '\\' && !escaped;
-        !escaped
-    };
-    inner.chars().filter(keep).collect()
+
+    let mut text = String::new();
+    let mut is_escaped = false;
+    for character in inner.chars() {
+        if character == '\\' && !is_escaped {
+            is_escaped = true;
+        } else {
+            text.push(character);
+            is_escaped = false;
+        }
+    }
+    text
 }
 
 #[cfg(test)]

@@ -4,19 +4,150 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use kube_api_values::regexp::Regex;
+use kube_api_values::regexp::{self, Regex};
 use kube_api_values::yaml;
 use kube_node_seam::RegistryAuth;
 use serde::Deserialize;
 
-use super::endpoint::RegistryEndpoint;
-use super::reference::ImageReference;
+use super::endpoint::{InvalidEndpoint, RegistryEndpoint};
+use super::reference::{ImageReference, MAX_NAME_LEN};
 
 /// The key that matches any registry without its own entry.
 const WILDCARD: &str = "*";
-/// The hostnames of Docker Hub.
-const DOCKER_HUB_HOSTS: [&str; 3] = ["docker.io", "registry-1.docker.io", "index.docker.io"];
 
+/// A parsed `registries.yaml`: mirrors, credentials and TLS settings.
+#[derive(Debug, Default)]
+pub(super) struct RegistriesConfig {
+    mirrors: BTreeMap<String, RegistryMirror>,
+    pub(super) hosts: BTreeMap<String, RegistryHostConfig>,
+}
+
+/// The credentials and TLS settings for one registry host.
+#[derive(Debug, Clone, Default)]
+pub(super) struct RegistryHostConfig {
+    pub(super) auth: Option<RegistryAuth>,
+    pub(super) tls: Option<RegistryTlsConfig>,
+}
+
+/// A registry host's TLS settings: server verification and the client certificate.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct RegistryTlsConfig {
+    pub(super) ca_file: Option<PathBuf>,
+    pub(super) cert_file: Option<PathBuf>,
+    pub(super) key_file: Option<PathBuf>,
+    pub(super) insecure_skip_verify: bool,
+}
+
+/// An invalid `registries.yaml`. The messages never quote a secret, because they appear in pod events.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ConfigError {
+    /// The parser's error is not kept as a source, because it may quote a password.
+    #[error("{redacted_message}")]
+    Yaml { redacted_message: String },
+    #[error("auths is not read: move each entry to `configs: {{HOST: {{auth: ENTRY}}}}`")]
+    LegacyAuths,
+    #[error("{name:?} is neither HOST[:PORT] nor \"*\"")]
+    Key { name: String },
+    #[error("mirrors.{name:?}: {source}")]
+    Endpoint { name: String, source: InvalidEndpoint },
+    #[error("mirrors.{name:?}: rewrite: {source}")]
+    Rewrite { name: String, source: regexp::Error },
+    #[error("configs.{name:?}: auth is not USER:PASSWORD in base64")]
+    EncodedAuth { name: String },
+    #[error("configs.{name:?}: a password without a username")]
+    MissingUsername { name: String },
+}
+
+impl RegistriesConfig {
+    /// Parses `registries.yaml`.
+    pub(super) fn parse(text: &str) -> Result<Self, ConfigError> {
+        let document: Option<RegistriesYaml> = yaml::from_str(text)
+            .map_err(|error| ConfigError::Yaml { redacted_message: redact_values(&error.to_string()) })?;
+        let RegistriesYaml { mirrors, configs, auths } = document.unwrap_or_default();
+        if auths.is_some_and(|auths| !auths.is_empty()) {
+            return Err(ConfigError::LegacyAuths);
+        }
+
+        let mut registries = Self::default();
+        for (name, entry) in mirrors.unwrap_or_default() {
+            let mirror = RegistryMirror::parse(&name, entry.unwrap_or_default())?;
+            registries.mirrors.insert(parse_key(&name)?, mirror);
+        }
+        for (name, entry) in configs.unwrap_or_default() {
+            let RegistryHostEntry { auth, tls } = entry.unwrap_or_default();
+            let auth = auth.map(|auth| parse_credentials(&name, auth)).transpose()?;
+            registries.hosts.insert(parse_key(&name)?, RegistryHostConfig { auth, tls });
+        }
+        Ok(registries)
+    }
+
+    /// Returns the endpoints to try for an image, in order. The origin registry comes last, without rewrites,
+    /// unless it is listed as a mirror.
+    pub(super) fn endpoints(&self, reference: &ImageReference) -> Vec<RegistryEndpoint> {
+        let origin = RegistryEndpoint::from_reference(reference);
+        let Some(mirror) = find(&self.mirrors, reference.registry()) else { return vec![origin] };
+
+        let repository = mirror.rewrite(reference.repository());
+        let mut endpoints: Vec<_> = mirror
+            .endpoints
+            .iter()
+            .map(|endpoint| endpoint.to_mirror(reference, &origin, &repository))
+            .collect();
+        if !endpoints.iter().any(|endpoint| endpoint.is_equivalent(&origin)) {
+            endpoints.push(origin);
+        }
+        endpoints
+    }
+
+    /// Returns the settings for an endpoint's own host. A mirror does not get those of its origin registry.
+    pub(super) fn host(&self, endpoint: &RegistryEndpoint) -> RegistryHostConfig {
+        find(&self.hosts, &endpoint.authority).cloned().unwrap_or_default()
+    }
+}
+
+/// The mirrors of one registry.
+#[derive(Debug)]
+struct RegistryMirror {
+    endpoints: Vec<RegistryEndpoint>,
+    rewrites: Vec<Rewrite>,
+}
+
+/// A rule that gives a repository another name on the mirrors.
+#[derive(Debug)]
+struct Rewrite {
+    pattern: Regex,
+    replacement: String,
+}
+
+impl RegistryMirror {
+    fn parse(name: &str, entry: MirrorEntry) -> Result<Self, ConfigError> {
+        let mut endpoints = Vec::new();
+        for url in entry.endpoint.unwrap_or_default() {
+            let endpoint = RegistryEndpoint::parse(&url)
+                .map_err(|source| ConfigError::Endpoint { name: name.to_owned(), source })?;
+            endpoints.push(endpoint);
+        }
+
+        let mut rewrites = Vec::new();
+        for (pattern, replacement) in entry.rewrite.unwrap_or_default() {
+            let pattern = Regex::new(&pattern)
+                .map_err(|source| ConfigError::Rewrite { name: name.to_owned(), source })?;
+            rewrites.push(Rewrite { pattern, replacement });
+        }
+        Ok(Self { endpoints, rewrites })
+    }
+
+    /// Applies the first rewrite rule that matches.
+    fn rewrite(&self, repository: &str) -> String {
+        match self.rewrites.iter().find(|rule| rule.pattern.is_match(repository)) {
+            Some(rule) => rule.pattern.replace_all(repository, &rule.replacement),
+            None => repository.to_owned(),
+        }
+    }
+}
+
+/// The file as it is written. Everything is optional, because a YAML key without a value is `null`.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RegistriesYaml {
@@ -45,157 +176,85 @@ struct RegistryHostEntry {
 struct RegistryAuthEntry {
     username: Option<String>,
     password: Option<String>,
+    /// `USER:PASSWORD` in base64. It is used only if there is no `username`.
     auth: Option<String>,
     #[serde(alias = "identitytoken")]
     identity_token: Option<String>,
     token: Option<String>,
 }
 
-/// A registry host's TLS settings: server verification and the client certificate.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(super) struct RegistryTlsConfig {
-    pub(super) ca_file: Option<PathBuf>,
-    pub(super) cert_file: Option<PathBuf>,
-    pub(super) key_file: Option<PathBuf>,
-    pub(super) insecure_skip_verify: bool,
-}
-
-/// The credentials and TLS settings for one registry host.
-#[derive(Debug, Clone, Default)]
-pub(super) struct RegistryHostConfig {
-    pub(super) auth: Option<RegistryAuth>,
-    pub(super) tls: Option<RegistryTlsConfig>,
-}
-
-#[derive(Debug)]
-struct RegistryMirror {
-    endpoints: Vec<RegistryEndpoint>,
-    rewrites: Vec<(Regex, String)>,
-}
-
-/// A parsed `registries.yaml`: mirrors, credentials and TLS settings.
-#[derive(Debug, Default)]
-pub(super) struct RegistriesConfig {
-    mirrors: BTreeMap<String, RegistryMirror>,
-    pub(super) hosts: BTreeMap<String, RegistryHostConfig>,
-}
-
-impl RegistriesConfig {
-    /// Parses `registries.yaml`. Errors never quote the file, because they appear in pod events and the file
-    /// contains passwords.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let document: Option<RegistriesYaml> =
-            yaml::from_str(text).map_err(|error| redact_values(&error.to_string()))?;
-        let RegistriesYaml { mirrors, configs, auths } = document.unwrap_or_default();
-        if auths.is_some_and(|auths| !auths.is_empty()) {
-            return Err("auths is not read: move each entry to `configs: {HOST: {auth: ENTRY}}`".to_owned());
-        }
-
-        let mut registries = Self::default();
-        for (name, entry) in mirrors.into_iter().flatten() {
-            let mirror =
-                mirror(entry.unwrap_or_default()).map_err(|cause| format!("mirrors.{name:?}: {cause}"))?;
-            registries.mirrors.insert(parse_key(&name)?, mirror);
-        }
-        for (name, entry) in configs.into_iter().flatten() {
-            let RegistryHostEntry { auth, tls } = entry.unwrap_or_default();
-            let auth =
-                auth.map(credentials).transpose().map_err(|cause| format!("configs.{name:?}: {cause}"))?;
-            registries.hosts.insert(parse_key(&name)?, RegistryHostConfig { auth, tls });
-        }
-        Ok(registries)
-    }
-
-    /// Returns the endpoints to try for an image, in order. The origin registry comes last, without rewrites,
-    /// unless it is listed as a mirror.
-    pub(super) fn endpoints(&self, reference: &ImageReference) -> Vec<RegistryEndpoint> {
-        let origin = RegistryEndpoint::from_reference(reference);
-        let Some(mirror) = find(&self.mirrors, reference.registry()) else { return vec![origin] };
-        let rewrite = mirror.rewrites.iter().find(|(pattern, _)| pattern.is_match(reference.repository()));
-        let repository = rewrite.map_or(reference.repository().to_owned(), |(pattern, to)| {
-            pattern.replace_all(reference.repository(), to)
-        });
-        let mut endpoints: Vec<_> = mirror
-            .endpoints
-            .iter()
-            .map(|endpoint| endpoint.to_mirror(reference, &origin, &repository))
-            .collect();
-        if !endpoints.iter().any(|endpoint| endpoint.is_equivalent(&origin)) {
-            endpoints.push(origin);
-        }
-        endpoints
-    }
-
-    pub(super) fn host(&self, endpoint: &RegistryEndpoint) -> RegistryHostConfig {
-        find(&self.hosts, &endpoint.authority).cloned().unwrap_or_default()
-    }
-}
-
+/// Returns the entry for a host, or else the wildcard entry.
 fn find<'a, T>(entries: &'a BTreeMap<String, T>, host: &str) -> Option<&'a T> {
     entries.get(&canonical_host(host)).or_else(|| entries.get(WILDCARD))
 }
 
+/// Gives all spellings of a host the same key, including the several names of Docker Hub.
 fn canonical_host(host: &str) -> String {
-    let host = host.to_lowercase();
-    let host = host.trim_suffix(":443");
-    if DOCKER_HUB_HOSTS.contains(&host) { DOCKER_HUB_HOSTS[0] } else { host }.to_owned()
+    let lowercase = host.to_lowercase();
+    match lowercase.trim_suffix(":443") {
+        "registry-1.docker.io" | "index.docker.io" => "docker.io".to_owned(),
+        host => host.to_owned(),
+    }
 }
 
 /// Validates and normalizes a config key, which is `HOST[:PORT]` or `*`. A leading scheme is a common,
 /// unambiguous mistake and is ignored.
-fn parse_key(name: &str) -> Result<String, String> {
+fn parse_key(name: &str) -> Result<String, ConfigError> {
     let host = name.split_once("://").map_or(name, |(_, host)| host).trim_end_matches('/');
-    match host == WILDCARD || super::reference::is_registry(host) {
-        true => Ok(canonical_host(host)),
-        false => Err(format!("{name:?} is neither HOST[:PORT] nor \"*\"")),
+    if host != WILDCARD && !resembles_host(host) {
+        return Err(ConfigError::Key { name: name.to_owned() });
     }
+    Ok(canonical_host(host))
 }
 
-fn mirror(entry: MirrorEntry) -> Result<RegistryMirror, String> {
-    let rewrite = |(pattern, to): (String, String)| {
-        Ok((Regex::new(&pattern).map_err(|error| format!("rewrite: {error}"))?, to))
+/// Checks only the length and the characters, which suffices to refuse a pattern or a path.
+fn resembles_host(text: &str) -> bool {
+    (1..=MAX_NAME_LEN).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte))
+}
+
+fn parse_credentials(name: &str, entry: RegistryAuthEntry) -> Result<RegistryAuth, ConfigError> {
+    let mut auth = RegistryAuth {
+        username: entry.username.unwrap_or_default(),
+        password: entry.password.unwrap_or_default(),
+        identity_token: entry.identity_token.unwrap_or_default(),
+        registry_token: entry.token.unwrap_or_default(),
     };
-    Ok(RegistryMirror {
-        endpoints: entry
-            .endpoint
-            .iter()
-            .flatten()
-            .map(|url| RegistryEndpoint::parse(url))
-            .collect::<Result<_, String>>()?,
-        rewrites: entry.rewrite.into_iter().flatten().map(rewrite).collect::<Result<_, String>>()?,
-    })
+
+    let encoded = entry.auth.unwrap_or_default();
+    if auth.username.is_empty() && !encoded.is_empty() {
+        let (username, password) =
+            decode_login(&encoded).ok_or_else(|| ConfigError::EncodedAuth { name: name.to_owned() })?;
+        auth.username = username;
+        auth.password = password;
+    }
+
+    if auth.username.is_empty() && !auth.password.is_empty() {
+        return Err(ConfigError::MissingUsername { name: name.to_owned() });
+    }
+    Ok(auth)
 }
 
-fn credentials(entry: RegistryAuthEntry) -> Result<RegistryAuth, &'static str> {
-    let mut username = entry.username.unwrap_or_default();
-    let mut password = entry.password.unwrap_or_default();
-    if let Some(packed) = entry.auth.filter(|packed| username.is_empty() && !packed.is_empty()) {
-        let pair = STANDARD
-            .decode(packed.trim())
-            .ok()
-            .and_then(|bytes| String::from_utf8(bytes).ok())
-            .unwrap_or_default();
-        let pair =
-            pair.trim_end_matches('\n').split_once(':').ok_or("auth is not USER:PASSWORD in base64")?;
-        username = pair.0.to_owned();
-        password = pair.1.to_owned();
-    }
-    if username.is_empty() && !password.is_empty() {
-        return Err("a password without a username");
-    }
-    let identity_token = entry.identity_token.unwrap_or_default();
-    let registry_token = entry.token.unwrap_or_default();
-    Ok(RegistryAuth { username, password, identity_token, registry_token })
+/// Decodes `USER:PASSWORD` from base64. A trailing newline, as `echo` adds it, is not part of the password.
+fn decode_login(encoded: &str) -> Option<(String, String)> {
+    let bytes = STANDARD.decode(encoded.trim()).ok()?;
+    let text = str::from_utf8(&bytes).ok()?;
+    let (username, password) = text.trim_end_matches('\n').split_once(':')?;
+    Some((username.to_owned(), password.to_owned()))
 }
 
 /// Redacts values from a parse error, because YAML reads `{password:secret}` as a field name.
-fn redact_values(error: &str) -> String {
-    let cut = |(number, part): (usize, &str)| match part.split_once([':', '=', ' ']) {
-        Some((name, _)) if number % 2 == 1 => format!("{name}…"),
-        _ => part.to_owned(),
-    };
-    Vec::from_iter(error.split('`').enumerate().map(cut)).join("`")
+fn redact_values(message: &str) -> String {
+    let mut parts = Vec::new();
+    for (index, part) in message.split('`').enumerate() {
+        // Every second part is between backticks, and so is quoted from the file.
+        let is_quoted = index % 2 == 1;
+        match part.split_once([':', '=', ' ']) {
+            Some((name, _)) if is_quoted => parts.push(format!("{name}…")),
+            _ => parts.push(part.to_owned()),
+        }
+    }
+    parts.join("`")
 }
 
 #[cfg(test)]

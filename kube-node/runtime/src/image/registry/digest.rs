@@ -2,6 +2,9 @@
 
 use ring::digest::{Context, SHA256, SHA512};
 
+use super::RegistryError;
+use crate::image::file_names::is_hex;
+
 /// Hashes content incrementally and compares it with an expected digest.
 pub(super) struct DigestVerifier {
     expected_hex: String,
@@ -17,9 +20,16 @@ impl DigestVerifier {
             ("sha512", hex) => (&SHA512, hex),
             _ => return None,
         };
-        let is_hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-        (hex.len() == 2 * algorithm.output_len() && hex.bytes().all(is_hex))
-            .then(|| Self { expected_hex: hex.to_owned(), hasher: Context::new(algorithm) })
+        if !is_hex(hex, 2 * algorithm.output_len()) {
+            return None;
+        }
+        Some(Self { expected_hex: hex.to_owned(), hasher: Context::new(algorithm) })
+    }
+
+    /// Like [`for_digest`](Self::for_digest), for a digest that a registry has supplied.
+    pub(super) fn require(digest: &str) -> Result<Self, RegistryError> {
+        Self::for_digest(digest)
+            .ok_or_else(|| RegistryError::Content(format!("unsupported digest algorithm {digest:?}")))
     }
 
     pub(super) fn update(&mut self, bytes: &[u8]) {
@@ -30,6 +40,20 @@ impl DigestVerifier {
     pub(super) fn matches(self) -> bool {
         hex::encode(self.hasher.finish()) == self.expected_hex
     }
+
+    /// Verifies a whole document. `description` names it in the error.
+    pub(super) fn verify(mut self, content: &[u8], description: &str) -> Result<(), RegistryError> {
+        self.update(content);
+        if !self.matches() {
+            return Err(RegistryError::Content(format!("{description}: digest mismatch")));
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether `text` is a well-formed digest of a supported algorithm.
+pub(crate) fn is_digest(text: &str) -> bool {
+    DigestVerifier::for_digest(text).is_some()
 }
 
 #[cfg(test)]

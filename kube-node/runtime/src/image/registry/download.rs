@@ -18,6 +18,10 @@ use crate::image::store::blocking;
 
 /// The number of buffered bytes that triggers a write.
 const WRITE_BATCH_BYTES: u64 = 512 << 10;
+/// The number of buffered chunks that triggers a write, because each chunk may pin a whole connection buffer.
+const WRITE_BATCH_CHUNKS: usize = 64;
+/// The buffer size for hashing the part of a blob that an earlier pull has downloaded.
+const RESUME_BUFFER_BYTES: usize = 128 << 10;
 
 /// The write side of a blob download.
 pub(crate) struct BlobDownload {
@@ -27,16 +31,18 @@ pub(crate) struct BlobDownload {
     pub(super) received: u64,
     pending: Vec<Bytes>,
     path: PathBuf,
-    meter: LayerByteCounter,
+    progress: LayerByteCounter,
     /// The file and hash state. `None` while a blocking write owns it, and after a write has failed.
     stored: Option<DownloadFile>,
 }
 
+/// The part of a download that has been written to disk.
 struct DownloadFile {
     file: File,
     disk: DiskSpaceGuard,
-    hasher: DigestVerifier,
+    verifier: DigestVerifier,
     length: u64,
+    /// Tells the [`DownloadReader`] each new length of the file.
     lengths: Sender<u64>,
 }
 
@@ -46,6 +52,7 @@ pub(crate) struct DownloadReader {
     file: File,
     size: u64,
     position: u64,
+    /// The last length of the file that was received from `lengths`.
     available: u64,
     lengths: Receiver<u64>,
 }
@@ -53,28 +60,43 @@ pub(crate) struct DownloadReader {
 impl BlobDownload {
     /// Returns the name of a blob's download file.
     pub(crate) fn file_name(blob: &ManifestOrIndex) -> Result<String, RegistryError> {
-        verifier_and_size(blob).map(|(_, size)| format!("{}-{size}", blob.digest.replace(':', "-")))
+        // The digest comes from the registry, so it is validated before it becomes part of a path.
+        DigestVerifier::require(&blob.digest)?;
+        let size = size_of_blob(blob)?;
+        Ok(format!("{}-{size}", blob.digest.replace(':', "-")))
     }
 
     /// Opens a download, resuming from the file's existing content if there is any.
     pub(crate) async fn open(
         blob: &ManifestOrIndex,
         path: &Path,
-        meter: LayerByteCounter,
+        progress: LayerByteCounter,
     ) -> Result<(Self, DownloadReader), RegistryError> {
-        let (hasher, size) = verifier_and_size(blob)?;
+        let verifier = DigestVerifier::require(&blob.digest)?;
+        let size = size_of_blob(blob)?;
+
         let (sender, lengths) = channel();
-        let owned = path.to_owned();
-        let context = format!("open {}", path.display());
-        let open = move || DownloadFile::open(&owned, size, hasher, sender).map_err(Error::io(context));
-        let (stored, file) = blocking(open).await.map_err(RegistryError::Local)?;
-        let digest = blob.digest.clone();
-        let path = path.to_owned();
+        let owned_path = path.to_owned();
+        let (stored, file) = blocking(move || {
+            DownloadFile::open(&owned_path, size, verifier, sender)
+                .map_err(Error::io(format!("open {}", owned_path.display())))
+        })
+        .await
+        .map_err(RegistryError::Local)?;
+
         let received = stored.length;
-        meter.set(received);
-        let download =
-            Self { digest, size, received, pending: Vec::new(), path, meter, stored: Some(stored) };
-        Ok((download, DownloadReader { file, size, position: 0, available: received, lengths }))
+        progress.set(received);
+        let download = Self {
+            digest: blob.digest.clone(),
+            size,
+            received,
+            pending: Vec::new(),
+            path: path.to_owned(),
+            progress,
+            stored: Some(stored),
+        };
+        let reader = DownloadReader { file, size, position: 0, available: received, lengths };
+        Ok((download, reader))
     }
 
     /// Buffers the next chunk, and flushes when enough is pending.
@@ -85,16 +107,16 @@ impl BlobDownload {
                 self.digest, self.size
             )));
         }
+
         self.received += bytes.len() as u64;
         self.pending.push(bytes);
-        self.meter.set(self.received);
+        self.progress.set(self.received);
+
         let written = self.stored.as_ref().map_or(0, |stored| stored.length);
-        // Limit the chunk count too, because each chunk may pin a whole connection buffer.
-        if self.received - written >= WRITE_BATCH_BYTES || self.pending.len() >= 64 {
-            self.flush().await
-        } else {
-            Ok(())
+        if self.received - written >= WRITE_BATCH_BYTES || self.pending.len() >= WRITE_BATCH_CHUNKS {
+            self.flush().await?;
         }
+        Ok(())
     }
 
     /// Writes the pending chunks to the file.
@@ -102,57 +124,76 @@ impl BlobDownload {
         let Some(mut stored) = self.stored.take() else { return Ok(()) };
         let chunks = std::mem::take(&mut self.pending);
         let context = format!("write {}", self.path.display());
-        let write = move || stored.append(&chunks).map(|()| stored).map_err(Error::io(context));
-        self.stored = Some(blocking(write).await.map_err(RegistryError::Local)?);
+
+        let stored = blocking(move || {
+            stored.append(&chunks).map_err(Error::io(context))?;
+            Ok(stored)
+        })
+        .await
+        .map_err(RegistryError::Local)?;
+        self.stored = Some(stored);
         Ok(())
     }
 
     /// Verifies the complete blob against its digest, and removes the file on a mismatch.
     pub(crate) fn verify(self) -> Result<(), RegistryError> {
-        if self.stored.is_some_and(|stored| stored.hasher.matches()) {
+        if let Some(stored) = self.stored
+            && stored.verifier.matches()
+        {
             return Ok(());
         }
-        let _pruned_later = std::fs::remove_file(&self.path);
+
+        // If the file cannot be removed here, garbage collection prunes it later.
+        let _ = std::fs::remove_file(&self.path);
         Err(RegistryError::Content(format!("blob {}: digest mismatch", self.digest)))
     }
 }
 
-fn verifier_and_size(blob: &ManifestOrIndex) -> Result<(DigestVerifier, u64), RegistryError> {
-    let digest = &blob.digest;
-    let hasher = DigestVerifier::for_digest(digest)
-        .ok_or_else(|| RegistryError::Content(format!("unsupported digest algorithm {digest:?}")))?;
-    Ok((hasher, blob.size.ok_or_else(|| RegistryError::Content(format!("blob {digest} without a size")))?))
+fn size_of_blob(blob: &ManifestOrIndex) -> Result<u64, RegistryError> {
+    blob.size.ok_or_else(|| RegistryError::Content(format!("blob {} without a size", blob.digest)))
 }
 
 impl DownloadFile {
+    /// Opens or creates the file of a blob of `size` bytes. Also returns a handle for reading it.
     fn open(
         path: &Path,
         size: u64,
-        mut hasher: DigestVerifier,
+        mut verifier: DigestVerifier,
         lengths: Sender<u64>,
     ) -> io::Result<(Self, File)> {
         let mut file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-        let mut buffer = vec![0; 128 << 10];
+
+        // The digest covers the whole blob, so a resumed download first hashes what is already there.
+        let mut buffer = vec![0; RESUME_BUFFER_BYTES];
         let mut length = 0;
-        while let n @ 1.. = file.read(&mut buffer)? {
-            hasher.update(&buffer[..n]);
-            length += n as u64;
+        loop {
+            let count = file.read(&mut buffer)?;
+            if count == 0 {
+                break;
+            }
+            verifier.update(&buffer[..count]);
+            length += count as u64;
         }
 
+        // Refuse a blob that cannot fit before any of it is downloaded.
         let mut disk = DiskSpaceGuard::new(file.try_clone()?.into());
         disk.charge(size.saturating_sub(length))?;
-        Ok((Self { file: file.try_clone()?, disk, hasher, length, lengths }, file))
+
+        let stored = Self { file: file.try_clone()?, disk, verifier, length, lengths };
+        Ok((stored, file))
     }
 
     /// Appends with positional writes, so that a late write from a cancelled pull is harmless.
     fn append(&mut self, chunks: &[Bytes]) -> io::Result<()> {
         for chunk in chunks {
             self.disk.charge(chunk.len() as u64)?;
-            self.hasher.update(chunk);
+            self.verifier.update(chunk);
             self.file.write_all_at(chunk, self.length)?;
             self.length += chunk.len() as u64;
         }
-        let _reader_has_failed = self.lengths.send(self.length);
+
+        // The reader is gone if the extraction has failed, which reports its own error.
+        let _ = self.lengths.send(self.length);
         Ok(())
     }
 }
@@ -178,10 +219,11 @@ impl Read for DownloadReader {
         while self.position == self.available && self.position < self.size {
             self.wait_for_more()?;
         }
-        let limit = usize::try_from(self.available - self.position)
-            .map_or(buffer.len(), |limit| limit.min(buffer.len()));
-        let n = self.file.read_at(&mut buffer[..limit], self.position)?;
-        self.position += n as u64;
-        Ok(n)
+
+        let unread = usize::try_from(self.available - self.position).unwrap_or(usize::MAX);
+        let limit = unread.min(buffer.len());
+        let count = self.file.read_at(&mut buffer[..limit], self.position)?;
+        self.position += count as u64;
+        Ok(count)
     }
 }

@@ -4,27 +4,38 @@ use std::time::Duration;
 
 use kube_node_seam::Error;
 
-/// An error while fetching from a registry.
-#[derive(Debug)]
+/// An error while fetching from a registry. The variant decides whether to retry or to try the next endpoint, and
+/// its text ends up in a pod's Event.
+///
+/// It displays a short message, for a list of several endpoints' errors.
+/// [`into_pull_error`](Self::into_pull_error) gives the full one.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum RegistryError {
     /// The connection could not be established, or the server's certificate is not trusted.
+    #[error("{0}")]
     Unreachable(String),
     /// The connection failed during a request or response.
+    #[error("{0}")]
     Broken(String),
     /// The registry is temporarily unavailable (HTTP 408, 429 or 5xx).
+    #[error("{message}")]
     Busy {
-        /// The description of the registry's response, for the error message.
-        answer: String,
+        /// The description of the registry's response.
+        message: String,
         /// The delay from the `Retry-After` header.
-        after: Option<Duration>,
+        retry_after: Option<Duration>,
     },
     /// The image does not exist.
+    #[error("not found")]
     NotFound,
     /// The registry denied access to these credentials or to an anonymous pull. Holds the server's message.
+    #[error("pull access denied: {0}")]
     Denied(String),
     /// The response is malformed or fails validation.
+    #[error("{0}")]
     Content(String),
     /// A local error on this node, such as a failed disk write.
+    #[error(transparent)]
     Local(Error),
 }
 
@@ -32,19 +43,6 @@ impl RegistryError {
     /// Returns whether the error is transient, so that a retry may succeed.
     pub(super) fn is_transient(&self) -> bool {
         matches!(self, Self::Broken(_) | Self::Busy { .. })
-    }
-
-    /// Returns a short message, for an error that lists several endpoints.
-    pub(super) fn reason(&self) -> String {
-        match self {
-            Self::Unreachable(text)
-            | Self::Broken(text)
-            | Self::Busy { answer: text, .. }
-            | Self::Content(text) => text.clone(),
-            Self::NotFound => "not found".to_owned(),
-            Self::Denied(message) => format!("pull access denied: {message}"),
-            Self::Local(error) => error.to_string(),
-        }
     }
 
     /// Converts to the pull error for the image `name`, using containerd's wording because users search for it.
@@ -59,7 +57,7 @@ impl RegistryError {
             Self::Denied(message) => Error::Failed(format!(
                 "{resolve}: pull access denied, repository does not exist or may require authorization: server message: {message}"
             )),
-            Self::Busy { answer: message, .. } | Self::Content(message) => {
+            Self::Busy { message, .. } | Self::Content(message) => {
                 Error::Failed(format!("{pull}: {message}"))
             }
             Self::Local(error) => error,

@@ -3,12 +3,15 @@
 use http::{Method, StatusCode};
 
 use super::{
-    RegistryError, RepositoryClient, digest::DigestVerifier, response::RegistryResponse, retry::with_retries,
+    RegistryError, RepositoryClient,
+    digest::{DigestVerifier, is_digest},
+    response::RegistryResponse,
+    retry::with_retries,
     transport::RegistryRequest,
 };
 use crate::image::{
-    document::{MAX_DOCUMENT_BYTES, ManifestOrIndex, architecture, decode},
-    layer::format_digest,
+    document::{MAX_DOCUMENT_BYTES, MAX_INDEX_DEPTH, ManifestOrIndex, architecture, decode},
+    layer::digest_of,
 };
 
 /// The `Accept` header listing the supported manifest media types, multi-platform indexes first.
@@ -16,8 +19,6 @@ const ACCEPT: &str = "application/vnd.oci.image.index.v1+json, \
     application/vnd.docker.distribution.manifest.list.v2+json, \
     application/vnd.oci.image.manifest.v1+json, \
     application/vnd.docker.distribution.manifest.v2+json, */*";
-/// The maximum nesting depth of image indexes.
-const MAX_INDEX_DEPTH: usize = 4;
 
 /// The result of resolving an image reference.
 #[derive(Debug, Clone)]
@@ -34,10 +35,13 @@ impl RepositoryClient<'_> {
     pub(super) async fn resolve(&self) -> Result<ResolvedReference, RegistryError> {
         let target = self.reference.target();
         let limits = &self.transport.limits;
-        let pinned_digest = self.reference.has_digest().then_some(target);
+        let pinned_digest = if self.reference.has_digest() { Some(target) } else { None };
+
         match with_retries(limits, || self.head_digest(target)).await {
-            Ok(Some(digest)) => {
-                Ok(ResolvedReference { digest: pinned_digest.map_or(digest, str::to_owned), document: None })
+            Ok(Some(reported)) => {
+                // The registry cannot override a digest in the reference.
+                let digest = pinned_digest.map_or(reported, str::to_owned);
+                Ok(ResolvedReference { digest, document: None })
             }
             Ok(None) => with_retries(limits, || self.fetch_manifest(target, pinned_digest)).await,
             // Only the response to a GET has a body that explains the rate limit.
@@ -46,27 +50,30 @@ impl RepositoryClient<'_> {
         }
     }
 
-    /// Fetches the manifest for the host platform.
-    pub(super) async fn manifest(
+    /// Fetches the manifest for the host platform, and the image config.
+    pub(super) async fn manifest_and_config(
         &self,
         resolved: ResolvedReference,
-    ) -> Result<ManifestOrIndex, RegistryError> {
+    ) -> Result<(ManifestOrIndex, Vec<u8>), RegistryError> {
         let ResolvedReference { mut digest, document: mut fetched } = resolved;
         for _ in 0..MAX_INDEX_DEPTH {
             let document = match fetched.take() {
                 Some(document) => document,
                 None => self.fetch_by_digest(&digest).await?,
             };
-            if document.config.is_some() {
-                return Ok(document);
+
+            // Only a manifest has a config. Any other document is an index.
+            if let Some(descriptor) = &document.config {
+                let config = self.fetch_config(descriptor).await?;
+                return Ok((document, config));
             }
-            let no_match = || {
-                let host_platform = format!("linux/{}", architecture());
-                RegistryError::Content(format!(
-                    "no match for platform {host_platform} in manifest: not found"
-                ))
+            let Some(best) = document.best_manifest() else {
+                return Err(RegistryError::Content(format!(
+                    "no match for platform linux/{} in manifest: not found",
+                    architecture()
+                )));
             };
-            digest.clone_from(&document.best_manifest().ok_or_else(no_match)?.digest);
+            digest.clone_from(&best.digest);
         }
         Err(RegistryError::Content(format!("more than {MAX_INDEX_DEPTH} nested indexes")))
     }
@@ -74,33 +81,31 @@ impl RepositoryClient<'_> {
     async fn fetch_by_digest(&self, digest: &str) -> Result<ManifestOrIndex, RegistryError> {
         let limits = &self.transport.limits;
         match with_retries(limits, || self.fetch_manifest(digest, Some(digest))).await {
+            Ok(fetched) => Ok(fetched.document.unwrap_or_default()),
             // The image exists, but one of the manifests it references is missing.
             Err(RegistryError::NotFound) => {
                 Err(RegistryError::Content(format!("content at {digest} not found")))
             }
-            fetched => Ok(fetched?.document.unwrap_or_default()),
+            Err(error) => Err(error),
         }
     }
 
     /// Looks up a reference's digest with HEAD. Returns `None` if the registry omits the digest or rejects
     /// the request, since a GET response explains the reason in its body.
     async fn head_digest(&self, target: &str) -> Result<Option<String>, RegistryError> {
-        let request = RegistryRequest {
-            method: Method::HEAD,
-            uri: self.uri("manifests", target)?,
-            accept: ACCEPT,
-            range_start: 0,
-        };
-        let mut response = self.send(request.clone()).await;
-        let is_bad_request = |response: &RegistryResponse| response.status() == StatusCode::BAD_REQUEST;
-        if response.as_ref().map_or_else(|error| matches!(error, RegistryError::Broken(_)), is_bad_request)
-            && self.switch_to_tls(&request.uri).await
-        {
-            response = self.send(RegistryRequest { uri: self.uri("manifests", target)?, ..request }).await;
+        let request = self.manifest_request(Method::HEAD, target)?;
+        let uri = request.uri.clone();
+        let mut result = self.send(request).await;
+
+        // This is a pull's first request, so it is the one that finds out whether a localhost registry needs TLS.
+        if may_be_tls_server(&result) && self.switch_to_tls(&uri).await {
+            result = self.send(self.manifest_request(Method::HEAD, target)?).await;
         }
-        let response = match response {
+
+        let response = match result {
+            Ok(response) => response,
             Err(RegistryError::Broken(_)) => return Ok(None),
-            response => response?,
+            Err(error) => return Err(error),
         };
         match response.status() {
             StatusCode::TOO_MANY_REQUESTS => Err(response.into_error().await),
@@ -109,56 +114,60 @@ impl RepositoryClient<'_> {
         }
     }
 
+    /// Fetches a manifest or index, and verifies it against `pinned_digest` or else the digest that the registry
+    /// reports.
     async fn fetch_manifest(
         &self,
         target: &str,
         pinned_digest: Option<&str>,
     ) -> Result<ResolvedReference, RegistryError> {
-        let uri = self.uri("manifests", target)?;
-        let response =
-            self.send(RegistryRequest { uri, accept: ACCEPT, ..RegistryRequest::default() }).await?;
+        let response = self.send(self.manifest_request(Method::GET, target)?).await?;
         if !response.status().is_success() {
             return Err(response.into_error().await);
         }
+
         let expected = pinned_digest.map(str::to_owned).or_else(|| content_digest(&response));
         let body = response.read_body(MAX_DOCUMENT_BYTES).await?;
-        if let Some(expected) = &expected {
-            verify_digest("manifest", &body, expected)?;
-        }
-        let digest = expected.unwrap_or_else(|| digest_of(&body));
-        let document: ManifestOrIndex =
-            decode(&body).map_err(|error| RegistryError::Content(format!("manifest {digest}: {error}")))?;
-        match (document.schema_version, document.config.is_some(), document.manifests.is_empty()) {
-            (1, ..) => {
-                Err(RegistryError::Content(format!("manifest {digest}: schema version 1 is not supported")))
+        let digest = match expected {
+            Some(digest) => {
+                DigestVerifier::require(&digest)?.verify(&body, &format!("manifest {digest}"))?;
+                digest
             }
-            // Reject the ambiguous document: different clients could read it as an index or as a manifest.
-            (_, true, false) => {
-                Err(RegistryError::Content(format!("manifest {digest}: both an index and a manifest")))
-            }
-            _ => Ok(ResolvedReference { digest, document: Some(document) }),
-        }
+            None => digest_of(&body),
+        };
+
+        let document = parse_manifest(&body, &digest)?;
+        Ok(ResolvedReference { digest, document: Some(document) })
     }
+
+    fn manifest_request(&self, method: Method, target: &str) -> Result<RegistryRequest, RegistryError> {
+        Ok(RegistryRequest { method, uri: self.uri("manifests", target)?, accept: ACCEPT, range_start: 0 })
+    }
+}
+
+/// Returns whether a TLS server might have given this result to a plain HTTP request.
+fn may_be_tls_server(result: &Result<RegistryResponse, RegistryError>) -> bool {
+    match result {
+        Ok(response) => response.status() == StatusCode::BAD_REQUEST,
+        Err(error) => matches!(error, RegistryError::Broken(_)),
+    }
+}
+
+fn parse_manifest(body: &[u8], digest: &str) -> Result<ManifestOrIndex, RegistryError> {
+    let document: ManifestOrIndex =
+        decode(body).map_err(|error| RegistryError::Content(format!("manifest {digest}: {error}")))?;
+    if document.schema_version == 1 {
+        return Err(RegistryError::Content(format!("manifest {digest}: schema version 1 is not supported")));
+    }
+
+    // Reject the ambiguous document: different clients could read it as an index or as a manifest.
+    if document.config.is_some() && !document.manifests.is_empty() {
+        return Err(RegistryError::Content(format!("manifest {digest}: both an index and a manifest")));
+    }
+    Ok(document)
 }
 
 /// Returns the digest from a response's `Docker-Content-Digest` header, if it is valid.
 fn content_digest(response: &RegistryResponse) -> Option<String> {
-    let digest = response.headers().get("docker-content-digest")?.to_str().ok()?;
-    DigestVerifier::for_digest(digest).is_some().then(|| digest.to_owned())
-}
-
-pub(super) fn verify_digest(kind: &str, body: &[u8], expected: &str) -> Result<(), RegistryError> {
-    let hasher = DigestVerifier::for_digest(expected);
-    let mut hasher =
-        hasher.ok_or_else(|| RegistryError::Content(format!("unsupported digest algorithm {expected:?}")))?;
-    hasher.update(body);
-    match hasher.matches() {
-        true => Ok(()),
-        false => Err(RegistryError::Content(format!("{kind} {expected}: digest mismatch"))),
-    }
-}
-
-fn digest_of(body: &[u8]) -> String {
-    use sha2::Digest;
-    format_digest(&sha2::Sha256::digest(body))
+    response.header("docker-content-digest").filter(|digest| is_digest(digest)).map(str::to_owned)
 }

@@ -2,50 +2,72 @@
 
 use http::Uri;
 
-use super::reference::is_localhost;
+use super::endpoint::is_localhost;
+
+const HTTP_PORT: u16 = 80;
+const HTTPS_PORT: u16 = 443;
 
 /// Returns the URI's host and port.
 pub(super) fn authority(uri: &Uri) -> &str {
     uri.authority().map_or("", |authority| authority.as_str())
 }
 
+/// Returns the URI's host, or an empty string if it has none.
+pub(super) fn host(uri: &Uri) -> &str {
+    uri.host().unwrap_or_default()
+}
+
+/// Returns the URI's port, or the default of its scheme.
+pub(super) fn port(uri: &Uri) -> u16 {
+    let default = if uri.scheme_str() == Some("https") { HTTPS_PORT } else { HTTP_PORT };
+    uri.port_u16().unwrap_or(default)
+}
+
 /// Returns whether two URIs have the same scheme, host and port, and so may share credentials.
 pub(super) fn is_same_origin(one: &Uri, other: &Uri) -> bool {
-    let port = |uri: &Uri| uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
-    let host = |uri: &Uri| uri.host().map(str::to_lowercase);
-    one.scheme() == other.scheme() && host(one) == host(other) && port(one) == port(other)
+    one.scheme() == other.scheme() && host(one).eq_ignore_ascii_case(host(other)) && port(one) == port(other)
 }
 
 /// Resolves a `Location` header against `base`. Returns `None` if the result is invalid, has no host or
 /// contains userinfo.
+///
+/// The `url` crate's `join` is not used, because it normalizes the path and the query, which a presigned storage
+/// URL has signed.
 pub(super) fn resolve(base: &Uri, location: &str) -> Option<Uri> {
-    let location = location.split('#').next().unwrap_or_default();
+    let location = location.split_once('#').map_or(location, |(before_fragment, _)| before_fragment);
     let scheme = base.scheme_str()?;
-    let host = authority(base);
-    let full = if location.starts_with("//") {
+    let base_authority = authority(base);
+    let absolute = if location.starts_with("//") {
         format!("{scheme}:{location}")
     } else if location.starts_with('/') {
-        format!("{scheme}://{host}{location}")
-    } else if location.split(['/', '?']).next().is_some_and(|first| first.ends_with(':')) {
+        format!("{scheme}://{base_authority}{location}")
+    } else if has_scheme(location) {
         location.to_owned()
     } else {
         let dir = base.path().rsplit_once('/').map_or("", |(dir, _)| dir);
-        format!("{scheme}://{host}{dir}/{location}")
+        format!("{scheme}://{base_authority}{dir}/{location}")
     };
-    let uri: Uri = full.replace(' ', "%20").replace('"', "%22").parse().ok()?;
+
+    // A header value may contain spaces and quotes, but a URI may not.
+    let uri: Uri = absolute.replace(' ', "%20").replace('"', "%22").parse().ok()?;
+
     // Reject userinfo in the URL, which would supply credentials that were never configured.
-    (uri.host().is_some() && !authority(&uri).contains('@')).then_some(uri)
+    if uri.host().is_none() || authority(&uri).contains('@') {
+        return None;
+    }
+    Some(uri)
+}
+
+fn has_scheme(location: &str) -> bool {
+    location.split(['/', '?']).next().is_some_and(|first| first.ends_with(':'))
 }
 
 /// Returns whether a redirect is allowed. HTTPS never downgrades to HTTP, and plain HTTP may go to a remote
 /// host only from a remote endpoint that was configured for HTTP.
 pub(super) fn is_redirect_allowed(from: &Uri, to: &Uri) -> bool {
-    match to.scheme_str() {
-        Some("https") => true,
-        Some("http") => {
-            from.scheme_str() == Some("http")
-                && (to.host().is_some_and(is_localhost) || !from.host().is_some_and(is_localhost))
-        }
+    match (from.scheme_str(), to.scheme_str()) {
+        (_, Some("https")) => true,
+        (Some("http"), Some("http")) => is_localhost(host(to)) || !is_localhost(host(from)),
         _ => false,
     }
 }

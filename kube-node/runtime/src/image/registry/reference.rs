@@ -1,12 +1,12 @@
-//! Parses and validates image references.
+//! The image references that a registry can be asked for.
 
-use kube_node_seam::image_name::repository;
+use kube_api_values::image_reference::{Reference, is_registry};
 use kube_node_seam::{Error, Result};
 
+use super::is_digest;
+
 /// The maximum length of a registry or repository name, in bytes.
-const MAX_NAME_LEN: usize = 255;
-/// The maximum length of a tag.
-const MAX_TAG_LEN: usize = 128;
+pub(super) const MAX_NAME_LEN: usize = 255;
 
 /// A fully qualified image reference, split into registry, repository, and tag or digest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,20 +23,29 @@ impl ImageReference {
     /// Returns [`Error::Invalid`] for a malformed reference. Validation is strict because the parts end up in
     /// request paths.
     pub(crate) fn parse(normalized: &str) -> Result<Self> {
-        let full_repository = repository(normalized);
-        let rest = normalized.get(full_repository.len()..).unwrap_or_default();
-        let target = rest.strip_prefix(['@', ':']).unwrap_or_default();
-        let is_target = if rest.starts_with('@') { is_digest(target) } else { is_tag(target) };
-        match full_repository.split_once('/') {
-            Some((registry, path)) if is_registry(registry) && is_repository(path) && is_target => Ok(Self {
-                registry: registry.to_owned(),
-                repository: path.to_owned(),
-                target: target.to_owned(),
-            }),
-            _ => Err(Error::Invalid(format!(
-                "couldn't parse image name {normalized:?}: invalid reference format"
-            ))),
+        Self::from_parts(&Reference::split(normalized)).ok_or_else(|| {
+            Error::Invalid(format!("couldn't parse image name {normalized:?}: invalid reference format"))
+        })
+    }
+
+    fn from_parts(parts: &Reference<'_>) -> Option<Self> {
+        let (registry, repository) = parts.name.split_once('/')?;
+        let is_too_long = registry.len() > MAX_NAME_LEN || repository.len() > MAX_NAME_LEN;
+        if is_too_long || !parts.is_valid() || !is_registry(registry) {
+            return None;
         }
+
+        // The grammar allows any digest algorithm, but a pull must be able to verify it.
+        let target = match (parts.tag, parts.digest) {
+            (Some(tag), None) => tag,
+            (None, Some(digest)) if is_digest(digest) => digest,
+            _ => return None,
+        };
+        Some(Self {
+            registry: registry.to_owned(),
+            repository: repository.to_owned(),
+            target: target.to_owned(),
+        })
     }
 
     /// Returns the registry's host and port, as written in the reference.
@@ -60,51 +69,10 @@ impl ImageReference {
     }
 }
 
-/// Returns the host part of `host:port`, keeping IPv6 brackets.
-pub(super) fn host_of(authority: &str) -> &str {
-    match authority.rsplit_once(':') {
-        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
-        _ => authority,
-    }
-}
-
-/// Returns whether a host is `localhost`, `127.0.0.1` or `[::1]`.
-pub(super) fn is_localhost(host: &str) -> bool {
-    matches!(host, "localhost" | "127.0.0.1" | "[::1]")
-}
-
-pub(super) fn is_registry(text: &str) -> bool {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte);
-    !text.is_empty() && text.len() <= MAX_NAME_LEN && text.bytes().all(plain)
-}
-
-/// Validates a repository path: slash-separated components of lowercase alphanumerics joined by `.`, `_`,
-/// `__` or dashes.
-fn is_repository(text: &str) -> bool {
-    let lower = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let is_part = |part: &str| {
-        let ends = [part.bytes().next(), part.bytes().next_back()];
-        ends.into_iter().all(|end| end.is_some_and(lower))
-            && part.bytes().all(|byte| lower(byte) || b"._-".contains(&byte))
-            && !part.contains("..")
-    };
-    text.len() <= MAX_NAME_LEN && text.split('/').all(is_part)
-}
-
-fn is_tag(text: &str) -> bool {
-    let word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    text.bytes().next().is_some_and(word)
-        && text.len() <= MAX_TAG_LEN
-        && text.bytes().all(|byte| word(byte) || b".-".contains(&byte))
-}
-
-pub(crate) fn is_digest(text: &str) -> bool {
-    super::digest::DigestVerifier::for_digest(text).is_some()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::image::registry::endpoint::RegistryEndpoint;
 
     #[test]
     fn image_reference_maps_to_manifest_url() {
@@ -119,7 +87,7 @@ mod tests {
             (&format!("ghcr.io/a@{digest}"), "https://ghcr.io", "a", &digest),
         ] {
             let found = ImageReference::parse(name).expect(name);
-            let at = super::super::RegistryEndpoint::from_reference(&found);
+            let at = RegistryEndpoint::from_reference(&found);
             let url = at.url(at.is_secure.unwrap_or_default(), "manifests", found.target());
             assert_eq!(url, format!("{origin}/v2/{repository}/manifests/{target}"));
             assert_eq!(found.has_digest(), name.contains('@'));

@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{
-    HeaderMap, Response, StatusCode, Uri,
-    header::{LOCATION, RETRY_AFTER, WWW_AUTHENTICATE},
+    Response, StatusCode, Uri,
+    header::{AsHeaderName, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE},
 };
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use serde_json::Value;
 
 use super::{
     RegistryError,
-    challenge::{AuthChallenge, parse},
+    challenge::{self, AuthChallenge},
     redirect::{authority, is_redirect_allowed, resolve},
     transport::root_cause,
 };
@@ -41,49 +42,50 @@ impl RegistryResponse {
         self.response.status()
     }
 
-    pub(super) fn headers(&self) -> &HeaderMap {
-        self.response.headers()
+    /// Returns the first value of a header, or `None` if it is missing or not ASCII.
+    pub(super) fn header(&self, name: impl AsHeaderName) -> Option<&str> {
+        self.response.headers().get(name)?.to_str().ok()
     }
 
     /// Returns the `WWW-Authenticate` challenge, or `None` if no supported scheme is offered.
     pub(super) fn challenge(&self) -> Option<AuthChallenge> {
-        let lines = self.headers().get_all(WWW_AUTHENTICATE).iter().filter_map(|line| line.to_str().ok());
-        parse(lines)
+        let values = self.response.headers().get_all(WWW_AUTHENTICATE);
+        challenge::parse(values.iter().filter_map(|value| value.to_str().ok()))
     }
 
     /// Returns the redirect target, or `None` if the response is not a redirect.
     pub(super) fn redirect(&self, from: &Uri) -> Result<Option<Uri>, RegistryError> {
-        if !matches!(self.status().as_u16(), 301 | 302 | 303 | 307 | 308) {
+        if !is_redirect(self.status()) {
             return Ok(None);
         }
-        let location = self.headers().get(LOCATION).and_then(|value| value.to_str().ok());
-        let to = location.and_then(|location| resolve(from, location));
-        let to = to.ok_or_else(|| {
-            RegistryError::Content(format!("{}: redirect without a valid location", self.request_label))
-        })?;
-        match is_redirect_allowed(from, &to) {
-            true => Ok(Some(to)),
-            false => Err(RegistryError::Content(format!(
-                "{}: redirected to {}, which is not safe",
-                self.request_label,
-                authority(&to)
-            ))),
+
+        let label = &self.request_label;
+        let Some(to) = self.header(LOCATION).and_then(|location| resolve(from, location)) else {
+            return Err(RegistryError::Content(format!("{label}: redirect without a valid location")));
+        };
+        if !is_redirect_allowed(from, &to) {
+            let target = authority(&to);
+            return Err(RegistryError::Content(format!(
+                "{label}: redirected to {target}, which is not safe"
+            )));
         }
+        Ok(Some(to))
     }
 
     /// Returns the next chunk of the body, or `None` at the end.
     pub(super) async fn next_chunk(&mut self) -> Result<Option<Bytes>, RegistryError> {
-        let broken = |reason: &str| RegistryError::Broken(format!("{}: {reason}", self.request_label));
         loop {
-            let frame = tokio::time::timeout(self.idle_timeout, self.response.body_mut().frame()).await;
-            match frame.map_err(|_| broken("read timed out"))? {
-                None => return Ok(None),
-                Some(Err(error)) => return Err(broken(&root_cause(&error))),
-                Some(Ok(frame)) => {
-                    if let Ok(bytes) = frame.into_data() {
-                        return Ok(Some(bytes));
-                    }
-                }
+            let next = tokio::time::timeout(self.idle_timeout, self.response.body_mut().frame()).await;
+            let frame = match next {
+                Ok(Some(Ok(frame))) => frame,
+                Ok(Some(Err(error))) => return Err(self.broken(&root_cause(&error))),
+                Ok(None) => return Ok(None),
+                Err(_) => return Err(self.broken("read timed out")),
+            };
+
+            // A frame without data holds trailers, which are skipped.
+            if let Ok(bytes) = frame.into_data() {
+                return Ok(Some(bytes));
             }
         }
     }
@@ -103,49 +105,106 @@ impl RegistryResponse {
         Ok(body)
     }
 
+    /// Returns the error for a failed transfer, which is worth a retry.
+    pub(super) fn broken(&self, reason: &str) -> RegistryError {
+        RegistryError::Broken(format!("{}: {reason}", self.request_label))
+    }
+
     /// Converts an unsuccessful response to an error.
     pub(super) async fn into_error(self) -> RegistryError {
         let status = self.status();
         let challenge = self.challenge();
-        let after =
-            self.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
+        let retry_after = self.retry_after();
         let unexpected = format!("unexpected status from {}: {status}", self.request_label);
+
+        // The body only adds detail, so the status is reported even if the body cannot be read.
         let body = self.read_body(MAX_ERROR_BODY_BYTES).await.unwrap_or_default();
-        let (code, message) = first_error(&body);
-        if matches!(status.as_u16(), 408 | 429 | 500..) {
-            let text = if code.is_empty() {
-                plain_text(&body)
-            } else {
-                format!("{}: {message}", code.to_lowercase())
+        let api_error = ApiError::first_in(&body);
+
+        if is_temporary(status) {
+            let detail = match &api_error {
+                Some(error) => error.summary(),
+                None => plain_text(&body),
             };
-            let answer = if text.is_empty() { unexpected } else { format!("{unexpected}: {text}") };
-            return RegistryError::Busy { answer, after: after.map(Duration::from_secs) };
+            let message = if detail.is_empty() { unexpected } else { format!("{unexpected}: {detail}") };
+            return RegistryError::Busy { message, retry_after };
         }
-        let answer = match (challenge, code.is_empty()) {
-            (Some(AuthChallenge::Bearer { error: Some(error), .. }), _) => {
-                format!("{error}: authorization failed")
-            }
-            (_, false) => format!("{}: {message}", code.to_lowercase()),
-            (_, true) => status.to_string(),
+        if status == StatusCode::NOT_FOUND || api_error.as_ref().is_some_and(ApiError::is_not_found) {
+            return RegistryError::NotFound;
+        }
+
+        let detail = if let Some(AuthChallenge::Bearer { error: Some(error), .. }) = challenge {
+            format!("{error}: authorization failed")
+        } else if let Some(error) = &api_error {
+            error.summary()
+        } else {
+            status.to_string()
         };
-        match (status.as_u16(), code.as_str()) {
-            (404, _) | (_, "MANIFEST_UNKNOWN" | "NAME_UNKNOWN") => RegistryError::NotFound,
-            (401 | 403, _) => RegistryError::Denied(answer),
-            _ if code.is_empty() => RegistryError::Content(unexpected),
-            _ => RegistryError::Content(format!("{unexpected}: {answer}")),
+        match status {
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => RegistryError::Denied(detail),
+            _ if api_error.is_some() => RegistryError::Content(format!("{unexpected}: {detail}")),
+            _ => RegistryError::Content(unexpected),
         }
     }
+
+    /// Returns the `Retry-After` header, if it is a number of seconds.
+    fn retry_after(&self) -> Option<Duration> {
+        let seconds = self.header(RETRY_AFTER)?.trim().parse().ok()?;
+        Some(Duration::from_secs(seconds))
+    }
+}
+
+/// An entry of the `errors` list in a registry's error response.
+struct ApiError {
+    code: String,
+    message: String,
+}
+
+impl ApiError {
+    /// Returns the first error in a response body, unless the body has another format.
+    fn first_in(body: &[u8]) -> Option<Self> {
+        let json: Value = serde_json::from_slice(body).ok()?;
+        let error = json.pointer("/errors/0")?;
+        let code = error["code"].as_str()?;
+        if code.is_empty() {
+            return None;
+        }
+        let message = error["message"].as_str().unwrap_or_default();
+        Some(Self { code: code.to_owned(), message: message.to_owned() })
+    }
+
+    fn is_not_found(&self) -> bool {
+        matches!(self.code.as_str(), "MANIFEST_UNKNOWN" | "NAME_UNKNOWN")
+    }
+
+    fn summary(&self) -> String {
+        format!("{}: {}", self.code.to_lowercase(), self.message)
+    }
+}
+
+fn is_redirect(status: StatusCode) -> bool {
+    matches!(
+        status,
+        StatusCode::MOVED_PERMANENTLY
+            | StatusCode::FOUND
+            | StatusCode::SEE_OTHER
+            | StatusCode::TEMPORARY_REDIRECT
+            | StatusCode::PERMANENT_REDIRECT
+    )
+}
+
+fn is_temporary(status: StatusCode) -> bool {
+    status == StatusCode::REQUEST_TIMEOUT
+        || status == StatusCode::TOO_MANY_REQUESTS
+        || status >= StatusCode::INTERNAL_SERVER_ERROR
 }
 
 /// Returns the start of a body's first line, unless the body is binary or an HTML page.
 fn plain_text(body: &[u8]) -> String {
-    let line = std::str::from_utf8(body).unwrap_or_default().trim().lines().next().unwrap_or_default();
-    if line.starts_with('<') { String::new() } else { line.chars().take(MAX_PLAIN_TEXT_CHARS).collect() }
-}
-
-/// Returns the code and message of the first error in a registry's error response.
-fn first_error(body: &[u8]) -> (String, String) {
-    let json: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
-    let field = |key: &str| json.pointer(key).and_then(|v| v.as_str()).unwrap_or_default().to_owned();
-    (field("/errors/0/code"), field("/errors/0/message"))
+    let text = str::from_utf8(body).unwrap_or_default();
+    let line = text.trim().lines().next().unwrap_or_default();
+    if line.starts_with('<') {
+        return String::new();
+    }
+    line.chars().take(MAX_PLAIN_TEXT_CHARS).collect()
 }

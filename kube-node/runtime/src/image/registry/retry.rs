@@ -48,17 +48,18 @@ impl<'a> Backoff<'a> {
     ///
     /// # Errors
     /// Returns the given error if it is not transient, the retries are exhausted, or the delay exceeds the maximum.
-    pub(super) async fn wait(&mut self, fault: RegistryError) -> Result<(), RegistryError> {
-        let delay = match &fault {
-            RegistryError::Busy { after: Some(after), .. } => *after,
+    pub(super) async fn wait(&mut self, error: RegistryError) -> Result<(), RegistryError> {
+        let delay = match &error {
+            RegistryError::Busy { retry_after: Some(retry_after), .. } => *retry_after,
             _ => self.delay,
         };
-        if !fault.is_transient() || self.retries_left == 0 || delay > self.limits.max_backoff {
-            return Err(fault);
+        if !error.is_transient() || self.retries_left == 0 || delay > self.limits.max_backoff {
+            return Err(error);
         }
+
         self.retries_left -= 1;
         self.delay = self.delay.saturating_mul(2).min(self.limits.max_backoff);
-        tracing::debug!(?fault, wait = ?delay, "retrying a registry request");
+        tracing::debug!(%error, wait = ?delay, "retrying a registry request");
         tokio::time::sleep(delay).await;
         Ok(())
     }
@@ -72,8 +73,8 @@ pub(super) async fn with_retries<T, F: Future<Output = Result<T, RegistryError>>
     let mut backoff = Backoff::new(limits);
     loop {
         match attempt().await {
-            Err(fault) => backoff.wait(fault).await?,
-            done => return done,
+            Ok(value) => return Ok(value),
+            Err(error) => backoff.wait(error).await?,
         }
     }
 }
@@ -96,7 +97,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn retry_backs_off_on_transient_errors_and_honors_retry_after() {
-        let busy = |after| move || RegistryError::Busy { answer: String::new(), after };
+        let busy = |retry_after| move || RegistryError::Busy { message: String::new(), retry_after };
         assert_eq!(attempts(|| RegistryError::NotFound).await, (1, Duration::ZERO));
         assert_eq!(attempts(|| RegistryError::Unreachable(String::new())).await, (1, Duration::ZERO));
         let (count, elapsed) = attempts(|| RegistryError::Broken(String::new())).await;

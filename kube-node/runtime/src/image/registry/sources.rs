@@ -10,12 +10,9 @@ use crate::image::document::ManifestOrIndex;
 #[derive(Debug)]
 pub(crate) struct PullEndpoints<'a> {
     repositories: Vec<RepositoryClient<'a>>,
+    /// The index of the endpoint that resolved the image reference.
     first: AtomicUsize,
 }
-
-/// The errors of the endpoints tried so far.
-#[derive(Default)]
-struct EndpointErrors(Vec<(String, RegistryError)>);
 
 impl<'a> PullEndpoints<'a> {
     pub(super) fn new(repositories: Vec<RepositoryClient<'a>>) -> Self {
@@ -24,14 +21,18 @@ impl<'a> PullEndpoints<'a> {
 
     /// Resolves the image reference to its current digest.
     pub(crate) async fn resolve(&self) -> Result<ResolvedReference, RegistryError> {
-        let mut errors = EndpointErrors::default();
-        for (number, repository) in self.repositories.iter().enumerate() {
-            if let Some(resolved) = errors.record(repository, repository.resolve().await)? {
-                self.first.store(number, Ordering::Relaxed);
-                return Ok(resolved);
+        let mut failures = EndpointFailures::default();
+        for (index, repository) in self.repositories.iter().enumerate() {
+            match repository.resolve().await {
+                Ok(resolved) => {
+                    failures.log_fallback();
+                    self.first.store(index, Ordering::Relaxed);
+                    return Ok(resolved);
+                }
+                Err(error) => failures.record(repository, error)?,
             }
         }
-        Err(errors.into_error())
+        Err(failures.into_error())
     }
 
     /// Fetches the manifest for the host platform, and the image config.
@@ -39,29 +40,32 @@ impl<'a> PullEndpoints<'a> {
         &self,
         resolved: ResolvedReference,
     ) -> Result<(ManifestOrIndex, Vec<u8>), RegistryError> {
-        let mut errors = EndpointErrors::default();
+        let mut failures = EndpointFailures::default();
         for repository in self.remaining() {
-            let described = async {
-                let manifest = repository.manifest(resolved.clone()).await?;
-                let config = repository.fetch_config(&manifest.config.clone().unwrap_or_default()).await?;
-                Ok((manifest, config))
-            };
-            if let Some(described) = errors.record(repository, described.await)? {
-                return Ok(described);
+            match repository.manifest_and_config(resolved.clone()).await {
+                Ok(documents) => {
+                    failures.log_fallback();
+                    return Ok(documents);
+                }
+                Err(error) => failures.record(repository, error)?,
             }
         }
-        Err(errors.into_error())
+        Err(failures.into_error())
     }
 
     /// Downloads the remainder of a blob.
     pub(crate) async fn fetch_blob(&self, download: &mut BlobDownload) -> Result<(), RegistryError> {
-        let mut errors = EndpointErrors::default();
+        let mut failures = EndpointFailures::default();
         for repository in self.remaining() {
-            if errors.record(repository, repository.fetch_blob(download).await)?.is_some() {
-                return Ok(());
+            match repository.fetch_blob(download).await {
+                Ok(()) => {
+                    failures.log_fallback();
+                    return Ok(());
+                }
+                Err(error) => failures.record(repository, error)?,
             }
         }
-        Err(errors.into_error())
+        Err(failures.into_error())
     }
 
     fn remaining(&self) -> &[RepositoryClient<'a>] {
@@ -69,38 +73,46 @@ impl<'a> PullEndpoints<'a> {
     }
 }
 
-impl EndpointErrors {
-    /// Records one endpoint's result. Returns `None` if the next endpoint should be tried.
-    fn record<T>(
+/// The errors of the endpoints tried so far.
+#[derive(Default)]
+struct EndpointFailures(Vec<EndpointFailure>);
+
+struct EndpointFailure {
+    endpoint: String,
+    error: RegistryError,
+}
+
+impl EndpointFailures {
+    /// Records an endpoint's error. A local error is returned instead, because no other endpoint would help.
+    fn record(
         &mut self,
         repository: &RepositoryClient<'_>,
-        result: Result<T, RegistryError>,
-    ) -> Result<Option<T>, RegistryError> {
-        match result {
-            Ok(value) => {
-                // A mirror that lacks an image is normal.
-                for (endpoint, fault) in
-                    self.0.iter().filter(|(_, fault)| !matches!(fault, RegistryError::NotFound))
-                {
-                    tracing::info!(endpoint, ?fault, "registry endpoint failed, using the next one");
-                }
-                Ok(Some(value))
-            }
-            Err(fault @ RegistryError::Local(_)) => Err(fault),
-            Err(fault) => {
-                self.0.push((repository.endpoint.authority.clone(), fault));
-                Ok(None)
+        error: RegistryError,
+    ) -> Result<(), RegistryError> {
+        if matches!(error, RegistryError::Local(_)) {
+            return Err(error);
+        }
+        self.0.push(EndpointFailure { endpoint: repository.endpoint.authority.clone(), error });
+        Ok(())
+    }
+
+    /// Logs the failures after a later endpoint has succeeded, because no error will report them.
+    fn log_fallback(&self) {
+        for EndpointFailure { endpoint, error } in &self.0 {
+            // A mirror that lacks an image is normal.
+            if !matches!(error, RegistryError::NotFound) {
+                tracing::info!(endpoint, %error, "registry endpoint failed, using the next one");
             }
         }
     }
 
+    /// Returns the only endpoint's error, or one that lists the errors of all endpoints.
     fn into_error(mut self) -> RegistryError {
-        match self.0.len() {
-            1 => self.0.remove(0).1,
-            _ => RegistryError::Content(
-                Vec::from_iter(self.0.iter().map(|(at, fault)| format!("{at}: {}", fault.reason())))
-                    .join("; "),
-            ),
+        if self.0.len() == 1 {
+            return self.0.remove(0).error;
         }
+        let messages: Vec<String> =
+            self.0.iter().map(|failure| format!("{}: {}", failure.endpoint, failure.error)).collect();
+        RegistryError::Content(messages.join("; "))
     }
 }

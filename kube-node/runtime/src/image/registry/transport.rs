@@ -9,16 +9,17 @@ use http::{
 };
 use http_body_util::Full;
 use hyper_util::{
-    client::legacy::Client,
+    client::legacy::{self, Client},
     rt::{TokioExecutor, TokioTimer},
 };
 use kube_shared_transport::Proxies;
 
 use super::{
     RegistryError, RetryPolicy,
-    connect::{RegistryConnector, TlsSettings},
+    connect::RegistryConnector,
     redirect::{authority, is_same_origin},
     response::RegistryResponse,
+    tls::TlsSettings,
 };
 
 /// The maximum number of redirects to follow.
@@ -28,7 +29,7 @@ const MAX_IDLE_PER_HOST: usize = 4;
 const MAX_RESPONSE_HEADERS: usize = 1000;
 
 /// A GET or HEAD request to a registry.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(super) struct RegistryRequest {
     /// The HTTP method: GET or HEAD.
     pub(super) method: Method,
@@ -37,6 +38,32 @@ pub(super) struct RegistryRequest {
     pub(super) accept: &'static str,
     /// The start offset for a `Range` request, or 0 for the whole body.
     pub(super) range_start: u64,
+}
+
+impl RegistryRequest {
+    /// Creates a GET request for the whole body, in any media type.
+    pub(super) fn get(uri: Uri) -> Self {
+        Self { method: Method::GET, uri, accept: "", range_start: 0 }
+    }
+
+    /// Builds the HTTP request for `uri`, which is this request's own or the target of a redirect.
+    fn build(
+        &self,
+        uri: &Uri,
+        authorization: Option<&HeaderValue>,
+    ) -> Result<Request<Full<Bytes>>, RegistryError> {
+        let mut request = Request::builder().method(&self.method).uri(uri);
+        if !self.accept.is_empty() {
+            request = request.header(ACCEPT, self.accept);
+        }
+        if self.range_start > 0 {
+            request = request.header(RANGE, format!("bytes={}-", self.range_start));
+        }
+        if let Some(header) = authorization {
+            request = request.header(AUTHORIZATION, header);
+        }
+        request.body(Full::default()).map_err(|error| invalid_request(uri, &error))
+    }
 }
 
 /// The HTTP client for one registry endpoint.
@@ -48,8 +75,8 @@ pub(super) struct RegistryHttpClient {
 }
 
 impl RegistryHttpClient {
-    pub(super) fn new(trust: TlsSettings, proxies: Proxies, limits: RetryPolicy) -> Self {
-        let connector = RegistryConnector::new(trust, proxies, limits.connect_timeout);
+    pub(super) fn new(tls: TlsSettings, proxies: Proxies, limits: RetryPolicy) -> Self {
+        let connector = RegistryConnector::new(tls, proxies, limits.connect_timeout);
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_max_idle_per_host(MAX_IDLE_PER_HOST)
@@ -63,15 +90,18 @@ impl RegistryHttpClient {
     /// Sends a request and follows redirects. `authorization` is sent only to the original origin.
     pub(super) async fn get(
         &self,
-        params: &RegistryRequest,
-        authorization: Option<&HeaderValue>,
+        request: &RegistryRequest,
+        mut authorization: Option<&HeaderValue>,
     ) -> Result<RegistryResponse, RegistryError> {
-        let mut uri = params.uri.clone();
-        let mut authorization = authorization;
+        let mut uri = request.uri.clone();
         let mut is_cross_origin = false;
         for _ in 0..=MAX_REDIRECTS {
-            let response = self.send(build_request(params, &uri, authorization)?, is_cross_origin).await?;
-            let Some(next) = response.redirect(&uri)? else { return Ok(response) };
+            let mut response = self.send(request.build(&uri, authorization)?).await?;
+            let Some(next) = response.redirect(&uri)? else {
+                response.is_cross_origin = is_cross_origin;
+                return Ok(response);
+            };
+
             if !is_same_origin(&next, &uri) {
                 // Drop the credentials permanently after a cross-origin redirect. Otherwise the other server
                 // could redirect back and choose the authenticated request.
@@ -80,9 +110,10 @@ impl RegistryHttpClient {
             }
             uri = next;
         }
+
         Err(RegistryError::Content(format!(
             "{} request to {}: stopped after {MAX_REDIRECTS} redirects",
-            params.method, params.uri
+            request.method, request.uri
         )))
     }
 
@@ -92,63 +123,54 @@ impl RegistryHttpClient {
             .method(Method::POST)
             .uri(uri)
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(Full::new(Bytes::from(form)));
-        self.send(request.map_err(|error| invalid_request(uri, &error))?, false).await
+            .body(Full::new(Bytes::from(form)))
+            .map_err(|error| invalid_request(uri, &error))?;
+        self.send(request).await
     }
 
-    async fn send(
-        &self,
-        mut request: Request<Full<Bytes>>,
-        is_cross_origin: bool,
-    ) -> Result<RegistryResponse, RegistryError> {
+    async fn send(&self, mut request: Request<Full<Bytes>>) -> Result<RegistryResponse, RegistryError> {
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("kube-node"));
         if let Some(value) = self.connector.proxy_authorization(request.uri()) {
             request.headers_mut().insert(PROXY_AUTHORIZATION, value);
         }
+
         // Omit the query from messages, because it is a secret in presigned storage URLs.
         let uri = request.uri().clone();
         let redacted_url =
             format!("{}://{}{}", uri.scheme_str().unwrap_or_default(), authority(&uri), uri.path());
         let request_label = format!("{} request to {redacted_url}", request.method());
-        let sent = tokio::time::timeout(self.limits.idle_timeout, self.client.request(request)).await;
-        let response = sent.map_err(|_| RegistryError::Broken(format!("{request_label}: timed out")))?;
-        let response = response.map_err(|error| {
-            let reason = format!("failed to do request: {request_label}: {}", root_cause(&error));
-            match error.is_connect() && !is_reset(&error) {
-                true => RegistryError::Unreachable(reason),
-                false => RegistryError::Broken(reason),
-            }
-        })?;
-        Ok(RegistryResponse {
-            response,
-            request_label,
-            uri,
-            is_cross_origin,
-            idle_timeout: self.limits.idle_timeout,
-        })
+
+        let idle_timeout = self.limits.idle_timeout;
+        let response = match tokio::time::timeout(idle_timeout, self.client.request(request)).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(error)) => return Err(request_error(&request_label, &error)),
+            Err(_) => return Err(RegistryError::Broken(format!("{request_label}: timed out"))),
+        };
+        Ok(RegistryResponse { response, request_label, uri, is_cross_origin: false, idle_timeout })
     }
 }
 
-fn build_request(
-    params: &RegistryRequest,
-    uri: &Uri,
-    authorization: Option<&HeaderValue>,
-) -> Result<Request<Full<Bytes>>, RegistryError> {
-    let mut request = Request::builder().method(&params.method).uri(uri);
-    if !params.accept.is_empty() {
-        request = request.header(ACCEPT, params.accept);
-    }
-    if params.range_start > 0 {
-        request = request.header(RANGE, format!("bytes={}-", params.range_start));
-    }
-    if let Some(header) = authorization {
-        request = request.header(AUTHORIZATION, header);
-    }
-    request.body(Full::default()).map_err(|error| invalid_request(uri, &error))
+/// Builds the `Authorization` header `SCHEME SECRET`, marked as sensitive so that it is never printed.
+pub(super) fn authorization_header(scheme: &str, secret: &str) -> Result<HeaderValue, RegistryError> {
+    let mut header = HeaderValue::try_from(format!("{scheme} {secret}"))
+        .map_err(|_| RegistryError::Content("credentials contain invalid characters".to_owned()))?;
+    header.set_sensitive(true);
+    Ok(header)
 }
 
 fn invalid_request(uri: &Uri, error: &http::Error) -> RegistryError {
     RegistryError::Content(format!("{uri}: {error}"))
+}
+
+/// Classifies a failed request. A connection that is reset during its handshake counts as broken, and so is
+/// retried.
+fn request_error(request_label: &str, error: &legacy::Error) -> RegistryError {
+    let reason = format!("failed to do request: {request_label}: {}", root_cause(error));
+    if error.is_connect() && !is_reset(error) {
+        RegistryError::Unreachable(reason)
+    } else {
+        RegistryError::Broken(reason)
+    }
 }
 
 /// Returns the innermost error's message, since the outer errors only say where it happened.
@@ -160,8 +182,10 @@ pub(super) fn root_cause(error: &(dyn StdError + 'static)) -> String {
     inner.to_string()
 }
 
+/// Returns whether the error or one of its sources says that the peer closed the connection.
 fn is_reset(error: &(dyn StdError + 'static)) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+
     let mut inner = Some(error);
     while let Some(error) = inner {
         let kind = error.downcast_ref::<io::Error>().map(io::Error::kind);

@@ -81,7 +81,7 @@ fn registries_yaml_errors_name_cause_without_leaking_secrets() {
         ("configs: {a: {auth: {password:secret}}}", "unknown field `password"),
         ("configs:\n  a:\n    auth:\n      password: secret\n     username: me\n", "line 5"),
     ] {
-        let error = RegistriesConfig::parse(text).unwrap_err();
+        let error = RegistriesConfig::parse(text).unwrap_err().to_string();
         assert!(error.contains(expected) && !error.contains("secret"), "{text}: {error}");
     }
 }
@@ -91,5 +91,6 @@ fn auths_are_refused_with_their_replacement_unless_empty() {
     RegistriesConfig::parse("auths: {}").unwrap();
 
     let error = RegistriesConfig::parse("auths: {a.test: {username: me, password: hunter2}}").unwrap_err();
+    let error = error.to_string();
     assert!(error.contains("configs: {HOST: {auth:") && !error.contains("hunter2"), "{error}");
 }
