@@ -84,16 +84,19 @@ struct ListProgress {
 impl ServiceWatcher {
     /// Starts the watches. `seed` jitters the retry backoff, so that many clients do not retry at once.
     pub(crate) fn new(client: &Client, selection: ServiceWatchScope, seed: u64) -> Self {
-        let select_from = |source: Source| match selection {
-            ServiceWatchScope::Everything => source,
-            ServiceWatchScope::ForProxies => source.labels(PROXY_LABEL_SELECTOR),
-        };
-        let services = select_from(Source::all::<Service>(client.clone(), seed)).events(|text| {
+        let mut services = Source::all::<Service>(client.clone(), seed);
+        let mut slices = Source::all::<EndpointSlice>(client.clone(), seed ^ 1);
+        if matches!(selection, ServiceWatchScope::ForProxies) {
+            services = services.labels(PROXY_LABEL_SELECTOR);
+            slices = slices.labels(PROXY_LABEL_SELECTOR);
+        }
+
+        let services = services.events(|text| {
             let mut service: Box<Service> = decode(text)?;
             trim_metadata(&mut service.metadata);
             Ok(WatchedObject::Service(service))
         });
-        let slices = select_from(Source::all::<EndpointSlice>(client.clone(), seed ^ 1)).events(|text| {
+        let slices = slices.events(|text| {
             let mut slice: Box<EndpointSlice> = decode(text)?;
             trim_metadata(&mut slice.metadata);
             Ok(WatchedObject::Slice(slice))

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::ServiceCIDR;
-use kube::Client;
+use kube::{Client, ResourceExt};
 use kube_ctrl_informer::{Event, Source, decode, seed_for};
 
 use crate::compile::Compiler;
@@ -54,13 +54,10 @@ impl ServiceSink for ChangeTracker {
 
     fn set_slice(&mut self, slice: EndpointSlice) {
         self.metrics.endpoints_changed();
-        let trigger = slice
-            .metadata
-            .annotations
-            .as_ref()
-            .and_then(|all| all.get(TRIGGER_TIME_ANNOTATION)?.parse().ok());
-        if let Some(trigger) = trigger.filter(|trigger| self.metrics.is_after_start(*trigger))
-            && self.trigger_times.len() < MAX_TRIGGER_TIMES
+        if self.trigger_times.len() < MAX_TRIGGER_TIMES
+            && let Some(annotation) = slice.annotations().get(TRIGGER_TIME_ANNOTATION)
+            && let Ok(trigger) = annotation.parse()
+            && self.metrics.is_after_start(trigger)
         {
             self.trigger_times.push(trigger);
         }
@@ -88,10 +85,10 @@ pub(crate) struct NodeState {
 
 impl NodeState {
     fn from_node(node: &Node) -> Self {
-        let taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
+        let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
         let is_terminating = node.metadata.deletion_timestamp.is_some()
-            || taints.into_iter().any(|t| t.key == TO_BE_DELETED_TAINT);
-        let zone = node.metadata.labels.as_ref().and_then(|labels| labels.get(ZONE_LABEL));
+            || taints.any(|taint| taint.key == TO_BE_DELETED_TAINT);
+        let zone = node.labels().get(ZONE_LABEL);
         let reported = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
         let addresses = reported.filter_map(|reported| reported.address.parse().ok()).collect();
         Self { zone: zone.cloned().unwrap_or_default(), addresses, eligible: !is_terminating }
@@ -156,8 +153,8 @@ pub(crate) struct ServiceCidrWatcher {
 impl ServiceCidrWatcher {
     pub(crate) fn new(client: &Client, enabled: bool, seed: u64) -> Self {
         let source = Source::all::<ServiceCIDR>(client.clone(), seed ^ 3);
-        let events = enabled.then(|| source.events(decode::<ServiceCIDR>));
-        Self { events: events.map(StreamExt::boxed), listed: None, cached: ServiceCidrsByName::new() }
+        let events = if enabled { Some(source.events(decode::<ServiceCIDR>).boxed()) } else { None };
+        Self { events, listed: None, cached: ServiceCidrsByName::new() }
     }
 
     /// Waits for a change or a completed list, and returns all CIDRs.
@@ -172,14 +169,15 @@ impl ServiceCidrWatcher {
                     let ranges = object.spec.iter().flat_map(|spec| spec.cidrs.iter().flatten());
                     let ranges = ranges.filter_map(|range| range.parse().ok()).collect();
                     let name = object.metadata.name.unwrap_or_default();
-                    match &mut self.listed {
-                        Some(listed) => _ = listed.insert(name, ranges),
-                        None => {
-                            self.cached.insert(name, ranges);
-                            return self.cidrs();
-                        }
+                    // A list takes effect as a whole, when it ends.
+                    if let Some(listed) = &mut self.listed {
+                        listed.insert(name, ranges);
+                    } else {
+                        self.cached.insert(name, ranges);
+                        return self.cidrs();
                     }
                 }
+                // The object still exists, so it keeps its last readable ranges.
                 Event::Unreadable(object) => {
                     let name = object.metadata.name.clone().unwrap_or_default();
                     if let (Some(listed), Some(ranges)) = (&mut self.listed, self.cached.get(&name)) {

@@ -1,5 +1,6 @@
 //! Tracks the contents of the kernel's Service table, and computes the minimal change to the desired state.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -30,33 +31,37 @@ struct InstalledFrontend {
     endpoint_ids: EndpointIds,
 }
 
-/// Stable endpoint IDs for session affinity, and the next ID to assign.
+/// Stable endpoint IDs for session affinity. An ID is never reused, since affinity entries may still hold it.
 #[derive(Debug, Clone, Default)]
-struct EndpointIds(BTreeMap<Backend, u32>, u32);
+struct EndpointIds {
+    ids: BTreeMap<Backend, u32>,
+    next: u32,
+}
 
 impl EndpointIds {
-    /// Assigns IDs to `backends`. Endpoints that are in `old` keep their IDs.
-    fn assign<'a>(old: &Self, backends: impl Iterator<Item = &'a Backend>) -> Self {
-        let mut numbers = BTreeMap::new();
-        let mut next = old.1;
+    /// Assigns IDs to `backends`. Endpoints that already have an ID keep it.
+    fn reassign<'a>(&self, backends: impl IntoIterator<Item = &'a Backend>) -> Self {
+        let mut ids = BTreeMap::new();
+        let mut next = self.next;
         for backend in backends {
-            numbers.entry(*backend).or_insert_with(|| {
-                old.0.get(backend).copied().unwrap_or_else(|| {
-                    next += 1;
-                    next - 1
-                })
-            });
+            let Entry::Vacant(entry) = ids.entry(*backend) else { continue };
+            if let Some(id) = self.ids.get(backend) {
+                entry.insert(*id);
+            } else {
+                entry.insert(next);
+                next += 1;
+            }
         }
-        Self(numbers, next)
+        Self { ids, next }
     }
 
-    /// Returns the map elements for the endpoint at index `slot` of a Service's endpoint list.
-    fn assign_slots(&self, slot: u32, backend: Backend) -> [Option<MapElement>; 2] {
-        match self.0.get(&backend) {
-            Some(number) => {
-                [Some(MapElement::Member(slot, *number)), Some(MapElement::Endpoint(*number, backend))]
-            }
-            None => [Some(MapElement::Endpoint(slot, backend)), None],
+    /// Adds the map elements for the endpoint at index `slot` of a Service's endpoint list.
+    fn push_elements(&self, slot: u32, backend: Backend, elements: &mut Vec<MapElement>) {
+        if let Some(id) = self.ids.get(&backend) {
+            elements.push(MapElement::Member(slot, *id));
+            elements.push(MapElement::Endpoint(*id, backend));
+        } else {
+            elements.push(MapElement::Endpoint(slot, backend));
         }
     }
 }
@@ -167,7 +172,7 @@ impl ServiceTable {
         // A table without Service chains or hairpin entries only blocks the Service CIDRs, so it can be
         // recreated without losing state.
         let is_unused = self.chains.is_empty() && self.hairpin.is_empty();
-        let capacity = is_unused.then(|| map_capacity(desired)).flatten();
+        let capacity = if is_unused { map_capacity(desired) } else { None };
         if !self.exists || capacity.is_some() {
             if desired.is_empty() && !self.layout.has_service_cidrs() {
                 return ElementChangeCount::default();
@@ -178,6 +183,7 @@ impl ServiceTable {
             writer.new_table();
             self.write_static_rules(capacity, &mut writer);
         }
+
         let mut plan = TransactionPlan::default();
         for change in desired {
             match change {
@@ -212,12 +218,15 @@ impl ServiceTable {
         for (id, shape) in (1..).zip(self.layout.maps()) {
             writer.map(&shape.with_capacity(capacity), id);
         }
+        // A rule may jump to any chain, so all of them exist before the first rule.
         let chains = self.layout.chains();
         for chain in &chains {
             writer.chain(chain.name, chain.hook);
         }
         for chain in &chains {
-            chain.rules.iter().for_each(|rule| writer.rule(chain.name, rule));
+            for rule in &chain.rules {
+                writer.rule(chain.name, rule);
+            }
         }
         self.exists = true;
     }
@@ -242,16 +251,23 @@ impl ServiceTable {
         {
             self.update_cluster_ip(address, desired.is_some(), plan);
         }
+
+        // Only the elements that differ are written.
         let new = desired.map(|spec| InstalledFrontend::new(spec, old.as_ref()));
         let before = old.map(|installed| installed.entries(&key)).unwrap_or_default();
         let after = new.as_ref().map(|installed| installed.entries(&key)).unwrap_or_default();
         for entry in before.iter().filter(|entry| after.binary_search(entry).is_err()) {
-            entry.chain().into_iter().for_each(|chain| self.release_chain(chain));
-            plan.removed(entry.map(&key)).push(|out| entry.encode(&key, 0, false, out));
+            if let Some(chain) = entry.chain() {
+                self.release_chain(chain);
+            }
+            plan.removed(entry.map(&key)).push(|out| entry.encode_deletion(&key, out));
         }
         for entry in after.iter().filter(|entry| before.binary_search(entry).is_err()) {
-            let chain = entry.chain().map_or(0, |chain| self.acquire_chain(chain, plan));
-            plan.added(entry.map(&key)).push(|out| entry.encode(&key, chain, true, out));
+            let chain_id = match entry.chain() {
+                Some(chain) => self.acquire_chain(chain, plan),
+                None => 0,
+            };
+            plan.added(entry.map(&key)).push(|out| entry.encode_addition(&key, chain_id, out));
         }
         if let Some(new) = new {
             self.frontends.insert(key, new);
@@ -287,13 +303,17 @@ impl ServiceTable {
         {
             plan.classes.push(class);
         }
+
         let chain_ref = self.chains.entry(chain).or_insert_with(|| {
-            plan.chains.push((chain, self.next_chain_id));
+            let id = self.next_chain_id;
+            self.next_chain_id = id.wrapping_add(1);
             self.idle_chains += 1;
-            self.next_chain_id = self.next_chain_id.wrapping_add(1);
-            RefCountedChain { id: self.next_chain_id.wrapping_sub(1), ref_count: 0 }
+            plan.chains.push((chain, id));
+            RefCountedChain { id, ref_count: 0 }
         });
-        self.idle_chains -= usize::from(chain_ref.ref_count == 0);
+        if chain_ref.ref_count == 0 {
+            self.idle_chains -= 1;
+        }
         chain_ref.ref_count += 1;
         chain_ref.id
     }
@@ -302,7 +322,9 @@ impl ServiceTable {
     fn release_chain(&mut self, chain: DispatchTarget) {
         if let Some(chain_ref) = self.chains.get_mut(&chain) {
             chain_ref.ref_count = chain_ref.ref_count.saturating_sub(1);
-            self.idle_chains += usize::from(chain_ref.ref_count == 0);
+            if chain_ref.ref_count == 0 {
+                self.idle_chains += 1;
+            }
         }
     }
 
@@ -311,14 +333,15 @@ impl ServiceTable {
         for ((map, _), chain_ref) in self.chains.extract_if(.., |_, chain_ref| chain_ref.ref_count == 0) {
             plan.removed(map).push(|out| encode_chain(chain_ref.id, None, out));
         }
-        let used = |class: &BalancingChainSpec| {
-            let target = Verdict::Goto(ServiceChain::Balance(*class));
-            [map::CHAINS, map::TARGETS].into_iter().any(|map| self.chains.contains_key(&(map, target)))
-        };
-        let (kept, unused_classes) = std::mem::take(&mut self.classes).into_iter().partition(used);
-        self.classes = kept;
-        plan.unused_classes = unused_classes;
         self.idle_chains = 0;
+
+        // A load-balancing chain goes once neither verdict map leads to it.
+        let unused = self.classes.extract_if(.., |class| {
+            let target = Verdict::Goto(ServiceChain::Balance(*class));
+            !self.chains.contains_key(&(map::CHAINS, target))
+                && !self.chains.contains_key(&(map::TARGETS, target))
+        });
+        plan.unused_classes = unused.collect();
     }
 
     /// Returns a deletion for each Service address and local endpoint in the table that is missing from `desired`.
@@ -327,10 +350,11 @@ impl ServiceTable {
         let mut addresses = BTreeSet::new();
         for change in desired {
             match change {
-                ServiceTableChange::Frontend(key, _) => drop(keys.insert(*key)),
-                ServiceTableChange::LocalEndpoint(address, _) => drop(addresses.insert(*address)),
-            }
+                ServiceTableChange::Frontend(key, _) => keys.insert(*key),
+                ServiceTableChange::LocalEndpoint(address, _) => addresses.insert(*address),
+            };
         }
+
         let frontends = self.frontends.keys().filter(|key| !keys.contains(*key));
         let hairpins = self.hairpin.iter().filter(|address| !addresses.contains(*address));
         frontends
@@ -346,9 +370,15 @@ impl InstalledFrontend {
         let local = frontend.local.as_ref().map(FrontendAction::backends).unwrap_or_default();
         let cluster = assign_slots(old.map_or(&[], |old| &old.cluster), frontend.target.backends());
         let local = assign_slots(old.map_or(&[], |old| &old.local), local);
-        let before = old.map(|old| &old.endpoint_ids).cloned().unwrap_or_default();
-        let sticky = cluster.iter().chain(&local).filter(|_| frontend.affinity.is_some());
-        Self { endpoint_ids: EndpointIds::assign(&before, sticky), cluster, local, frontend, sources }
+
+        let no_ids = EndpointIds::default();
+        let old_ids = old.map_or(&no_ids, |old| &old.endpoint_ids);
+        let endpoint_ids = if frontend.affinity.is_some() {
+            old_ids.reassign(cluster.iter().chain(&local))
+        } else {
+            old_ids.reassign([])
+        };
+        Self { frontend, sources, cluster, local, endpoint_ids }
     }
 
     /// Returns this frontend's map elements, sorted.
@@ -363,17 +393,18 @@ impl InstalledFrontend {
                 MapElement::External(self.external_verdict(local, node_port)),
             ],
         };
+
         let slots = (0..).zip(&self.cluster).chain((LOCAL_SLOTS..).zip(&self.local));
-        entries.extend(
-            slots.flat_map(|(slot, backend)| self.endpoint_ids.assign_slots(slot, *backend)).flatten(),
-        );
+        for (slot, backend) in slots {
+            self.endpoint_ids.push_elements(slot, *backend, &mut entries);
+        }
         if let Some(sources) = &self.sources {
             entries.push(MapElement::Restricted);
             entries.extend(sources.iter().copied().map(MapElement::Source));
         }
+
+        // With session affinity, an endpoint in both the cluster-wide and the node-local list appears twice.
         entries.sort_unstable();
-        // Remove duplicate map elements: an endpoint may be in both the cluster-wide and the node-local
-        // endpoint list.
         entries.dedup();
         entries
     }
@@ -424,6 +455,8 @@ fn assign_slots(old: &[Backend], desired: &[Backend]) -> Vec<Backend> {
             *slot = Some(*backend);
         }
     }
+
+    // The new and the displaced endpoints fill the gaps.
     let mut rest = desired.iter().filter(|backend| !installed.contains(*backend)).copied();
     slots.into_iter().filter_map(|slot| slot.or_else(|| rest.next())).collect()
 }
@@ -447,7 +480,10 @@ impl TransactionPlan {
         for (map, elements) in &self.added {
             elements.write(NftMessageType::NewElements, map, writer);
         }
-        self.unused_classes.iter().for_each(|class| writer.delete_chain(&class.to_string()));
+        for class in &self.unused_classes {
+            writer.delete_chain(&class.to_string());
+        }
+
         ElementChangeCount {
             added: self.added.values().map(|elements| elements.count).sum(),
             removed: self.removed.values().map(|elements| elements.count).sum(),
@@ -458,7 +494,9 @@ impl TransactionPlan {
         for class in &self.classes {
             let name = class.to_string();
             writer.chain(&name, None);
-            class.rules(layout).iter().for_each(|rule| writer.rule(&name, rule));
+            for rule in class.rules(layout) {
+                writer.rule(&name, &rule);
+            }
         }
         for ((map, target), number) in std::mem::take(&mut self.chains) {
             let target = match target {

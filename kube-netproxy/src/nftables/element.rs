@@ -1,5 +1,7 @@
 //! Comparable representations of nftables map elements, and their netlink encoding.
 
+use std::net::IpAddr;
+
 use ipnet::IpNet;
 use kube_netproxy_netlink::attribute::AttributeWriter;
 use kube_netproxy_netlink::expr::{Verdict, encode_data, encode_verdict};
@@ -9,6 +11,12 @@ use super::layout::address_bytes;
 use super::map;
 use super::object::{NftMessageType, TableWriter};
 use crate::{Backend, FrontendKey};
+
+// The attribute types of `linux/netfilter/nf_tables.h`.
+const NFTA_LIST_ELEM: u16 = 1;
+const NFTA_SET_ELEM_KEY: u16 = 1;
+const NFTA_SET_ELEM_DATA: u16 = 2;
+const NFTA_SET_ELEM_KEY_END: u16 = 10;
 
 /// The name of a verdict map and a verdict stored in it.
 pub(super) type DispatchTarget = (&'static str, Verdict<ServiceChain>);
@@ -56,51 +64,57 @@ impl MapElement {
         }
     }
 
-    /// Encodes the element's key, and its value if `with_data` is set. Deletions need only the key.
-    pub(super) fn encode(
+    /// Encodes the element for a deletion, which needs only the key.
+    pub(super) fn encode_deletion(&self, frontend: &FrontendKey, out: &mut AttributeWriter<'_>) {
+        out.nested(NFTA_LIST_ELEM, |element| self.encode_key(frontend, element));
+    }
+
+    /// Encodes the element with its value. `chain_id` is the ID of its [`chain`](Self::chain), if it has one.
+    pub(super) fn encode_addition(
         &self,
         frontend: &FrontendKey,
-        chain: u32,
-        with_data: bool,
+        chain_id: u32,
         out: &mut AttributeWriter<'_>,
     ) {
-        let key = |last: &[u8]| {
-            let mut bytes = RegisterBytes::default();
-            bytes.service(frontend);
-            bytes.push(last);
-            bytes
-        };
-        out.nested(1, |element| match self {
-            Self::Service(_) | Self::Internal(_) | Self::External(_) => {
-                encode_data(element, 1, key(&[]).as_slice());
-                if with_data {
-                    encode_data(element, 2, &chain.to_ne_bytes());
-                }
-            }
-            Self::Endpoint(slot, backend) => {
-                encode_data(element, 1, key(&slot.to_ne_bytes()).as_slice());
-                if with_data {
-                    let mut value = RegisterBytes::default();
-                    value.backend(backend);
-                    encode_data(element, 2, value.as_slice());
-                }
-            }
-            Self::Member(slot, number) => {
-                encode_data(element, 1, key(&slot.to_ne_bytes()).as_slice());
-                if with_data {
-                    encode_data(element, 2, &number.to_ne_bytes());
-                }
-            }
-            Self::Restricted => encode_data(element, 1, key(&[]).as_slice()),
-            Self::Source(range) => {
-                encode_data(element, 1, source_key(frontend, range.network()).as_slice());
-                encode_data(element, RANGE_END, source_key(frontend, range.broadcast()).as_slice());
-            }
+        out.nested(NFTA_LIST_ELEM, |element| {
+            self.encode_key(frontend, element);
+            self.encode_value(chain_id, element);
         });
+    }
+
+    fn encode_key(&self, frontend: &FrontendKey, element: &mut AttributeWriter<'_>) {
+        if let Self::Source(range) = self {
+            encode_data(element, NFTA_SET_ELEM_KEY, source_key(frontend, range.network()).as_slice());
+            encode_data(element, NFTA_SET_ELEM_KEY_END, source_key(frontend, range.broadcast()).as_slice());
+            return;
+        }
+
+        let mut key = RegisterBytes::default();
+        key.service(frontend);
+        if let Self::Endpoint(slot, _) | Self::Member(slot, _) = self {
+            key.push(&slot.to_ne_bytes());
+        }
+        encode_data(element, NFTA_SET_ELEM_KEY, key.as_slice());
+    }
+
+    fn encode_value(&self, chain_id: u32, element: &mut AttributeWriter<'_>) {
+        match self {
+            Self::Service(_) | Self::Internal(_) | Self::External(_) => {
+                encode_data(element, NFTA_SET_ELEM_DATA, &chain_id.to_ne_bytes());
+            }
+            Self::Endpoint(_, backend) => {
+                let mut value = RegisterBytes::default();
+                value.backend(backend);
+                encode_data(element, NFTA_SET_ELEM_DATA, value.as_slice());
+            }
+            Self::Member(_, id) => encode_data(element, NFTA_SET_ELEM_DATA, &id.to_ne_bytes()),
+            // These belong to sets, which have no values.
+            Self::Restricted | Self::Source(_) => {}
+        }
     }
 }
 
-fn source_key(frontend: &FrontendKey, source: std::net::IpAddr) -> RegisterBytes {
+fn source_key(frontend: &FrontendKey, source: IpAddr) -> RegisterBytes {
     let mut bytes = RegisterBytes::default();
     bytes.push(&address_bytes(frontend.destination.address()));
     bytes.push(&frontend.port.to_be_bytes());
@@ -108,38 +122,35 @@ fn source_key(frontend: &FrontendKey, source: std::net::IpAddr) -> RegisterBytes
     bytes
 }
 
-/// The attribute for the end of a key range (`NFTA_SET_ELEM_KEY_END`).
-const RANGE_END: u16 = 10;
-
 /// Encodes an element that maps a chain ID to its verdict. `target` is `None` for a deletion.
 pub(super) fn encode_chain(number: u32, target: Option<&Verdict<String>>, out: &mut AttributeWriter<'_>) {
-    out.nested(1, |element| {
-        encode_data(element, 1, &number.to_ne_bytes());
+    out.nested(NFTA_LIST_ELEM, |element| {
+        encode_data(element, NFTA_SET_ELEM_KEY, &number.to_ne_bytes());
         if let Some(target) = target {
-            encode_verdict(element, 2, target);
+            encode_verdict(element, NFTA_SET_ELEM_DATA, target);
         }
     });
 }
 
 /// Encodes an element of the set of cluster IPs.
-pub(super) fn encode_address(address: std::net::IpAddr, out: &mut AttributeWriter<'_>) {
-    out.nested(1, |element| encode_data(element, 1, &address_bytes(address)));
+pub(super) fn encode_address(address: IpAddr, out: &mut AttributeWriter<'_>) {
+    out.nested(NFTA_LIST_ELEM, |element| encode_data(element, NFTA_SET_ELEM_KEY, &address_bytes(address)));
 }
 
 /// Encodes a verdict map element that sends an address to a chain.
-pub(super) fn encode_address_verdict(address: std::net::IpAddr, chain: &str, out: &mut AttributeWriter<'_>) {
-    out.nested(1, |element| {
-        encode_data(element, 1, &address_bytes(address));
-        encode_verdict(element, 2, &Verdict::Goto(chain));
+pub(super) fn encode_address_verdict(address: IpAddr, chain: &str, out: &mut AttributeWriter<'_>) {
+    out.nested(NFTA_LIST_ELEM, |element| {
+        encode_data(element, NFTA_SET_ELEM_KEY, &address_bytes(address));
+        encode_verdict(element, NFTA_SET_ELEM_DATA, &Verdict::Goto(chain));
     });
 }
 
 /// Encodes a hairpin set element: an address paired with itself.
-pub(super) fn encode_hairpin(address: std::net::IpAddr, out: &mut AttributeWriter<'_>) {
+pub(super) fn encode_hairpin(address: IpAddr, out: &mut AttributeWriter<'_>) {
     let mut bytes = RegisterBytes::default();
     bytes.push(&address_bytes(address));
     bytes.push(&address_bytes(address));
-    out.nested(1, |element| encode_data(element, 1, bytes.as_slice()));
+    out.nested(NFTA_LIST_ELEM, |element| encode_data(element, NFTA_SET_ELEM_KEY, bytes.as_slice()));
 }
 
 /// A map key or value in register layout, with each field padded to four bytes.

@@ -3,11 +3,37 @@
 //! Expressions operate on sixteen 4-byte registers. A wider value occupies consecutive registers.
 
 use kube_netproxy_netlink::attribute::AttributeWriter;
-use kube_netproxy_netlink::expr::{self, Comparison, LookupMode, encode_u32s};
+use kube_netproxy_netlink::expr::{self, Comparison, LookupMode};
 pub(super) use kube_netproxy_netlink::expr::{AddressField, Verdict};
 use kube_netproxy_netlink::message::ProtocolFamily;
 
 use crate::Family;
+
+// The attribute types and values of `linux/netfilter/nf_tables.h` and `nf_nat.h`.
+const NFT_REG32_00: u32 = 8;
+const NFTA_META_DREG: u16 = 1;
+const NFTA_META_KEY: u16 = 2;
+const NFTA_META_SREG: u16 = 3;
+const NFTA_CT_DREG: u16 = 1;
+const NFTA_CT_KEY: u16 = 2;
+const NFTA_NG_DREG: u16 = 1;
+const NFTA_NG_MODULUS: u16 = 2;
+const NFTA_NG_TYPE: u16 = 3;
+const NFTA_NG_OFFSET: u16 = 4;
+const NFT_NG_RANDOM: u32 = 1;
+const NFTA_MASQ_FLAGS: u16 = 1;
+const NF_NAT_RANGE_PROTO_RANDOM_FULLY: u32 = 1 << 4;
+const NFTA_REJECT_TYPE: u16 = 1;
+const NFTA_REJECT_ICMP_CODE: u16 = 2;
+const NFT_REJECT_ICMP_UNREACH: u32 = 0;
+const NFT_REJECT_TCP_RST: u32 = 1;
+const NFTA_DYNSET_SET_NAME: u16 = 1;
+const NFTA_DYNSET_OP: u16 = 3;
+const NFTA_DYNSET_SREG_KEY: u16 = 4;
+const NFTA_DYNSET_SREG_DATA: u16 = 5;
+const NFTA_DYNSET_TIMEOUT: u16 = 6;
+const NFT_DYNSET_OP_UPDATE: u32 = 1;
+const NFT_DYNSET_OP_DELETE: u32 = 2;
 
 /// An nftables register index, 0 to 15.
 pub(super) type Register = u32;
@@ -100,27 +126,29 @@ pub(super) fn as_mark(load: Expr, to: Register) -> [Expr; 5] {
     [load, Expr::Mark(mark), Expr::SetMark(to), Expr::Mark(to), Expr::SetMark(mark)]
 }
 
-fn wire_register(register: Register) -> u32 {
-    register + 8
+/// Converts an index to the kernel's number for that register. The numbers below `NFT_REG32_00` name the wide ones.
+fn wire(register: &Register) -> u32 {
+    NFT_REG32_00 + register
 }
 
 impl Expr {
     pub(super) fn encode(&self, out: &mut AttributeWriter<'_>) {
-        let wire = |register: &Register| wire_register(*register);
         match self {
             Self::Verdict(verdict) => expr::verdict(out, verdict),
             Self::Address(to, family, side) => expr::address(out, wire(to), nfproto(*family), *side),
             Self::Port(to) => expr::destination_port(out, wire(to)),
-            Self::Protocol(to) => expr::numeric(out, "meta", &[(2, expr::META_L4PROTO), (1, wire(to))]),
-            Self::Interface(to) => expr::numeric(out, "meta", &[(2, expr::META_IIFNAME), (1, wire(to))]),
-            Self::Mark(to) => expr::numeric(out, "meta", &[(2, expr::META_MARK), (1, wire(to))]),
-            Self::SetMark(from) => expr::numeric(out, "meta", &[(2, expr::META_MARK), (3, wire(from))]),
-            Self::Priority(to) => expr::numeric(out, "meta", &[(2, expr::META_PRIORITY), (1, wire(to))]),
+            Self::Protocol(to) => load_meta(out, expr::META_L4PROTO, to),
+            Self::Interface(to) => load_meta(out, expr::META_IIFNAME, to),
+            Self::Mark(to) => load_meta(out, expr::META_MARK, to),
+            Self::SetMark(from) => {
+                expr::numeric(out, "meta", &[(NFTA_META_KEY, expr::META_MARK), (NFTA_META_SREG, wire(from))]);
+            }
+            Self::Priority(to) => load_meta(out, expr::META_PRIORITY, to),
             Self::Ttl(to, family) => expr::ttl(out, wire(to), nfproto(*family)),
             Self::SetTtl(scratch, family, ttl) => expr::set_ttl(out, wire(scratch), nfproto(*family), *ttl),
-            Self::CtDirection(to) => expr::numeric(out, "ct", &[(2, expr::CT_DIRECTION), (1, wire(to))]),
-            Self::CtState(to) => expr::numeric(out, "ct", &[(2, expr::CT_STATE), (1, wire(to))]),
-            Self::CtStatus(to) => expr::numeric(out, "ct", &[(2, expr::CT_STATUS), (1, wire(to))]),
+            Self::CtDirection(to) => load_conntrack(out, expr::CT_DIRECTION, to),
+            Self::CtState(to) => load_conntrack(out, expr::CT_STATE, to),
+            Self::CtStatus(to) => load_conntrack(out, expr::CT_STATUS, to),
             Self::AddressType(to, side) => expr::address_type(out, wire(to), *side),
             Self::Bitwise(register, mask, xor) => expr::bitwise(out, wire(register), mask, xor),
             Self::Equal(from, value) => expr::compare(out, wire(from), Comparison::Equal, value),
@@ -132,24 +160,37 @@ impl Expr {
             Self::NotInSet(key, set) => expr::lookup(out, wire(key), set, LookupMode::Absent),
             Self::Lookup(key, set, to) => expr::lookup(out, wire(key), set, LookupMode::Load(wire(to))),
             Self::VerdictMap(key, set) => {
-                expr::lookup(out, wire(key), set, LookupMode::Load(expr::VERDICT_REGISTER))
+                expr::lookup(out, wire(key), set, LookupMode::Load(expr::VERDICT_REGISTER));
             }
-            Self::Random { to, modulus, offset } => {
-                expr::numeric(out, "numgen", &[(1, wire(to)), (2, *modulus), (3, 1), (4, *offset)])
-            }
+            Self::Random { to, modulus, offset } => expr::expression(out, "numgen", |out| {
+                out.put_u32(NFTA_NG_DREG, wire(to));
+                out.put_u32(NFTA_NG_MODULUS, *modulus);
+                out.put_u32(NFTA_NG_TYPE, NFT_NG_RANDOM);
+                out.put_u32(NFTA_NG_OFFSET, *offset);
+            }),
             Self::Dynamic(key, set, change) => {
-                expr::expression(out, "dynset", |out| encode_dynset(out, *key, set, *change))
+                expr::expression(out, "dynset", |out| encode_dynset(out, *key, set, *change));
             }
             Self::Dnat(family, address, port) => expr::dnat(out, nfproto(*family), wire(address), wire(port)),
             // Fully random source ports avoid conntrack insertion failures when many connections start at once.
-            Self::Masquerade => expr::numeric(out, "masq", &[(1, 1 << 4)]),
-            Self::Reset => expr::numeric(out, "reject", &[(1, 1)]),
+            Self::Masquerade => {
+                expr::numeric(out, "masq", &[(NFTA_MASQ_FLAGS, NF_NAT_RANGE_PROTO_RANDOM_FULLY)])
+            }
+            Self::Reset => expr::numeric(out, "reject", &[(NFTA_REJECT_TYPE, NFT_REJECT_TCP_RST)]),
             Self::Unreachable(family) => expr::expression(out, "reject", |out| {
-                out.put_u32(1, 0);
-                out.bytes(2, &[port_unreachable(*family)]);
+                out.put_u32(NFTA_REJECT_TYPE, NFT_REJECT_ICMP_UNREACH);
+                out.bytes(NFTA_REJECT_ICMP_CODE, &[port_unreachable(*family)]);
             }),
         }
     }
+}
+
+fn load_meta(out: &mut AttributeWriter<'_>, key: u32, to: &Register) {
+    expr::numeric(out, "meta", &[(NFTA_META_KEY, key), (NFTA_META_DREG, wire(to))]);
+}
+
+fn load_conntrack(out: &mut AttributeWriter<'_>, key: u32, to: &Register) {
+    expr::numeric(out, "ct", &[(NFTA_CT_KEY, key), (NFTA_CT_DREG, wire(to))]);
 }
 
 pub(super) fn nfproto(family: Family) -> ProtocolFamily {
@@ -168,14 +209,17 @@ fn port_unreachable(family: Family) -> u8 {
 }
 
 fn encode_dynset(out: &mut AttributeWriter<'_>, key: Register, set: &str, change: DynsetOp) {
-    out.string(1, set);
-    match change {
-        DynsetOp::Update { data, seconds } => {
-            encode_u32s(out, &[(3, 1), (4, wire_register(key)), (5, wire_register(data))]);
-            out.put_u64(6, u64::from(seconds) * 1000);
-        }
-        DynsetOp::Delete { data } => {
-            encode_u32s(out, &[(3, 2), (4, wire_register(key)), (5, wire_register(data))])
-        }
+    let (operation, data) = match change {
+        DynsetOp::Update { data, .. } => (NFT_DYNSET_OP_UPDATE, data),
+        DynsetOp::Delete { data } => (NFT_DYNSET_OP_DELETE, data),
+    };
+    out.string(NFTA_DYNSET_SET_NAME, set);
+    out.put_u32(NFTA_DYNSET_OP, operation);
+    out.put_u32(NFTA_DYNSET_SREG_KEY, wire(&key));
+    out.put_u32(NFTA_DYNSET_SREG_DATA, wire(&data));
+
+    if let DynsetOp::Update { seconds, .. } = change {
+        let milliseconds = u64::from(seconds) * 1000;
+        out.put_u64(NFTA_DYNSET_TIMEOUT, milliseconds);
     }
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::expr::{AddressField, Expr};
-use super::layout::match_cidr;
+use super::layout::{match_inside, match_outside};
 use crate::Family;
 
 /// The most exceptions in one rule. Each takes three expressions, and the kernel rejects the whole transaction for a rule
@@ -15,25 +15,37 @@ const MAX_EXCEPTIONS_PER_RULE: usize = 16;
 /// Returns alternative matches, each for a rule of its own.
 pub(super) fn match_ip_block(side: AddressField, range: &IpNet, except: &[IpNet]) -> Vec<Vec<Expr>> {
     let family = Family::of(range.addr());
-    let except = Vec::from_iter(except.iter().copied().filter(|part| Family::of(part.addr()) == family));
+    let except: Vec<_> = except.iter().copied().filter(|part| Family::of(part.addr()) == family).collect();
     if except.len() <= MAX_EXCEPTIONS_PER_RULE {
         // A `/0` CIDR matches every address and needs no comparison.
-        let mut rule = if range.prefix_len() == 0 { vec![] } else { match_cidr(family, side, range, true) };
-        rule.extend(except.iter().flat_map(|part| match_cidr(family, side, part, false)));
+        let mut rule = if range.prefix_len() == 0 { vec![] } else { match_inside(side, range) };
+        for part in &except {
+            rule.extend(match_outside(side, part));
+        }
         return vec![rule];
     }
 
+    // Too many exceptions for one rule: match each interval between them instead.
     let width = usize::from(range.max_prefix_len() / 8);
-    let bytes = |address: u128| address.to_be_bytes()[size_of::<u128>() - width..].to_vec();
-    let match_interval = |(first, last)| {
-        vec![Expr::Address(0, family, side), Expr::AtLeast(0, bytes(first)), Expr::AtMost(0, bytes(last))]
-    };
-    remaining_intervals(range, &except).into_iter().map(match_interval).collect()
+    let mut rules = Vec::new();
+    for (first, last) in remaining_intervals(range, &except) {
+        rules.push(vec![
+            Expr::Address(0, family, side),
+            Expr::AtLeast(0, low_bytes(first, width)),
+            Expr::AtMost(0, low_bytes(last, width)),
+        ]);
+    }
+    rules
+}
+
+/// Returns the last `count` bytes of a number, in network byte order.
+fn low_bytes(number: u128, count: usize) -> Vec<u8> {
+    number.to_be_bytes()[size_of::<u128>() - count..].to_vec()
 }
 
 /// Returns the first and last address of each part of `range` that no exception covers.
 fn remaining_intervals(range: &IpNet, except: &[IpNet]) -> Vec<(u128, u128)> {
-    let mut gaps = Vec::from_iter(except.iter().map(bounds));
+    let mut gaps: Vec<_> = except.iter().map(bounds).collect();
     gaps.sort_unstable();
 
     let (mut next, end) = bounds(range);
@@ -52,11 +64,14 @@ fn remaining_intervals(range: &IpNet, except: &[IpNet]) -> Vec<(u128, u128)> {
 }
 
 fn bounds(range: &IpNet) -> (u128, u128) {
-    let number = |address: IpAddr| match address {
+    (to_number(range.network()), to_number(range.broadcast()))
+}
+
+fn to_number(address: IpAddr) -> u128 {
+    match address {
         IpAddr::V4(address) => u128::from(address.to_bits()),
         IpAddr::V6(address) => address.to_bits(),
-    };
-    (number(range.network()), number(range.broadcast()))
+    }
 }
 
 #[cfg(test)]

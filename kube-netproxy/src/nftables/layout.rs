@@ -52,21 +52,27 @@ pub(super) struct StaticChain {
     pub(super) rules: Vec<Vec<Expr>>,
 }
 
+impl StaticChain {
+    /// A chain that is reached only from other chains.
+    fn regular(name: &'static str, rules: Vec<Vec<Expr>>) -> Self {
+        Self { name, hook: None, rules }
+    }
+
+    /// A base chain that only jumps to the chain `target`.
+    fn entry(name: &'static str, hook: BaseChainHook, target: &str) -> Self {
+        let jump = Expr::Verdict(Verdict::Jump(target.to_owned()));
+        Self { name, hook: Some(hook), rules: vec![vec![jump]] }
+    }
+}
+
 impl TableLayout {
     pub(super) fn new(family: Family, config: &Config) -> Self {
-        let of_family = |list: &[IpNet]| -> Vec<IpNet> {
-            let mut nets: Vec<_> =
-                list.iter().filter(|net| Family::of(net.addr()) == family).copied().collect();
-            nets.sort();
-            nets.dedup();
-            nets
-        };
         Self {
             family,
-            cluster_cidrs: of_family(&config.cluster_cidrs),
+            cluster_cidrs: sorted_cidrs(family, &config.cluster_cidrs),
             interfaces: config.cluster_interfaces.iter().map(|name| interface_bytes(name)).collect(),
-            service_cidrs: of_family(&config.service_cidrs),
-            node_port_cidrs: of_family(&config.node_port_addresses),
+            service_cidrs: sorted_cidrs(family, &config.service_cidrs),
+            node_port_cidrs: sorted_cidrs(family, &config.node_port_addresses),
             mark: 1 << config.masquerade_bit,
         }
     }
@@ -92,21 +98,25 @@ impl TableLayout {
     }
 
     pub(super) fn chains(&self) -> Vec<StaticChain> {
-        let plain = |name, rules| StaticChain { name, hook: None, rules };
-        let hooked = |name, hook, rules| StaticChain { name, hook: Some(hook), rules };
-        let jump = |chain: &str| vec![vec![Expr::Verdict(Verdict::Jump(chain.to_owned()))]];
         vec![
-            plain("refuse", reject_rules(self.family)),
-            plain("origin", self.origin_rules(false)),
-            plain("origin-node", self.origin_rules(true)),
-            plain("restrict", map::PROTOCOLS.map(|protocol| self.source_range_rule(protocol)).into()),
-            plain("dispatch", self.dispatch_rules()),
-            plain("stray", self.unmatched_rules()),
-            hooked("prerouting", hooks::PREROUTING, jump("dispatch")),
-            hooked("output", hooks::OUTPUT, jump("dispatch")),
-            hooked("postrouting", hooks::POSTROUTING, self.postrouting_rules()),
-            hooked("forward", hooks::FORWARD, jump("stray")),
-            hooked("sent", hooks::OUTPUT_FILTER, jump("stray")),
+            StaticChain::regular("refuse", reject_rules(self.family)),
+            StaticChain::regular("origin", self.origin_rules(false)),
+            StaticChain::regular("origin-node", self.origin_rules(true)),
+            StaticChain::regular(
+                "restrict",
+                map::PROTOCOLS.map(|protocol| self.source_range_rule(protocol)).into(),
+            ),
+            StaticChain::regular("dispatch", self.dispatch_rules()),
+            StaticChain::regular("stray", self.unmatched_rules()),
+            StaticChain::entry("prerouting", hooks::PREROUTING, "dispatch"),
+            StaticChain::entry("output", hooks::OUTPUT, "dispatch"),
+            StaticChain {
+                name: "postrouting",
+                hook: Some(hooks::POSTROUTING),
+                rules: self.postrouting_rules(),
+            },
+            StaticChain::entry("forward", hooks::FORWARD, "stray"),
+            StaticChain::entry("sent", hooks::OUTPUT_FILTER, "stray"),
         ]
     }
 
@@ -124,13 +134,6 @@ impl TableLayout {
     /// other host has those addresses. Local addresses are exempt, because a node-local DNS cache binds the
     /// cluster DNS IP. Replies are accepted, because a real client's address may lie in the range.
     fn unmatched_rules(&self) -> Vec<Vec<Expr>> {
-        let not_local = vec![
-            Expr::AddressType(0, AddressField::Destination),
-            Expr::NotEqual(0, host_order_bytes(RTN_LOCAL)),
-        ];
-        let rule = |net, end: &[Expr]| {
-            [self.match_cidr(AddressField::Destination, net, true), not_local.clone(), end.to_vec()].concat()
-        };
         let reject_allocated = [
             Expr::Address(0, self.family, AddressField::Destination),
             Expr::InSet(0, map::ADDRESSES),
@@ -143,33 +146,41 @@ impl TableLayout {
             Expr::NotEqual(0, host_order_bytes(0)),
             Expr::Verdict(Verdict::Accept),
         ];
-        self.service_cidrs
-            .iter()
-            .flat_map(|net| [rule(net, &accept_reply), rule(net, &reject_allocated), rule(net, &drop)])
-            .collect()
+
+        let mut rules = Vec::new();
+        for net in &self.service_cidrs {
+            let mut unmatched = match_inside(AddressField::Destination, net);
+            unmatched.push(Expr::AddressType(0, AddressField::Destination));
+            unmatched.push(Expr::NotEqual(0, host_order_bytes(RTN_LOCAL)));
+
+            rules.push([&unmatched[..], &accept_reply].concat());
+            rules.push([&unmatched[..], &reject_allocated].concat());
+            rules.push([&unmatched[..], &drop].concat());
+        }
+        rules
     }
 
     fn dispatch_rules(&self) -> Vec<Vec<Expr>> {
-        let finish = |mut rule: Vec<Expr>, node_port| {
-            rule.extend(self.service_key(node_port));
-            rule.extend(self.goto_service_chain(map::SERVICES, map::CHAINS));
-            rule
-        };
         let mut restrict = self.service_key(false);
         restrict.push(Expr::InSet(self.registers().address, map::GUARDED));
         restrict.push(Expr::Verdict(Verdict::Jump("restrict".to_owned())));
+        let mut rules = vec![restrict, self.goto_service_chain(false, map::SERVICES, map::CHAINS)];
 
-        let mut rules = vec![restrict, finish(vec![], false)];
-        let mut local = match_address_type(RTN_LOCAL, AddressField::Destination);
+        // Node ports are served at the node's own addresses, except for the loopback ones.
         let loopback = match self.family {
             Family::V4 => IpNet::new_assert(Ipv4Addr::LOCALHOST.into(), 8),
             Family::V6 => IpNet::new_assert(Ipv6Addr::LOCALHOST.into(), 128),
         };
-        local.extend(self.match_cidr(AddressField::Destination, &loopback, false));
-        let listed =
-            self.node_port_cidrs.iter().map(|net| self.match_cidr(AddressField::Destination, net, true));
-        let ranges = listed.chain(self.node_port_cidrs.is_empty().then(Vec::new));
-        rules.extend(ranges.map(|range| finish([local.clone(), range].concat(), true)));
+        let mut to_node = match_address_type(RTN_LOCAL, AddressField::Destination);
+        to_node.extend(match_outside(AddressField::Destination, &loopback));
+        let dispatch = self.goto_service_chain(true, map::SERVICES, map::CHAINS);
+
+        if self.node_port_cidrs.is_empty() {
+            rules.push([&to_node[..], &dispatch].concat());
+        }
+        for net in &self.node_port_cidrs {
+            rules.push([&to_node[..], &match_inside(AddressField::Destination, net), &dispatch].concat());
+        }
         rules
     }
 
@@ -190,22 +201,19 @@ impl TableLayout {
     /// Builds the rules for `externalTrafficPolicy: Local`: traffic from pods and from this node may use any
     /// endpoint, other traffic only local endpoints.
     fn origin_rules(&self, node_port: bool) -> Vec<Vec<Expr>> {
-        let finish = |mut rule: Vec<Expr>, map| {
-            rule.extend(self.service_key(node_port));
-            rule.extend(self.goto_service_chain(map, map::TARGETS));
-            rule
-        };
-        let mut rules: Vec<_> = self
-            .cluster_cidrs
-            .iter()
-            .map(|net| finish(self.match_cidr(AddressField::Source, net, true), map::INSIDE))
-            .collect();
-        let from_interface = |name: &Vec<u8>| vec![Expr::Interface(0), Expr::Equal(0, name.clone())];
-        rules.extend(self.interfaces.iter().map(|name| finish(from_interface(name), map::INSIDE)));
-        let mut from_node = match_address_type(RTN_LOCAL, AddressField::Source);
-        from_node.extend(self.mark());
-        rules.push(finish(from_node, map::INSIDE));
-        rules.push(finish(vec![], map::OUTSIDE));
+        let internal = self.goto_service_chain(node_port, map::INSIDE, map::TARGETS);
+        let mut rules = Vec::new();
+        for net in &self.cluster_cidrs {
+            rules.push([&match_inside(AddressField::Source, net)[..], &internal].concat());
+        }
+        for name in &self.interfaces {
+            let from_interface = [Expr::Interface(0), Expr::Equal(0, name.clone())];
+            rules.push([&from_interface[..], &internal].concat());
+        }
+
+        let from_node = match_address_type(RTN_LOCAL, AddressField::Source);
+        rules.push([from_node, self.mark(), internal].concat());
+        rules.push(self.goto_service_chain(node_port, map::OUTSIDE, map::TARGETS));
         rules
     }
 
@@ -253,17 +261,21 @@ impl TableLayout {
     /// A node port has the unspecified address. A constant would be simpler than a mask, but `nft` lists it without a
     /// type, and cannot load that.
     fn service_address(&self, to: Register, node_port: bool) -> Vec<Expr> {
-        let zeros = address_bytes(self.family.unspecified());
-        let mask = node_port.then(|| Expr::Bitwise(to, zeros.clone(), zeros));
-        [Expr::Address(to, self.family, AddressField::Destination)].into_iter().chain(mask).collect()
+        let mut exprs = vec![Expr::Address(to, self.family, AddressField::Destination)];
+        if node_port {
+            let zeros = address_bytes(self.family.unspecified());
+            exprs.push(Expr::Bitwise(to, zeros.clone(), zeros));
+        }
+        exprs
     }
 
     /// Dispatches a packet to the chain for its Service address, protocol and port. The Service map holds
     /// chain IDs instead of verdicts, because on every change to a verdict map the kernel checks all of its
     /// chains for loops.
-    fn goto_service_chain(&self, services: &'static str, chains: &'static str) -> Vec<Expr> {
+    fn goto_service_chain(&self, node_port: bool, services: &'static str, chains: &'static str) -> Vec<Expr> {
         let registers = self.registers();
-        let mut exprs = lookup_number(registers.address, services, registers.slot).to_vec();
+        let mut exprs = self.service_key(node_port);
+        exprs.extend(lookup_number(registers.address, services, registers.slot));
         exprs.push(Expr::VerdictMap(registers.slot, chains));
         exprs
     }
@@ -283,35 +295,48 @@ impl TableLayout {
         if self.cluster_cidrs.is_empty() && self.interfaces.is_empty() {
             return vec![];
         }
-        let mut rule: Vec<_> = self
-            .cluster_cidrs
-            .iter()
-            .flat_map(|net| self.match_cidr(AddressField::Source, net, false))
-            .collect();
-        let other_interface = |name: &Vec<u8>| [Expr::Interface(0), Expr::NotEqual(0, name.clone())];
-        rule.extend(self.interfaces.iter().flat_map(other_interface));
+
+        let mut rule = Vec::new();
+        for net in &self.cluster_cidrs {
+            rule.extend(match_outside(AddressField::Source, net));
+        }
+        for name in &self.interfaces {
+            rule.extend([Expr::Interface(0), Expr::NotEqual(0, name.clone())]);
+        }
         rule.extend(self.mark());
         vec![rule]
     }
+}
 
-    fn match_cidr(&self, side: AddressField, net: &IpNet, is_member: bool) -> Vec<Expr> {
-        match_cidr(self.family, side, net, is_member)
-    }
+/// Returns the CIDRs of one IP family, in an order that does not depend on the configuration's.
+fn sorted_cidrs(family: Family, cidrs: &[IpNet]) -> Vec<IpNet> {
+    let mut cidrs: Vec<_> = cidrs.iter().filter(|net| Family::of(net.addr()) == family).copied().collect();
+    cidrs.sort();
+    cidrs.dedup();
+    cidrs
 }
 
 /// Builds the rules that reject every packet, so that the sender fails at once.
 pub(super) fn reject_rules(family: Family) -> Vec<Vec<Expr>> {
-    let tcp = vec![Expr::Protocol(0), Expr::Equal(0, vec![6]), Expr::Reset];
+    let tcp = vec![Expr::Protocol(0), Expr::Equal(0, vec![Protocol::Tcp.number()]), Expr::Reset];
     vec![tcp, vec![Expr::Unreachable(family)]]
 }
 
-/// Matches if the address is in `net`, or, when `is_member` is false, if it is not.
-pub(super) fn match_cidr(family: Family, side: AddressField, net: &IpNet, is_member: bool) -> Vec<Expr> {
+/// Matches if the address is in `net`.
+pub(super) fn match_inside(side: AddressField, net: &IpNet) -> Vec<Expr> {
+    load_network(side, net, Expr::Equal(0, address_bytes(net.network())))
+}
+
+/// Matches if the address is not in `net`.
+pub(super) fn match_outside(side: AddressField, net: &IpNet) -> Vec<Expr> {
+    load_network(side, net, Expr::NotEqual(0, address_bytes(net.network())))
+}
+
+/// Loads the address under the netmask of `net`, and then applies `comparison`.
+fn load_network(side: AddressField, net: &IpNet, comparison: Expr) -> Vec<Expr> {
     let mask = address_bytes(net.netmask());
-    let value = address_bytes(net.network());
     let xor = vec![0; mask.len()];
-    let compare = if is_member { Expr::Equal(0, value) } else { Expr::NotEqual(0, value) };
-    vec![Expr::Address(0, family, side), Expr::Bitwise(0, mask, xor), compare]
+    vec![Expr::Address(0, Family::of(net.addr()), side), Expr::Bitwise(0, mask, xor), comparison]
 }
 
 fn match_address_type(kind: u32, side: AddressField) -> Vec<Expr> {

@@ -16,7 +16,6 @@
 //!   (dynamic map): Service and client → endpoint ID.
 //! - `hairpin` (set): endpoints on this node, whose traffic is masqueraded when they connect to themselves
 //!   through a Service.
-//!
 //! - `guarded` (set): addresses restricted by `loadBalancerSourceRanges`. The chain `restrict` looks their
 //!   clients up in `sources-tcp`, `sources-udp` or `sources-sctp` (interval sets).
 //! - `addresses` (set): cluster IPs. The chain `stray` rejects packets to these IPs that were not DNATed, and

@@ -31,6 +31,7 @@ use crate::ruleset::{AllowRule, Peers, PolicyRules, PortRange};
 const RECEIVERS: &str = "receivers";
 const SENDERS: &str = "senders";
 const SELF_TRAFFIC_SET: &str = "itself";
+const EGRESS_CHECK: &str = "egress-check";
 const INGRESS_CHECK: &str = "ingress-check";
 const PROXY_CHECK: &str = "proxy-check";
 const LOWER_TTL: &str = "lower-ttl";
@@ -42,6 +43,8 @@ const ESTABLISHED_OR_RELATED: u32 = 0b110;
 const MAX_STALE_OBJECTS: usize = 256;
 /// Number of rules by which the unreferenced chains may exceed the others before the table is rebuilt.
 const MAX_EXCESS_STALE_RULES: usize = 1024;
+/// The first ID of the peer sets that a transaction creates. It is above those of the table's fixed maps.
+const FIRST_PEER_SET_ID: u32 = 100;
 
 /// The cached contents of the policy table of one IP family.
 #[derive(Debug, Default)]
@@ -51,11 +54,18 @@ pub(super) struct PolicyTable {
 
 #[derive(Debug, Default)]
 struct PolicyTableContents {
-    chains: BTreeMap<String, (ChainKind, Arc<[AllowRule]>)>,
+    chains: BTreeMap<String, PodChain>,
     sets: BTreeMap<String, BTreeSet<IpAddr>>,
     senders: BTreeMap<IpAddr, String>,
     receivers: BTreeMap<IpAddr, String>,
     proxy_backends: BTreeMap<IpAddr, String>,
+}
+
+/// The chain of all pods that have the same policies.
+#[derive(Debug)]
+struct PodChain {
+    kind: ChainKind,
+    rules: Arc<[AllowRule]>,
 }
 
 /// The traffic that a pod's chain checks.
@@ -74,31 +84,39 @@ fn hashed_name(kind: &str, definition: &impl Hash) -> String {
 
 impl PolicyTableContents {
     fn from_rules(rules: &PolicyRules, host: &HostNetwork, family: Family) -> Self {
-        let mut image = Self::default();
-        for (pods, kind) in [
-            (&rules.egress, ChainKind::Egress),
-            (&rules.ingress, ChainKind::Ingress),
-            (&rules.ingress_proxy.allowed, ChainKind::IngressProxy),
-        ] {
-            for (address, allowances) in pods.iter().filter(|(address, _)| Family::of(**address) == family) {
-                let (prefix, pod_map) = match kind {
-                    ChainKind::Egress => ("egress", &mut image.senders),
-                    ChainKind::Ingress => ("ingress", &mut image.receivers),
-                    ChainKind::IngressProxy => ("proxy", &mut image.proxy_backends),
-                };
-                let chain = hashed_name(prefix, allowances);
-                pod_map.insert(*address, chain.clone());
-                if image.chains.insert(chain, (kind, allowances.clone())).is_none() {
-                    image.add_peer_sets(allowances, rules, family);
-                }
-            }
-        }
+        let mut contents = Self::default();
+        contents.add_pods(ChainKind::Egress, &rules.egress, rules, family);
+        contents.add_pods(ChainKind::Ingress, &rules.ingress, rules, family);
+        contents.add_pods(ChainKind::IngressProxy, &rules.ingress_proxy.allowed, rules, family);
 
         for (name, mut members) in ingress_proxy::sets(&rules.ingress_proxy, &host.subnets) {
             members.retain(|address| Family::of(*address) == family);
-            image.sets.insert(name.to_owned(), members);
+            contents.sets.insert(name.to_owned(), members);
         }
-        image
+        contents
+    }
+
+    fn add_pods(
+        &mut self,
+        kind: ChainKind,
+        pods: &BTreeMap<IpAddr, Arc<[AllowRule]>>,
+        rules: &PolicyRules,
+        family: Family,
+    ) {
+        for (address, allowances) in pods.iter().filter(|(address, _)| Family::of(**address) == family) {
+            let (prefix, pod_map) = match kind {
+                ChainKind::Egress => ("egress", &mut self.senders),
+                ChainKind::Ingress => ("ingress", &mut self.receivers),
+                ChainKind::IngressProxy => ("proxy", &mut self.proxy_backends),
+            };
+            let chain = hashed_name(prefix, allowances);
+            pod_map.insert(*address, chain.clone());
+
+            let previous = self.chains.insert(chain, PodChain { kind, rules: allowances.clone() });
+            if previous.is_none() {
+                self.add_peer_sets(allowances, rules, family);
+            }
+        }
     }
 
     fn add_peer_sets(&mut self, allowances: &[AllowRule], rules: &PolicyRules, family: Family) {
@@ -119,11 +137,17 @@ impl PolicyTableContents {
     /// Whether so much of this table is unused in `new` that it should be rebuilt. Rules count too, since each
     /// change of a pod's policies leaves a chain with the rules of all of them behind.
     fn is_mostly_stale(&self, new: &Self) -> bool {
-        let chains = || self.chains.iter().filter(|(name, _)| !new.chains.contains_key(*name));
-        let sets = self.sets.keys().filter(|name| !new.sets.contains_key(*name));
-        let stale_rules: usize = chains().map(|(_, (_, rules))| rules.len()).sum();
-        let rules: usize = new.chains.values().map(|(_, rules)| rules.len()).sum();
-        chains().count() + sets.count() >= MAX_STALE_OBJECTS || stale_rules > rules + MAX_EXCESS_STALE_RULES
+        let mut stale_objects = self.sets.keys().filter(|name| !new.sets.contains_key(*name)).count();
+        let mut stale_rules = 0;
+        for (name, chain) in &self.chains {
+            if !new.chains.contains_key(name) {
+                stale_objects += 1;
+                stale_rules += chain.rules.len();
+            }
+        }
+
+        let used_rules: usize = new.chains.values().map(|chain| chain.rules.len()).sum();
+        stale_objects >= MAX_STALE_OBJECTS || stale_rules > used_rules + MAX_EXCESS_STALE_RULES
     }
 
     fn pods(&self) -> BTreeSet<IpAddr> {
@@ -145,9 +169,12 @@ impl PolicyTable {
         if new.is_empty() && self.snapshot.as_ref().is_some_and(PolicyTableContents::is_empty) {
             return ElementChangeCount::default();
         }
+
         let mut writer = TableWriter { batch, family, table: POLICY_TABLE };
-        let is_reusable = |old: &PolicyTableContents| !old.is_empty() && !old.is_mostly_stale(&new);
-        let old = self.snapshot.take().filter(|old| !new.is_empty() && is_reusable(old));
+        let old = self
+            .snapshot
+            .take()
+            .filter(|old| !old.is_empty() && !new.is_empty() && !old.is_mostly_stale(&new));
         let Some(old) = old else {
             // Delete any previous table, including one left by an earlier process, in the same transaction.
             writer.new_table();
@@ -160,6 +187,7 @@ impl PolicyTable {
             self.snapshot = Some(new);
             return cost;
         };
+
         // Keep unreferenced sets, emptied, in case they are needed again.
         for name in old.sets.keys() {
             new.sets.entry(name.clone()).or_default();
@@ -192,14 +220,16 @@ fn create_table(
     writer: &mut TableWriter<'_>,
 ) -> ElementChangeCount {
     writer.new_table();
-    for (id, shape) in (1..).zip([
+    let maps = [
         MapSpec::verdict_map(SENDERS, writer.family),
         MapSpec::verdict_map(RECEIVERS, writer.family),
         MapSpec::verdict_map(PROXY_BACKENDS, writer.family),
         MapSpec::pairs(SELF_TRAFFIC_SET, writer.family),
-    ]) {
-        writer.map(&shape, id);
+    ];
+    for (id, map) in (1..).zip(maps) {
+        writer.map(&map, id);
     }
+
     // The base chains come last, because they refer to sets.
     let cost = change(&PolicyTableContents::default(), new, writer);
     create_base_chains(host, writer);
@@ -208,43 +238,31 @@ fn create_table(
 
 fn create_base_chains(host: &HostNetwork, writer: &mut TableWriter<'_>) {
     let family = writer.family;
-    let checks = [
-        ("egress-check", hooks::EGRESS, AddressField::Source, SENDERS),
-        (INGRESS_CHECK, hooks::INGRESS, AddressField::Destination, RECEIVERS),
-        (NODE_CHECK, hooks::INPUT, AddressField::Source, SENDERS),
-    ];
-    for (chain, hook, side, pod_map) in checks {
-        let width = if family == Family::V4 { 1 } else { 4 };
-        writer.chain(chain, Some(hook));
-        if chain == INGRESS_CHECK {
-            for rule in ingress_proxy::remote_proxy_rules(family) {
-                writer.rule(chain, &rule);
-            }
-        }
-        let established = [
-            Expr::CtState(0),
-            Expr::Bitwise(0, host_order_bytes(ESTABLISHED_OR_RELATED), host_order_bytes(0)),
-            Expr::NotEqual(0, host_order_bytes(0)),
-            Expr::Verdict(Verdict::Accept),
-        ];
-        let itself = [
-            Expr::Address(0, family, AddressField::Source),
-            Expr::Address(width, family, AddressField::Destination),
-            Expr::InSet(0, SELF_TRAFFIC_SET),
-            Expr::Verdict(Verdict::Accept),
-        ];
-        writer.rule(chain, &established);
-        writer.rule(chain, &itself);
-        if (chain, family) == (NODE_CHECK, Family::V6) {
-            // Allow ICMPv6: without neighbor discovery a pod could not reach its gateway, and so no other
-            // host either.
-            writer.rule(
-                chain,
-                &[Expr::Protocol(0), Expr::Equal(0, vec![ICMPV6]), Expr::Verdict(Verdict::Accept)],
-            );
-        }
-        writer.rule(chain, &[Expr::Address(0, family, side), Expr::VerdictMap(0, pod_map)]);
+    writer.chain(EGRESS_CHECK, Some(hooks::EGRESS));
+    accept_established_and_own(EGRESS_CHECK, writer);
+    writer
+        .rule(EGRESS_CHECK, &[Expr::Address(0, family, AddressField::Source), Expr::VerdictMap(0, SENDERS)]);
+
+    writer.chain(INGRESS_CHECK, Some(hooks::INGRESS));
+    for rule in ingress_proxy::remote_proxy_rules(family) {
+        writer.rule(INGRESS_CHECK, &rule);
     }
+    accept_established_and_own(INGRESS_CHECK, writer);
+    writer.rule(
+        INGRESS_CHECK,
+        &[Expr::Address(0, family, AddressField::Destination), Expr::VerdictMap(0, RECEIVERS)],
+    );
+
+    writer.chain(NODE_CHECK, Some(hooks::INPUT));
+    accept_established_and_own(NODE_CHECK, writer);
+    if family == Family::V6 {
+        // Without neighbor discovery a pod could not reach its gateway, and so no other host either.
+        writer.rule(
+            NODE_CHECK,
+            &[Expr::Protocol(0), Expr::Equal(0, vec![ICMPV6]), Expr::Verdict(Verdict::Accept)],
+        );
+    }
+    writer.rule(NODE_CHECK, &[Expr::Address(0, family, AddressField::Source), Expr::VerdictMap(0, SENDERS)]);
 
     writer.chain(PROXY_CHECK, Some(hooks::PROXY_OUTPUT));
     writer.rule(PROXY_CHECK, &ingress_proxy::local_proxy_rule(family));
@@ -252,6 +270,27 @@ fn create_base_chains(host: &HostNetwork, writer: &mut TableWriter<'_>) {
     for rule in ingress_proxy::lower_ttl_rules(family, host) {
         writer.rule(LOWER_TTL, &rule);
     }
+}
+
+/// Appends the rules that accept established connections, and a pod's traffic to itself.
+fn accept_established_and_own(chain: &str, writer: &mut TableWriter<'_>) {
+    let established = [
+        Expr::CtState(0),
+        Expr::Bitwise(0, host_order_bytes(ESTABLISHED_OR_RELATED), host_order_bytes(0)),
+        Expr::NotEqual(0, host_order_bytes(0)),
+        Expr::Verdict(Verdict::Accept),
+    ];
+    writer.rule(chain, &established);
+
+    let family = writer.family;
+    let address_registers = if family == Family::V4 { 1 } else { 4 };
+    let itself = [
+        Expr::Address(0, family, AddressField::Source),
+        Expr::Address(address_registers, family, AddressField::Destination),
+        Expr::InSet(0, SELF_TRAFFIC_SET),
+        Expr::Verdict(Verdict::Accept),
+    ];
+    writer.rule(chain, &itself);
 }
 
 /// Writes the difference between the old and new contents of the policy table. Removals come first, because
@@ -276,29 +315,34 @@ fn change(
             added.for_set(map).push(|out| encode_address_verdict(*address, chain, out));
         }
     }
+
     let pods_before = old.pods();
     let pods_now = new.pods();
-    pods_before
-        .difference(&pods_now)
-        .for_each(|pod| removed.for_set(SELF_TRAFFIC_SET).push(|out| encode_hairpin(*pod, out)));
-    pods_now
-        .difference(&pods_before)
-        .for_each(|pod| added.for_set(SELF_TRAFFIC_SET).push(|out| encode_hairpin(*pod, out)));
+    for pod in pods_before.difference(&pods_now) {
+        removed.for_set(SELF_TRAFFIC_SET).push(|out| encode_hairpin(*pod, out));
+    }
+    for pod in pods_now.difference(&pods_before) {
+        added.for_set(SELF_TRAFFIC_SET).push(|out| encode_hairpin(*pod, out));
+    }
+
     let no_members = BTreeSet::new();
     for (name, members) in &new.sets {
         let before = old.sets.get(name).unwrap_or(&no_members);
-        before
-            .difference(members)
-            .for_each(|pod| removed.for_set(name).push(|out| encode_address(*pod, out)));
-        members.difference(before).for_each(|pod| added.for_set(name).push(|out| encode_address(*pod, out)));
+        for pod in before.difference(members) {
+            removed.for_set(name).push(|out| encode_address(*pod, out));
+        }
+        for pod in members.difference(before) {
+            added.for_set(name).push(|out| encode_address(*pod, out));
+        }
     }
+
     removed.write(NftMessageType::DeleteElements, writer);
-    let fresh = new.sets.keys().filter(|name| !old.sets.contains_key(*name));
-    for (id, name) in (100..).zip(fresh) {
+    let new_sets = new.sets.keys().filter(|name| !old.sets.contains_key(*name));
+    for (id, name) in (FIRST_PEER_SET_ID..).zip(new_sets) {
         writer.map(&MapSpec::addresses(name, writer.family), id);
     }
-    for (name, (kind, allowances)) in new.chains.iter().filter(|(name, _)| !old.chains.contains_key(*name)) {
-        create_pod_chain(name, *kind, allowances, writer);
+    for (name, chain) in new.chains.iter().filter(|(name, _)| !old.chains.contains_key(*name)) {
+        create_pod_chain(name, chain.kind, &chain.rules, writer);
     }
     added.write(NftMessageType::NewElements, writer);
     ElementChangeCount { added: added.count(), removed: removed.count() }
@@ -338,11 +382,12 @@ fn allow_rules(allowance: &AllowRule, side: AddressField, family: Family) -> Vec
 fn accept_ports(mut rule: Vec<Expr>, ports: Option<PortRange>) -> Vec<Expr> {
     if let Some(PortRange { protocol, first, last }) = ports {
         rule.extend([Expr::Protocol(0), Expr::Equal(0, vec![protocol.number()])]);
-        let bytes = |port: u16| port.to_be_bytes().to_vec();
-        match (first, last) {
-            (0, u16::MAX) => {}
-            _ if first == last => rule.extend([Expr::Port(0), Expr::Equal(0, bytes(first))]),
-            _ => rule.extend([Expr::Port(0), Expr::AtLeast(0, bytes(first)), Expr::AtMost(0, bytes(last))]),
+        let first_bytes = first.to_be_bytes().to_vec();
+        let last_bytes = last.to_be_bytes().to_vec();
+        if first == last {
+            rule.extend([Expr::Port(0), Expr::Equal(0, first_bytes)]);
+        } else if (first, last) != (0, u16::MAX) {
+            rule.extend([Expr::Port(0), Expr::AtLeast(0, first_bytes), Expr::AtMost(0, last_bytes)]);
         }
     }
     rule.push(Expr::Verdict(Verdict::Accept));
@@ -359,7 +404,9 @@ impl<'a> ElementsBySet<'a> {
     }
 
     fn write(&self, operation: NftMessageType, writer: &mut TableWriter<'_>) {
-        self.0.iter().for_each(|(set, elements)| elements.write(operation, set, writer));
+        for (set, elements) in &self.0 {
+            elements.write(operation, set, writer);
+        }
     }
 
     fn count(&self) -> usize {

@@ -21,8 +21,12 @@ impl WorkerThread {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         let (done, result) = oneshot::channel();
-        let job = move || _ = done.send(catch_unwind(AssertUnwindSafe(work)).ok());
-        self.submit(Box::new(job), start_thread);
+        let job = Box::new(move || {
+            let output = catch_unwind(AssertUnwindSafe(work)).ok();
+            // The caller may have been cancelled meanwhile.
+            let _ = done.send(output);
+        });
+        self.submit(job, start_thread);
         result.await.ok()?
     }
 

@@ -9,6 +9,7 @@ use crate::limits::memory_share;
 /// The number of addresses in a group that cost as much as one rule.
 const MEMBERS_PER_RULE: usize = 16;
 
+/// Allows one rule for each 64 KiB of the machine's memory, within fixed bounds.
 pub(super) fn default_namespace_rules() -> usize {
     memory_share(64 << 10).clamp(4096, 65_536)
 }

@@ -9,10 +9,14 @@ use super::builtin::{BuiltinComponent, NAMESPACE};
 use super::namespace_rules::NamespaceRules;
 use super::pod_info::PodInfo;
 use super::policies::{Policies, PolicyDirection};
-use super::rule::{ParsedPolicy, ParsedRule, PodPeer, RulePeer, RulePort};
+use super::rule::{ParsedPolicy, ParsedRule, PeerPod, PodPeer, RulePeer, RulePort};
 use crate::ruleset::{Peers, PolicyRules, PortRange, Protocol};
 
-type NamedPeerIpSet = (Arc<str>, BTreeSet<IpAddr>);
+/// A named set of pod IPs.
+struct PeerGroup {
+    name: Arc<str>,
+    members: BTreeSet<IpAddr>,
+}
 
 /// The policies that select a pod for one direction, with their rules.
 pub(super) type Selection<'p> = [(&'p ParsedPolicy, &'p Vec<ParsedRule>)];
@@ -30,7 +34,8 @@ impl<'p> RulesKey<'p> {
         let uses_ports = direction == PolicyDirection::Ingress
             && selecting.iter().any(|(policy, _)| policy.has_named_ingress_ports);
         let policies = selecting.iter().map(|(policy, _)| &*policy.name).collect();
-        Self { direction, policies, named_ports: uses_ports.then_some(&pod.ports) }
+        let named_ports = if uses_ports { Some(&pod.ports) } else { None };
+        Self { direction, policies, named_ports }
     }
 }
 
@@ -39,7 +44,8 @@ impl Policies {
     /// [`namespace_rules`](super::EnforcerConfig::namespace_rules).
     #[must_use]
     pub fn rules_for(&self, node: &str) -> PolicyRules {
-        self.rules_within(node, default_namespace_rules()).0
+        let (rules, _oversized) = self.rules_within(node, default_namespace_rules());
+        rules
     }
 
     /// Compiles at most `limit` rules for each namespace. Also returns the policies that did not fit.
@@ -106,8 +112,8 @@ impl Policies {
     ) -> Vec<(Peers, Option<PortRange>)> {
         let mut pairs = Vec::new();
         if direction == PolicyDirection::Egress {
-            for builtin in &self.builtins {
-                pairs.extend(self.expand_builtin(rule, peer, builtin, budget));
+            for (name, builtin) in &self.builtins {
+                pairs.extend(self.expand_builtin(rule, peer, name, builtin, budget));
             }
         }
 
@@ -117,10 +123,7 @@ impl Policies {
         };
         for port in ports {
             match (port, direction) {
-                (RulePort::Range(protocol, first, last), _) => {
-                    let range = PortRange { protocol: *protocol, first: *first, last: *last };
-                    pairs.push((self.compile_peer(peer, budget), Some(range)));
-                }
+                (RulePort::Range(range), _) => pairs.push((self.compile_peer(peer, budget), Some(*range))),
                 (RulePort::Named(protocol, name), PolicyDirection::Ingress) => {
                     if let Some(number) = pod.ports.get(&(name.clone(), *protocol)) {
                         pairs.push((self.compile_peer(peer, budget), Some(single_port(*protocol, *number))));
@@ -128,9 +131,9 @@ impl Policies {
                 }
                 // A named port resolves separately for each destination pod.
                 (RulePort::Named(protocol, name), PolicyDirection::Egress) => {
-                    for (number, (group, members)) in self.group_by_named_port(peer, *protocol, name) {
-                        budget.add_group(&group, || members);
-                        pairs.push((Peers::Group(group), Some(single_port(*protocol, number))));
+                    for (number, group) in self.group_by_named_port(peer, *protocol, name) {
+                        budget.add_group(&group.name, || group.members);
+                        pairs.push((Peers::Group(group.name), Some(single_port(*protocol, number))));
                     }
                 }
             }
@@ -144,29 +147,33 @@ impl Policies {
         &self,
         rule: &ParsedRule,
         peer: Option<&RulePeer>,
-        (name, builtin): (&String, &BuiltinComponent),
+        name: &str,
+        builtin: &BuiltinComponent,
         budget: &mut RuleBudget,
     ) -> Vec<(Peers, Option<PortRange>)> {
-        let pod = (&builtin.pod, self.labels_of(NAMESPACE));
+        let pod = PeerPod { info: &builtin.pod, namespace_labels: self.labels_of(NAMESPACE) };
         let group: Arc<str> = match peer {
-            Some(RulePeer::Pods(pods)) if !pods.matches(pod.0, pod.1) => return Vec::new(),
+            Some(RulePeer::Pods(pods)) if !pods.matches(pod.info, pod.namespace_labels) => return Vec::new(),
             None | Some(RulePeer::Pods(_)) => format!("built-in {name}").into(),
             Some(RulePeer::IpBlock { range, except }) => {
                 format!("built-in {name} in {range} but {except:?}").into()
             }
         };
-        let sockets = builtin
-            .port_mappings
-            .iter()
-            .filter(|mapping| rule.allows_port(Some(pod.0), mapping.protocol, mapping.pod_port));
-        let pairs: Vec<_> = sockets
-            .map(|mapping| {
-                (Peers::Group(group.clone()), Some(single_port(mapping.protocol, mapping.node_port)))
-            })
-            .collect();
+
+        let mut pairs = Vec::new();
+        for mapping in &builtin.port_mappings {
+            if rule.allows_port(Some(pod.info), mapping.protocol, mapping.pod_port) {
+                let port = single_port(mapping.protocol, mapping.node_port);
+                pairs.push((Peers::Group(group.clone()), Some(port)));
+            }
+        }
         if !pairs.is_empty() {
-            let is_selected = |address: &IpAddr| peer.is_none_or(|peer| peer.matches(*address, Some(pod)));
-            budget.add_group(&group, || builtin.addresses.iter().copied().filter(is_selected).collect());
+            budget.add_group(&group, || {
+                let addresses = builtin.addresses.iter().copied();
+                addresses
+                    .filter(|address| peer.is_none_or(|peer| peer.matches(*address, Some(pod))))
+                    .collect()
+            });
         }
         pairs
     }
@@ -178,10 +185,9 @@ impl Policies {
                 Peers::Range { range: *range, except: except.clone() }
             }
             Some(RulePeer::Pods(pods)) => {
-                let members = || {
+                budget.add_group(&pods.key, || {
                     self.selected_pods(pods).flat_map(|(name, pod)| self.addresses_of(name, pod)).collect()
-                };
-                budget.add_group(&pods.key, members);
+                });
                 Peers::Group(pods.key.clone())
             }
         }
@@ -204,7 +210,7 @@ impl Policies {
         peer: Option<&RulePeer>,
         protocol: Protocol,
         port: &str,
-    ) -> BTreeMap<u16, NamedPeerIpSet> {
+    ) -> BTreeMap<u16, PeerGroup> {
         let scope = match peer {
             None => "anywhere".into(),
             Some(RulePeer::Pods(pods)) => pods.key.to_string(),
@@ -214,17 +220,23 @@ impl Policies {
             Some(RulePeer::Pods(pods)) => self.selected_pods(pods),
             None | Some(RulePeer::IpBlock { .. }) => Box::new(self.pods.iter()),
         };
-        let mut groups: BTreeMap<u16, NamedPeerIpSet> = BTreeMap::new();
+
+        let mut groups = BTreeMap::new();
         for (name, pod) in pods {
             let Some(number) = pod.ports.get(&(port.to_owned(), protocol)) else { continue };
-            let key = || (format!("{scope}, port {port} ({protocol:?} {number})").into(), BTreeSet::new());
-            let inside = |ip: &IpAddr| match peer {
-                Some(RulePeer::IpBlock { range, except }) => {
-                    range.contains(ip) && !except.iter().any(|part| part.contains(ip))
+            let group = groups.entry(*number).or_insert_with(|| PeerGroup {
+                name: format!("{scope}, port {port} ({protocol:?} {number})").into(),
+                members: BTreeSet::new(),
+            });
+            for ip in self.addresses_of(name, pod) {
+                // An `ipBlock` may contain only one of a dual-stack pod's addresses.
+                if let Some(block @ RulePeer::IpBlock { .. }) = peer
+                    && !block.matches(ip, None)
+                {
+                    continue;
                 }
-                _ => true,
-            };
-            groups.entry(*number).or_insert_with(key).1.extend(self.addresses_of(name, pod).filter(inside));
+                group.members.insert(ip);
+            }
         }
         groups
     }

@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::builtin::{MANAGED_BY, NAMESPACE};
+use super::builtin::{MANAGED_BY_LABEL, MANAGER, NAMESPACE};
 use super::gate::{PodStartGate, PolicyEnforcementRequest};
 use super::policies::Policies;
 use super::sync::{PolicySync, report_unsupported, sync_policies};
@@ -61,6 +61,16 @@ enum ResourceKind {
     Policy,
     Slice,
     Node,
+}
+
+impl ResourceKind {
+    /// Returns the name under which [`Policies`] keeps an object of this kind.
+    fn cache_key(self, metadata: &ObjectMeta) -> String {
+        match self {
+            Self::Namespace | Self::Node => metadata.name.clone().unwrap_or_default(),
+            Self::Pod | Self::Policy | Self::Slice => key(metadata),
+        }
+    }
 }
 
 enum WatchedObject {
@@ -154,7 +164,10 @@ impl Enforcer {
                 () = tokio::time::sleep_until(next_sync), if synced && dirty => {
                     self.process_deletions(&mut state).await;
                     let started = Instant::now();
-                    dirty = !self.apply(&mut state, &mut reporter).await? || !state.deleted.is_empty();
+                    let is_applied = self.apply(&mut state, &mut reporter).await?;
+                    // A deletion whose namespace could not be read is tried again too.
+                    dirty = !is_applied || !state.deleted.is_empty();
+
                     let pause = pacer.pause_after(started.elapsed()).max(self.config.min_sync_period);
                     next_sync = Instant::now() + if dirty { self.config.retry_period } else { pause };
                 }
@@ -166,7 +179,8 @@ impl Enforcer {
                         false
                     });
                     // A new pod should not wait out the retry delay of an earlier failed sync.
-                    (dirty, next_sync) = (true, next_sync.min(Instant::now() + self.config.min_sync_period));
+                    next_sync = next_sync.min(Instant::now() + self.config.min_sync_period);
+                    dirty = true;
                 }
                 Some((kind, event)) = events.next() => {
                     dirty |= state.receive(kind, event);
@@ -176,7 +190,8 @@ impl Enforcer {
                 }
                 () = dataplane.policies_modified(), if !dirty => {
                     tracing::warn!("NetworkPolicy rules were modified externally, restoring them");
-                    (dirty, next_sync) = (true, next_sync.max(Instant::now()) + self.config.min_sync_period);
+                    next_sync = next_sync.max(Instant::now()) + self.config.min_sync_period;
+                    dirty = true;
                 }
             }
         }
@@ -184,6 +199,7 @@ impl Enforcer {
 
     fn events(&self) -> BoxStream<'static, (ResourceKind, Event<WatchedObject>)> {
         let client = &self.client;
+        // Each watch has a seed of its own, so that they do not all reconnect at the same moment.
         let seed = seed_for(&self.config.node_name);
         let pods = Source::all::<Pod>(client.clone(), seed ^ 3)
             .events(|text| Ok(WatchedObject::Pod(decode(text)?)))
@@ -196,7 +212,7 @@ impl Enforcer {
             .map(|event| (ResourceKind::Policy, event));
         let path = format!("/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices");
         let slices = Source::new(client.clone(), path, seed ^ 6)
-            .labels(format!("{}={}", MANAGED_BY.0, MANAGED_BY.1))
+            .labels(format!("{MANAGED_BY_LABEL}={MANAGER}"))
             .events(|text| Ok(WatchedObject::Slice(decode(text)?)))
             .map(|event| (ResourceKind::Slice, event));
         let nodes = Source::all::<Node>(client.clone(), seed ^ 7)
@@ -211,14 +227,17 @@ impl Enforcer {
     async fn apply(&self, state: &mut EnforcerState, reporter: &mut LimitReporter) -> Result<bool> {
         let node = &self.config.node_name;
         let policies = &state.policies;
-        let compile = |limit| policies.borrow().rules_within(node, limit);
         let PolicySync { result, limit, oversized } =
-            sync_policies(&*self.dataplane, self.config.namespace_rules, compile).await;
+            sync_policies(&*self.dataplane, self.config.namespace_rules, |limit| {
+                policies.borrow().rules_within(node, limit)
+            })
+            .await;
         for name in oversized {
             reporter.report(&name, || {
                 Some(state.policies.borrow().policies.get(&name)?.describe_oversized(node, limit))
             });
         }
+
         let unsupported = match result {
             Ok(_) => BTreeMap::new(),
             Err(Error::UnsupportedPolicies(pods)) => pods,
@@ -235,8 +254,12 @@ impl Enforcer {
         state.outage.recovered();
         self.ready.send_replace(true);
         for WaitingPod { ips, done } in state.waiting.drain(..) {
-            let missing = ips.iter().find_map(|ip| unsupported.get(ip).copied());
-            _ = done.send(missing.map_or(Ok(()), |what| Err(Error::Unsupported { what })));
+            let result = match ips.iter().find_map(|ip| unsupported.get(ip).copied()) {
+                Some(what) => Err(Error::Unsupported { what }),
+                None => Ok(()),
+            };
+            // The gate may have timed out meanwhile.
+            let _ = done.send(result);
         }
         Ok(true)
     }
@@ -260,7 +283,13 @@ impl Enforcer {
                     state.policies.send_modify(|policies| policies.remove_policy(&name));
                 }
                 Some(Ok(Ok(_))) => state.policies.send_modify(|policies| policies.retire_policy(&name)),
-                _ => _ = state.deleted.insert(name),
+                _ => {
+                    tracing::debug!(
+                        policy = name,
+                        "a deleted policy stays enforced until its namespace can be read"
+                    );
+                    state.deleted.insert(name);
+                }
             }
         }
     }
@@ -331,15 +360,13 @@ impl EnforcerState {
 
     fn handle_event(&mut self, kind: ResourceKind, event: Event<WatchedObject>, policies: &mut Policies) {
         let ListProgress { names, complete } = &mut self.lists[kind as usize];
-        let name_of = |metadata: &ObjectMeta| match kind {
-            ResourceKind::Namespace | ResourceKind::Node => metadata.name.clone().unwrap_or_default(),
-            ResourceKind::Pod | ResourceKind::Policy | ResourceKind::Slice => key(metadata),
-        };
         match event {
             Event::Begun => *names = Some(BTreeSet::new()),
             Event::Applied(object) => {
-                let name = name_of(object.metadata());
-                names.iter_mut().for_each(|names| _ = names.insert(name.clone()));
+                let name = kind.cache_key(object.metadata());
+                if let Some(names) = names {
+                    names.insert(name.clone());
+                }
                 match object {
                     WatchedObject::Pod(pod) => policies.set_pod(&pod),
                     WatchedObject::Namespace(namespace) => policies.set_namespace(&namespace),
@@ -351,16 +378,24 @@ impl EnforcerState {
                     }
                 }
             }
+            // The object still exists, so the end of the list must not remove its last readable version.
             Event::Unreadable(object) => {
-                names.iter_mut().for_each(|names| _ = names.insert(name_of(&object.metadata)));
+                if let Some(names) = names {
+                    names.insert(kind.cache_key(&object.metadata));
+                }
             }
-            Event::Deleted(metadata) => match kind {
-                ResourceKind::Pod => policies.remove_pod(&name_of(&metadata)),
-                ResourceKind::Namespace => policies.remove_namespace(&name_of(&metadata)),
-                ResourceKind::Slice => policies.remove_endpoint_slice(&name_of(&metadata)),
-                ResourceKind::Node => policies.remove_node(&name_of(&metadata)),
-                ResourceKind::Policy => _ = self.deleted.insert(name_of(&metadata)),
-            },
+            Event::Deleted(metadata) => {
+                let name = kind.cache_key(&metadata);
+                match kind {
+                    ResourceKind::Pod => policies.remove_pod(&name),
+                    ResourceKind::Namespace => policies.remove_namespace(&name),
+                    ResourceKind::Slice => policies.remove_endpoint_slice(&name),
+                    ResourceKind::Node => policies.remove_node(&name),
+                    ResourceKind::Policy => {
+                        self.deleted.insert(name);
+                    }
+                }
+            }
             Event::Listed(_) => {
                 let names = names.take().unwrap_or_default();
                 *complete = true;

@@ -60,12 +60,11 @@ pub fn ingress_proxy_denial(
     let selecting = policies.selecting_policies(pod, PolicyDirection::Ingress);
     let (first, _) = selecting.first()?;
 
-    let mut rules = selecting.iter().flat_map(|(_, rules)| *rules);
     let port = endpoint.port();
-    if rules
-        .any(|rule| rule.allows_port(Some(pod), protocol, port) && policies.admits_proxy(rule, &pod.node_ips))
-    {
-        return None;
+    for rule in selecting.iter().flat_map(|(_, rules)| *rules) {
+        if rule.allows_port(Some(pod), protocol, port) && policies.admits_proxy(rule, &pod.node_ips) {
+            return None;
+        }
     }
     Some(IngressProxyDenial { policy: first.name.clone(), rule_to_add: rule_to_add(protocol, port) })
 }

@@ -64,7 +64,7 @@ impl<'p> NamespaceRules<'p> {
     /// admitted for all of its pods or for none.
     pub(super) fn admit_policies(&mut self, policies: &Policies, budget: &mut RuleBudget) -> Vec<Arc<str>> {
         // The size for one pod decides. By the total, a small policy that all pods depend on would be the first to go.
-        let mut candidates = Vec::from_iter(std::mem::take(&mut self.uses));
+        let mut candidates: Vec<_> = std::mem::take(&mut self.uses).into_iter().collect();
         candidates.sort_by_cached_key(|(_, uses)| uses.iter().map(PolicyUse::size).max());
 
         // Expansions that are rolled back take time but none of the budget, so they have a limit of their own.

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use k8s_openapi::api::core::v1::{Container, Pod};
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, PodStatus};
+use kube_ctrl_informer::Field;
 
 use crate::Protocol;
 
@@ -34,44 +35,49 @@ impl PodInfo {
         if terminated || spec.is_some_and(|spec| spec.host_network == Some(true)) {
             return None;
         }
-        let pod_ips = status.iter().flat_map(|status| status.pod_ips.iter().flatten()).map(|ip| &ip.ip);
-        let host_ips = status.iter().flat_map(|status| status.host_ips.iter().flatten()).map(|ip| &ip.ip);
-        let parse = |ip: &String| ip.parse().ok();
-        let mut ips: Vec<IpAddr> =
-            pod_ips.chain(status.and_then(|status| status.pod_ip.as_ref())).filter_map(parse).collect();
+
+        let mut ips = status.map(pod_ips).unwrap_or_default();
         ips.sort_unstable();
         ips.dedup();
         Some(Self {
             namespace: pod.metadata.namespace.clone().unwrap_or_default(),
             labels: pod.metadata.labels.clone().unwrap_or_default(),
             ips,
-            ports: spec
-                .map(|spec| named_ports(spec.containers.iter().chain(sidecars(spec))))
-                .unwrap_or_default(),
+            ports: spec.map(named_ports).unwrap_or_default(),
             node: spec.and_then(|spec| spec.node_name.clone()).unwrap_or_default(),
-            node_ips: host_ips
-                .chain(status.and_then(|status| status.host_ip.as_ref()))
-                .filter_map(parse)
-                .collect(),
+            node_ips: status.map(host_ips).unwrap_or_default(),
             admitted: false,
             listed: true,
         })
     }
 }
 
-fn sidecars(spec: &k8s_openapi::api::core::v1::PodSpec) -> impl Iterator<Item = &Container> {
-    let init_containers = spec.init_containers.iter().flatten();
+fn pod_ips(status: &PodStatus) -> Vec<IpAddr> {
+    let listed = status.pod_ips.items().iter().map(|entry| &entry.ip);
+    listed.chain(&status.pod_ip).filter_map(|ip| ip.parse().ok()).collect()
+}
+
+fn host_ips(status: &PodStatus) -> Vec<IpAddr> {
+    let listed = status.host_ips.items().iter().map(|entry| &entry.ip);
+    listed.chain(&status.host_ip).filter_map(|ip| ip.parse().ok()).collect()
+}
+
+fn sidecars(spec: &PodSpec) -> impl Iterator<Item = &Container> {
+    let init_containers = spec.init_containers.items().iter();
     init_containers.filter(|container| container.restart_policy.as_deref() == Some("Always"))
 }
 
-fn named_ports<'a>(containers: impl Iterator<Item = &'a Container>) -> BTreeMap<(String, Protocol), u16> {
+/// Returns the number of each named port. Of two ports with the same name and protocol, the first counts.
+fn named_ports(spec: &PodSpec) -> BTreeMap<(String, Protocol), u16> {
     let mut named = BTreeMap::new();
-    for port in containers.flat_map(|container| container.ports.iter().flatten()) {
-        let protocol = Protocol::parse(port.protocol.as_deref());
-        if let (Some(name), Some(protocol), Ok(number)) =
-            (&port.name, protocol, u16::try_from(port.container_port))
-        {
-            named.entry((name.clone(), protocol)).or_insert(number);
+    for container in spec.containers.iter().chain(sidecars(spec)) {
+        for port in container.ports.items() {
+            if let Some(name) = &port.name
+                && let Some(protocol) = Protocol::parse(port.protocol.as_deref())
+                && let Ok(number) = u16::try_from(port.container_port)
+            {
+                named.entry((name.clone(), protocol)).or_insert(number);
+            }
         }
     }
     named

@@ -12,7 +12,7 @@ use super::builtin::{BuiltinComponent, NAMESPACE};
 use super::gate::NewPod;
 use super::ingress_proxy::NodeAddresses;
 use super::pod_info::PodInfo;
-use super::rule::{Labels, ParsedPolicy, ParsedRule};
+use super::rule::{Labels, ParsedPolicy, ParsedRule, PeerPod};
 use super::verdict::{PolicyDecision, Verdict};
 use crate::compile::key;
 use crate::ruleset::Flow;
@@ -51,7 +51,9 @@ impl Policies {
     /// | `cluster-ingress` | `k8s-app=ingress`, `app.kubernetes.io/name=ingress-nginx`, `app.kubernetes.io/component=controller` | `http`: 80, `https`: 443, and Gateway listener ports |
     pub fn set_endpoint_slice(&mut self, slice: &EndpointSlice) {
         match BuiltinComponent::from_slice(slice) {
-            Some(builtin) => _ = self.builtins.insert(key(&slice.metadata), builtin),
+            Some(builtin) => {
+                self.builtins.insert(key(&slice.metadata), builtin);
+            }
             None => self.remove_endpoint_slice(&key(&slice.metadata)),
         }
     }
@@ -67,7 +69,10 @@ impl Policies {
         let Some(mut member) = PodInfo::from_pod(pod) else { return self.remove_pod(&name) };
         // Keep the IPs that were reported locally during the pod's network setup until they appear in the
         // pod's status.
-        if let Some(cached) = self.pods.get(&name).filter(|cached| cached.admitted && member.ips.is_empty()) {
+        if let Some(cached) = self.pods.get(&name)
+            && cached.admitted
+            && member.ips.is_empty()
+        {
             member.ips = cached.ips.clone();
             member.admitted = true;
             if member.node.is_empty() {
@@ -115,8 +120,9 @@ impl Policies {
     fn insert_pod(&mut self, name: String, member: PodInfo) {
         self.release_ips(&name);
         for ip in &member.ips {
-            let newer = |owner: &String| self.pods.get(owner).is_some_and(|owner| owner.admitted);
-            if member.admitted || !self.ip_owners.get(ip).is_some_and(newer) {
+            // This node knows of a reused IP before the API server does, whose status may be that of the old owner.
+            let has_admitted_owner = self.pod_with_ip(*ip).is_some_and(|(_, owner)| owner.admitted);
+            if member.admitted || !has_admitted_owner {
                 self.ip_owners.insert(*ip, name.clone());
             }
         }
@@ -125,7 +131,8 @@ impl Policies {
 
     /// Removes the IP-to-pod mappings that still point to this pod.
     fn release_ips(&mut self, name: &str) {
-        for ip in self.pods.get(name).into_iter().flat_map(|pod| &pod.ips) {
+        let Some(pod) = self.pods.get(name) else { return };
+        for ip in &pod.ips {
             if self.ip_owners.get(ip).is_some_and(|owner| owner == name) {
                 self.ip_owners.remove(ip);
             }
@@ -136,11 +143,12 @@ impl Policies {
     pub fn remove_pod(&mut self, name: &str) {
         self.release_ips(name);
         let Some(pod) = self.pods.remove(name) else { return };
-        let is_last = self.pods_in_namespace(&pod.namespace).next().is_none();
-        if is_last && !self.retired.is_empty() {
-            let is_in_namespace = |policy: &&Arc<str>| namespace_of(policy) == pod.namespace;
-            let expired: Vec<_> = self.retired.iter().filter(is_in_namespace).cloned().collect();
-            expired.iter().for_each(|policy| self.remove_policy(policy));
+
+        // The policies that were deleted with the namespace have waited for its last pod.
+        if !self.retired.is_empty() && self.pods_in_namespace(&pod.namespace).next().is_none() {
+            for policy in self.retired.extract_if(.., |policy| namespace_of(policy) == pod.namespace) {
+                self.policies.remove(&policy);
+            }
         }
     }
 
@@ -191,7 +199,9 @@ impl Policies {
     pub(super) fn retain_pods(&mut self, names: &BTreeSet<String>) {
         let stale = self.pods.iter().filter(|(name, pod)| pod.listed && !names.contains(*name));
         let stale: Vec<_> = stale.map(|(name, _)| name.clone()).collect();
-        stale.iter().for_each(|name| self.remove_pod(name));
+        for name in stale {
+            self.remove_pod(&name);
+        }
     }
 
     pub(super) fn retain_namespaces(&mut self, names: &BTreeSet<String>) {
@@ -259,55 +269,43 @@ impl Policies {
     /// Evaluates whether a connection is allowed, and by which policies.
     #[must_use]
     pub fn decide(&self, flow: &Flow) -> Verdict {
-        let sender = self.pod_with_ip(flow.from);
-        let receiver = self.pod_with_ip(flow.to);
-        let name = |pod: Option<(&String, &PodInfo)>| pod.map(|(name, _)| name.clone());
         Verdict {
-            egress: self.decide_direction(
-                sender,
-                PolicyDirection::Egress,
-                (flow.to, receiver),
-                receiver,
-                flow,
-            ),
-            ingress: self.decide_direction(
-                receiver,
-                PolicyDirection::Ingress,
-                (flow.from, sender),
-                receiver,
-                flow,
-            ),
-            sender: name(sender),
-            receiver: name(receiver),
+            sender: self.pod_with_ip(flow.from).map(|(name, _)| name.clone()),
+            egress: self.decide_direction(flow, PolicyDirection::Egress),
+            receiver: self.pod_with_ip(flow.to).map(|(name, _)| name.clone()),
+            ingress: self.decide_direction(flow, PolicyDirection::Ingress),
         }
     }
 
-    fn decide_direction(
-        &self,
-        pod: Option<(&String, &PodInfo)>,
-        direction: PolicyDirection,
-        (address, other): (IpAddr, Option<(&String, &PodInfo)>),
-        receiver: Option<(&String, &PodInfo)>,
-        flow: &Flow,
-    ) -> PolicyDecision {
-        let Some((_, pod)) = pod else { return PolicyDecision::NoPod };
-        let is_from_node = direction == PolicyDirection::Ingress && pod.node_ips.contains(&address);
+    /// Evaluates the sender's egress policies, or the receiver's ingress policies.
+    fn decide_direction(&self, flow: &Flow, direction: PolicyDirection) -> PolicyDecision {
+        let (own_ip, peer_ip) = match direction {
+            PolicyDirection::Egress => (flow.from, flow.to),
+            PolicyDirection::Ingress => (flow.to, flow.from),
+        };
+        let Some((_, pod)) = self.pod_with_ip(own_ip) else { return PolicyDecision::NoPod };
+        let is_from_node = direction == PolicyDirection::Ingress && pod.node_ips.contains(&peer_ip);
         if flow.from == flow.to || is_from_node {
             return PolicyDecision::Near;
         }
+
         let selecting = self.selecting_policies(pod, direction);
         if selecting.is_empty() {
             return PolicyDecision::Open;
         }
-        let other = other.map(|(_, pod)| (pod, self.labels_of(&pod.namespace)));
-        let receiver = receiver.map(|(_, pod)| pod);
+
+        let peer = self
+            .pod_with_ip(peer_ip)
+            .map(|(_, info)| PeerPod { info, namespace_labels: self.labels_of(&info.namespace) });
+        // Named ports are the receiver's, in both directions.
+        let receiver = self.pod_with_ip(flow.to).map(|(_, pod)| pod);
         for (policy, rules) in &selecting {
-            let allows = |rule: &ParsedRule| {
-                rule.allows((address, other), receiver, flow.protocol, flow.port)
-                    || (direction == PolicyDirection::Egress && self.allows_builtin(rule, flow))
-            };
-            if let Some(rule) = rules.iter().position(allows) {
-                return PolicyDecision::Allowed { policy: policy.name.clone(), rule };
+            for (index, rule) in rules.iter().enumerate() {
+                let allows_pod =
+                    rule.allows_peer(peer_ip, peer) && rule.allows_port(receiver, flow.protocol, flow.port);
+                if allows_pod || (direction == PolicyDirection::Egress && self.allows_builtin(rule, flow)) {
+                    return PolicyDecision::Allowed { policy: policy.name.clone(), rule: index };
+                }
             }
         }
         PolicyDecision::Denied { policies: selecting.iter().map(|(policy, _)| policy.name.clone()).collect() }
@@ -316,14 +314,19 @@ impl Policies {
     /// Whether a flow goes to the built-in DNS or ingress proxy, and `rule` allows egress to the pod that
     /// represents it.
     fn allows_builtin(&self, rule: &ParsedRule, flow: &Flow) -> bool {
-        let at_destination = self.builtins.values().filter(|builtin| builtin.addresses.contains(&flow.to));
-        let mut sockets = at_destination
-            .flat_map(|builtin| builtin.port_mappings.iter().map(move |socket| (&builtin.pod, socket)));
-        sockets.any(|(pod, socket)| {
-            let peer = (flow.to, Some((pod, self.labels_of(NAMESPACE))));
-            (socket.protocol, socket.node_port) == (flow.protocol, flow.port)
-                && rule.allows(peer, Some(pod), flow.protocol, socket.pod_port)
-        })
+        for builtin in self.builtins.values() {
+            let pod = PeerPod { info: &builtin.pod, namespace_labels: self.labels_of(NAMESPACE) };
+            if !builtin.addresses.contains(&flow.to) || !rule.allows_peer(flow.to, Some(pod)) {
+                continue;
+            }
+            for mapping in &builtin.port_mappings {
+                let is_destination = mapping.protocol == flow.protocol && mapping.node_port == flow.port;
+                if is_destination && rule.allows_port(Some(pod.info), flow.protocol, mapping.pod_port) {
+                    return true;
+                }
+            }
+        }
+        false
     }
 }
 

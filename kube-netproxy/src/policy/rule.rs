@@ -17,7 +17,9 @@ use super::pod_info::PodInfo;
 use super::sync::RuleLimit;
 use crate::Protocol;
 use crate::limits::Rejection;
+use crate::ruleset::PortRange;
 
+/// The length of a selector that costs as much as one rule.
 const SELECTOR_BYTES_PER_RULE: usize = 1024;
 
 pub(super) type Labels = BTreeMap<String, String>;
@@ -64,10 +66,17 @@ pub(super) struct PodPeer {
     pub(super) pods: Selector,
 }
 
+/// A pod at the other end of a connection.
+#[derive(Clone, Copy)]
+pub(super) struct PeerPod<'a> {
+    pub(super) info: &'a PodInfo,
+    pub(super) namespace_labels: &'a Labels,
+}
+
 /// A `NetworkPolicyPort`: a port range or a named port of one protocol.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum RulePort {
-    Range(Protocol, u16, u16),
+    Range(PortRange),
     /// A named port, resolved on the destination pod.
     Named(Protocol, String),
 }
@@ -76,22 +85,28 @@ impl ParsedPolicy {
     pub(super) fn from_network_policy(policy: &NetworkPolicy) -> Self {
         let namespace = policy.metadata.namespace.clone().unwrap_or_default();
         let name = format!("{namespace}/{}", policy.metadata.name.as_deref().unwrap_or_default());
-        let spec = policy.spec.clone().unwrap_or_default();
-        let (has_ingress, has_egress) = policy_types(&spec);
-        let ingress =
-            spec.ingress.into_iter().flatten().map(|rule| ParsedRule::new(rule.from, rule.ports, &namespace));
-        let ingress = Vec::from_iter(ingress);
-        let mut ports = ingress.iter().flat_map(|rule| rule.ports.iter().flatten());
-        let has_named_ingress_ports = ports.any(|port| matches!(port, RulePort::Named(..)));
-        let egress =
-            spec.egress.into_iter().flatten().map(|rule| ParsedRule::new(rule.to, rule.ports, &namespace));
+        let mut spec = policy.spec.clone().unwrap_or_default();
+
+        let mut ingress = None;
+        if applies_to_ingress(&spec) {
+            let rules = spec.ingress.take().unwrap_or_default().into_iter();
+            ingress = Some(
+                rules.map(|rule| ParsedRule::new(rule.from, rule.ports, &namespace)).collect::<Vec<_>>(),
+            );
+        }
+        let mut egress = None;
+        if applies_to_egress(&spec) {
+            let rules = spec.egress.take().unwrap_or_default().into_iter();
+            egress = Some(rules.map(|rule| ParsedRule::new(rule.to, rule.ports, &namespace)).collect());
+        }
+
         Self {
             name: name.into(),
             selector: parse_selector(spec.pod_selector.unwrap_or_default()),
             uid: policy.metadata.uid.clone(),
-            has_named_ingress_ports,
-            ingress: has_ingress.then_some(ingress),
-            egress: has_egress.then(|| egress.collect()),
+            has_named_ingress_ports: ingress.iter().flatten().any(ParsedRule::has_named_port),
+            ingress,
+            egress,
             namespace,
         }
     }
@@ -121,20 +136,24 @@ impl ParsedPolicy {
     }
 
     pub(super) fn selects(&self, pod: &PodInfo) -> bool {
-        let matches = |selector: &Selector| selector.matches(&pod.labels);
-        pod.namespace == self.namespace && self.selector.as_ref().is_none_or(matches)
+        pod.namespace == self.namespace
+            && self.selector.as_ref().is_none_or(|selector| selector.matches(&pod.labels))
     }
 }
 
-/// Returns whether a policy applies to ingress and to egress. The API server defaults `policyTypes`; if it is
-/// missing, it is derived from the rules.
-fn policy_types(spec: &NetworkPolicySpec) -> (bool, bool) {
+/// The API server defaults `policyTypes`. Without it, every policy applies to ingress.
+fn applies_to_ingress(spec: &NetworkPolicySpec) -> bool {
     match spec.policy_types.as_deref() {
-        None | Some([]) => (true, spec.egress.as_ref().is_some_and(|rules| !rules.is_empty())),
-        Some(types) => {
-            let has = |policy_type: &str| types.iter().any(|name| name == policy_type);
-            (has("Ingress"), has("Egress"))
-        }
+        None | Some([]) => true,
+        Some(types) => types.iter().any(|name| name == "Ingress"),
+    }
+}
+
+/// Without `policyTypes`, a policy applies to egress if it has such rules.
+fn applies_to_egress(spec: &NetworkPolicySpec) -> bool {
+    match spec.policy_types.as_deref() {
+        None | Some([]) => spec.egress.as_ref().is_some_and(|rules| !rules.is_empty()),
+        Some(types) => types.iter().any(|name| name == "Egress"),
     }
 }
 
@@ -165,16 +184,13 @@ impl ParsedRule {
         peers.saturating_mul(self.ports.as_ref().map_or(1, |ports| ports.len().max(1)))
     }
 
-    /// Whether the rule allows `peer` (an address and its pod, if any) and the given port of the destination pod.
-    pub(super) fn allows(
-        &self,
-        peer: (IpAddr, Option<(&PodInfo, &Labels)>),
-        receiver: Option<&PodInfo>,
-        protocol: Protocol,
-        port: u16,
-    ) -> bool {
-        self.peers.as_ref().is_none_or(|peers| peers.iter().any(|allowed| allowed.matches(peer.0, peer.1)))
-            && self.allows_port(receiver, protocol, port)
+    fn has_named_port(&self) -> bool {
+        self.ports.iter().flatten().any(|port| matches!(port, RulePort::Named(..)))
+    }
+
+    /// Whether the rule allows an address, which belongs to `pod` if it is a pod's.
+    pub(super) fn allows_peer(&self, address: IpAddr, pod: Option<PeerPod<'_>>) -> bool {
+        self.peers.as_ref().is_none_or(|peers| peers.iter().any(|allowed| allowed.matches(address, pod)))
     }
 
     pub(super) fn allows_port(&self, receiver: Option<&PodInfo>, protocol: Protocol, port: u16) -> bool {
@@ -192,6 +208,8 @@ impl RulePeer {
             Self::IpBlock { except, .. } => 1 + except.len(),
         }
     }
+
+    /// Returns `None` for an invalid peer, which matches nothing.
     fn parse(peer: NetworkPolicyPeer, namespace: &str) -> Option<Self> {
         if let Some(block) = peer.ip_block {
             return Self::from_ip_block(&block);
@@ -220,9 +238,9 @@ impl RulePeer {
         Some(Self::IpBlock { range: range.trunc(), except: except.iter().map(IpNet::trunc).collect() })
     }
 
-    pub(super) fn matches(&self, address: IpAddr, pod: Option<(&PodInfo, &Labels)>) -> bool {
+    pub(super) fn matches(&self, address: IpAddr, pod: Option<PeerPod<'_>>) -> bool {
         match self {
-            Self::Pods(peer) => pod.is_some_and(|(pod, namespace)| peer.matches(pod, namespace)),
+            Self::Pods(peer) => pod.is_some_and(|pod| peer.matches(pod.info, pod.namespace_labels)),
             Self::IpBlock { range, except } => {
                 range.contains(&address) && !except.iter().any(|part| part.contains(&address))
             }
@@ -244,27 +262,32 @@ impl PodPeer {
 impl RulePort {
     fn parse(port: NetworkPolicyPort) -> Option<Self> {
         let protocol = Protocol::parse(port.protocol.as_deref())?;
-        let number = |number: i32| u16::try_from(number).ok().filter(|number| *number > 0);
         match port.port {
-            None => Some(Self::Range(protocol, 0, u16::MAX)),
+            None => Some(Self::Range(PortRange { protocol, first: 0, last: u16::MAX })),
             Some(IntOrString::String(name)) => Some(Self::Named(protocol, name)),
             Some(IntOrString::Int(first)) => {
-                let first = number(first)?;
-                Some(Self::Range(protocol, first, port.end_port.map_or(Some(first), number)?))
+                let last = port.end_port.unwrap_or(first);
+                Some(Self::Range(PortRange {
+                    protocol,
+                    first: port_number(first)?,
+                    last: port_number(last)?,
+                }))
             }
         }
     }
 
     fn matches(&self, receiver: Option<&PodInfo>, flow_protocol: Protocol, port: u16) -> bool {
         match self {
-            Self::Range(protocol, first, last) => {
-                *protocol == flow_protocol && (*first..=*last).contains(&port)
-            }
+            Self::Range(range) => range.contains(flow_protocol, port),
             Self::Named(protocol, name) => {
-                let numbers = receiver.map(|pod| &pod.ports);
+                let Some(receiver) = receiver else { return false };
                 *protocol == flow_protocol
-                    && numbers.and_then(|all| all.get(&(name.clone(), flow_protocol))) == Some(&port)
+                    && receiver.ports.get(&(name.clone(), flow_protocol)) == Some(&port)
             }
         }
     }
+}
+
+fn port_number(number: i32) -> Option<u16> {
+    u16::try_from(number).ok().filter(|number| *number > 0)
 }

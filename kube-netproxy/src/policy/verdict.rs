@@ -45,33 +45,39 @@ impl Verdict {
     /// Whether both the egress and the ingress side allow the connection.
     #[must_use]
     pub fn is_allowed(&self) -> bool {
-        ![&self.egress, &self.ingress].iter().any(|side| matches!(side, PolicyDecision::Denied { .. }))
+        !matches!(self.egress, PolicyDecision::Denied { .. })
+            && !matches!(self.ingress, PolicyDecision::Denied { .. })
     }
 }
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.is_allowed() { "allowed" } else { "denied" })?;
-        let sides = [(&self.sender, &self.egress, "send"), (&self.receiver, &self.ingress, "receive")];
-        let known = sides.into_iter().filter_map(|(pod, side, verb)| Some((pod.as_ref()?, side, verb)));
-        for (index, (pod, side, verb)) in known.enumerate() {
-            f.write_str(if index == 0 { ": " } else { "; " })?;
-            match side {
-                PolicyDecision::Allowed { policy, rule } => {
-                    write!(f, "{pod} may {verb} it by rule {rule} of {policy}")?;
-                }
-                PolicyDecision::Denied { policies } => {
-                    let names = policies.join(", ");
-                    write!(f, "{pod} may not {verb} it: no rule of {names} allows it")?;
-                }
-                PolicyDecision::Near => {
-                    write!(f, "{pod} may {verb} it, as both are the same or on one node")?
-                }
-                PolicyDecision::Open | PolicyDecision::NoPod => {
-                    write!(f, "{pod} may {verb} it, as no policy is about that")?
-                }
-            }
+
+        let mut separator = ": ";
+        if let Some(sender) = &self.sender {
+            f.write_str(separator)?;
+            self.egress.explain(f, sender, "send")?;
+            separator = "; ";
+        }
+        if let Some(receiver) = &self.receiver {
+            f.write_str(separator)?;
+            self.ingress.explain(f, receiver, "receive")?;
         }
         Ok(())
+    }
+}
+
+impl PolicyDecision {
+    fn explain(&self, f: &mut fmt::Formatter<'_>, pod: &str, verb: &str) -> fmt::Result {
+        match self {
+            Self::Allowed { policy, rule } => write!(f, "{pod} may {verb} it by rule {rule} of {policy}"),
+            Self::Denied { policies } => {
+                let names = policies.join(", ");
+                write!(f, "{pod} may not {verb} it: no rule of {names} allows it")
+            }
+            Self::Near => write!(f, "{pod} may {verb} it, as both are the same or on one node"),
+            Self::Open | Self::NoPod => write!(f, "{pod} may {verb} it, as no policy is about that"),
+        }
     }
 }

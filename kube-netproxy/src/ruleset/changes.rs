@@ -23,6 +23,22 @@ pub(crate) enum Change {
     LocalEndpoint(IpAddr),
 }
 
+impl Change {
+    pub(crate) fn frontend(self) -> Option<FrontendKey> {
+        match self {
+            Self::Frontend(key) => Some(key),
+            Self::LocalEndpoint(_) => None,
+        }
+    }
+
+    pub(crate) fn local_endpoint(self) -> Option<IpAddr> {
+        match self {
+            Self::LocalEndpoint(address) => Some(address),
+            Self::Frontend(_) => None,
+        }
+    }
+}
+
 /// The most recent changes of a ruleset.
 #[derive(Debug)]
 pub(super) struct ChangeJournal {
@@ -47,6 +63,7 @@ impl ChangeJournal {
         Version { origin: self.origin, number: self.number }
     }
 
+    /// Returns the changes after `base`, or `None` if it is of another ruleset or older than the journal.
     pub(super) fn since(&self, base: Option<Version>) -> Option<BTreeSet<Change>> {
         let base = base.filter(|base| base.origin == self.origin)?;
         let behind = usize::try_from(self.number.saturating_sub(base.number)).ok()?;

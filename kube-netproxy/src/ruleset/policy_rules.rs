@@ -70,6 +70,12 @@ pub struct PortRange {
     pub last: u16,
 }
 
+impl PortRange {
+    pub(crate) fn contains(self, protocol: Protocol, port: u16) -> bool {
+        self.protocol == protocol && (self.first..=self.last).contains(&port)
+    }
+}
+
 impl PolicyRules {
     /// Whether no pod is isolated.
     #[must_use]
@@ -80,17 +86,19 @@ impl PolicyRules {
     /// Whether these rules allow a new connection. Only the policies of pods on this node are considered.
     #[must_use]
     pub fn allows(&self, flow: &Flow) -> bool {
-        let side = |pods: &BTreeMap<IpAddr, Arc<[AllowRule]>>, pod, other| {
-            let allows = |allowance: &AllowRule| {
-                self.peers_contain(&allowance.peers, other)
-                    && allowance.ports.is_none_or(|ports| {
-                        ports.protocol == flow.protocol && (ports.first..=ports.last).contains(&flow.port)
-                    })
-            };
-            pods.get(&pod).is_none_or(|allowances| allowances.iter().any(allows))
-        };
-        flow.from == flow.to
-            || (side(&self.egress, flow.from, flow.to) && side(&self.ingress, flow.to, flow.from))
+        if flow.from == flow.to {
+            return true;
+        }
+        let may_send = self.egress.get(&flow.from).is_none_or(|rules| self.any_allows(rules, flow.to, flow));
+        may_send && self.ingress.get(&flow.to).is_none_or(|rules| self.any_allows(rules, flow.from, flow))
+    }
+
+    /// Whether one of an isolated pod's rules allows `peer` and the flow's port.
+    fn any_allows(&self, rules: &[AllowRule], peer: IpAddr, flow: &Flow) -> bool {
+        rules.iter().any(|rule| {
+            self.peers_contain(&rule.peers, peer)
+                && rule.ports.is_none_or(|ports| ports.contains(flow.protocol, flow.port))
+        })
     }
 
     fn peers_contain(&self, peers: &Peers, address: IpAddr) -> bool {

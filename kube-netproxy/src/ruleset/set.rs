@@ -19,8 +19,13 @@ pub(crate) struct ServiceRules {
     pub(crate) local_endpoints: Vec<IpAddr>,
 }
 
-/// A Service's `namespace/name` and the frontend that it requests for an address and port.
-type ServiceFrontendCandidate = (Arc<str>, Arc<Frontend>);
+/// The frontend that a Service requests for an address and port.
+#[derive(Debug, Clone)]
+struct Claim {
+    /// The Service's `namespace/name`.
+    service: Arc<str>,
+    frontend: Arc<Frontend>,
+}
 
 /// All Service rules of a node, as [`compile`](crate::compile()) or a [`Proxy`](crate::Proxy) computes them.
 ///
@@ -29,9 +34,11 @@ type ServiceFrontendCandidate = (Arc<str>, Arc<Frontend>);
 #[derive(Debug, Clone, Default)]
 pub struct Ruleset {
     services: BTreeMap<Arc<str>, Arc<ServiceRules>>,
-    claims: BTreeMap<FrontendKey, Vec<ServiceFrontendCandidate>>,
+    /// The claims to each address and port, sorted by Service. The first one is in effect.
+    claims: BTreeMap<FrontendKey, Vec<Claim>>,
     /// Source-restricted frontends, keyed by the Service's `namespace/name`.
     guarded: BTreeMap<Arc<str>, BTreeMap<FrontendKey, SourceRangeFilter>>,
+    /// The number of Services that have each endpoint on this node.
     local_endpoints: BTreeMap<IpAddr, usize>,
     service_cidrs: Vec<IpNet>,
     journal: ChangeJournal,
@@ -67,6 +74,7 @@ impl Ruleset {
         if old == new {
             return;
         }
+
         for key in old.frontends.keys().filter(|key| !new.frontends.contains_key(key)) {
             self.unclaim(key, &name);
         }
@@ -81,11 +89,13 @@ impl Ruleset {
     /// Replaces a Service's source-restricted frontends. Each needs a frontend at the same address in the Service's
     /// [`ServiceRules`], for dataplanes that do not support source ranges.
     pub(crate) fn set_guarded(&mut self, service: &str, guarded: BTreeMap<FrontendKey, SourceRangeFilter>) {
-        let old = match guarded.is_empty() {
-            true => self.guarded.remove(service),
-            false => self.guarded.insert(Arc::from(service), guarded.clone()),
+        let old = if guarded.is_empty() {
+            self.guarded.remove(service)
+        } else {
+            self.guarded.insert(Arc::from(service), guarded.clone())
         };
         let old = old.unwrap_or_default();
+
         let keys = old.keys().chain(guarded.keys().filter(|key| !old.contains_key(*key)));
         for key in keys.filter(|key| old.get(*key) != guarded.get(*key)) {
             self.journal.push(Change::Frontend(*key));
@@ -104,9 +114,9 @@ impl Ruleset {
 
     fn claim(&mut self, key: FrontendKey, name: &Arc<str>, frontend: Arc<Frontend>) {
         let claims = self.claims.entry(key).or_default();
-        match claims.binary_search_by(|(other, _)| other.cmp(name)) {
-            Ok(index) => claims[index].1 = frontend,
-            Err(index) => claims.insert(index, (name.clone(), frontend)),
+        match claims.binary_search_by(|claim| claim.service.cmp(name)) {
+            Ok(index) => claims[index].frontend = frontend,
+            Err(index) => claims.insert(index, Claim { service: name.clone(), frontend }),
         }
         self.journal.push(Change::Frontend(key));
     }
@@ -115,7 +125,7 @@ impl Ruleset {
         let Some(claims) = self.claims.get_mut(key) else {
             return;
         };
-        claims.retain(|(other, _)| other != name);
+        claims.retain(|claim| claim.service != *name);
         if claims.is_empty() {
             self.claims.remove(key);
         }
@@ -123,6 +133,7 @@ impl Ruleset {
     }
 
     fn count_endpoints(&mut self, old: &[IpAddr], new: &[IpAddr]) {
+        // The new addresses are counted first, so that one in both lists never drops to zero.
         for address in new {
             let count = self.local_endpoints.entry(*address).or_default();
             *count += 1;
@@ -167,7 +178,7 @@ impl Ruleset {
     /// Returns the effective frontend for an address and port.
     #[must_use]
     pub fn frontend(&self, key: &FrontendKey) -> Option<&Arc<Frontend>> {
-        self.claims.get(key)?.first().map(|(_, frontend)| frontend)
+        self.claims.get(key)?.first().map(|claim| &claim.frontend)
     }
 
     /// Returns the frontend that `loadBalancerSourceRanges` restricts at an address and port, if any. For
@@ -177,13 +188,13 @@ impl Ruleset {
         if self.guarded.is_empty() {
             return None;
         }
-        let (owner, _) = self.claims.get(key)?.first()?;
-        self.guarded.get(owner)?.get(key)
+        let claim = self.claims.get(key)?.first()?;
+        self.guarded.get(&claim.service)?.get(key)
     }
 
     /// Returns all effective frontends, sorted by key.
     pub fn frontends(&self) -> impl Iterator<Item = (&FrontendKey, &Arc<Frontend>)> {
-        self.claims.iter().filter_map(|(key, claims)| Some((key, &claims.first()?.1)))
+        self.claims.iter().filter_map(|(key, claims)| Some((key, &claims.first()?.frontend)))
     }
 
     /// Whether the address belongs to a Service endpoint on this node.
@@ -207,22 +218,14 @@ impl Ruleset {
     /// full sync is needed, because that version is unknown or too old, or has other Service CIDRs.
     #[must_use]
     pub fn changed_frontends(&self, base: Option<Version>) -> Option<Vec<FrontendKey>> {
-        let frontend = |change| match change {
-            Change::Frontend(key) => Some(key),
-            Change::LocalEndpoint(_) => None,
-        };
-        Some(self.changes_since(base)?.into_iter().filter_map(frontend).collect())
+        Some(self.changes_since(base)?.into_iter().filter_map(Change::frontend).collect())
     }
 
     /// Returns the local endpoints that may have been added or removed since version `base`. Returns `None` whenever
     /// [`changed_frontends`](Self::changed_frontends) does.
     #[must_use]
     pub fn changed_local_endpoints(&self, base: Option<Version>) -> Option<Vec<IpAddr>> {
-        let endpoint = |change| match change {
-            Change::LocalEndpoint(address) => Some(address),
-            Change::Frontend(_) => None,
-        };
-        Some(self.changes_since(base)?.into_iter().filter_map(endpoint).collect())
+        Some(self.changes_since(base)?.into_iter().filter_map(Change::local_endpoint).collect())
     }
 
     pub(crate) fn changes_since(&self, base: Option<Version>) -> Option<BTreeSet<Change>> {

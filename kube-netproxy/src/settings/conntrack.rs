@@ -4,13 +4,34 @@ use serde_json::Value;
 
 use super::ValidationErrors;
 
-/// The conntrack timeouts: JSON field name, field name in error messages, and sysctl name.
-const TIMEOUT_FIELDS: [(&str, &str, &str); 4] = [
-    ("tcpEstablishedTimeout", "TCPEstablishedTimeout", "nf_conntrack_tcp_timeout_established"),
-    ("tcpCloseWaitTimeout", "TCPCloseWaitTimeout", "nf_conntrack_tcp_timeout_close_wait"),
-    ("udpTimeout", "UDPTimeout", "nf_conntrack_udp_timeout"),
-    ("udpStreamTimeout", "UDPStreamTimeout", "nf_conntrack_udp_timeout_stream"),
+/// A conntrack timeout.
+struct TimeoutField {
+    json_name: &'static str,
+    /// The field's name in error messages.
+    go_name: &'static str,
+    sysctl: &'static str,
+}
+
+const TIMEOUT_FIELDS: [TimeoutField; 4] = [
+    TimeoutField {
+        json_name: "tcpEstablishedTimeout",
+        go_name: "TCPEstablishedTimeout",
+        sysctl: "nf_conntrack_tcp_timeout_established",
+    },
+    TimeoutField {
+        json_name: "tcpCloseWaitTimeout",
+        go_name: "TCPCloseWaitTimeout",
+        sysctl: "nf_conntrack_tcp_timeout_close_wait",
+    },
+    TimeoutField { json_name: "udpTimeout", go_name: "UDPTimeout", sysctl: "nf_conntrack_udp_timeout" },
+    TimeoutField {
+        json_name: "udpStreamTimeout",
+        go_name: "UDPStreamTimeout",
+        sysctl: "nf_conntrack_udp_timeout_stream",
+    },
 ];
+const DEFAULT_MAX_PER_CORE: u64 = 32_768;
+const DEFAULT_MIN: u64 = 131_072;
 /// The cap on the entries derived from the number of cores, which bounds the table's memory.
 const MAX_SCALED_ENTRIES: u64 = 1 << 20;
 const SECTION: &str = "KubeProxyConntrackConfiguration";
@@ -18,37 +39,46 @@ const SECTION: &str = "KubeProxyConntrackConfiguration";
 /// The conntrack settings of a configuration. Omitted or zero values leave the host's settings unchanged.
 #[derive(Debug, Clone)]
 pub(super) struct ConntrackSettings {
-    per_core: u64,
-    least: u64,
+    max_per_core: u64,
+    min: u64,
+    /// The sysctls that do not depend on the number of cores.
     fixed: Vec<(&'static str, u64)>,
 }
 
 impl ConntrackSettings {
     pub(super) fn read(section: &Value, errors: &mut ValidationErrors) -> Self {
-        let mut number = |name: &str, field: &str| {
-            errors.parse(
-                &format!("{SECTION}.{field}"),
-                &section.get(name)?.to_string(),
-                "must be greater than or equal to 0",
-            )
-        };
-        // If only one of `maxPerCore` and `min` is set, the other gets upstream's default.
-        let (per_core, least) = match (number("maxPerCore", "MaxPerCore"), number("min", "Min")) {
+        let max_per_core = parse_count(section.get("maxPerCore"), "MaxPerCore", errors);
+        let min = parse_count(section.get("min"), "Min", errors);
+        // If only one of the two is set, the other gets upstream's default.
+        let (max_per_core, min) = match (max_per_core, min) {
             (None, None) => (0, 0),
-            (per_core, least) => (per_core.unwrap_or(32_768), least.unwrap_or(131_072)),
+            _ => (max_per_core.unwrap_or(DEFAULT_MAX_PER_CORE), min.unwrap_or(DEFAULT_MIN)),
         };
-        let mut fixed = vec![("nf_conntrack_tcp_be_liberal", u64::from(section["tcpBeLiberal"] == true))];
-        for (name, field, parameter) in TIMEOUT_FIELDS {
-            let Some(text) = section[name].as_str().filter(|text| *text != "0") else { continue };
-            fixed.push((parameter, errors.parse_duration(&format!("{SECTION}.{field}"), text).as_secs()));
+
+        let mut fixed = Vec::new();
+        if section["tcpBeLiberal"] == true {
+            fixed.push(("nf_conntrack_tcp_be_liberal", 1));
         }
-        Self { per_core, least, fixed }
+        for field in TIMEOUT_FIELDS {
+            let Some(text) = section[field.json_name].as_str().filter(|text| *text != "0") else { continue };
+            let seconds = errors.parse_duration(&format!("{SECTION}.{}", field.go_name), text).as_secs();
+            if seconds > 0 {
+                fixed.push((field.sysctl, seconds));
+            }
+        }
+        Self { max_per_core, min, fixed }
     }
 
     pub(super) fn parameters(&self, cores: u64) -> Vec<(&'static str, u64)> {
-        let max_entries = (self.per_core > 0).then(|| {
-            ("nf_conntrack_max", self.per_core.saturating_mul(cores).min(MAX_SCALED_ENTRIES).max(self.least))
-        });
-        self.fixed.iter().copied().filter(|(_, value)| *value > 0).chain(max_entries).collect()
+        let mut parameters = self.fixed.clone();
+        if self.max_per_core > 0 {
+            let scaled = self.max_per_core.saturating_mul(cores).min(MAX_SCALED_ENTRIES);
+            parameters.push(("nf_conntrack_max", scaled.max(self.min)));
+        }
+        parameters
     }
+}
+
+fn parse_count(value: Option<&Value>, field: &str, errors: &mut ValidationErrors) -> Option<u64> {
+    errors.parse(&format!("{SECTION}.{field}"), &value?.to_string(), "must be greater than or equal to 0")
 }

@@ -1,6 +1,7 @@
 //! The serialized form of a `KubeProxyConfiguration` (`kubeproxy.config.k8s.io/v1alpha1`).
 
 use std::collections::BTreeMap;
+use std::net::{Ipv6Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -9,6 +10,10 @@ use serde_json::Value;
 pub(super) const API_VERSION: &str = "kubeproxy.config.k8s.io/v1alpha1";
 /// The supported `kind`.
 pub(super) const KIND: &str = "KubeProxyConfiguration";
+
+pub(super) const DEFAULT_MASQUERADE_BIT: i32 = 14;
+const HEALTHZ_PORT: u16 = 10256;
+const METRICS_PORT: u16 = 10249;
 
 /// A `KubeProxyConfiguration` file. Durations use Go's notation; an absent or zero duration means the default.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -90,30 +95,41 @@ impl Default for KubeProxyConfiguration {
 impl KubeProxyConfiguration {
     /// Applies defaults to fields that are absent, empty or zero.
     pub(super) fn set_defaults(&mut self) {
-        let fill = |field: &mut String, value: &str| {
-            if matches!(field.as_str(), "" | "0" | "0s") {
-                value.clone_into(field);
-            }
-        };
-        fill(&mut self.bind_address, "0.0.0.0");
-        let is_ipv6 = self.bind_address.contains(':');
-        let (unspecified, loopback) = if is_ipv6 { ("[::]", "[::1]") } else { ("0.0.0.0", "127.0.0.1") };
-        fill(&mut self.healthz_bind_address, unspecified);
-        fill(&mut self.metrics_bind_address, loopback);
-        for (address, port) in
-            [(&mut self.healthz_bind_address, 10256), (&mut self.metrics_bind_address, 10249)]
-        {
-            if address.parse::<std::net::SocketAddr>().is_err() && !address.ends_with(&format!(":{port}")) {
-                let is_bare_ipv6 = address.parse::<std::net::Ipv6Addr>().is_ok();
-                *address =
-                    if is_bare_ipv6 { format!("[{address}]:{port}") } else { format!("{address}:{port}") };
-            }
+        set_default(&mut self.bind_address, "0.0.0.0");
+
+        // The servers listen in the IP family of the bind address.
+        if self.bind_address.contains(':') {
+            set_default(&mut self.healthz_bind_address, "[::]");
+            set_default(&mut self.metrics_bind_address, "[::1]");
+        } else {
+            set_default(&mut self.healthz_bind_address, "0.0.0.0");
+            set_default(&mut self.metrics_bind_address, "127.0.0.1");
         }
-        fill(&mut self.config_sync_period, "15m0s");
+        set_default_port(&mut self.healthz_bind_address, HEALTHZ_PORT);
+        set_default_port(&mut self.metrics_bind_address, METRICS_PORT);
+
+        set_default(&mut self.config_sync_period, "15m0s");
         for rules in [&mut self.iptables, &mut self.nftables] {
-            rules.masquerade_bit.get_or_insert(14);
-            fill(&mut rules.sync_period, "30s");
-            fill(&mut rules.min_sync_period, "10ms");
+            rules.masquerade_bit.get_or_insert(DEFAULT_MASQUERADE_BIT);
+            set_default(&mut rules.sync_period, "30s");
+            set_default(&mut rules.min_sync_period, "10ms");
         }
     }
+}
+
+fn set_default(field: &mut String, value: &str) {
+    if matches!(field.as_str(), "" | "0" | "0s") {
+        value.clone_into(field);
+    }
+}
+
+fn set_default_port(address: &mut String, port: u16) {
+    if address.parse::<SocketAddr>().is_ok() || address.ends_with(&format!(":{port}")) {
+        return;
+    }
+    *address = if address.parse::<Ipv6Addr>().is_ok() {
+        format!("[{address}]:{port}")
+    } else {
+        format!("{address}:{port}")
+    };
 }

@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::cidrs::pod_cidrs;
 use crate::{Config, Error, Result};
 use conntrack::ConntrackSettings;
-use document::{API_VERSION, KIND, KubeProxyConfiguration, ProxyModeConfig};
+use document::{API_VERSION, DEFAULT_MASQUERADE_BIT, KIND, KubeProxyConfiguration, ProxyModeConfig};
 
 /// The settings of a proxy and its process, from a `KubeProxyConfiguration` (`kubeproxy.config.k8s.io/v1alpha1`).
 ///
@@ -88,7 +88,6 @@ impl Settings {
     ///
     /// # Errors
     /// Returns [`Error::Settings`] with all validation errors, worded as in upstream kube-proxy.
-    ///
     /// ```
     /// let settings = kube_netproxy::Settings::from_yaml("
     /// apiVersion: kubeproxy.config.k8s.io/v1alpha1
@@ -106,7 +105,7 @@ impl Settings {
         document.set_defaults();
         let mut errors = ValidationErrors::default();
         let settings = build_settings(document, &mut errors);
-        match errors.0.as_slice() {
+        match errors.messages.as_slice() {
             [] => Ok(settings),
             [single] => Err(Error::Settings { reason: single.clone() }),
             several => Err(Error::Settings { reason: format!("[{}]", several.join(", ")) }),
@@ -191,8 +190,11 @@ fn decode(text: &str) -> Result<KubeProxyConfiguration> {
     let file =
         yaml::Document::parse(text).and_then(yaml::Document::strict).map_err(settings_error)?.without(&[]);
     let value: Value = file.decode().map_err(settings_error)?;
-    let field = |name| value.get(name).and_then(Value::as_str).unwrap_or_default();
-    match (field("kind"), field("apiVersion")) {
+
+    // The kind is checked first, so that another kind of file is not reported by one of its fields.
+    let kind = value["kind"].as_str().unwrap_or_default();
+    let api_version = value["apiVersion"].as_str().unwrap_or_default();
+    match (kind, api_version) {
         (KIND, API_VERSION) => file.decode().map_err(settings_error),
         ("", _) => Err(settings_error("Object 'Kind' is missing")),
         (_, "") => Err(settings_error("Object 'apiVersion' is missing")),
@@ -204,11 +206,13 @@ fn decode(text: &str) -> Result<KubeProxyConfiguration> {
 
 /// Validation errors, worded as in upstream kube-proxy because users search for these messages.
 #[derive(Default)]
-struct ValidationErrors(Vec<String>);
+struct ValidationErrors {
+    messages: Vec<String>,
+}
 
 impl ValidationErrors {
     fn invalid(&mut self, field: &str, value: &str, reason: &str) {
-        self.0.push(format!("KubeProxyConfiguration.{field}: Invalid value: {value:?}: {reason}"));
+        self.messages.push(format!("KubeProxyConfiguration.{field}: Invalid value: {value:?}: {reason}"));
     }
 
     fn parse<T: FromStr>(&mut self, field: &str, value: &str, reason: &str) -> Option<T> {
@@ -220,9 +224,10 @@ impl ValidationErrors {
     }
 
     fn parse_duration(&mut self, field: &str, value: &str) -> Duration {
-        let parsed = kube_api_values::duration::parse(value);
-        let parsed =
-            parsed.inspect_err(|_| self.invalid(field, value, "invalid duration")).unwrap_or_default();
+        let Ok(parsed) = kube_api_values::duration::parse(value) else {
+            self.invalid(field, value, "invalid duration");
+            return Duration::ZERO;
+        };
         if parsed.is_negative() {
             self.invalid(field, value, "must be greater than or equal to 0");
         }
@@ -232,51 +237,57 @@ impl ValidationErrors {
     fn parse_cidrs<'a>(&mut self, field: &str, list: impl Iterator<Item = &'a str>) -> Vec<IpNet> {
         list.filter_map(|range| self.parse(field, range.trim(), "must be a valid CIDR")).collect()
     }
+
+    fn parse_address(&mut self, field: &str, value: &str) -> SocketAddr {
+        self.parse(field, value, "must be IP:port").unwrap_or(SocketAddr::from(([0, 0, 0, 0], 0)))
+    }
 }
 
+/// Converts the document. An invalid field gets a placeholder, so that `errors` reports all of them at once.
 fn build_settings(document: KubeProxyConfiguration, errors: &mut ValidationErrors) -> Settings {
-    const ADDRESS: &str = "must be IP:port";
-    let unspecified = SocketAddr::from(([0, 0, 0, 0], 0));
     let (mode, rules) = parse_mode(&document, errors);
-    let node_ports = match document.node_port_addresses.as_slice() {
-        [primary] if primary == "primary" => NodePorts::Primary,
-        _ => NodePorts::Listed,
-    };
-    let listed = document.node_port_addresses.iter().filter(|_| node_ports == NodePorts::Listed);
     let (local_traffic, cluster_interfaces) = parse_detect_local(&document, errors);
+    // This period has no effect, but is validated as upstream does.
     errors.parse_duration("ConfigSyncPeriod", &document.config_sync_period);
     let node_ip: Option<IpAddr> = errors.parse(
         "BindAddress",
         &document.bind_address,
         "not a valid textual representation of an IP address",
     );
-    // `clusterCIDR` is ignored when local traffic is detected by interface.
-    let ranges = document.cluster_cidr.split(',').filter(|range| !range.is_empty());
-    let ranges = ranges.filter(|_| local_traffic != LocalTraffic::Interfaces);
-    let bit = rules.masquerade_bit.unwrap_or(14);
+    let bit = rules.masquerade_bit.unwrap_or(DEFAULT_MASQUERADE_BIT);
     if !(0..=31).contains(&bit) {
         errors.invalid("MasqueradeBit", &bit.to_string(), "must be within the range [0, 31]");
     }
-    let proxy = Config {
-        cluster_cidrs: errors.parse_cidrs("ClusterCIDR", ranges),
+
+    let mut proxy = Config {
         cluster_interfaces,
         masquerade_all: rules.masquerade_all,
         masquerade_bit: u8::try_from(bit).unwrap_or_default(),
-        node_port_addresses: errors.parse_cidrs("NodePortAddresses", listed.map(String::as_str)),
-        min_sync_period: errors.parse_duration("MinSyncPeriod", &rules.min_sync_period),
         ..Config::default()
     };
-    let non_empty = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-    let healthz = &document.healthz_bind_address;
-    let metrics = &document.metrics_bind_address;
+    // `clusterCIDR` is ignored when local traffic is detected by interface.
+    if local_traffic != LocalTraffic::Interfaces {
+        let cidrs = document.cluster_cidr.split(',').filter(|cidr| !cidr.is_empty());
+        proxy.cluster_cidrs = errors.parse_cidrs("ClusterCIDR", cidrs);
+    }
+    let node_ports = match document.node_port_addresses.as_slice() {
+        [primary] if primary == "primary" => NodePorts::Primary,
+        listed => {
+            proxy.node_port_addresses =
+                errors.parse_cidrs("NodePortAddresses", listed.iter().map(String::as_str));
+            NodePorts::Listed
+        }
+    };
+    proxy.min_sync_period = errors.parse_duration("MinSyncPeriod", &rules.min_sync_period);
+
     Settings {
         proxy,
         mode,
         kubeconfig: non_empty(&document.client_connection.kubeconfig).map(PathBuf::from),
         hostname_override: non_empty(&document.hostname_override).map(|name| name.trim().to_lowercase()),
         node_ip: node_ip.filter(|ip| !ip.is_unspecified()),
-        healthz_address: errors.parse("HealthzBindAddress", healthz, ADDRESS).unwrap_or(unspecified),
-        metrics_address: errors.parse("MetricsBindAddress", metrics, ADDRESS).unwrap_or(unspecified),
+        healthz_address: errors.parse_address("HealthzBindAddress", &document.healthz_bind_address),
+        metrics_address: errors.parse_address("MetricsBindAddress", &document.metrics_bind_address),
         bind_hard_fail: document.bind_address_hard_fail,
         local_traffic,
         node_ports,
@@ -284,6 +295,10 @@ fn build_settings(document: KubeProxyConfiguration, errors: &mut ValidationError
         tracking: ConntrackSettings::read(document.rest.get("conntrack").unwrap_or(&Value::Null), errors),
         config_file: document,
     }
+}
+
+fn non_empty(text: &str) -> Option<&str> {
+    if text.is_empty() { None } else { Some(text) }
 }
 
 /// Parses `detectLocalMode`. Returns the detection method and, for the interface-based modes, the interface
@@ -300,7 +315,7 @@ fn parse_detect_local(
         "BridgeInterface" => ("InterfaceName", &document.detect_local.bridge_interface, ""),
         "InterfaceNamePrefix" => ("InterfacePrefix", &document.detect_local.interface_name_prefix, "*"),
         other => {
-            errors.0.push(format!(
+            errors.messages.push(format!(
                 "KubeProxyConfiguration.DetectLocalMode: Unsupported value: {other:?}: {MODES}"
             ));
             return (LocalTraffic::ClusterCidr, Vec::new());

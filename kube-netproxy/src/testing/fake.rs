@@ -41,21 +41,17 @@ impl FakeDataplane {
     #[must_use]
     pub fn frontends(&self) -> BTreeMap<FrontendKey, Arc<Frontend>> {
         let state = self.state.lock();
-        let frontend = |entry: (&Change, &Entry)| match entry {
+        let frontends = state.entries.iter().filter_map(|entry| match entry {
             (Change::Frontend(key), Entry::Frontend(frontend, _)) => Some((*key, frontend.clone())),
             _ => None,
-        };
-        state.entries.iter().filter_map(frontend).collect()
+        });
+        frontends.collect()
     }
 
     /// Returns the addresses of endpoints on this node.
     #[must_use]
     pub fn local_endpoints(&self) -> Vec<IpAddr> {
-        let address = |change: &Change| match change {
-            Change::LocalEndpoint(address) => Some(*address),
-            Change::Frontend(_) => None,
-        };
-        self.state.lock().entries.keys().filter_map(address).collect()
+        self.state.lock().entries.keys().copied().filter_map(Change::local_endpoint).collect()
     }
 
     /// Returns the currently applied Service CIDRs.
@@ -118,9 +114,11 @@ impl FakeDataplaneState {
             let source = std::io::Error::from(std::io::ErrorKind::Interrupted);
             return Err(Error::Io { action: "apply the rules", source });
         }
+
         let mut applied = SyncStats { rebuilt: self.version.is_none(), ..SyncStats::default() };
         let changes = match ruleset.changes_since(self.version) {
-            Some(these) => these,
+            Some(changes) => changes,
+            // A full sync compares everything that is desired or applied.
             None => {
                 let frontends = ruleset.frontends().map(|(key, _)| Change::Frontend(*key));
                 let endpoints = ruleset.local_endpoints().map(|address| Change::LocalEndpoint(*address));
@@ -142,19 +140,22 @@ impl FakeDataplaneState {
                 let filter = ruleset.source_range_filter(&key).cloned();
                 ruleset.frontend(&key).map(|frontend| Entry::Frontend(frontend.clone(), filter))
             }
-            Change::LocalEndpoint(address) => {
-                ruleset.is_local_endpoint(&address).then_some(Entry::LocalEndpoint)
+            Change::LocalEndpoint(address) if ruleset.is_local_endpoint(&address) => {
+                Some(Entry::LocalEndpoint)
             }
+            Change::LocalEndpoint(_) => None,
         };
         let current = self.entries.get(&change);
         if current == desired.as_ref() {
             return;
         }
-        applied.removed += usize::from(current.is_some());
-        applied.added += usize::from(desired.is_some());
-        match desired {
-            Some(desired) => self.entries.insert(change, desired),
-            None => self.entries.remove(&change),
-        };
+
+        if self.entries.remove(&change).is_some() {
+            applied.removed += 1;
+        }
+        if let Some(desired) = desired {
+            self.entries.insert(change, desired);
+            applied.added += 1;
+        }
     }
 }

@@ -17,7 +17,14 @@ const MAX_AFFINITY_ENTRIES: usize = 16 * 1024;
 pub(super) struct RoundRobinBalancer {
     frontend: Arc<Frontend>,
     next: usize,
-    clients: HashMap<IpAddr, (Backend, Instant)>,
+    clients: HashMap<IpAddr, Affinity>,
+}
+
+/// The endpoint that a client with session affinity returns to.
+#[derive(Debug)]
+struct Affinity {
+    backend: Backend,
+    last_used: Instant,
 }
 
 impl RoundRobinBalancer {
@@ -47,18 +54,23 @@ impl RoundRobinBalancer {
             return self.next();
         };
         let affinity_timeout = Duration::from_secs(seconds.into());
-        let affinity = self.clients.get(&client).filter(|(backend, last_used)| {
-            !retry && now.duration_since(*last_used) < affinity_timeout && self.has_backend(backend)
-        });
-        let backend = match affinity {
-            Some((backend, _)) => *backend,
-            None => self.next()?,
+        let backend = match self.clients.get(&client) {
+            Some(known)
+                if !retry
+                    && now.duration_since(known.last_used) < affinity_timeout
+                    && self.has_backend(&known.backend) =>
+            {
+                known.backend
+            }
+            _ => self.next()?,
         };
+
+        // Expired entries are removed only when their room is needed. A client that finds none gets no affinity.
         if self.clients.len() >= MAX_AFFINITY_ENTRIES && !self.clients.contains_key(&client) {
-            self.clients.retain(|_, (_, last_used)| now.duration_since(*last_used) < affinity_timeout);
+            self.clients.retain(|_, known| now.duration_since(known.last_used) < affinity_timeout);
         }
         if self.clients.len() < MAX_AFFINITY_ENTRIES || self.clients.contains_key(&client) {
-            self.clients.insert(client, (backend, now));
+            self.clients.insert(client, Affinity { backend, last_used: now });
         }
         Some(backend)
     }

@@ -56,10 +56,15 @@ impl Userspace {
     #[must_use]
     pub fn address_of(&self, service: &str, port: u16) -> Option<SocketAddr> {
         let listeners = self.listeners.lock();
-        let matches = |key: &FrontendKey, listener: &FrontendListener| {
-            key.port == port && listener.service.rsplit_once(':').is_some_and(|(name, _)| name == service)
-        };
-        listeners.iter().find(|(key, listener)| matches(key, listener)).map(|(_, listener)| listener.address)
+        for (key, listener) in listeners.iter() {
+            if key.port == port
+                && let Some((name, _port_name)) = listener.service.rsplit_once(':')
+                && name == service
+            {
+                return Some(listener.address);
+            }
+        }
+        None
     }
 
     /// Returns the listener address of a frontend.
@@ -75,14 +80,22 @@ impl Userspace {
         applied: &mut SyncStats,
     ) -> Result<()> {
         let Some(frontend) = ruleset.frontend(&key) else {
-            applied.removed += usize::from(self.listeners.lock().remove(&key).is_some());
+            if self.listeners.lock().remove(&key).is_some() {
+                applied.removed += 1;
+            }
             return Ok(());
         };
+
+        // An existing listener stays open, so that its address does not change.
         if let Some(listener) = self.listeners.lock().get_mut(&key) {
             listener.service = frontend.service.clone();
-            applied.added += usize::from(listener.balancer.lock().update(frontend.clone()));
+            let has_changed = listener.balancer.lock().update(frontend.clone());
+            if has_changed {
+                applied.added += 1;
+            }
             return Ok(());
         }
+
         let balancer = Arc::new(Mutex::new(RoundRobinBalancer::new(frontend.clone())));
         let shutdown = CancellationToken::new();
         let address = match key.protocol {
@@ -151,6 +164,7 @@ impl Dataplane for Userspace {
     async fn apply(&self, ruleset: &Ruleset) -> Result<SyncStats> {
         let mut state = self.state.lock().await;
         let mut applied = SyncStats { rebuilt: state.is_none(), ..SyncStats::default() };
+        // The version is taken, so that a sync that fails or is cancelled is followed by a full one.
         let keys = match ruleset.changed_frontends(state.take()) {
             Some(keys) => keys,
             None => {
@@ -161,6 +175,7 @@ impl Dataplane for Userspace {
                 keys
             }
         };
+
         let mut unsupported = BTreeMap::new();
         for key in keys {
             self.sync_frontend(key, ruleset, &mut applied).await?;
@@ -188,5 +203,8 @@ fn missing_feature(ruleset: &Ruleset, key: &FrontendKey) -> Option<&'static str>
     if key.protocol == Protocol::Sctp && ruleset.frontend(key).is_some() {
         return Some("SCTP");
     }
-    ruleset.source_range_filter(key).map(|_| "loadBalancerSourceRanges")
+    if ruleset.source_range_filter(key).is_some() {
+        return Some("loadBalancerSourceRanges");
+    }
+    None
 }

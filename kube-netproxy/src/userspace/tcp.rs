@@ -21,35 +21,36 @@ pub(super) async fn serve(
     config: UserspaceConfig,
     shutdown: CancellationToken,
 ) {
+    shutdown.run_until_cancelled(accept_connections(listener, balancer, permits, config)).await;
+}
+
+async fn accept_connections(
+    listener: TcpListener,
+    balancer: Arc<Mutex<RoundRobinBalancer>>,
+    permits: Arc<Semaphore>,
+    config: UserspaceConfig,
+) {
     loop {
-        // The permit is acquired after accepting, since otherwise every idle listener would hold one. Further
-        // connections wait in the listen backlog meanwhile.
-        let accepted = async {
-            let accepted = listener.accept().await;
-            Some((permits.clone().acquire_owned().await.ok()?, accepted))
-        };
-        let accepted = tokio::select! {
-            biased;
-            () = shutdown.cancelled() => return,
-            accepted = accepted => accepted,
-        };
-        match accepted {
-            None => return,
-            Some((permit, Ok((stream, client)))) => {
-                let balancer = balancer.clone();
-                let config = config.clone();
-                tokio::spawn(async move {
-                    proxy_connection(stream, client, &balancer, &config).await;
-                    drop(permit);
-                });
-            }
+        let (stream, client) = match listener.accept().await {
+            Ok(accepted) => accepted,
             // `accept` usually fails because of the file descriptor limit, so back off until other
             // connections have closed.
-            Some((_, Err(error))) => {
+            Err(error) => {
                 tracing::debug!(%error, "failed to accept connection");
                 tokio::time::sleep(config.connect_timeout / 100).await;
+                continue;
             }
-        }
+        };
+
+        // The permit is acquired after accepting, since otherwise every idle listener would hold one. Further
+        // connections wait in the listen backlog meanwhile.
+        let Ok(permit) = permits.clone().acquire_owned().await else { return };
+        let balancer = balancer.clone();
+        let config = config.clone();
+        tokio::spawn(async move {
+            proxy_connection(stream, client, &balancer, &config).await;
+            drop(permit);
+        });
     }
 }
 
@@ -59,16 +60,16 @@ async fn proxy_connection(
     balancer: &Mutex<RoundRobinBalancer>,
     config: &UserspaceConfig,
 ) {
-    match connect(peer, balancer, config).await {
-        Some(mut endpoint) => {
-            let _ = client.set_nodelay(true);
-            let _ = endpoint.set_nodelay(true);
-            // Either side may close or reset the connection, so errors are not worth reporting.
-            let _ = copy_bidirectional(&mut client, &mut endpoint).await;
-        }
+    let Some(mut endpoint) = connect(peer, balancer, config).await else {
         // Closing with a TCP reset is the closest equivalent to refusing the connection.
-        None => drop(client.set_zero_linger()),
-    }
+        let _ = client.set_zero_linger();
+        return;
+    };
+
+    // Either side may close or reset the connection at any time, so errors are not worth reporting.
+    let _ = client.set_nodelay(true);
+    let _ = endpoint.set_nodelay(true);
+    let _ = copy_bidirectional(&mut client, &mut endpoint).await;
 }
 
 /// Connects to an endpoint, trying each at most once.

@@ -40,6 +40,7 @@ pub(super) async fn serve(
         };
         // A client that has gone away causes a receive error, which does not affect other clients.
         let Ok((length, client)) = received else { continue };
+
         let usable =
             sessions.get(&client).is_some_and(|session| balancer.lock().has_backend(&session.backend));
         if !usable {
@@ -48,7 +49,9 @@ pub(super) async fn serve(
             let Some(session) = open_session(&listener, client, &balancer, &config).await else { continue };
             sessions.insert(client, session);
         }
-        if let (Some(session), Some(packet)) = (sessions.get(&client), buffer.get(..length)) {
+        if let Some(session) = sessions.get(&client)
+            && let Some(packet) = buffer.get(..length)
+        {
             *session.last_active.lock() = Instant::now();
             if let Err(error) = session.socket.send(packet).await {
                 tracing::debug!(backend = %session.backend, %error, "failed to send datagram to endpoint");
@@ -64,10 +67,10 @@ fn evict_sessions(sessions: &mut HashMap<SocketAddr, UdpSession>, config: &Users
     }
     let now = Instant::now();
     sessions.retain(|_, session| now.duration_since(*session.last_active.lock()) < config.udp_timeout);
-    if sessions.len() >= config.udp_sessions {
-        let oldest =
-            sessions.iter().min_by_key(|(_, session)| *session.last_active.lock()).map(|(client, _)| *client);
-        oldest.and_then(|client| sessions.remove(&client));
+    if sessions.len() >= config.udp_sessions
+        && let Some((&oldest, _)) = sessions.iter().min_by_key(|(_, session)| *session.last_active.lock())
+    {
+        sessions.remove(&oldest);
     }
 }
 
@@ -79,12 +82,14 @@ async fn open_session(
 ) -> Option<UdpSession> {
     let now = Instant::now();
     let backend = balancer.lock().pick(client.ip(), now, false)?;
-    let any: SocketAddr = match backend.address.is_ipv4() {
-        true => (Ipv4Addr::UNSPECIFIED, 0).into(),
-        false => (Ipv6Addr::UNSPECIFIED, 0).into(),
+    let any: SocketAddr = if backend.address.is_ipv4() {
+        (Ipv4Addr::UNSPECIFIED, 0).into()
+    } else {
+        (Ipv6Addr::UNSPECIFIED, 0).into()
     };
     let socket = Arc::new(UdpSocket::bind(any).await.ok()?);
     socket.connect((backend.address, backend.port)).await.ok()?;
+
     let last_active = Arc::new(Mutex::new(now));
     let shutdown = CancellationToken::new();
     let relay =
@@ -106,6 +111,7 @@ async fn relay_replies(
         match timeout(idle_timeout, socket.recv(&mut buffer)).await {
             Ok(Ok(length)) => {
                 *last_active.lock() = Instant::now();
+                // A reply that cannot be sent is lost, as any datagram may be.
                 let _ = listener.send_to(buffer.get(..length).unwrap_or_default(), client).await;
             }
             // The endpoint's port is closed. The client just gets no reply, as with any lost packet.
@@ -113,5 +119,51 @@ async fn relay_replies(
             Err(_) if last_active.lock().elapsed() >= idle_timeout => return,
             Err(_) => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::{Frontend, FrontendAction, Masquerade};
+
+    const DEADLINE: Duration = Duration::from_secs(20);
+
+    async fn exchange(client: &UdpSocket, endpoint: &UdpSocket) {
+        let mut buffer = [0; 8];
+        client.send(b"ping").await.unwrap();
+        let (_, proxy) = timeout(DEADLINE, endpoint.recv_from(&mut buffer)).await.unwrap().unwrap();
+        endpoint.send_to(b"pong", proxy).await.unwrap();
+
+        let length = timeout(DEADLINE, client.recv(&mut buffer)).await.expect("no reply").unwrap();
+        assert_eq!(&buffer[..length], b"pong");
+    }
+
+    #[tokio::test]
+    async fn udp_client_gets_replies_after_its_session_timed_out() {
+        let endpoint = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let address = endpoint.local_addr().unwrap();
+        let frontend = Frontend {
+            service: "default/dns:".into(),
+            target: FrontendAction::Balance([Backend { address: address.ip(), port: address.port() }].into()),
+            local: None,
+            affinity: None,
+            masquerade: Masquerade::Outside,
+        };
+        let balancer = Arc::new(Mutex::new(RoundRobinBalancer::new(Arc::new(frontend))));
+        let listener = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let client = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        client.connect(listener.local_addr().unwrap()).await.unwrap();
+        let config = UserspaceConfig::default();
+        tokio::spawn(serve(listener, balancer, config.clone(), CancellationToken::new()));
+        exchange(&client, &endpoint).await;
+
+        tokio::time::pause();
+        tokio::time::sleep(config.udp_timeout * 3).await;
+        tokio::time::resume();
+
+        exchange(&client, &endpoint).await;
     }
 }
