@@ -25,6 +25,7 @@ use crate::trackers::{ChangeTracker, NodeWatcher, ServiceCidrWatcher};
 use crate::{Config, Dataplane, Error, Metrics, Protocol, Result, Ruleset, SyncStats};
 
 /// The Service proxy: watches Services and EndpointSlices and keeps a dataplane in sync with them.
+///
 /// ```no_run
 /// # async fn example(client: kube::Client) -> kube_netproxy::Result<()> {
 /// use std::sync::Arc;

@@ -10,6 +10,7 @@
 //! [Another ConfigMap](Dns::with_custom_config_map) takes CoreDNS's `hosts`, `rewrite` and `forward` directives.
 //!
 //! DNSSEC and zone transfers are not supported.
+//!
 //! ```no_run
 //! # async fn example(client: kube::Client) -> std::io::Result<()> {
 //! use kube_netproxy::dns::{Config, Dns};

@@ -88,6 +88,7 @@ impl Settings {
     ///
     /// # Errors
     /// Returns [`Error::Settings`] with all validation errors, worded as in upstream kube-proxy.
+    ///
     /// ```
     /// let settings = kube_netproxy::Settings::from_yaml("
     /// apiVersion: kubeproxy.config.k8s.io/v1alpha1
