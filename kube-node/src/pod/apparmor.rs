@@ -18,15 +18,13 @@ pub(crate) fn profile(pod: &Pod, container: &Container) -> Option<AppArmorProfil
 fn profile_from_annotation(pod: &Pod, container: &str) -> Option<AppArmorProfile> {
     let key = format!("container.apparmor.security.beta.kubernetes.io/{container}");
     let value = pod.metadata.annotations.as_ref()?.get(&key)?;
-    let profile = |kind: &str, name: Option<&str>| AppArmorProfile {
-        type_: kind.into(),
-        localhost_profile: name.map(Into::into),
+
+    let (kind, name) = match value.as_str() {
+        "runtime/default" => ("RuntimeDefault", None),
+        "unconfined" => ("Unconfined", None),
+        other => ("Localhost", Some(other.strip_prefix("localhost/")?)),
     };
-    match value.as_str() {
-        "runtime/default" => Some(profile("RuntimeDefault", None)),
-        "unconfined" => Some(profile("Unconfined", None)),
-        other => Some(profile("Localhost", Some(other.strip_prefix("localhost/")?))),
-    }
+    Some(AppArmorProfile { type_: kind.to_owned(), localhost_profile: name.map(str::to_owned) })
 }
 
 /// Returns whether a container requests an AppArmor profile other than `Unconfined`.
@@ -37,17 +35,21 @@ pub(crate) fn is_requested(pod: &Pod, container: &Container) -> bool {
 /// Returns why the host cannot enforce a pod's AppArmor profiles, if it cannot. `enabled` is whether the
 /// kernel has AppArmor enabled.
 pub(crate) fn rejection_message(pod: &Pod, enabled: bool) -> Option<String> {
-    let containers = containers(pod);
-    let mut confined = containers.iter().filter(|container| is_requested(pod, &container.spec)).peekable();
-    confined.peek()?;
-    if !enabled {
-        return Some("Cannot enforce AppArmor: AppArmor is not enabled on the host".to_owned());
+    for container in containers(pod) {
+        let Some(profile) = profile(pod, &container.spec) else { continue };
+        if profile.type_ == "Unconfined" {
+            continue;
+        }
+
+        if !enabled {
+            return Some("Cannot enforce AppArmor: AppArmor is not enabled on the host".to_owned());
+        }
+        let has_name = profile.localhost_profile.is_some_and(|name| !name.trim().is_empty());
+        if profile.type_ == "Localhost" && !has_name {
+            return Some("Cannot enforce AppArmor: invalid empty AppArmor profile name".to_owned());
+        }
     }
-    let is_nameless = |profile: AppArmorProfile| {
-        profile.type_ == "Localhost" && profile.localhost_profile.is_none_or(|name| name.trim().is_empty())
-    };
-    let nameless = confined.any(|container| profile(pod, &container.spec).is_some_and(is_nameless));
-    nameless.then(|| "Cannot enforce AppArmor: invalid empty AppArmor profile name".to_owned())
+    None
 }
 
 #[cfg(test)]

@@ -2,18 +2,23 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
+    net::IpAddr,
     path::{Path, PathBuf},
 };
 
-use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use k8s_openapi::api::core::v1::{ContainerPort, Pod, PodSpec};
 use kube_node_seam::normalize_sysctl;
 
 use super::{
     byte_budget::{ByteBudget, ENTRY_OVERHEAD},
     expand::expand,
     names,
+    plan::termination_grace_seconds,
     resources::{cgroup_parent, container_resources, overhead_resources, pod_resources},
-    security::{SeccompSettings, container_security, namespaces, pod_security_context, selinux_label},
+    security::{
+        SeccompSettings, container_security, namespaces, pod_security_context, selinux_label,
+        supplemental_groups,
+    },
     spec::{ContainerKind, PodContainer, host_network, pod_ref, security_contexts, spec_of},
 };
 use crate::{
@@ -90,11 +95,14 @@ pub(crate) fn sandbox_config(
     let spec = spec_of(pod);
     let pod_id = pod_ref(pod);
     let pod_security = pod_security_context(pod);
+    let supplemental_groups = supplemental_groups(&pod_security);
+    let sysctls = pod_security.sysctls.iter().flatten();
+    let sysctls = sysctls.map(|sysctl| (normalize_sysctl(&sysctl.name), sysctl.value.clone()));
+
+    // The identifying labels come last, so that the pod's own labels cannot override them.
     let mut labels = pod.metadata.labels.clone().unwrap_or_default();
     labels.extend(pod_labels(&pod_id));
-    let mut supplemental_groups = pod_security.supplemental_groups.clone().unwrap_or_default();
-    supplemental_groups.extend(pod_security.fs_group);
-    let sysctls = pod_security.sysctls.iter().flatten().map(|s| (normalize_sysctl(&s.name), s.value.clone()));
+
     SandboxConfig {
         attempt,
         hostname: if host_network(pod) { String::new() } else { hostname(pod, cluster_domain) },
@@ -125,26 +133,29 @@ pub(crate) fn sandbox_config(
 }
 
 fn port_mappings(spec: &PodSpec) -> Vec<PortMapping> {
-    let sidecars =
-        spec.init_containers.iter().flatten().filter(|c| c.restart_policy.as_deref() == Some("Always"));
-    let ports = spec.containers.iter().chain(sidecars).flat_map(|c| c.ports.iter().flatten());
-    let mapped = ports.filter_map(|p| {
-        Some(PortMapping {
-            protocol: match p.protocol.as_deref() {
-                Some("UDP") => Protocol::Udp,
-                Some("SCTP") => Protocol::Sctp,
-                _ => Protocol::Tcp,
-            },
-            container_port: u16::try_from(p.container_port).ok()?,
-            host_port: u16::try_from(p.host_port?).ok().filter(|p| *p > 0)?,
-            host_ip: p
-                .host_ip
-                .as_deref()
-                .and_then(|ip| ip.parse().ok())
-                .filter(|ip: &std::net::IpAddr| !ip.is_unspecified()),
-        })
-    });
-    mapped.collect()
+    let init = spec.init_containers.iter().flatten();
+    let sidecars = init.filter(|container| container.restart_policy.as_deref() == Some("Always"));
+    let ports = spec.containers.iter().chain(sidecars).flat_map(|container| container.ports.iter().flatten());
+    ports.filter_map(port_mapping).collect()
+}
+
+/// Returns the mapping for a port that has a `hostPort`.
+fn port_mapping(port: &ContainerPort) -> Option<PortMapping> {
+    let host_port = u16::try_from(port.host_port?).ok().filter(|number| *number > 0)?;
+    let container_port = u16::try_from(port.container_port).ok()?;
+    let host_ip = port.host_ip.as_deref().and_then(|ip| ip.parse::<IpAddr>().ok());
+    let protocol = match port.protocol.as_deref() {
+        Some("UDP") => Protocol::Udp,
+        Some("SCTP") => Protocol::Sctp,
+        _ => Protocol::Tcp,
+    };
+
+    Some(PortMapping {
+        protocol,
+        container_port,
+        host_port,
+        host_ip: host_ip.filter(|ip| !ip.is_unspecified()),
+    })
 }
 
 /// The values besides the Pod object that a container's runtime configuration is built from, such as its
@@ -174,12 +185,15 @@ pub(crate) fn container_config(
 ) -> Result<ContainerConfig> {
     let spec = &container.spec;
     let security = container_security(pod, container, &inputs.image, inputs.target, &inputs.seccomp)?;
+
     let variables = inputs.envs.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let command = expand_words(spec.command.as_deref().unwrap_or_default(), &variables, budget)?;
     let args = expand_words(spec.args.as_deref().unwrap_or_default(), &variables, budget)?;
+
     let mut labels = pod_labels(&pod_ref(pod));
     labels.insert(names::CONTAINER_NAME.to_owned(), spec.name.clone());
     let log_file = PathBuf::from(&spec.name).join(format!("{}.log", inputs.attempt));
+
     Ok(ContainerConfig {
         name: spec.name.clone(),
         attempt: inputs.attempt,
@@ -223,15 +237,17 @@ fn annotations(pod: &Pod, container: &PodContainer, attempt: u32) -> BTreeMap<St
     let spec = &container.spec;
     let path = spec.termination_message_path.clone().unwrap_or_else(|| TERMINATION_LOG.to_owned());
     let policy = spec.termination_message_policy.clone().unwrap_or_else(|| "File".to_owned());
-    let grace = spec_of(pod).termination_grace_period_seconds.unwrap_or(30);
+
     let mut annotations = BTreeMap::from([
         (names::CONTAINER_HASH.to_owned(), container.hash()),
         (names::RESTART_COUNT.to_owned(), attempt.to_string()),
         (names::TERMINATION_MESSAGE_PATH.to_owned(), path),
         (names::TERMINATION_MESSAGE_POLICY.to_owned(), policy),
-        (names::GRACE_PERIOD.to_owned(), grace.to_string()),
+        (names::GRACE_PERIOD.to_owned(), termination_grace_seconds(pod).to_string()),
     ]);
-    annotations.extend(role(pod, container).map(|role| (names::CONTAINER_ROLE.to_owned(), role.to_owned())));
+    if let Some(role) = role(pod, container) {
+        annotations.insert(names::CONTAINER_ROLE.to_owned(), role.to_owned());
+    }
     annotations
 }
 

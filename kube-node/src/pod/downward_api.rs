@@ -8,7 +8,11 @@ use k8s_openapi::{
 };
 use kube_api_values::quote::go_quote;
 
-use super::{quantity, spec};
+use super::{
+    quantity,
+    resources::{limit_of, request_or_limit, spec_pod_resources},
+    spec,
+};
 use crate::{Error, Result};
 
 /// The values that the downward API exposes in addition to the pod object.
@@ -76,51 +80,45 @@ pub(crate) fn resolve_resource_field_ref(
     default_container: Option<&str>,
     context: &DownwardApiContext,
 ) -> Result<String> {
-    let name = selector
-        .container_name
-        .as_deref()
-        .filter(|n| !n.is_empty())
-        .or(default_container)
-        .unwrap_or_default();
-    let mut ephemeral = pod.spec.iter().flat_map(|spec| spec.ephemeral_containers.iter().flatten());
-    let resources = match spec::regular_containers(pod).find(|container| container.name == name) {
-        Some(container) => container.resources.clone().unwrap_or_default(),
-        None if ephemeral.any(|container| container.name == name) => ResourceRequirements::default(),
-        None => return Err(Error::Invalid(format!("container {name} not found"))),
+    let container = match selector.container_name.as_deref() {
+        Some(name) if !name.is_empty() => name,
+        _ => default_container.unwrap_or_default(),
     };
-    let divisor = selector
-        .divisor
-        .clone()
-        .filter(|d| !matches!(d.0.as_str(), "" | "0"))
-        .unwrap_or(Quantity("1".to_owned()));
-    let amount = resource_quantity(pod, resources, &selector.resource, context);
-    let amount = amount
-        .ok_or_else(|| Error::Invalid(format!("unsupported container resource : {}", selector.resource)))?;
-    Ok(quantity::divided(&amount, &divisor))
+    let resources = container_resources(pod, container)?;
+
+    let amount = match selector.resource.split_once('.') {
+        // A container without a limit may use as much as its pod, or else as much as the node.
+        Some(("limits", name)) if is_supported_resource(name) => nonzero_limit(resources, name)
+            .or_else(|| nonzero_limit(spec_pod_resources(pod), name))
+            .or_else(|| context.allocatable.get(name)),
+        Some(("requests", name)) if is_supported_resource(name) => request_or_limit(resources, name),
+        _ => return Err(Error::Invalid(format!("unsupported container resource : {}", selector.resource))),
+    };
+    let Some(amount) = amount else { return Ok("0".to_owned()) };
+
+    let divisor = selector.divisor.clone().unwrap_or_else(|| Quantity("1".to_owned()));
+    Ok(quantity::divided(amount, &divisor))
 }
 
-fn resource_quantity(
-    pod: &Pod,
-    resources: ResourceRequirements,
-    resource: &str,
-    context: &DownwardApiContext,
-) -> Option<Quantity> {
-    let (list, name) = resource.split_once('.')?;
-    if !matches!(name, "cpu" | "memory" | "ephemeral-storage") && !name.starts_with("hugepages-") {
-        return None;
+/// Returns the resources of the container with this name. An ephemeral container has none.
+fn container_resources<'a>(pod: &'a Pod, name: &str) -> Result<Option<&'a ResourceRequirements>> {
+    if let Some(container) = spec::regular_containers(pod).find(|container| container.name == name) {
+        return Ok(container.resources.as_ref());
     }
-    let get = |map: Option<BTreeMap<String, Quantity>>| map.and_then(|m| m.get(name).cloned());
-    let is_limit = |amount: &Quantity| quantity::millis(amount) != 0;
-    let pod_limit = || get(pod.spec.as_ref()?.resources.clone()?.limits).filter(is_limit);
-    match list {
-        "limits" => get(resources.limits)
-            .filter(is_limit)
-            .or_else(pod_limit)
-            .or_else(|| context.allocatable.get(name).cloned()),
-        "requests" => get(resources.requests).or_else(|| get(resources.limits)),
-        _ => return None,
+
+    let mut ephemeral = pod.spec.iter().flat_map(|spec| spec.ephemeral_containers.iter().flatten());
+    if ephemeral.any(|container| container.name == name) {
+        return Ok(None);
     }
-    .or_else(|| Some(Quantity("0".to_owned())))
+    Err(Error::Invalid(format!("container {name} not found")))
+}
+
+fn is_supported_resource(name: &str) -> bool {
+    matches!(name, "cpu" | "memory" | "ephemeral-storage") || name.starts_with("hugepages-")
+}
+
+fn nonzero_limit<'a>(resources: Option<&'a ResourceRequirements>, name: &str) -> Option<&'a Quantity> {
+    limit_of(resources, name).filter(|limit| quantity::millis(limit) != 0)
 }
 
 #[cfg(test)]

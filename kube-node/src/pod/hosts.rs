@@ -9,16 +9,24 @@ use super::{
     spec::spec_of,
 };
 
+const STANDARD_ENTRIES: &str = "\
+    # Kubernetes-managed hosts file.\n\
+    127.0.0.1\tlocalhost\n\
+    ::1\tlocalhost ip6-localhost ip6-loopback\n\
+    fe00::0\tip6-localnet\n\
+    fe00::0\tip6-mcastprefix\n\
+    fe00::1\tip6-allnodes\n\
+    fe00::2\tip6-allrouters\n";
+
 /// Builds `/etc/hosts` for a pod with its own network namespace.
 pub(crate) fn hosts_file(pod: &Pod, ips: &[IpAddr], cluster_domain: &str) -> String {
-    let mut text = String::from(
-        "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\tip6-localnet\n\
-         fe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\nfe00::2\tip6-allrouters\n",
-    );
     let name = hostname(pod, cluster_domain);
+
+    let mut text = String::from(STANDARD_ENTRIES);
     for ip in ips {
         match domain(pod, cluster_domain) {
             Some(domain) => {
+                // With `setHostnameAsFQDN`, the hostname already ends with the domain.
                 let short = name.trim_suffix(&format!(".{domain}"));
                 text.push_str(&format!("{ip}\t{short}.{domain}\t{short}\n"));
             }
@@ -39,8 +47,13 @@ fn format_host_aliases(aliases: &[HostAlias]) -> String {
     if aliases.is_empty() {
         return String::new();
     }
-    let line = |a: &HostAlias| format!("{}\t{}\n", a.ip, a.hostnames.clone().unwrap_or_default().join("\t"));
-    format!("\n# Entries added by HostAliases.\n{}", aliases.iter().map(line).collect::<String>())
+
+    let mut text = String::from("\n# Entries added by HostAliases.\n");
+    for alias in aliases {
+        let hostnames = alias.hostnames.as_deref().unwrap_or_default().join("\t");
+        text.push_str(&format!("{}\t{hostnames}\n", alias.ip));
+    }
+    text
 }
 
 #[cfg(test)]

@@ -31,9 +31,12 @@ pub(crate) fn os_rejection(pod: &Pod) -> Option<PodRejection> {
 /// Returns upstream's rejection reason and message if the runtime does not support the pod's
 /// `supplementalGroupsPolicy`.
 pub(crate) fn groups_policy_rejection(pod: &Pod, supported: &RuntimeCapabilities) -> Option<PodRejection> {
+    if supported.strict_groups || !has_strict_groups(pod) {
+        return None;
+    }
+
     let message = "SupplementalGroupsPolicy=Strict is not supported in this node";
-    (has_strict_groups(pod) && !supported.strict_groups)
-        .then(|| PodRejection::new("SupplementalGroupsPolicyNotSupported", message))
+    Some(PodRejection::new("SupplementalGroupsPolicyNotSupported", message))
 }
 
 /// Checks the pod-level isolation features. `handler` is the handler of the pod's RuntimeClass.
@@ -61,24 +64,28 @@ pub(crate) fn check_container(
     security: &ContainerSecurity,
     supported: &RuntimeCapabilities,
 ) -> Result<()> {
-    let unsupported =
-        |feature: &str| Err(Error::Invalid(format!("the runtime does not support {feature} profiles")));
     if security.seccomp != SecurityProfile::Unconfined && !security.privileged && !supported.seccomp {
-        return unsupported("seccomp");
+        return Err(Error::Invalid("the runtime does not support seccomp profiles".to_owned()));
     }
     if apparmor::is_requested(pod, &container.spec) && !supported.apparmor {
-        return unsupported("AppArmor");
+        return Err(Error::Invalid("the runtime does not support AppArmor profiles".to_owned()));
     }
-    groups_policy_rejection(pod, supported).map_or(Ok(()), |rejection| Err(Error::Invalid(rejection.message)))
+    if let Some(rejection) = groups_policy_rejection(pod, supported) {
+        return Err(Error::Invalid(rejection.message));
+    }
+    Ok(())
 }
 
-/// Checks that the runtime applies a container's user, restrictions and limits. `user_field` is the field that
-/// asks for a user or a group. `linux` cannot tell, because it also has those that come from images and volumes.
-pub(crate) fn check_restrictions(
+/// Checks that the runtime enforces a container's user, privilege restrictions and resource limits.
+///
+/// `user_field` is the field of the spec that asks for a user or a group. `linux` cannot tell, because it also has
+/// the users and groups that come from images and volumes.
+pub(crate) fn check_runtime_enforces(
     linux: &ContainerLinux,
     user_field: Option<&str>,
     supported: &RuntimeCapabilities,
 ) -> Result<()> {
+    // A simulated runtime starts no process, so it has nothing to confine.
     if supported.simulated {
         return Ok(());
     }
@@ -134,10 +141,10 @@ pub(crate) fn check_selinux(
     enabled: impl FnOnce() -> bool,
 ) -> Result<()> {
     let is_requested = security.selinux.as_ref().is_some_and(|label| *label != SeLinuxLabel::default());
-    match is_requested && !supported.selinux && enabled() {
-        true => Err(Error::Invalid("the runtime does not support SELinux labels".to_owned())),
-        false => Ok(()),
+    if is_requested && !supported.selinux && enabled() {
+        return Err(Error::Invalid("the runtime does not support SELinux labels".to_owned()));
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -200,7 +207,7 @@ mod tests {
             (restricted, None, [false, true, false, true]),
             (limited, None, [false, false, true, true]),
         ] {
-            let found = claims.each_ref().map(|claim| check_restrictions(&linux, field, claim).is_ok());
+            let found = claims.each_ref().map(|claim| check_runtime_enforces(&linux, field, claim).is_ok());
             assert_eq!(found, expected, "{linux:?}");
         }
     }

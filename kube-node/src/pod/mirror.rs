@@ -70,13 +70,12 @@ pub(crate) fn next_mirror_action(static_pod: Option<&Pod>, mirror: Option<&Pod>)
         (Some(_), None) => MirrorAction::Create,
         (None, Some(_)) => MirrorAction::Delete,
         (Some(static_pod), Some(mirror)) => {
-            let same = annotation(static_pod, HASH_ANNOTATION) == annotation(mirror, MIRROR_ANNOTATION);
+            let is_outdated =
+                annotation(static_pod, HASH_ANNOTATION) != annotation(mirror, MIRROR_ANNOTATION);
             // Deleting a mirror pod does not delete the static pod, so finish the deletion and let a new
             // mirror replace it.
-            match same && mirror.metadata.deletion_timestamp.is_none() {
-                true => MirrorAction::Nothing,
-                false => MirrorAction::Delete,
-            }
+            let is_deleted = mirror.metadata.deletion_timestamp.is_some();
+            if is_outdated || is_deleted { MirrorAction::Delete } else { MirrorAction::Nothing }
         }
     }
 }

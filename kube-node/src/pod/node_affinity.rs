@@ -6,10 +6,14 @@ use k8s_openapi::api::core::v1::{NodeSelectorRequirement, NodeSelectorTerm, PodS
 
 /// Returns whether the pod's node selector or required affinity depends on the node's labels.
 pub(crate) fn depends_on_node_labels(spec: &PodSpec) -> bool {
-    let by_label =
-        |term: &NodeSelectorTerm| !term.match_expressions.as_deref().unwrap_or_default().is_empty();
-    !spec.node_selector.as_ref().is_none_or(BTreeMap::is_empty)
-        || required_terms(spec).is_some_and(|all| all.iter().any(by_label))
+    if spec.node_selector.as_ref().is_some_and(|selector| !selector.is_empty()) {
+        return true;
+    }
+
+    let terms = required_terms(spec).unwrap_or_default();
+    terms
+        .iter()
+        .any(|term| term.match_expressions.as_ref().is_some_and(|expressions| !expressions.is_empty()))
 }
 
 /// Returns whether a node with this name and these labels satisfies the pod's node selector and required affinity.

@@ -1,5 +1,7 @@
 //! The runtime's observed state of one pod.
 
+use std::{cmp::Reverse, mem};
+
 use super::names;
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxState, SandboxStatus};
 
@@ -8,50 +10,62 @@ use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxState, Sa
 pub(crate) struct ObservedPod {
     sandboxes: Vec<SandboxStatus>,
     containers: Vec<ContainerStatus>,
-    /// The [`names::CONTAINER_HASH`] and [`names::RESTART_ALL_ROUND`] annotations of each container.
-    annotations: Vec<(Option<String>, u32)>,
+    /// The annotations of each container, in the order of `containers`.
+    annotations: Vec<ContainerAnnotations>,
+}
+
+/// The annotations of a container that a sync needs.
+#[derive(Debug, Clone, PartialEq)]
+struct ContainerAnnotations {
+    /// The value of [`names::CONTAINER_HASH`].
+    hash: Option<String>,
+    /// The value of [`names::RESTART_ALL_ROUND`].
+    round: u32,
 }
 
 impl ObservedPod {
     pub(crate) fn new(mut sandboxes: Vec<SandboxStatus>, mut containers: Vec<ContainerStatus>) -> Self {
-        sandboxes.sort_by_key(|s| std::cmp::Reverse((s.attempt, s.created_at)));
-        containers.sort_by_key(|c| std::cmp::Reverse((c.attempt, c.created_at)));
-        // Drop the sandboxes' labels and annotations: the observed state lives as long as the pod, and even
-        // the smallest map takes more memory than all other fields.
+        sandboxes.sort_by_key(|sandbox| Reverse((sandbox.attempt, sandbox.created_at)));
+        containers.sort_by_key(|container| Reverse((container.attempt, container.created_at)));
+
+        // Drop the labels and the other annotations: the observed state lives as long as the pod, and even the
+        // smallest map takes more memory than all other fields.
         for sandbox in &mut sandboxes {
             sandbox.labels.clear();
-            sandbox.annotations =
-                sandbox.annotations.remove_entry(names::RUNTIME_HANDLER).into_iter().collect();
+            let mut all = mem::take(&mut sandbox.annotations);
+            if let Some((key, handler)) = all.remove_entry(names::RUNTIME_HANDLER) {
+                sandbox.annotations.insert(key, handler);
+            }
         }
-        containers.iter_mut().for_each(|container| container.labels.clear());
-        let note = |c: &mut ContainerStatus| {
-            let mut all = std::mem::take(&mut c.annotations);
+
+        let mut annotations = Vec::with_capacity(containers.len());
+        for container in &mut containers {
+            container.labels.clear();
+            let mut all = mem::take(&mut container.annotations);
+            let hash = all.remove(names::CONTAINER_HASH);
             let round = all.get(names::RESTART_ALL_ROUND).and_then(|round| round.parse().ok());
-            (all.remove(names::CONTAINER_HASH), round.unwrap_or(0))
-        };
-        let notes = containers.iter_mut().map(note).collect();
+            annotations.push(ContainerAnnotations { hash, round: round.unwrap_or(0) });
+        }
+
         sandboxes.shrink_to_fit();
         containers.shrink_to_fit();
-        Self { sandboxes, containers, annotations: notes }
+        Self { sandboxes, containers, annotations }
     }
 
     /// Returns the hash of the spec that a container was created from. See [`super::spec::PodContainer::hash`].
     pub(crate) fn hash(&self, id: &ContainerId) -> Option<&str> {
-        self.annotations_of(id)?.0.as_deref()
+        self.annotations_of(id)?.hash.as_deref()
     }
 
     /// Returns how many `RestartAllContainers` restarts the pod had been through when a container was
     /// created. See [`super::restart_all`].
     pub(crate) fn round(&self, id: &ContainerId) -> u32 {
-        self.annotations_of(id).map_or(0, |(_, round)| *round)
+        self.annotations_of(id).map_or(0, |annotations| annotations.round)
     }
 
-    fn annotations_of(&self, id: &ContainerId) -> Option<&(Option<String>, u32)> {
-        self.containers
-            .iter()
-            .zip(&self.annotations)
-            .find(|(container, _)| container.id == *id)
-            .map(|(_, note)| note)
+    fn annotations_of(&self, id: &ContainerId) -> Option<&ContainerAnnotations> {
+        let index = self.containers.iter().position(|container| container.id == *id)?;
+        self.annotations.get(index)
     }
 
     pub(crate) fn sandboxes(&self) -> &[SandboxStatus] {
@@ -94,6 +108,11 @@ impl ObservedPod {
 
 /// Returns whether a container may have a running process. The `Unknown` state counts, so that such a
 /// container is stopped before another is started.
-pub(crate) fn is_alive(c: &ContainerStatus) -> bool {
-    matches!(c.state, ContainerState::Running | ContainerState::Unknown)
+pub(crate) fn is_alive(instance: &ContainerStatus) -> bool {
+    matches!(instance.state, ContainerState::Running | ContainerState::Unknown)
+}
+
+/// Returns whether a container has exited with code 0.
+pub(super) fn has_succeeded(instance: &ContainerStatus) -> bool {
+    instance.state == ContainerState::Exited && instance.exit_code == 0
 }

@@ -15,7 +15,11 @@ pub(crate) struct CompressionDictionary(OnceLock<Arc<[u8]>>);
 
 /// A `T` stored as compressed JSON, with the dictionary needed to decompress it.
 #[derive(Debug)]
-pub(crate) struct CompressedJson<T>(Box<[u8]>, Arc<[u8]>, PhantomData<fn() -> T>);
+pub(crate) struct CompressedJson<T> {
+    bytes: Box<[u8]>,
+    dictionary: Arc<[u8]>,
+    value_type: PhantomData<fn() -> T>,
+}
 
 impl CompressionDictionary {
     /// Compresses a value. Returns `None` if it would not deserialize again, in which case the caller keeps
@@ -23,9 +27,15 @@ impl CompressionDictionary {
     pub(crate) fn pack<T: Serialize + DeserializeOwned>(&self, value: &T) -> Option<CompressedJson<T>> {
         let text = serde_json::to_vec(value).ok()?;
         let dictionary = self.0.get_or_init(|| text.get(..MAX_DICTIONARY_BYTES).unwrap_or(&text).into());
-        let bytes = compress_prepend_size_with_dict(&text, dictionary)[..].into();
-        Some(CompressedJson(bytes, Arc::clone(dictionary), PhantomData))
-            .filter(|packed| packed.decode().is_some())
+        let packed = CompressedJson::<T> {
+            bytes: compress_prepend_size_with_dict(&text, dictionary).as_slice().into(),
+            dictionary: Arc::clone(dictionary),
+            value_type: PhantomData,
+        };
+
+        // Deserializing has a limit on nesting that serializing does not have.
+        let round_trips = packed.decode().is_some();
+        round_trips.then_some(packed)
     }
 }
 
@@ -35,12 +45,12 @@ impl<T: DeserializeOwned> CompressedJson<T> {
     }
 
     fn decode(&self) -> Option<T> {
-        let text = decompress_size_prepended_with_dict(&self.0, &self.1).ok()?;
+        let text = decompress_size_prepended_with_dict(&self.bytes, &self.dictionary).ok()?;
         serde_json::from_str(str::from_utf8(&text).ok()?).ok()
     }
 
     #[cfg(test)]
     pub(crate) fn compressed_len(&self) -> usize {
-        self.0.len()
+        self.bytes.len()
     }
 }

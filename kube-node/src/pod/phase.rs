@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::{Pod, PodStatus};
 
 use super::{
     mirror::is_static,
-    observed::is_alive,
+    observed::{has_succeeded, is_alive},
     plan::{PodSyncInput, should_restart},
     spec::{ContainerKind, PodContainer, RestartPolicy, pod_restart_policy},
     status::reported,
@@ -48,19 +48,15 @@ pub(crate) fn is_pod_terminal(pod: &Pod) -> bool {
 
 /// Returns the terminal phase that the API server already has for the pod, if any.
 pub(crate) fn reported_terminal_phase(input: &PodSyncInput<'_>) -> Option<PodPhase> {
-    match input.pod.status.as_ref().and_then(|s| s.phase.as_deref()) {
+    match reported_phase(input.pod) {
         Some("Succeeded") => Some(PodPhase::Succeeded),
         Some("Failed") => Some(PodPhase::Failed),
         _ => None,
     }
 }
 
-#[derive(Default)]
-struct ContainerStateCounts {
-    waiting: usize,
-    running: usize,
-    stopped: usize,
-    succeeded: usize,
+fn reported_phase(pod: &Pod) -> Option<&str> {
+    pod.status.as_ref()?.phase.as_deref()
 }
 
 /// Returns the phase that a pod is heading for while it should be running. The phase is terminal as soon as
@@ -72,40 +68,39 @@ pub(crate) fn target_phase(input: &PodSyncInput<'_>) -> PodPhase {
     if let Some(phase) = reported_terminal_phase(input) {
         return phase;
     }
-    if let Some(early) = init_phase(input) {
-        return early;
+    if let Some(phase) = init_phase(input) {
+        return phase;
     }
+
     let counts = count_app_containers(input);
     if counts.waiting > 0 {
-        return PodPhase::Pending;
-    }
-    if counts.running > 0 {
-        return PodPhase::Running;
-    }
-    let restarts =
-        input.containers.iter().filter(|c| c.kind == ContainerKind::App).any(|c| will_restart(input, c));
-    match counts.stopped {
-        0 => PodPhase::Pending,
-        _ if restarts => PodPhase::Running,
-        stopped if stopped == counts.succeeded => PodPhase::Succeeded,
-        _ => PodPhase::Failed,
+        PodPhase::Pending
+    } else if counts.running > 0 {
+        PodPhase::Running
+    } else if counts.stopped == 0 {
+        PodPhase::Pending
+    } else if input.containers_of(ContainerKind::App).any(|app| will_restart(input, app)) {
+        PodPhase::Running
+    } else if counts.stopped == counts.succeeded {
+        PodPhase::Succeeded
+    } else {
+        PodPhase::Failed
     }
 }
 
 /// Returns the phase to report for a pod heading for `target`. A terminal phase is reported only once no
 /// container runs, because it frees the pod's resources and devices for other pods and completes its Job.
 pub(crate) fn phase_to_report(input: &PodSyncInput<'_>, target: PodPhase) -> PodPhase {
-    let starts = input.state.operations.is_starting_any();
-    let runs = starts || input.observed.containers().iter().any(is_alive);
-    if !is_terminal_phase(target) || !runs || reported_terminal_phase(input).is_some() {
+    let has_live_container =
+        input.state.operations.is_starting_any() || input.observed.containers().iter().any(is_alive);
+    if !is_terminal_phase(target) || !has_live_container || reported_terminal_phase(input).is_some() {
         return target;
     }
-    let apps = input.containers.iter().filter(|c| c.kind == ContainerKind::App);
-    let mut instances = apps.filter_map(|c| input.observed.latest(c.name()));
-    match input.pod.status.as_ref().and_then(|s| s.phase.as_deref()) {
-        Some("Running") => PodPhase::Running,
-        _ if instances.any(|c| c.started_at.is_some()) => PodPhase::Running,
-        _ => PodPhase::Pending,
+
+    if reported_phase(input.pod) == Some("Running") || input.has_started_app() {
+        PodPhase::Running
+    } else {
+        PodPhase::Pending
     }
 }
 
@@ -114,68 +109,84 @@ pub(crate) fn stopped_phase(input: &PodSyncInput<'_>) -> PodPhase {
     if let Some(phase) = reported_terminal_phase(input) {
         return phase;
     }
+    if input.state.termination.is_some() {
+        return PodPhase::Failed;
+    }
+
     let counts = count_app_containers(input);
-    match counts.stopped {
-        // The pod was stopped before any container ran, and will not start any more.
-        0 if input.state.termination.is_some() || !is_static(input.pod) => PodPhase::Failed,
-        0 => PodPhase::Pending,
-        stopped
-            if stopped == counts.succeeded && counts.waiting == 0 && input.state.termination.is_none() =>
-        {
-            PodPhase::Succeeded
-        }
-        _ => PodPhase::Failed,
+    if counts.stopped == 0 {
+        // The pod was stopped before any container ran. Unless it is static, it will not start any more.
+        if is_static(input.pod) { PodPhase::Pending } else { PodPhase::Failed }
+    } else if counts.stopped == counts.succeeded && counts.waiting == 0 {
+        PodPhase::Succeeded
+    } else {
+        PodPhase::Failed
     }
 }
 
 /// Returns `Pending` while init containers run, `Failed` if one has failed permanently, and `None` once they
 /// are done.
 fn init_phase(input: &PodSyncInput<'_>) -> Option<PodPhase> {
-    let mut apps = input.containers.iter().filter(|c| c.kind == ContainerKind::App);
-    if apps.clone().any(|c| input.current_instance(c.name()).is_some()) {
+    let apps = || input.containers_of(ContainerKind::App);
+    if apps().any(|app| input.current_instance(app.name()).is_some()) {
         return None;
     }
-    if apps.clone().all(|c| lost_exit_code(input, c).is_some_and(|code| !c.restarts_after(code))) {
+    // A pod that had finished when the runtime lost its containers is not initialized again.
+    if apps().all(|app| lost_exit_code(input, app).is_some_and(|code| !app.restarts_after(code))) {
         return None;
     }
+
+    let unfinished = input
+        .containers_of(ContainerKind::Init)
+        .find(|init| !input.current_instance(init.name()).is_some_and(has_succeeded))?;
+    if has_failed_permanently(input, unfinished) {
+        return Some(PodPhase::Failed);
+    }
+
     // A pod that is restarting all its containers does not go back to `Pending`.
     let has_run =
-        apps.any(|c| input.observed.latest(c.name()).is_some() || lost_exit_code(input, c).is_some());
-    for container in input.containers.iter().filter(|c| c.kind == ContainerKind::Init) {
-        match input.current_instance(container.name()) {
-            Some(c) if c.state == ContainerState::Exited && c.exit_code == 0 => {}
-            Some(c) if c.state == ContainerState::Exited && !container.restarts_after(c.exit_code) => {
-                return Some(PodPhase::Failed);
-            }
-            None if lost_exit_code(input, container)
-                .is_some_and(|code| code != 0 && !container.restarts_after(code)) =>
-            {
-                return Some(PodPhase::Failed);
-            }
-            _ => return Some(if has_run { PodPhase::Running } else { PodPhase::Pending }),
+        apps().any(|app| input.observed.latest(app.name()).is_some() || lost_exit_code(input, app).is_some());
+    Some(if has_run { PodPhase::Running } else { PodPhase::Pending })
+}
+
+/// Returns whether an init container has failed and is not restarted.
+fn has_failed_permanently(input: &PodSyncInput<'_>, init: &PodContainer) -> bool {
+    let exit_code = match input.current_instance(init.name()) {
+        Some(instance) if instance.state == ContainerState::Exited => Some(instance.exit_code),
+        Some(_) => None,
+        None => lost_exit_code(input, init),
+    };
+    exit_code.is_some_and(|code| code != 0 && !init.restarts_after(code))
+}
+
+#[derive(Default)]
+struct ContainerStateCounts {
+    waiting: usize,
+    running: usize,
+    stopped: usize,
+    /// The number of stopped containers that exited with code 0.
+    succeeded: usize,
+}
+
+impl ContainerStateCounts {
+    fn add_exit(&mut self, exit_code: i32) {
+        self.stopped += 1;
+        if exit_code == 0 {
+            self.succeeded += 1;
         }
     }
-    None
 }
 
 fn count_app_containers(input: &PodSyncInput<'_>) -> ContainerStateCounts {
     let mut counts = ContainerStateCounts::default();
-    for container in input.containers.iter().filter(|c| c.kind == ContainerKind::App) {
-        match input.observed.latest(container.name()).filter(|c| !input.is_starting(c)) {
-            Some(c) if is_alive(c) => counts.running += 1,
-            Some(c) if c.state == ContainerState::Exited => {
-                counts.stopped += 1;
-                counts.succeeded += usize::from(c.exit_code == 0);
-            }
+    for app in input.containers_of(ContainerKind::App) {
+        match input.observed.latest(app.name()) {
+            Some(instance) if is_alive(instance) && !input.is_starting(instance) => counts.running += 1,
+            Some(instance) if instance.state == ContainerState::Exited => counts.add_exit(instance.exit_code),
             // A container that ran before and is being recreated counts as stopped.
-            _ if input.observed.previous(container.name()).is_some() => counts.stopped += 1,
-            _ => match lost_exit_code(input, container) {
-                Some(code) => {
-                    counts.stopped += 1;
-                    counts.succeeded += usize::from(code == 0);
-                }
-                None => counts.waiting += 1,
-            },
+            _ if input.observed.previous(app.name()).is_some() => counts.stopped += 1,
+            _ if let Some(exit_code) = lost_exit_code(input, app) => counts.add_exit(exit_code),
+            _ => counts.waiting += 1,
         }
     }
     counts
@@ -184,16 +195,18 @@ fn count_app_containers(input: &PodSyncInput<'_>) -> ContainerStateCounts {
 /// Returns the exit code of a container that ran according to the pod's status, and that the runtime has lost,
 /// as in a reboot. Static pods are exempt, because they start afresh.
 fn lost_exit_code(input: &PodSyncInput<'_>, container: &PodContainer) -> Option<i32> {
-    let is_lost = input.observed.instances(container.name()).all(|c| input.is_pending(c));
+    let is_lost = input.observed.instances(container.name()).all(|instance| input.is_pending(instance));
     if !is_lost || !input.state.has_observed || is_static(input.pod) {
         return None;
     }
-    Some(reported::last_termination(reported::by_name(input.pod, container.name())?)?.exit_code)
+
+    let status = reported::by_name(input.pod, container.name())?;
+    reported::last_termination(status).map(|termination| termination.exit_code)
 }
 
 fn will_restart(input: &PodSyncInput<'_>, container: &PodContainer) -> bool {
     match input.observed.latest(container.name()) {
-        Some(c) if c.state == ContainerState::Exited => should_restart(input, container, c),
+        Some(exited) if exited.state == ContainerState::Exited => should_restart(input, container, exited),
         Some(_) => true,
         None => match lost_exit_code(input, container) {
             Some(code) => container.restarts_after(code),

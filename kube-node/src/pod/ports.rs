@@ -1,6 +1,8 @@
 //! Detects conflicts between the host ports of pods.
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ContainerPort, Pod};
+
+use super::spec::regular_containers;
 
 const WILDCARD_IP: &str = "0.0.0.0";
 
@@ -12,27 +14,29 @@ pub(crate) struct HostPort {
     ip: String,
 }
 
+impl HostPort {
+    /// Returns `None` for a port without a `hostPort`.
+    fn of(port: &ContainerPort) -> Option<Self> {
+        let number = port.host_port.filter(|number| *number > 0)?;
+        let ip = port.host_ip.as_deref().filter(|ip| !ip.is_empty()).unwrap_or(WILDCARD_IP);
+        let protocol = port.protocol.as_deref().unwrap_or("TCP");
+        Some(Self { protocol: protocol.to_owned(), port: number, ip: ip.to_owned() })
+    }
+
+    fn conflicts_with(&self, other: &Self) -> bool {
+        let ips_overlap = self.ip == other.ip || self.ip == WILDCARD_IP || other.ip == WILDCARD_IP;
+        self.protocol == other.protocol && self.port == other.port && ips_overlap
+    }
+}
+
 pub(super) fn host_ports(pod: &Pod) -> Vec<HostPort> {
-    let spec = pod.spec.iter();
-    let containers =
-        spec.flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
-    let ports = containers.flat_map(|container| container.ports.iter().flatten());
-    let ports = ports.filter_map(|port| {
-        let number = port.host_port.filter(|port| *port > 0)?;
-        let address = port.host_ip.as_deref().filter(|address| !address.is_empty()).unwrap_or(WILDCARD_IP);
-        let protocol = port.protocol.as_deref().unwrap_or("TCP").to_owned();
-        Some(HostPort { protocol, port: number, ip: address.to_owned() })
-    });
-    ports.collect()
+    let ports = regular_containers(pod).flat_map(|container| container.ports.iter().flatten());
+    ports.filter_map(HostPort::of).collect()
 }
 
 /// Returns whether any requested host port conflicts with one that is in use.
 pub(crate) fn has_conflict(requested: &[HostPort], in_use: &[HostPort]) -> bool {
-    let is_same = |one: &HostPort, other: &HostPort| {
-        let is_wildcard = one.ip == WILDCARD_IP || other.ip == WILDCARD_IP;
-        one.protocol == other.protocol && one.port == other.port && (is_wildcard || one.ip == other.ip)
-    };
-    requested.iter().any(|requested| in_use.iter().any(|in_use| is_same(requested, in_use)))
+    requested.iter().any(|port| in_use.iter().any(|other| port.conflicts_with(other)))
 }
 
 #[cfg(test)]

@@ -5,10 +5,9 @@ use k8s_openapi::api::core::v1::{Pod, Toleration};
 use super::{
     mirror::{is_mirror, is_static},
     resources::{QosClass, qos_class},
+    spec::SYSTEM_CRITICAL_PRIORITY,
 };
 
-/// The lowest priority of system-critical pods.
-const SYSTEM_CRITICAL_PRIORITY: i32 = 2_000_000_000;
 const MEMORY_PRESSURE_TAINT: &str = "node.kubernetes.io/memory-pressure";
 
 /// The node's `MemoryPressure`, `DiskPressure` and `PIDPressure` conditions.

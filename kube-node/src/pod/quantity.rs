@@ -10,8 +10,11 @@ fn parse_nanos(text: &str) -> Option<i128> {
 }
 
 fn div_round_up(value: i128, unit: i128) -> i64 {
-    let up = value.div_euclid(unit) + i128::from(value.rem_euclid(unit) != 0);
-    i64::try_from(up).unwrap_or(if up < 0 { i64::MIN } else { i64::MAX })
+    let mut quotient = value.div_euclid(unit);
+    if value.rem_euclid(unit) != 0 {
+        quotient += 1;
+    }
+    i64::try_from(quotient).unwrap_or(if quotient < 0 { i64::MIN } else { i64::MAX })
 }
 
 /// Parses a quantity into whole units, rounded up. Returns `None` if it is invalid.
@@ -29,7 +32,8 @@ pub(crate) fn millis(quantity: &Quantity) -> i64 {
     parse_nanos(&quantity.0).map_or(0, |v| div_round_up(v, NANO / 1000))
 }
 
-/// Returns a quantity in units of `divisor`, rounded up, as the downward API reports it.
+/// Returns a quantity in units of `divisor`, rounded up, as the downward API reports it. A divisor that is
+/// invalid or not positive counts as 1.
 pub(crate) fn divided(quantity: &Quantity, divisor: &Quantity) -> String {
     let unit = parse_nanos(&divisor.0).filter(|d| *d > 0).unwrap_or(NANO);
     div_round_up(parse_nanos(&quantity.0).unwrap_or(0), unit).to_string()

@@ -17,14 +17,14 @@ use crate::seam::{ContainerState, ContainerStatus};
 /// The pod condition that is true from the exit that triggers `RestartAllContainers` until the first new
 /// container is created.
 pub(crate) const RESTARTING_CONDITION: &str = "AllContainersRestarting";
-/// The waiting reason and message of a container during a `RestartAllContainers` restart.
-pub(super) const RESTARTING_REASON: (&str, &str) =
-    ("RestartingAllContainers", "The container is removed because RestartAllContainers in place");
+/// The waiting reason of a container during a `RestartAllContainers` restart.
+pub(super) const RESTARTING_REASON: &str = "RestartingAllContainers";
+pub(super) const RESTARTING_MESSAGE: &str = "The container is removed because RestartAllContainers in place";
 
 impl<'a> PodSyncInput<'a> {
     /// Returns whether any container has a `RestartAllContainers` rule.
     pub(super) fn may_restart_all(&self) -> bool {
-        self.containers.iter().any(|container| container.may_restart_all())
+        self.containers.iter().any(PodContainer::may_restart_all)
     }
 
     /// Returns the pod's current restart round (its number of `RestartAllContainers` restarts), which new
@@ -33,29 +33,41 @@ impl<'a> PodSyncInput<'a> {
         if !self.may_restart_all() {
             return 0;
         }
-        let next = |c: &ContainerStatus| self.observed.round(&c.id).saturating_add(self.ends_round(c).into());
-        self.observed.containers().iter().map(next).max().unwrap_or(0)
+
+        let mut current = 0;
+        for instance in self.observed.containers() {
+            let mut round = self.observed.round(&instance.id);
+            if self.ends_round(instance) {
+                round = round.saturating_add(1);
+            }
+            current = current.max(round);
+        }
+        current
     }
 
-    fn ends_round(&self, status: &ContainerStatus) -> bool {
-        let container = self.containers.iter().find(|c| c.name() == status.name);
-        status.state == ContainerState::Exited
-            && !self.state.is_stopping
-            && container.is_some_and(|c| {
-                c.restarts_all_after(status.exit_code)
-                    && (c.kind != ContainerKind::App || self.has_tried_all_apps())
-            })
+    /// Returns whether an instance has exited in a way that triggers `RestartAllContainers`.
+    fn ends_round(&self, instance: &ContainerStatus) -> bool {
+        if instance.state != ContainerState::Exited || self.state.is_stopping {
+            return false;
+        }
+        let Some(container) = self.containers.iter().find(|container| container.name() == instance.name)
+        else {
+            return false;
+        };
+
+        container.restarts_all_after(instance.exit_code)
+            && (container.kind != ContainerKind::App || self.has_tried_all_apps())
     }
 
     /// Returns whether each app container has had its first start. Upstream starts them all before it looks
     /// at their exits, so even an immediate exit restarts every one.
     fn has_tried_all_apps(&self) -> bool {
-        let was_tried = |c: &PodContainer| {
-            self.observed.latest(c.name()).is_some()
-                || self.state.containers.start_failures.contains_key(c.name())
-                || self.state.containers.pull_backoffs.contains_key(c.name())
-        };
-        self.containers.iter().filter(|c| c.kind == ContainerKind::App).all(was_tried)
+        let history = &self.state.containers;
+        self.containers_of(ContainerKind::App).all(|app| {
+            self.observed.latest(app.name()).is_some()
+                || history.start_failures.contains_key(app.name())
+                || history.pull_backoffs.contains_key(app.name())
+        })
     }
 
     /// Returns whether a container instance predates the latest `RestartAllContainers` restart, and so has to
@@ -78,16 +90,26 @@ impl<'a> PodSyncInput<'a> {
 /// Kills the containers that predate the latest `RestartAllContainers` restart, without preStop hooks or a
 /// grace period. Returns whether new containers may start.
 pub(super) fn kill_superseded(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) -> bool {
-    let alive = input.observed.containers().iter().filter(|c| is_alive(c) && input.is_superseded(c));
-    let kill = |status: &ContainerStatus| PodAction::Stop {
-        id: status.id.clone(),
-        name: status.name.clone(),
-        grace: Duration::ZERO,
-        message: String::new(),
-        hooks: false,
-        replaced: false,
-    };
-    plan.actions.extend(alive.clone().filter(|c| !input.state.operations.has_operation_on(c)).map(kill));
+    let mut any_alive = false;
+    for instance in input.observed.containers() {
+        if !is_alive(instance) || !input.is_superseded(instance) {
+            continue;
+        }
+
+        any_alive = true;
+        if !input.state.operations.has_operation_on(instance) {
+            plan.actions.push(PodAction::Stop {
+                id: instance.id.clone(),
+                name: instance.name.clone(),
+                grace: Duration::ZERO,
+                message: String::new(),
+                hooks: false,
+                replaced: false,
+            });
+        }
+    }
+
     // A container start that is in flight may have begun before the `RestartAllContainers` restart, so wait for it.
-    alive.count() == 0 && !(input.is_between_rounds() && input.state.operations.has_container_operation())
+    let awaits_operation = input.is_between_rounds() && input.state.operations.has_container_operation();
+    !any_alive && !awaits_operation
 }

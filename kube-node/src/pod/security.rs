@@ -7,7 +7,10 @@ use k8s_openapi::api::core::v1::{
     AppArmorProfile, Pod, PodSecurityContext, SELinuxOptions, SeccompProfile, SecurityContext,
 };
 
-use super::{apparmor, spec::PodContainer};
+use super::{
+    apparmor,
+    spec::{PodContainer, full_name, pod_ref, spec_of},
+};
 use crate::{
     Error, Result,
     seam::{
@@ -32,13 +35,11 @@ const DEFAULT_MASKED_PATHS: [&str; 12] = [
 ];
 /// The default paths, and the thermal throttling counters of this machine's CPUs, which are a side channel.
 static MASKED_PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
-    let counters =
-        glob::glob("/sys/devices/system/cpu/cpu[0-9]*/thermal_throttle").into_iter().flatten().flatten();
-    DEFAULT_MASKED_PATHS
-        .map(str::to_owned)
-        .into_iter()
-        .chain(counters.map(|path| path.display().to_string()))
-        .collect()
+    let mut paths = Vec::from(DEFAULT_MASKED_PATHS.map(str::to_owned));
+    if let Ok(counters) = glob::glob("/sys/devices/system/cpu/cpu[0-9]*/thermal_throttle") {
+        paths.extend(counters.flatten().map(|path| path.display().to_string()));
+    }
+    paths
 });
 const DEFAULT_READONLY_PATHS: [&str; 5] =
     ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
@@ -70,27 +71,36 @@ pub(crate) fn has_user_namespace(pod: &Pod) -> bool {
 
 /// Converts `seLinuxOptions` to the runtime's SELinux label.
 pub(crate) fn selinux_label(options: SELinuxOptions) -> SeLinuxLabel {
-    let [user, role, kind, level] =
-        [options.user, options.role, options.type_, options.level].map(Option::unwrap_or_default);
     let mut label = SeLinuxLabel::default();
-    label.user = user;
-    label.role = role;
-    label.kind = kind;
-    label.level = level;
+    label.user = options.user.unwrap_or_default();
+    label.role = options.role.unwrap_or_default();
+    label.kind = options.type_.unwrap_or_default();
+    label.level = options.level.unwrap_or_default();
     label
+}
+
+/// Returns the pod's `supplementalGroups`, followed by its `fsGroup`.
+pub(super) fn supplemental_groups(context: &PodSecurityContext) -> Vec<i64> {
+    let mut groups = context.supplemental_groups.clone().unwrap_or_default();
+    if let Some(fs_group) = context.fs_group {
+        groups.push(fs_group);
+    }
+    groups
 }
 
 /// Returns the pod's network, PID and IPC namespace modes.
 pub(crate) fn namespaces(pod: &Pod) -> Namespaces {
-    let spec = super::spec::spec_of(pod);
-    let host =
-        |on: Option<bool>| if on.unwrap_or_default() { NamespaceMode::Node } else { NamespaceMode::Pod };
-    let pid = match (spec.host_pid.unwrap_or_default(), spec.share_process_namespace.unwrap_or_default()) {
-        (true, _) => NamespaceMode::Node,
-        (false, true) => NamespaceMode::Pod,
-        (false, false) => NamespaceMode::Container,
+    let spec = spec_of(pod);
+    let network = if spec.host_network == Some(true) { NamespaceMode::Node } else { NamespaceMode::Pod };
+    let ipc = if spec.host_ipc == Some(true) { NamespaceMode::Node } else { NamespaceMode::Pod };
+    let pid = if spec.host_pid == Some(true) {
+        NamespaceMode::Node
+    } else if spec.share_process_namespace == Some(true) {
+        NamespaceMode::Pod
+    } else {
+        NamespaceMode::Container
     };
-    Namespaces { network: host(spec.host_network), pid, ipc: host(spec.host_ipc) }
+    Namespaces { network, pid, ipc }
 }
 
 /// Merges a container's security context over the pod's. `target` is the ID of the container whose PID
@@ -103,44 +113,43 @@ pub(crate) fn container_security(
     settings: &SeccompSettings,
 ) -> Result<ContainerSecurity> {
     let pod_security = pod_security_context(pod);
-    let container_context = container.spec.security_context.clone().unwrap_or_default();
-    let run_as_user = container_context.run_as_user.or(pod_security.run_as_user);
-    verify_non_root(pod, container, &container_context, &pod_security, image)?;
-    let privileged = container_context.privileged.unwrap_or_default();
+    let context = container.spec.security_context.clone().unwrap_or_default();
+    verify_non_root(pod, container, &context, &pod_security, image)?;
+
+    let seccomp_profile = context.seccomp_profile.as_ref().or(pod_security.seccomp_profile.as_ref());
+    let seccomp = seccomp(seccomp_profile, settings)?;
+
     let mut namespaces = namespaces(pod);
     if let Some(id) = target {
         namespaces.pid = NamespaceMode::Target(id);
     }
-    let unmasked = privileged || container_context.proc_mount.as_deref() == Some("Unmasked");
-    let paths =
-        |list: &[&str]| if unmasked { Vec::new() } else { list.iter().map(|p| (*p).to_owned()).collect() };
-    let mut supplemental_groups = pod_security.supplemental_groups.clone().unwrap_or_default();
-    supplemental_groups.extend(pod_security.fs_group);
+
+    let privileged = context.privileged.unwrap_or_default();
+    let is_unmasked = privileged || context.proc_mount.as_deref() == Some("Unmasked");
+    let masked_paths = if is_unmasked { Vec::new() } else { MASKED_PATHS.clone() };
+    let readonly_paths =
+        if is_unmasked { Vec::new() } else { DEFAULT_READONLY_PATHS.map(str::to_owned).into() };
+
+    let capabilities = context.capabilities.unwrap_or_default();
     Ok(ContainerSecurity {
         capabilities: Capabilities {
-            add: container_context.capabilities.as_ref().and_then(|c| c.add.clone()).unwrap_or_default(),
-            drop: container_context.capabilities.as_ref().and_then(|c| c.drop.clone()).unwrap_or_default(),
+            add: capabilities.add.unwrap_or_default(),
+            drop: capabilities.drop.unwrap_or_default(),
         },
         privileged,
-        run_as_user,
-        run_as_group: container_context.run_as_group.or(pod_security.run_as_group),
+        run_as_user: context.run_as_user.or(pod_security.run_as_user),
+        run_as_group: context.run_as_group.or(pod_security.run_as_group),
         run_as_username: None,
-        supplemental_groups,
+        supplemental_groups: supplemental_groups(&pod_security),
         strict_groups: has_strict_groups(pod),
         apparmor_optional: !apparmor::is_requested(pod, &container.spec),
-        selinux: container_context
-            .se_linux_options
-            .or(pod_security.se_linux_options.clone())
-            .map(selinux_label),
-        readonly_rootfs: container_context.read_only_root_filesystem.unwrap_or_default(),
-        no_new_privs: container_context.allow_privilege_escalation == Some(false),
-        seccomp: seccomp(
-            container_context.seccomp_profile.as_ref().or(pod_security.seccomp_profile.as_ref()),
-            settings,
-        )?,
+        selinux: context.se_linux_options.or(pod_security.se_linux_options).map(selinux_label),
+        readonly_rootfs: context.read_only_root_filesystem.unwrap_or_default(),
+        no_new_privs: context.allow_privilege_escalation == Some(false),
+        seccomp,
         apparmor: apparmor_profile(apparmor::profile(pod, &container.spec)),
-        masked_paths: paths(&MASKED_PATHS.iter().map(String::as_str).collect::<Vec<_>>()),
-        readonly_paths: paths(&DEFAULT_READONLY_PATHS),
+        masked_paths,
+        readonly_paths,
         namespaces,
     })
 }
@@ -156,11 +165,8 @@ fn verify_non_root(
     if !container_context.run_as_non_root.or(pod_security.run_as_non_root).unwrap_or_default() {
         return Ok(());
     }
-    let location = format!(
-        "(pod: {:?}, container: {})",
-        super::spec::full_name(&super::spec::pod_ref(pod)),
-        container.name()
-    );
+
+    let location = format!("(pod: {:?}, container: {})", full_name(&pod_ref(pod)), container.name());
     let problem = match (container_context.run_as_user.or(pod_security.run_as_user), image.uid()) {
         (Some(0), _) => "container's runAsUser breaks non-root policy".to_owned(),
         (Some(_), _) => return Ok(()),
@@ -185,26 +191,26 @@ fn seccomp(profile: Option<&SeccompProfile>, settings: &SeccompSettings) -> Resu
         ("Localhost", "") => Err(Error::Invalid(
             "localhostProfile must be set if seccompProfile type is Localhost.".to_owned(),
         )),
-        ("Localhost", name) => {
-            let is_inside_dir = Path::new(name)
-                .components()
-                .all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
-            let path = settings.profile_dir.join(name).display().to_string();
-            is_inside_dir.then_some(SecurityProfile::Localhost(path)).ok_or_else(|| {
-                Error::Invalid(format!(
-                    "seccomp profile {name:?} is not in {}",
-                    settings.profile_dir.display()
-                ))
-            })
-        }
+        ("Localhost", name) => localhost_seccomp_profile(&settings.profile_dir, name),
         (other, _) => Err(Error::Invalid(format!("unknown seccomp profile type {other:?}"))),
     }
 }
 
+fn localhost_seccomp_profile(dir: &Path, name: &str) -> Result<SecurityProfile> {
+    // An absolute path or `..` would let a pod name any file on the node.
+    let is_inside_dir =
+        Path::new(name).components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
+    if !is_inside_dir {
+        return Err(Error::Invalid(format!("seccomp profile {name:?} is not in {}", dir.display())));
+    }
+    Ok(SecurityProfile::Localhost(dir.join(name).display().to_string()))
+}
+
 fn apparmor_profile(profile: Option<AppArmorProfile>) -> SecurityProfile {
-    match profile.map(|profile| (profile.type_, profile.localhost_profile)) {
-        Some((kind, _)) if kind == "Unconfined" => SecurityProfile::Unconfined,
-        Some((kind, Some(name))) if kind == "Localhost" => SecurityProfile::Localhost(name),
+    let Some(profile) = profile else { return SecurityProfile::RuntimeDefault };
+    match (profile.type_.as_str(), profile.localhost_profile) {
+        ("Unconfined", _) => SecurityProfile::Unconfined,
+        ("Localhost", Some(name)) => SecurityProfile::Localhost(name),
         _ => SecurityProfile::RuntimeDefault,
     }
 }

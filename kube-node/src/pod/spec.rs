@@ -1,5 +1,7 @@
 //! A uniform view of a pod's init, sidecar, app and ephemeral containers.
 
+use std::borrow::Cow;
+
 use k8s_openapi::api::core::v1::{
     Container, ContainerExtendedResourceRequest, EphemeralContainer, Pod, PodSpec, SecurityContext,
 };
@@ -10,6 +12,8 @@ use crate::seam::PodRef;
 const RESTART_ALL: &str = "RestartAllContainers";
 /// The lowest priority of critical pods, which are terminated last.
 pub(crate) const SYSTEM_CRITICAL_PRIORITY: i32 = 2_000_000_000;
+/// The priority of the PriorityClass `system-node-critical`.
+const NODE_CRITICAL_PRIORITY: i32 = 2_000_001_000;
 
 /// The role of a container in its pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +26,18 @@ pub(crate) enum ContainerKind {
     App,
     /// An ephemeral container, which is added later for debugging and never restarted.
     Ephemeral,
+}
+
+impl ContainerKind {
+    /// Returns whether the container is in `spec.initContainers`, which includes sidecars.
+    pub(super) fn is_init(self) -> bool {
+        matches!(self, Self::Init | Self::Sidecar)
+    }
+
+    /// Returns whether the container is part of the running pod: an app container or a sidecar.
+    pub(super) fn is_long_running(self) -> bool {
+        matches!(self, Self::App | Self::Sidecar)
+    }
 }
 
 /// The policy for restarting a container after it exits.
@@ -75,15 +91,18 @@ impl PodContainer {
         self.spec.restart_policy_rules.iter().flatten().any(|rule| rule.action == RESTART_ALL)
     }
 
+    /// Returns the action of the first restart rule that matches `exit_code`.
     fn action_after(&self, exit_code: i32) -> Option<&str> {
-        let rules = self.spec.restart_policy_rules.as_deref().unwrap_or_default();
-        let matching = rules.iter().find(|rule| {
-            rule.exit_codes.as_ref().is_some_and(|codes| {
-                let listed = codes.values.as_ref().is_some_and(|v| v.contains(&exit_code));
-                listed == (codes.operator == "In")
-            })
-        })?;
-        Some(&matching.action)
+        for rule in self.spec.restart_policy_rules.iter().flatten() {
+            let Some(codes) = &rule.exit_codes else { continue };
+
+            let is_listed = codes.values.as_ref().is_some_and(|values| values.contains(&exit_code));
+            let matches = if codes.operator == "In" { is_listed } else { !is_listed };
+            if matches {
+                return Some(&rule.action);
+            }
+        }
+        None
     }
 
     /// Hashes the spec fields whose change restarts a running container: the name and the image.
@@ -178,10 +197,10 @@ fn ephemeral_container(c: &EphemeralContainer) -> PodContainer {
 }
 
 /// Returns the pod's spec, or an empty one.
-pub(crate) fn spec_of(pod: &Pod) -> std::borrow::Cow<'_, PodSpec> {
+pub(crate) fn spec_of(pod: &Pod) -> Cow<'_, PodSpec> {
     match &pod.spec {
-        Some(spec) => std::borrow::Cow::Borrowed(spec),
-        None => std::borrow::Cow::Owned(PodSpec::default()),
+        Some(spec) => Cow::Borrowed(spec),
+        None => Cow::Owned(PodSpec::default()),
     }
 }
 
@@ -205,7 +224,7 @@ pub(crate) fn full_name(pod: &PodRef) -> String {
 pub(crate) fn priority(pod: &Pod) -> i32 {
     let Some(spec) = &pod.spec else { return 0 };
     spec.priority.unwrap_or(match spec.priority_class_name.as_deref() {
-        Some("system-node-critical") => 2_000_001_000,
+        Some("system-node-critical") => NODE_CRITICAL_PRIORITY,
         Some("system-cluster-critical") => SYSTEM_CRITICAL_PRIORITY,
         _ => 0,
     })

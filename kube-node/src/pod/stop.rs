@@ -36,9 +36,12 @@ pub(super) fn stop_pod(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadlin
     let state = input.state;
     // The node's shutdown does not wait longer for a pod that was terminating anyway.
     let deadline = state.suspension.map_or(deadline, |suspension| suspension.deadline.min(deadline));
-    if !stop_sandbox(input, plan, deadline) || state.operations.is_running(&PodOperationKey::Volumes) {
+
+    let is_stopped = stop_sandbox(input, plan, deadline);
+    if !is_stopped || state.operations.is_running(&PodOperationKey::Volumes) {
         return false;
     }
+
     if !state.volumes.is_unmounted() {
         change_volumes(input, plan, PodAction::Unmount);
         return false;
@@ -48,54 +51,55 @@ pub(super) fn stop_pod(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadlin
 
 /// Like [`stop_pod`], but keeps the volumes whose data would be lost, such as an `emptyDir`.
 pub(super) fn suspend_pod(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) {
-    if stop_sandbox(input, plan, deadline) && !input.state.volumes.is_released() {
+    let is_stopped = stop_sandbox(input, plan, deadline);
+    if is_stopped && !input.state.volumes.is_released() {
         change_volumes(input, plan, PodAction::ReleaseVolumes);
     }
 }
 
 /// Stops the pod's containers, then its sandbox. Returns whether that is done.
 fn stop_sandbox(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) -> bool {
-    let operations = &input.state.operations;
-    if stop_containers(input, plan, deadline)
-        || operations.has_container_operation()
-        || operations.is_sandbox_busy()
-    {
+    stop_containers(input, plan, deadline);
+    if !input.is_stopped() || input.state.operations.is_sandbox_busy() {
         return false;
     }
 
-    let ready = input.observed.sandboxes().iter().find(|s| s.state == SandboxState::Ready);
+    let ready = input.observed.sandboxes().iter().find(|sandbox| sandbox.state == SandboxState::Ready);
     let Some(sandbox) = ready else { return true };
     plan.actions.push(PodAction::StopSandbox(sandbox.id.clone()));
     false
 }
 
-/// Stops the pod's containers, and returns whether any are still running. Sidecars stop last, in reverse
-/// order, but their preStop hooks run at the same time as all others.
-pub(crate) fn stop_containers(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) -> bool {
+/// Stops the pod's containers. Sidecars stop last, in reverse order, but their preStop hooks run at the same time
+/// as all others.
+pub(crate) fn stop_containers(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) {
     let observed = input.observed;
-    let mut alive = false;
-    let mut needed = input.state.operations.is_starting_any();
+
+    // A sidecar is needed as long as any later container is running or about to run.
+    let mut needs_sidecars = input.state.operations.is_starting_any();
     for container in input.containers.iter().rev() {
-        for status in observed.instances(container.name()).filter(|c| is_alive(c)) {
-            alive = true;
-            match container.kind == ContainerKind::Sidecar && needed {
-                true => run_pre_stop_hook(input, plan, container, status, deadline),
-                false => stop_container(
+        for instance in observed.instances(container.name()).filter(|instance| is_alive(instance)) {
+            if container.kind == ContainerKind::Sidecar && needs_sidecars {
+                run_pre_stop_hook(input, plan, container, instance, deadline);
+            } else {
+                stop_container(
                     input,
                     plan,
-                    status,
-                    ContainerStopRequest::for_termination(status, deadline),
-                ),
+                    instance,
+                    ContainerStopRequest::for_termination(instance, deadline),
+                );
             }
         }
-        needed |= matches!(container.kind, ContainerKind::App | ContainerKind::Sidecar)
-            && observed.is_running(container.name());
+        if container.kind.is_long_running() && observed.is_running(container.name()) {
+            needs_sidecars = true;
+        }
     }
-    for unknown in observed.containers().iter().filter(|c| is_alive(c) && !is_in_spec(input, c)) {
-        alive = true;
-        stop_container(input, plan, unknown, ContainerStopRequest::for_termination(unknown, deadline));
+
+    for instance in observed.containers() {
+        if is_alive(instance) && !is_in_spec(input, instance) {
+            stop_container(input, plan, instance, ContainerStopRequest::for_termination(instance, deadline));
+        }
     }
-    alive
 }
 
 fn is_in_spec(input: &PodSyncInput<'_>, status: &ContainerStatus) -> bool {
@@ -135,53 +139,67 @@ pub(super) fn stop_container(
     status: &ContainerStatus,
     request: ContainerStopRequest,
 ) {
-    let state = input.state;
-    let stop_deadline = state.containers.stopping.get(&status.id);
-    let hook_deadline = state.containers.pre_stop_deadlines.get(&status.id);
-    // Never shorten the deadline of a container that is within its minimum grace period.
-    let can_shorten = |stop_deadline: &Timestamp| {
-        request.deadline + SignedDuration::from_secs(1) < *stop_deadline
-            && input.now + MIN_GRACE_PERIOD < *stop_deadline
-    };
-    let keeps_running = |busy: PodOperationKey, until: Option<&Timestamp>| {
-        state.operations.is_running(&busy) && !until.is_some_and(can_shorten)
-    };
-    if state.operations.is_running(&PodOperationKey::Remove(status.id.clone()))
-        || keeps_running(PodOperationKey::PreStop(status.id.clone()), hook_deadline)
-        || keeps_running(PodOperationKey::Stop(status.id.clone()), stop_deadline)
-    {
+    let operations = &input.state.operations;
+    let stop_deadline = input.state.containers.stopping.get(&status.id).copied();
+    let hook_deadline = input.state.containers.pre_stop_deadlines.get(&status.id).copied();
+
+    if operations.is_running(&PodOperationKey::Remove(status.id.clone())) {
         return;
     }
-    let remaining = time_left(input, request.deadline);
-    let remaining = if stop_deadline.is_none() { remaining.max(MIN_GRACE_PERIOD) } else { remaining };
+    // A hook or a stop that is in flight is left alone, unless the request has an earlier deadline.
+    let is_in_hook = operations.is_running(&PodOperationKey::PreStop(status.id.clone()));
+    if is_in_hook && !shortens_deadline(input, &request, hook_deadline) {
+        return;
+    }
+    let is_stopping = operations.is_running(&PodOperationKey::Stop(status.id.clone()));
+    if is_stopping && !shortens_deadline(input, &request, stop_deadline) {
+        return;
+    }
+
+    let is_first_stop = stop_deadline.is_none();
+    let mut grace = time_left(input, request.deadline);
+    if is_first_stop {
+        grace = grace.max(MIN_GRACE_PERIOD);
+    }
+
     plan.actions.push(PodAction::Stop {
         id: status.id.clone(),
         name: status.name.clone(),
-        grace: Duration::try_from(remaining).unwrap_or_default(),
+        grace: Duration::try_from(grace).unwrap_or_default(),
         message: request.message,
-        hooks: stop_deadline.is_none() && hook_deadline.is_none(),
+        hooks: is_first_stop && hook_deadline.is_none(),
         replaced: request.replaced,
     });
 }
 
+/// Returns whether a request brings the `current` deadline forward by more than a second.
+fn shortens_deadline(
+    input: &PodSyncInput<'_>,
+    request: &ContainerStopRequest,
+    current: Option<Timestamp>,
+) -> bool {
+    let Some(current) = current else { return false };
+    // Never shorten the deadline of a container that is within its minimum grace period.
+    request.deadline + SignedDuration::from_secs(1) < current && input.now + MIN_GRACE_PERIOD < current
+}
+
 /// Removes the stopped containers and sandboxes of an evicted pod, without waiting for volumes or the API
-/// server, which may be stuck on the same full disk. Containers are removed first, because removing a sandbox
-/// can need free space.
+/// server, which may be stuck on the same full disk.
 pub(super) fn remove_evicted(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
-    let containers = input.observed.containers();
-    let sandboxes = input.observed.sandboxes();
-    let is_running =
-        containers.iter().any(is_alive) || sandboxes.iter().any(|s| s.state == SandboxState::Ready);
-    if !input.is_evicted()
-        || is_running
-        || input.state.operations.is_sandbox_busy()
-        || input.state.operations.has_container_operation()
-    {
+    if !input.is_evicted() || !input.is_shut_down() {
         return;
     }
-    plan.actions.extend(containers.iter().map(|c| PodAction::RemoveContainer(c.id.clone())));
-    let sandbox = sandboxes.first().filter(|_| containers.is_empty());
-    plan.actions.extend(sandbox.map(|s| PodAction::RemoveSandbox(s.id.clone())));
+
+    // Containers are removed first, because removing a sandbox can need free space.
+    let containers = input.observed.containers();
+    for instance in containers {
+        plan.actions.push(PodAction::RemoveContainer(instance.id.clone()));
+    }
+    if containers.is_empty()
+        && let Some(sandbox) = input.observed.sandbox()
+    {
+        plan.actions.push(PodAction::RemoveSandbox(sandbox.id.clone()));
+    }
 }
 
 /// Removes the remaining containers and sandboxes of a deleted pod.
@@ -189,9 +207,15 @@ pub(super) fn remove_deleted_pod(input: &PodSyncInput<'_>, plan: &mut PodSyncPla
     if input.state.operations.is_sandbox_busy() || input.state.operations.has_container_operation() {
         return;
     }
-    let orphans = input.observed.containers().iter();
-    let without_sandbox = orphans.filter(|c| !input.observed.sandboxes().iter().any(|s| s.id == c.sandbox));
-    plan.actions.extend(without_sandbox.map(|c| PodAction::RemoveContainer(c.id.clone())));
+
+    // Removing a sandbox removes its containers too, so only orphans need an action of their own.
+    for instance in input.observed.containers() {
+        let has_sandbox = input.observed.sandboxes().iter().any(|sandbox| sandbox.id == instance.sandbox);
+        if !has_sandbox {
+            plan.actions.push(PodAction::RemoveContainer(instance.id.clone()));
+        }
+    }
+
     if let Some(sandbox) = input.observed.sandbox() {
         plan.actions.push(PodAction::RemoveSandbox(sandbox.id.clone()));
     } else if plan.actions.is_empty() {

@@ -22,7 +22,13 @@ use crate::{
 /// One version of a pod, which is compressed while the pod is idle. A decoded pod takes twenty times as much
 /// memory, and most pods are idle. Clones share the same storage.
 #[derive(Debug, Clone)]
-pub(crate) struct CompressiblePod(Arc<(CachedPodFields, Mutex<PodRepresentation>)>);
+pub(crate) struct CompressiblePod(Arc<StoredPod>);
+
+#[derive(Debug)]
+struct StoredPod {
+    summary: CachedPodFields,
+    representation: Mutex<PodRepresentation>,
+}
 
 /// The fields needed for node-wide queries over all pods, kept uncompressed so that no pod has to be decoded.
 #[derive(Debug)]
@@ -50,14 +56,19 @@ impl CachedPodFields {
     pub(crate) fn new(pod: &Pod) -> Self {
         let cpu_millis = pod_request(pod, "cpu", quantity::millis);
         let allocation = initial_allocation(pod);
-        let before = differs_from_allocation(pod, &allocation).then(|| with_allocation(pod, &allocation));
+        let allocated_cpu_millis = if differs_from_allocation(pod, &allocation) {
+            pod_request(&with_allocation(pod, &allocation), "cpu", quantity::millis)
+        } else {
+            cpu_millis
+        };
+
         Self {
             pod_ref: pod_ref(pod),
             is_terminal: is_pod_terminal(pod),
             is_static_control_plane: is_static_control_plane(pod),
             start_time: pod.status.as_ref().and_then(|status| Some(status.start_time.as_ref()?.0)),
             cpu_millis,
-            allocated_cpu_millis: before.map_or(cpu_millis, |pod| pod_request(&pod, "cpu", quantity::millis)),
+            allocated_cpu_millis,
             qos: qos_class(pod),
             memory_bytes: pod_request(pod, "memory", quantity::value),
             ports: ports::host_ports(pod),
@@ -67,22 +78,24 @@ impl CachedPodFields {
 
 impl CompressiblePod {
     pub(crate) fn new(pod: Arc<Pod>) -> Self {
-        Self(Arc::new((CachedPodFields::new(&pod), Mutex::new(PodRepresentation::Decoded(pod)))))
+        let summary = CachedPodFields::new(&pod);
+        let representation = Mutex::new(PodRepresentation::Decoded(pod));
+        Self(Arc::new(StoredPod { summary, representation }))
     }
 
     pub(crate) fn summary(&self) -> &CachedPodFields {
-        &self.0.0
+        &self.0.summary
     }
 
     /// Returns the pod. A compressed pod is decoded anew on each call.
     pub(crate) fn get(&self) -> Arc<Pod> {
-        self.0.1.lock().get()
+        self.0.representation.lock().get()
     }
 
     /// Compresses the stored pod if it equals `pod`, and returns whether it is now compressed. Timestamps
     /// lose their fractional seconds, as in the API.
     pub(crate) fn pack(&self, pod: &Arc<Pod>, dictionary: &CompressionDictionary) -> bool {
-        let mut storage = self.0.1.lock();
+        let mut storage = self.0.representation.lock();
         let own = storage.get();
         if !Arc::ptr_eq(&own, pod) && own != *pod {
             return false;
@@ -126,7 +139,9 @@ mod tests {
                 && !stored.pack(&Arc::default(), dictionary)
         );
         assert_eq!((Arc::strong_count(pod), &stored.get(), stored.summary().cpu_millis), (1, pod, 250));
-        let PodRepresentation::Packed(packed) = &*stored.0.1.lock() else { panic!("it is packed") };
+        let PodRepresentation::Packed(packed) = &*stored.0.representation.lock() else {
+            panic!("it is packed")
+        };
         packed.compressed_len()
     }
 

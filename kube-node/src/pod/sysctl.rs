@@ -32,24 +32,28 @@ pub(crate) const FORBIDDEN_REASON: &str = "SysctlForbidden";
 /// for unsafe sysctls.
 pub(crate) fn rejection_message(pod: &Pod, allowed: &[String], kernel: KernelVersion) -> Option<String> {
     let spec = pod.spec.as_ref()?;
-    let requested = spec.security_context.as_ref()?.sysctls.iter().flatten();
-    let shared = |scope| match scope {
-        SysctlNamespace::Network => spec.host_network == Some(true),
-        SysctlNamespace::Ipc => spec.host_ipc == Some(true),
-    };
-    let reject = |name: String| {
+    let sysctls = spec.security_context.as_ref()?.sysctls.as_ref()?;
+
+    for sysctl in sysctls {
+        let name = normalize_sysctl(&sysctl.name);
         let is_safe = SAFE_SYSCTLS.iter().any(|(safe, since)| *safe == name && kernel >= *since);
-        let scope = SysctlNamespace::from_name(&name)
-            .filter(|_| is_safe || allowed.iter().any(|p| matches_pattern(p, &name)));
-        match scope {
-            None => Some(format!("forbidden sysctl: {name:?} not allowlisted")),
-            Some(scope) if shared(scope) => {
-                Some(format!("forbidden sysctl: {name:?} not allowed with host {} enabled", scope.as_str()))
-            }
-            Some(_) => None,
+        let is_allowed = is_safe || allowed.iter().any(|pattern| matches_pattern(pattern, &name));
+        let namespace = match SysctlNamespace::from_name(&name) {
+            Some(namespace) if is_allowed => namespace,
+            _ => return Some(format!("forbidden sysctl: {name:?} not allowlisted")),
+        };
+
+        // In a namespace of the host, even a safe sysctl would affect the whole node.
+        let is_host_namespace = match namespace {
+            SysctlNamespace::Network => spec.host_network == Some(true),
+            SysctlNamespace::Ipc => spec.host_ipc == Some(true),
+        };
+        if is_host_namespace {
+            let namespace = namespace.as_str();
+            return Some(format!("forbidden sysctl: {name:?} not allowed with host {namespace} enabled"));
         }
-    };
-    requested.map(|sysctl| normalize_sysctl(&sysctl.name)).find_map(reject)
+    }
+    None
 }
 
 fn matches_pattern(pattern: &str, name: &str) -> bool {
@@ -60,27 +64,46 @@ fn matches_pattern(pattern: &str, name: &str) -> bool {
     }
 }
 
+/// An invalid pattern for allowed unsafe sysctls.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum SysctlPatternError {
+    #[error("{pattern:?} is not a sysctl or the beginning of one and *")]
+    Malformed { pattern: String },
+    #[error("the sysctls {pattern:?} are not known to be namespaced")]
+    NotNamespaced { pattern: String },
+}
+
 /// Validates an allowed unsafe sysctl pattern: a name, or a prefix followed by `*`, that covers only
 /// namespaced sysctls.
-pub(crate) fn check_pattern(pattern: &str) -> Result<(), String> {
-    let is_part = |part: &str| {
-        let inner = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_');
-        part.chars().all(inner) && !part.is_empty() && !part.starts_with(['-', '_'])
+pub(crate) fn check_pattern(pattern: &str) -> Result<(), SysctlPatternError> {
+    if !is_well_formed(pattern) {
+        return Err(SysctlPatternError::Malformed { pattern: pattern.to_owned() });
+    }
+
+    let normalized = normalize_sysctl(pattern);
+    if SysctlNamespace::from_name(normalized.trim_suffix('*')).is_none() {
+        return Err(SysctlPatternError::NotNamespaced { pattern: pattern.to_owned() });
+    }
+    Ok(())
+}
+
+fn is_well_formed(pattern: &str) -> bool {
+    let mut segments = pattern.split(['.', '/']);
+    let last = segments.next_back().unwrap_or_default();
+    let is_last_valid = match last.strip_suffix('*') {
+        Some(prefix) => is_segment_prefix(prefix),
+        None => is_segment(last),
     };
-    let parts: Vec<&str> = pattern.split(['.', '/']).collect();
-    let (last, first) = parts.split_last().map_or(("", &[][..]), |(last, first)| (*last, first));
-    let prefix = last.trim_suffix('*');
-    let is_complete_part = |part: &str| is_part(part) && !part.ends_with(['-', '_']);
-    let is_last_valid =
-        if prefix == last { is_complete_part(last) } else { prefix.is_empty() || is_part(prefix) };
-    if pattern.len() > MAX_NAME_LEN || !is_last_valid || !first.iter().all(|part| is_complete_part(part)) {
-        return Err(format!("{pattern:?} is not a sysctl or the beginning of one and *"));
-    }
-    let normal = normalize_sysctl(pattern);
-    match SysctlNamespace::from_name(normal.split('*').next().unwrap_or_default()) {
-        Some(_) => Ok(()),
-        None => Err(format!("the sysctls {pattern:?} are not known to be namespaced")),
-    }
+    pattern.len() <= MAX_NAME_LEN && is_last_valid && segments.all(is_segment)
+}
+
+/// Returns whether `text` is valid between two separators of a sysctl name.
+fn is_segment(text: &str) -> bool {
+    !text.is_empty() && is_segment_prefix(text) && !text.ends_with(['-', '_'])
+}
+
+fn is_segment_prefix(text: &str) -> bool {
+    !text.starts_with(['-', '_']) && text.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '_'))
 }
 
 #[cfg(test)]

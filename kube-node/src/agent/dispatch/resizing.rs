@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use super::PodDispatcher;
 use crate::{
     pod::{
-        conditions::RESIZE_CONDITIONS,
+        conditions::RESIZE_PENDING,
         phase::is_pod_terminal,
         resize::{PendingResize, PendingResizeReason},
         stored::CompressiblePod,
@@ -134,9 +134,8 @@ impl PodDispatcher {
 fn resize_decision_from_status(pod: &Pod) -> PendingResize {
     use PendingResizeReason::{Deferred, Infeasible};
 
-    let [pending_type, _in_progress_type] = RESIZE_CONDITIONS;
     let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    let Some(condition) = conditions.iter().find(|condition| condition.type_ == pending_type) else {
+    let Some(condition) = conditions.iter().find(|condition| condition.type_ == RESIZE_PENDING) else {
         return PendingResize { reason: Deferred, message: String::new() };
     };
 

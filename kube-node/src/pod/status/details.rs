@@ -14,24 +14,27 @@ pub(super) fn user(user: &ContainerUser) -> api::ContainerUser {
 /// Builds the volume mount statuses. `supports_recursive` is whether the runtime supports recursive read-only
 /// mounts.
 pub(super) fn mounts(container: &Container, supports_recursive: bool) -> Option<Vec<VolumeMountStatus>> {
-    let status = |mount: &VolumeMount| {
-        let read_only = mount.read_only.filter(|is| *is);
-        let recursion = match mount.recursive_read_only.as_deref() {
+    let mounts = container.volume_mounts.as_ref().filter(|mounts| !mounts.is_empty())?;
+    Some(mounts.iter().map(|mount| mount_status(mount, supports_recursive)).collect())
+}
+
+fn mount_status(mount: &VolumeMount, supports_recursive: bool) -> VolumeMountStatus {
+    let mut status = VolumeMountStatus {
+        name: mount.name.clone(),
+        mount_path: mount.mount_path.clone(),
+        ..VolumeMountStatus::default()
+    };
+
+    if mount.read_only == Some(true) {
+        let recursive = match mount.recursive_read_only.as_deref() {
             Some("Enabled") => "Enabled",
             Some("IfPossible") if supports_recursive => "Enabled",
             _ => "Disabled",
         };
-        #[allow(clippy::needless_update, reason = "the fields depend on the Kubernetes version")]
-        VolumeMountStatus {
-            name: mount.name.clone(),
-            mount_path: mount.mount_path.clone(),
-            read_only,
-            recursive_read_only: read_only.map(|_| recursion.to_owned()),
-            ..Default::default()
-        }
-    };
-    let mounts = container.volume_mounts.as_ref().filter(|mounts| !mounts.is_empty())?;
-    Some(mounts.iter().map(status).collect())
+        status.read_only = Some(true);
+        status.recursive_read_only = Some(recursive.to_owned());
+    }
+    status
 }
 
 #[cfg(test)]

@@ -3,20 +3,20 @@
 use k8s_openapi::api::core::v1::PodStatus;
 use serde_json::{Map, Value, json};
 
-use crate::pod::conditions::RESIZE_CONDITIONS;
+use crate::pod::conditions::is_resize_condition;
 
 /// Returns the strategic merge patch that turns `current` into `desired`, or `None` if nothing differs.
 pub(crate) fn status_patch(current: &PodStatus, desired: &PodStatus) -> Option<Value> {
-    let object = |status: &PodStatus| match serde_json::to_value(status) {
-        Ok(Value::Object(map)) => map,
-        _ => Map::new(),
-    };
-    let current = object(current);
-    let mut desired = object(desired);
+    let current = to_object(current);
+    let mut desired = to_object(desired);
 
     let mut patch = Map::new();
-    if let Some(changed) = changed_conditions(current.get("conditions"), desired.remove("conditions")) {
-        patch.insert("conditions".to_owned(), changed);
+    if let Some(Value::Array(desired)) = desired.remove("conditions") {
+        let current = current.get("conditions").and_then(Value::as_array).map_or_default(Vec::as_slice);
+        let changed = changed_conditions(current, desired);
+        if !changed.is_empty() {
+            patch.insert("conditions".to_owned(), Value::Array(changed));
+        }
     }
 
     for key in ["reason", "message"] {
@@ -47,34 +47,41 @@ pub(crate) fn status_patch(current: &PodStatus, desired: &PodStatus) -> Option<V
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
 
-/// Returns the conditions that have changed. A field that a condition no longer has is set to null, because a
-/// merge would keep it.
-fn changed_conditions(current: Option<&Value>, desired: Option<Value>) -> Option<Value> {
-    let current = current.and_then(Value::as_array).cloned().unwrap_or_default();
-    let Some(Value::Array(desired)) = desired else { return None };
-    let kinds: Vec<String> =
-        desired.iter().filter_map(|c| c.get("type")?.as_str()).map(str::to_owned).collect();
-    let mut changed: Vec<Value> = desired.into_iter().filter(|c| !current.contains(c)).collect();
+fn to_object(status: &PodStatus) -> Map<String, Value> {
+    match serde_json::to_value(status) {
+        Ok(Value::Object(map)) => map,
+        _ => Map::new(),
+    }
+}
 
-    let is_finished_resize = |current: &&Value| {
-        let kind = current.get("type").and_then(Value::as_str).unwrap_or_default();
-        RESIZE_CONDITIONS.contains(&kind) && !kinds.contains(&kind.to_owned())
-    };
-    let deletions = current
-        .iter()
-        .filter(is_finished_resize)
-        .map(|current| json!({"type": current.get("type"), "$patch": "delete"}));
+/// Returns the patch entries for the conditions that have changed.
+fn changed_conditions(current: &[Value], desired: Vec<Value>) -> Vec<Value> {
+    // Only the conditions of a finished resize are deleted. Any other may belong to another component.
+    let mut deletions = Vec::new();
+    for kind in current.iter().map(condition_type) {
+        if is_resize_condition(kind) && !desired.iter().any(|condition| condition_type(condition) == kind) {
+            deletions.push(json!({"type": kind, "$patch": "delete"}));
+        }
+    }
 
+    let mut changed: Vec<Value> =
+        desired.into_iter().filter(|condition| !current.contains(condition)).collect();
     for condition in &mut changed {
-        let before =
-            current.iter().find(|k| k.get("type") == condition.get("type")).and_then(Value::as_object);
-        if let (Some(before), Some(condition)) = (before, condition.as_object_mut()) {
-            null_removed_fields(before, condition);
+        // A merge would keep the fields that a condition no longer has.
+        let before = current.iter().find(|before| condition_type(before) == condition_type(condition));
+        if let Some(Value::Object(before)) = before
+            && let Value::Object(after) = condition
+        {
+            null_removed_fields(before, after);
         }
     }
 
     changed.extend(deletions);
-    (!changed.is_empty()).then_some(Value::Array(changed))
+    changed
+}
+
+fn condition_type(condition: &Value) -> &str {
+    condition["type"].as_str().unwrap_or_default()
 }
 
 /// Sets the fields that `before` has and `after` lacks to null, in nested objects too.

@@ -1,7 +1,15 @@
+use k8s_openapi::api::core::v1::ContainerState as ApiState;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::pod::{observed::ObservedPod, spec::containers, worker_state::PodWorkerState};
+use crate::{
+    pod::{
+        observed::ObservedPod,
+        spec::{PodContainer, containers},
+        worker_state::PodWorkerState,
+    },
+    seam::{ContainerState, ContainerStatus},
+};
 
 /// Returns each container's exit code or waiting reason in the final status of a deleted pod whose init
 /// containers exited with `codes`.

@@ -9,7 +9,13 @@ use k8s_openapi::{
 use kube_api_values::totals::{is_shared, of_pod};
 use serde_json::{Value, json};
 
-use crate::pod::{plan::PodSyncInput, quantity, resize::with_actual_resources, spec::spec_of};
+use crate::pod::{
+    plan::PodSyncInput,
+    quantity,
+    resize::with_actual_resources,
+    resources::{limit_of, spec_pod_resources},
+    spec::{regular_containers, spec_of},
+};
 
 type ResourceList = BTreeMap<String, Quantity>;
 
@@ -18,43 +24,51 @@ pub(super) fn compute(input: &PodSyncInput<'_>) -> (Option<ResourceRequirements>
     if input.state.details.dropped_fields.pod_resources {
         return (None, None);
     }
-    let actual = cgroup_resources(with_actual_resources(input).as_ref().unwrap_or(input.pod));
+
+    let resizing = with_actual_resources(input);
+    let actual = cgroup_resources(resizing.as_ref().unwrap_or(input.pod));
     let allocated = total(&resources_json(&spec_of(input.pod)), "requests", |_| true);
-    (Some(actual).filter(|actual| *actual != ResourceRequirements::default()), allocated)
+    (actual, allocated)
 }
 
-/// Returns a pod's total requests, and the limits that hold for the whole pod.
-fn cgroup_resources(pod: &Pod) -> ResourceRequirements {
-    let spec = spec_of(pod);
-    let has_limit = |resources: &Option<ResourceRequirements>, name: &str| {
-        resources.as_ref().and_then(|r| r.limits.as_ref()).is_some_and(|limits| limits.contains_key(name))
-    };
-    let is_limited = |name: &str| {
-        let mut containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-        has_limit(&spec.resources, name) || containers.all(|c| has_limit(&c.resources, name))
-    };
-    let json = resources_json(&spec);
-    ResourceRequirements {
-        requests: total(&json, "requests", is_shared),
-        limits: total(&json, "limits", |name| is_shared(name) && is_limited(name)),
-        claims: None,
+/// Returns a pod's total requests and the limits that hold for the whole pod, or `None` if it has neither.
+fn cgroup_resources(pod: &Pod) -> Option<ResourceRequirements> {
+    let spec = resources_json(&spec_of(pod));
+    let requests = total(&spec, "requests", is_shared);
+    let limits = total(&spec, "limits", |name| is_shared(name) && is_pod_limited(pod, name));
+
+    if requests.is_none() && limits.is_none() {
+        return None;
     }
+    Some(ResourceRequirements { requests, limits, claims: None })
 }
 
-/// Returns the fields of a spec that determine the pod's totals.
+/// Returns whether a resource has a pod-level limit, or a limit in every container.
+fn is_pod_limited(pod: &Pod, name: &str) -> bool {
+    limit_of(spec_pod_resources(pod), name).is_some()
+        || regular_containers(pod).all(|container| limit_of(container.resources.as_ref(), name).is_some())
+}
+
+/// Returns the fields of a spec that determine the pod's totals, as the JSON that [`of_pod`] reads.
 fn resources_json(spec: &PodSpec) -> Value {
-    let list = |containers: &[Container]| -> Value {
-        containers
-            .iter()
-            .map(|c| json!({"resources": c.resources, "restartPolicy": c.restart_policy}))
-            .collect()
-    };
-    let init = list(spec.init_containers.as_deref().unwrap_or_default());
-    json!({"containers": list(&spec.containers), "initContainers": init, "resources": spec.resources, "overhead": spec.overhead})
+    json!({
+        "containers": containers_json(&spec.containers),
+        "initContainers": containers_json(spec.init_containers.as_deref().unwrap_or_default()),
+        "resources": spec.resources,
+        "overhead": spec.overhead,
+    })
 }
 
+fn containers_json(containers: &[Container]) -> Value {
+    containers
+        .iter()
+        .map(|container| json!({"resources": container.resources, "restartPolicy": container.restart_policy}))
+        .collect()
+}
+
+/// Sums a pod's `requests` or `limits`. Returns `None` instead of an empty list.
 fn total(spec: &Value, field: &str, is_included: impl Fn(&str) -> bool) -> Option<ResourceList> {
     let amounts = of_pod(spec, field).into_iter().filter(|(name, _)| is_included(name));
     let list: ResourceList = amounts.map(|(name, amount)| (name, quantity::canonical(amount))).collect();
-    Some(list).filter(|list| !list.is_empty())
+    (!list.is_empty()).then_some(list)
 }

@@ -15,8 +15,9 @@ use crate::{
         observed::ObservedPod,
         spec::PodContainer,
         start_failure::{ContainerStartError, ContainerStartFailure, ImagePullBackoff, StartFailureReason},
+        status::reported,
     },
-    seam::{ContainerId, ContainerState, ContainerStatus},
+    seam::{ContainerId, ContainerState},
 };
 
 /// The delay before a start is retried that failed for another reason than its image.
@@ -68,11 +69,12 @@ impl ContainerHistory {
 
     /// Restores the restart counts of containers that the runtime no longer has from the pod status.
     pub(crate) fn restore_restart_counts(&mut self, pod: &Pod, observed: &ObservedPod) {
-        let lists = pod.status.iter().flat_map(|s| [&s.init_container_statuses, &s.container_statuses]);
-        let lost = lists.flatten().flatten().filter(|s| observed.latest(&s.name).is_none());
-        for status in lost.filter(|s| s.container_id.is_some() || s.restart_count > 0) {
-            let count = u32::try_from(status.restart_count).unwrap_or_default();
-            self.reported_restarts.insert(status.name.clone(), count);
+        for status in reported::regular_statuses(pod) {
+            let has_run = status.container_id.is_some() || status.restart_count > 0;
+            if has_run && observed.latest(&status.name).is_none() {
+                let count = u32::try_from(status.restart_count).unwrap_or_default();
+                self.reported_restarts.insert(status.name.clone(), count);
+            }
         }
     }
 
@@ -84,14 +86,15 @@ impl ContainerHistory {
         max_backoff: Duration,
         now: Timestamp,
     ) {
-        // As upstream, stopping a container's first instance starts no backoff.
-        let is_first_stop = |c: &ContainerStatus| {
-            let was_stopped = self.failed_probe.contains(&c.id) || self.replaced.contains(&c.id);
-            was_stopped && observed.previous(name).is_none()
-        };
-        if observed.latest(name).is_some_and(|c| c.state == ContainerState::Exited && !is_first_stop(c)) {
-            let next = Backoff::next(self.crash_backoffs.get(name), now).at_most(max_backoff);
-            self.crash_backoffs.insert(name.to_owned(), next);
+        if let Some(exited) = observed.latest(name)
+            && exited.state == ContainerState::Exited
+        {
+            // As upstream, stopping a container's first instance starts no backoff.
+            let was_stopped = self.failed_probe.contains(&exited.id) || self.replaced.contains(&exited.id);
+            if !was_stopped || observed.previous(name).is_some() {
+                let next = Backoff::next(self.crash_backoffs.get(name), now).at_most(max_backoff);
+                self.crash_backoffs.insert(name.to_owned(), next);
+            }
         }
 
         self.start_failures.remove(name);
@@ -116,8 +119,11 @@ impl ContainerHistory {
         if let Some(image) = image {
             let next = Backoff::next(self.pull_backoffs.get(name), now);
             self.pull_backoffs.insert(name.to_owned(), next);
-            self.absent_images.extend(is_absent.then(|| (name.to_owned(), image.clone())));
+            if is_absent {
+                self.absent_images.insert(name.to_owned(), image.clone());
+            }
 
+            // The status shows the error itself for the first fifth of the delay, and then `ImagePullBackOff`.
             failure.retry_at = now + next.delay;
             failure.pull_backoff = Some(ImagePullBackoff { from: now + next.delay / 5, image });
         }
@@ -171,7 +177,9 @@ impl ContainerHistory {
                 self.pull_backoffs.remove(name);
                 self.start_failures.remove(name);
                 self.absent_images.remove(name);
-                self.outdated_starts.extend(operations.is_starting(name).then(|| name.to_owned()));
+                if operations.is_starting(name) {
+                    self.outdated_starts.insert(name.to_owned());
+                }
             }
         }
     }

@@ -121,7 +121,11 @@ impl PodWorkerState {
     pub(crate) fn end_retry_delays(&mut self, now: Timestamp) {
         self.operations.end_all_delays();
         self.sandbox.retry_at = None;
-        self.volumes.retry_at = self.volumes.retry_at.map(|_| now);
-        self.containers.start_failures.values_mut().for_each(|failure| failure.retry_at = now);
+        if let Some(retry_at) = &mut self.volumes.retry_at {
+            *retry_at = now;
+        }
+        for failure in self.containers.start_failures.values_mut() {
+            failure.retry_at = now;
+        }
     }
 }

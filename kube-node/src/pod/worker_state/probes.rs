@@ -7,6 +7,7 @@ use crate::{
     pod::{
         observed::ObservedPod,
         spec::{ContainerKind, PodContainer},
+        status::reported,
     },
     seam::ContainerId,
 };
@@ -55,15 +56,13 @@ impl ContainerProbeState {
     /// Returns the state of a newly observed container: its last reported status, or else the defaults before
     /// any probe.
     fn initial(pod: &Pod, container: &PodContainer, id: &ContainerId) -> Self {
-        let lists =
-            pod.status.iter().flat_map(|s| s.container_statuses.iter().chain(&s.init_container_statuses));
-        let suffix = format!("//{id}");
-        let reported =
-            lists.flatten().find(|s| s.container_id.as_deref().is_some_and(|id| id.ends_with(&suffix)));
-
+        let status = reported::by_id(pod, id);
         let spec = &container.spec;
-        let started = spec.startup_probe.is_none() || reported.is_some_and(|s| s.started == Some(true));
-        let ready = spec.readiness_probe.is_none() || reported.is_some_and(|s| s.ready);
+        let started =
+            spec.startup_probe.is_none() || status.is_some_and(|status| status.started == Some(true));
+        let ready = spec.readiness_probe.is_none() || status.is_some_and(|status| status.ready);
+
+        // An init container is ready only once it has completed.
         Self { started, ready: ready && container.kind != ContainerKind::Init, ..Self::default() }
     }
 }

@@ -5,8 +5,9 @@ use vecmap::VecMap;
 
 use crate::{
     pod::{
-        conditions::RESIZE_CONDITIONS,
+        conditions::RESIZE_PENDING,
         resize::{CpuMemoryResources, PendingResize, PodLevelResources, initial_pod_level_resources},
+        status::reported,
     },
     seam::ContainerId,
 };
@@ -52,14 +53,20 @@ impl ResizeState {
     /// Stores why a resize is deferred or infeasible. The event is returned only once, because the other pods'
     /// usage in its message changes constantly.
     pub(crate) fn set_pending(&mut self, pod: &Pod, pending: Option<PendingResize>) -> Option<ResizeEvent> {
-        let before = std::mem::replace(&mut self.pending, pending);
-        let pending = self.pending.as_ref().filter(|_| self.pending != before)?;
+        if self.pending == pending {
+            return None;
+        }
+        self.pending = pending;
+        let pending = self.pending.as_ref()?;
 
-        let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        let reported = conditions
-            .find(|c| c.type_ == RESIZE_CONDITIONS[0] && c.observed_generation == pod.metadata.generation);
-        let is_reported = reported.is_some_and(|c| c.reason.as_deref() == Some(pending.reason.as_str()));
-        (!is_reported).then(|| ResizeEvent::Pending(pending.clone()))
+        let condition = reported::conditions(pod).iter().find(|condition| {
+            condition.type_ == RESIZE_PENDING && condition.observed_generation == pod.metadata.generation
+        });
+        let reported_reason = condition.and_then(|condition| condition.reason.as_deref());
+        if reported_reason == Some(pending.reason.as_str()) {
+            return None;
+        }
+        Some(ResizeEvent::Pending(pending.clone()))
     }
 
     /// Begins the resize to newly allocated resources, and forgets the failure of an earlier one.
@@ -69,8 +76,8 @@ impl ResizeState {
         ResizeEvent::Started
     }
 
-    /// Stores the result of an attempt. Only the first error is returned as an event, because the memory usage
-    /// in its message changes constantly.
+    /// Stores the result of an attempt, whose error is the message for the pod's condition and event. Only the
+    /// first error is returned as an event, because the memory usage in its message changes constantly.
     pub(crate) fn record_attempt(
         &mut self,
         result: Result<PodLevelResources, String>,
@@ -81,7 +88,11 @@ impl ResizeState {
                 self.error = None;
                 None
             }
-            Err(error) => self.error.replace(error.clone()).is_none().then_some(ResizeEvent::Failed(error)),
+            Err(message) => {
+                let is_first_failure = self.error.is_none();
+                self.error = Some(message.clone());
+                is_first_failure.then_some(ResizeEvent::Failed(message))
+            }
         }
     }
 

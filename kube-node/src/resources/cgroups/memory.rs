@@ -11,7 +11,7 @@ use crate::{
     pod::{
         pressure::is_critical,
         quantity,
-        resize::CpuMemoryResources,
+        resize::{CpuMemoryResources, RequestAndLimit},
         resources::{QosClass, pod_request, qos_class},
     },
 };
@@ -52,7 +52,7 @@ fn reserves(policies: &ResourcePolicies) -> bool {
     policies.memory_reservation == MemoryReservationPolicy::TieredReservation
 }
 
-fn memory_of(container: &Container) -> [i64; 2] {
+fn memory_of(container: &Container) -> RequestAndLimit {
     CpuMemoryResources::from_requirements(container.resources.as_ref()).memory
 }
 
@@ -62,7 +62,7 @@ fn pod_may_swap(policies: &ResourcePolicies, pod: &Pod) -> bool {
 
 /// Returns whether a container may swap. It opts out by requesting as much memory as its limit.
 pub(crate) fn may_swap(policies: &ResourcePolicies, pod: &Pod, container: &Container) -> bool {
-    let [request, limit] = memory_of(container);
+    let RequestAndLimit { request, limit } = memory_of(container);
     pod_may_swap(policies, pod) && request != limit
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn swap_limit(
     memory: i64,
     swap: i64,
 ) -> i64 {
-    let [request, _] = memory_of(container);
+    let request = memory_of(container).request;
     let share = (i128::from(request) * i128::from(swap)).checked_div(memory.into());
     let share = share.filter(|_| request <= memory && may_swap(policies, pod, container));
     share.and_then(|bytes| i64::try_from(bytes).ok()).unwrap_or(0)
@@ -86,7 +86,7 @@ pub(crate) fn container_protection(
     pod: &Pod,
     container: &Container,
 ) -> Option<(String, String)> {
-    protection(policies, pod, memory_of(container)[0])
+    protection(policies, pod, memory_of(container).request)
 }
 
 fn protection(policies: &ResourcePolicies, pod: &Pod, request: i64) -> Option<(String, String)> {

@@ -21,10 +21,10 @@ pub(crate) fn infeasible_resize(
     let is_guaranteed = qos_class(desired) == QosClass::Guaranteed;
     let mut pairs = containers(desired).into_iter().zip(containers(allocated));
     let message = pairs.find_map(|(new, old)| {
-        let [to, from] =
-            [&new, &old].map(|one| CpuMemoryResources::from_requirements(one.spec.resources.as_ref()));
-        let changes_cpu = to.cpu[0] != from.cpu[0];
-        let changes_memory = to.memory[0] != from.memory[0];
+        let from = CpuMemoryResources::from_requirements(old.spec.resources.as_ref());
+        let to = CpuMemoryResources::from_requirements(new.spec.resources.as_ref());
+        let changes_cpu = to.cpu.request != from.cpu.request;
+        let changes_memory = to.memory.request != from.memory.request;
         let swaps = may_swap(policies, desired, &new.spec) || may_swap(policies, allocated, &old.spec);
         if changes_memory && swaps && !restarts_for_memory(&old.spec) {
             Some("In-place resize of containers with swap is not supported.")

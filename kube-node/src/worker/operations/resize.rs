@@ -83,7 +83,7 @@ async fn check_container_memory(snapshot: &PodSnapshot, changes: &[ContainerResi
             continue;
         }
 
-        let [_request, limit] = change.to.memory;
+        let limit = change.to.memory.limit;
         let used = memory_usage(snapshot, &change.id).await?;
         if reaches_limit(used, limit) {
             violations.push(format!(

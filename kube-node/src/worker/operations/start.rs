@@ -20,7 +20,7 @@ use crate::{
     pod::{
         byte_budget::ByteBudget,
         config::{ContainerConfigInputs, container_config},
-        isolation::{check_container, check_restrictions, check_selinux, user_field},
+        isolation::{check_container, check_runtime_enforces, check_selinux, user_field},
         mirror::is_static,
         names,
         plan::termination_grace_seconds,
@@ -144,7 +144,7 @@ async fn create(
     check_container(&snapshot.pod, container, &config.linux.security, capabilities)?;
     check_selinux(&config.linux.security, capabilities, kernel::has_selinux)?;
     check_runtime_support(&config.linux.resources, capabilities)?;
-    check_restrictions(&config.linux, user_field(&snapshot.pod, container), capabilities)?;
+    check_runtime_enforces(&config.linux, user_field(&snapshot.pod, container), capabilities)?;
     mounts::adapt_to_runtime(&mut config.mounts, &container.spec, volume_images, capabilities)?;
     if capabilities.cgroups.is_some() {
         warn_of_unenforced_limits(snapshot, &config).await?;

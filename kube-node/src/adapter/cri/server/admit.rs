@@ -3,7 +3,7 @@
 
 use kube_node_host::kernel;
 
-use crate::pod::isolation::{check_restrictions, check_selinux, first_set};
+use crate::pod::isolation::{check_runtime_enforces, check_selinux, first_set};
 use crate::seam::{ContainerConfig, ContainerSecurity, RuntimeCapabilities, SandboxConfig, SecurityProfile};
 use crate::{Error, Result};
 
@@ -19,7 +19,7 @@ pub(super) fn container(config: &ContainerConfig, supported: &RuntimeCapabilitie
     let mounts = &config.mounts;
     let is_confined = |profile| profile != &SecurityProfile::Unconfined;
     check_selinux(security, supported, kernel::has_selinux)?;
-    check_restrictions(&config.linux, non_root_field(security), supported)?;
+    check_runtime_enforces(&config.linux, non_root_field(security), supported)?;
     check([
         ("seccomp profiles", is_confined(&security.seccomp) && !security.privileged, supported.seccomp),
         (

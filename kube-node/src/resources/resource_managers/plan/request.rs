@@ -72,7 +72,7 @@ pub(super) fn container_requests(
 }
 
 fn whole_cpus(container: &PodContainer) -> usize {
-    let [millis, _] = CpuMemoryResources::from_requirements(container.spec.resources.as_ref()).cpu;
+    let millis = CpuMemoryResources::from_requirements(container.spec.resources.as_ref()).cpu.request;
     usize::try_from(millis / 1000).ok().filter(|_| millis % 1000 == 0).unwrap_or(0)
 }
 
