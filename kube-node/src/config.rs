@@ -197,7 +197,7 @@ pub struct Config {
     pub seed: u64,
 }
 
-/// Validates a static pod.
+/// Validates a static pod. The error is the message for the node's event.
 pub(crate) type PodValidator = fn(&Pod) -> std::result::Result<(), String>;
 
 /// Whether the kubelet writes files for pods.
@@ -314,16 +314,28 @@ impl Default for Config {
 impl Config {
     /// Validates the configuration. The error names the invalid field.
     pub fn validate(&self) -> Result<()> {
-        let invalid = |text: &str| Err(Error::Invalid(text.to_owned()));
         if self.node_name.is_empty() {
             return invalid("node_name: must not be empty");
         }
-        if let Some(Err(error)) = self.tracing.as_ref().map(crate::TracingConfig::validate) {
+        if let Some(tracing) = &self.tracing
+            && let Err(error) = tracing.validate()
+        {
             return invalid(&format!("tracing.{error}"));
         }
         if self.node_ips.is_empty() {
             return invalid("node_ips: at least one address is needed");
         }
+
+        self.validate_intervals()?;
+        self.validate_image_gc()?;
+        self.validate_containers()?;
+        self.validate_dirs()?;
+        self.validate_cgroups()?;
+        self.resource_policies.validate(self.reserved)?;
+        self.image_verification.validate()
+    }
+
+    fn validate_intervals(&self) -> Result<()> {
         if self.lease_renew >= self.lease_duration {
             return invalid("lease_renew: must be shorter than lease_duration");
         }
@@ -335,12 +347,20 @@ impl Config {
         if checks.contains(&Duration::ZERO) {
             return invalid("relist, file_check, container_log_check, image_gc_check: must not be 0");
         }
+        Ok(())
+    }
+
+    fn validate_image_gc(&self) -> Result<()> {
         if self.image_gc_low_percent >= self.image_gc_high_percent || self.image_gc_high_percent > 100 {
             return invalid("image_gc_low_percent, image_gc_high_percent: must rise and not exceed 100");
         }
         if self.image_gc_max_age.is_some_and(|age| age <= self.image_gc_min_age) {
             return invalid("image_gc_max_age: must exceed image_gc_min_age");
         }
+        Ok(())
+    }
+
+    fn validate_containers(&self) -> Result<()> {
         if !(Duration::from_secs(1)..=Duration::from_secs(300)).contains(&self.max_container_restart_period) {
             return invalid("max_container_restart_period: must be between 1 s and 5 min");
         }
@@ -348,20 +368,24 @@ impl Config {
             return invalid("container_log_max_files: must be at least 2");
         }
         for pattern in &self.allowed_unsafe_sysctls {
-            check_pattern(pattern)
-                .map_err(|text| Error::Invalid(format!("allowed_unsafe_sysctls: {text}")))?;
+            if let Err(error) = check_pattern(pattern) {
+                return invalid(&format!("allowed_unsafe_sysctls: {error}"));
+            }
         }
-        let has_no_logs = self.files == PodFilesMode::Skip && self.log_dir.as_os_str().is_empty();
-        if !self.root_dir.is_absolute() || !(self.log_dir.is_absolute() || has_no_logs) {
+        Ok(())
+    }
+
+    fn validate_dirs(&self) -> Result<()> {
+        // A node that writes no files may take its logs from the runtime instead.
+        let has_no_logs = self.files == PodFilesMode::Skip && self.log_dir.is_empty();
+        let is_log_dir_valid = has_no_logs || self.log_dir.is_absolute();
+        if !self.root_dir.is_absolute() || !is_log_dir_valid {
             return invalid("root_dir, log_dir: must be absolute");
         }
-        self.validate_cgroups()?;
-        self.resource_policies.validate(self.reserved)?;
-        self.image_verification.validate()
+        Ok(())
     }
 
     fn validate_cgroups(&self) -> Result<()> {
-        let invalid = |text: &str| Err(Error::Invalid(text.to_owned()));
         if !(Duration::from_millis(1)..=Duration::from_secs(1)).contains(&self.cpu_cfs_quota_period) {
             return invalid("cpu_cfs_quota_period: must be between 1 ms and 1 s");
         }
@@ -388,8 +412,7 @@ impl Config {
     pub(crate) fn unreserved(&self, capacity: Capacity) -> Capacity {
         let mut reserved = self.reserved;
         if self.enforce_allocatable && reserved.memory_bytes == 0 {
-            let all = capacity.memory_bytes;
-            reserved.memory_bytes = ((176 << 20) + all / 32).min(512 << 20).min(all / 2);
+            reserved.memory_bytes = default_reserved_memory(capacity.memory_bytes);
         }
         capacity.saturating_sub(reserved)
     }
@@ -407,4 +430,17 @@ impl Config {
             PodFilesMode::Skip => unreserved,
         }
     }
+}
+
+/// Returns the memory that is kept for the system on a node with `capacity` bytes, unless some is configured.
+fn default_reserved_memory(capacity: i64) -> i64 {
+    const BASE_BYTES: i64 = 176 << 20;
+    const MAX_BYTES: i64 = 512 << 20;
+
+    // Even the smallest node leaves half of its memory to pods.
+    (BASE_BYTES + capacity / 32).min(MAX_BYTES).min(capacity / 2)
+}
+
+fn invalid(message: &str) -> Result<()> {
+    Err(Error::Invalid(message.to_owned()))
 }

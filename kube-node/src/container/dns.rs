@@ -51,26 +51,31 @@ pub(crate) fn pod_dns(pod: &Pod, config: &Config, host: &DnsConfig) -> DnsConfig
         _ if is_cluster_first(pod) && !config.cluster_dns.is_empty() => cluster_dns(pod, config, host),
         _ => host.clone(),
     };
-    if let Some(custom) = &spec.dns_config {
-        let mut seen: BTreeSet<String> = dns.servers.iter().cloned().collect();
-        dns.servers
-            .extend(custom.nameservers.iter().flatten().filter(|s| seen.insert((*s).clone())).cloned());
-        let mut seen: BTreeSet<String> = dns.searches.iter().cloned().collect();
-        dns.searches.extend(custom.searches.iter().flatten().filter(|s| seen.insert((*s).clone())).cloned());
-        for option in custom.options.iter().flatten() {
-            let Some(name) = &option.name else { continue };
-            let has_name = |o: &String| o.split(':').next() == Some(name);
-            dns.options.retain(|o| !has_name(o));
-            dns.options.push(
-                option
-                    .value
-                    .as_ref()
-                    .filter(|v| !v.is_empty())
-                    .map_or(name.clone(), |v| format!("{name}:{v}")),
-            );
+    let Some(custom) = &spec.dns_config else { return dns };
+
+    append_missing(&mut dns.servers, custom.nameservers.iter().flatten());
+    append_missing(&mut dns.searches, custom.searches.iter().flatten());
+
+    // An option replaces any earlier one of the same name, such as the default `ndots:5`.
+    for option in custom.options.iter().flatten() {
+        let Some(name) = option.name.as_deref() else { continue };
+        dns.options.retain(|earlier| earlier.split(':').next() != Some(name));
+        match option.value.as_deref() {
+            None | Some("") => dns.options.push(name.to_owned()),
+            Some(value) => dns.options.push(format!("{name}:{value}")),
         }
     }
     dns
+}
+
+/// Appends the entries that `list` does not have yet, in order.
+fn append_missing<'a>(list: &mut Vec<String>, entries: impl Iterator<Item = &'a String>) {
+    let mut seen: BTreeSet<String> = list.iter().cloned().collect();
+    for entry in entries {
+        if seen.insert(entry.clone()) {
+            list.push(entry.clone());
+        }
+    }
 }
 
 /// Returns whether a pod's `dnsPolicy` asks for the cluster's DNS server.
@@ -85,12 +90,14 @@ pub(crate) fn is_cluster_first(pod: &Pod) -> bool {
 fn cluster_dns(pod: &Pod, config: &Config, host: &DnsConfig) -> DnsConfig {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let cluster = &config.cluster_domain;
-    let mut searches = vec![format!("{namespace}.svc.{cluster}"), format!("svc.{cluster}"), cluster.clone()];
-    if cluster.is_empty() {
-        searches.clear();
-    }
-    let mut seen: BTreeSet<String> = searches.iter().cloned().collect();
-    searches.extend(host.searches.iter().filter(|s| *s != "." && seen.insert((*s).clone())).cloned());
+
+    let mut searches = if cluster.is_empty() {
+        Vec::new()
+    } else {
+        vec![format!("{namespace}.svc.{cluster}"), format!("svc.{cluster}"), cluster.clone()]
+    };
+    append_missing(&mut searches, host.searches.iter().filter(|domain| *domain != "."));
+
     DnsConfig {
         servers: config.cluster_dns.iter().map(IpAddr::to_string).collect(),
         searches,

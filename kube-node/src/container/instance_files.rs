@@ -27,12 +27,19 @@ pub(crate) async fn remove_instance_files(
 ) {
     let messages = PodDirs::new(&config.root_dir, &pod.uid).containers();
     let dirs = [log_dir(&config.log_dir, pod), messages].map(|dir| dir.join(container));
-    let remove = move || {
-        let files =
-            dirs.iter().flat_map(|dir| instance_files(dir)).filter(|(attempt, _)| is_obsolete(*attempt));
-        files.map(|(_, path)| ignore_missing(fs::remove_file(path))).fold(Ok(()), io::Result::and)
-    };
-    run_removal(config, pod, remove).await;
+    run_removal(config, pod, move || remove_obsolete(&dirs, is_obsolete)).await;
+}
+
+/// Removes as many of the files as possible, and returns the first error.
+fn remove_obsolete(dirs: &[PathBuf], is_obsolete: impl Fn(u32) -> bool) -> io::Result<()> {
+    let mut result = Ok(());
+    for (attempt, path) in dirs.iter().flat_map(|dir| instance_files(dir)) {
+        if is_obsolete(attempt) {
+            let removed = ignore_missing(fs::remove_file(path));
+            result = result.and(removed);
+        }
+    }
+    result
 }
 
 /// Removes all logs of a pod. Failures are logged.
@@ -46,10 +53,12 @@ async fn run_removal(
     pod: &PodRef,
     remove: impl FnOnce() -> io::Result<()> + Send + 'static,
 ) {
-    if config.files == PodFilesMode::Write
-        && let Err(error) = blocking(move || remove().map_err(Error::io("remove container files"))).await
-    {
-        tracing::warn!(%pod, %error, "failed to clean up after a container");
+    if config.files == PodFilesMode::Skip {
+        return;
+    }
+
+    if let Err(error) = blocking(move || remove().map_err(Error::io("remove container files"))).await {
+        tracing::warn!(%pod, %error, "failed to clean up after a container, so its files stay on disk");
     }
 }
 
@@ -72,5 +81,8 @@ fn parse_attempt(file: &str) -> Option<u32> {
 }
 
 fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
 }

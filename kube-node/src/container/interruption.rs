@@ -20,12 +20,15 @@ const SIGTERM_EXIT_CODE: i32 = 143;
 /// Records a container before it is told to stop. A failure is logged.
 pub(crate) async fn record(container: &ContainerStatus) {
     let Some(path) = marker(container) else { return };
-    let create = move || File::create(&path).map_err(Error::io(format!("create {}", path.display())));
-    if let Err(error) = blocking(create).await {
-        tracing::warn!(%error, "a container that exits with 0 on its stop signal may count as completed");
+
+    let created =
+        blocking(move || File::create(&path).map_err(Error::io(format!("create {}", path.display())))).await;
+    if let Err(error) = created {
+        tracing::warn!(%error, "failed to mark a container as interrupted, so it may count as completed");
     }
 }
 
+/// Returns whether [`record`] was called for a container, possibly by an earlier kubelet.
 pub(crate) async fn is_recorded(container: &ContainerStatus) -> bool {
     let Some(path) = marker(container) else { return false };
     blocking(move || Ok(path.exists())).await.unwrap_or_default()

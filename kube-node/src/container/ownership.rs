@@ -72,26 +72,32 @@ impl PodOwnershipRecords {
         if config.files == PodFilesMode::Skip {
             return Default::default();
         }
+
         let owners = config.root_dir.join("owners");
-        let sanitize = |name: &str| name.replace(['/', '\0'], "_").replace("..", "_");
-        let own = owners.join(sanitize(runtime)).join(sanitize(&config.node_name));
+        let own = owners.join(dir_name(runtime)).join(dir_name(&config.node_name));
         let dirs = Arc::new(PodOwnershipDirs {
             owners,
             own,
             pods: config.root_dir.join("pods"),
             logs: config.log_dir.clone(),
         });
-        let ledger = Self(Some(Arc::clone(&dirs)));
-        (ledger, blocking(move || Ok(dirs.unclaimed())).await.unwrap_or_default())
+
+        let records = Self(Some(Arc::clone(&dirs)));
+        // If the scan fails, no pod is adopted, and so nothing is removed that may be another kubelet's.
+        let unclaimed = blocking(move || Ok(dirs.unclaimed())).await.unwrap_or_default();
+        (records, unclaimed)
     }
 
     /// Records these pods as owned by this kubelet.
     pub(crate) async fn claim(&self, uids: PodUidSet) -> Result<()> {
         self.with_dirs("record the node's pods", move |dirs| {
             make_private(&dirs.own)?;
-            dirs.record_paths(&uids)
-                .filter(|record| !record.exists())
-                .try_for_each(|record| fs::File::create(record).map(drop))
+            for record in dirs.record_paths(&uids) {
+                if !record.exists() {
+                    fs::File::create(record)?;
+                }
+            }
+            Ok(())
         })
         .await
     }
@@ -151,45 +157,60 @@ impl PodOwnershipDirs {
         if self.own.join(ADOPTION_DONE_MARKER).exists() {
             return PodUidSet::new();
         }
+
+        // A pod is excluded if any kubelet has recorded it, or if either of its directories has foreign content.
         let kubelets = subdirs(&self.owners).flat_map(|runtime| subdirs(&runtime));
         let mut excluded: PodUidSet = kubelets.flat_map(|kubelet| uids_in(&kubelet)).collect();
+        let mut candidates = PodUidSet::new();
 
-        let pods =
-            uids_in(&self.pods).into_iter().map(|uid| (is_pod_dir(&self.pods.join(uid.as_str())), uid));
-        let logs = self.logs().into_iter().map(|(uid, dir)| (holds_only_instance_files(&dir), uid));
-        let mut unclaimed = PodUidSet::new();
-        for (has_kubelet_layout, uid) in pods.chain(logs) {
-            if has_kubelet_layout {
-                unclaimed.insert(uid);
+        for uid in uids_in(&self.pods) {
+            if is_pod_dir(&self.pods.join(uid.as_str())) {
+                candidates.insert(uid);
             } else {
                 excluded.insert(uid);
             }
         }
-        &unclaimed - &excluded
+        for (uid, dir) in self.logs() {
+            if holds_only_instance_files(&dir) {
+                candidates.insert(uid);
+            } else {
+                excluded.insert(uid);
+            }
+        }
+        &candidates - &excluded
     }
 
-    /// Lists the pod log directories. Names not of the form `<namespace>_<name>_<uid>` are skipped.
+    /// Lists the pod log directories.
     fn logs(&self) -> Vec<(PodUid, PathBuf)> {
-        let of_pod = |path: PathBuf| {
-            let parts: Vec<&str> = path.file_name()?.to_str()?.split('_').collect();
-            let [_namespace, _name, uid] = parts[..] else { return None };
-            Some((PodUid::from(uid), path.clone()))
-        };
-        subdirs(&self.logs).filter_map(of_pod).collect()
+        subdirs(&self.logs).filter_map(|dir| Some((log_dir_uid(&dir)?, dir))).collect()
     }
 }
 
-/// Returns whether a directory has the content that a kubelet gives a pod's.
+/// Returns the UID in a log directory's name, if that has the form `<namespace>_<name>_<uid>`.
+fn log_dir_uid(dir: &Path) -> Option<PodUid> {
+    let parts: Vec<&str> = dir.file_name()?.to_str()?.split('_').collect();
+    let [_namespace, _name, uid] = parts[..] else { return None };
+    Some(PodUid::from(uid))
+}
+
+/// Makes a name safe to use as a single path component.
+fn dir_name(name: &str) -> String {
+    name.replace(['/', '\0'], "_").replace("..", "_")
+}
+
+/// Returns whether a directory has the layout of a kubelet's pod directory.
 fn is_pod_dir(dir: &Path) -> bool {
     let has_volume = file_names(&dir.join("volumes")).any(|name| name.starts_with("kubernetes.io~"));
-    let is_bare = || {
-        holds_only(dir, |name| {
-            matches!(name, "containers" | "volumes" | "plugins") && holds_only_instance_files(&dir.join(name))
-        })
-    };
-    has_volume || dir.join("etc-hosts").is_file() || is_bare()
+    if has_volume || dir.join("etc-hosts").is_file() {
+        return true;
+    }
+
+    holds_only(dir, |name| {
+        matches!(name, "containers" | "volumes" | "plugins") && holds_only_instance_files(&dir.join(name))
+    })
 }
 
+/// Lists a directory. One that is missing or unreadable counts as empty.
 fn entries(dir: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {
     fs::read_dir(dir).into_iter().flatten().flatten()
 }

@@ -26,13 +26,15 @@ pub(crate) fn read_all(container: &Container, mounted: &MountedVolumes) -> Resul
             continue;
         }
 
-        let missing = || Error::Invalid(format!("cannot find volume {volume_name:?} for fileKeyRef"));
-        let volume = mounted.volumes.get(volume_name).ok_or_else(missing)?;
+        let Some(volume) = mounted.volumes.get(volume_name) else {
+            return Err(Error::Invalid(format!("cannot find volume {volume_name:?} for fileKeyRef")));
+        };
         match read(&volume.path, Path::new(path)) {
             Ok(text) => {
                 budget.take(text.len())?;
                 files.insert(key, text);
             }
+            // A missing file counts as a missing key, which may be optional.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(Error::Invalid(format!("cannot read env file {path:?}: {error}"))),
         }
@@ -52,42 +54,66 @@ fn read(volume: &Path, path: &Path) -> io::Result<String> {
 pub(super) fn value(files: &EnvFiles, selector: &FileKeySelector) -> Result<Option<String>> {
     let FileKeySelector { volume_name, path, key, optional } = selector;
     let text = files.get(&(volume_name.clone(), path.clone())).map_or("", String::as_str);
-    // Errors never quote the file's content, which may contain secrets.
-    match find_value(text, key)
-        .map_err(|reason| Error::Invalid(format!("cannot parse env file {path:?}: {reason}")))?
-    {
-        None if *optional != Some(true) => {
+
+    match find_value(text, key) {
+        Ok(Some(value)) => Ok(Some(value.to_owned())),
+        Ok(None) if *optional == Some(true) => Ok(None),
+        Ok(None) => {
             Err(Error::Invalid(format!("environment variable key {key:?} not found in file {path:?}")))
         }
-        found => Ok(found.map(str::to_owned)),
+        Err(error) => Err(Error::Invalid(format!("cannot parse env file {path:?}: {error}"))),
     }
 }
 
+/// A syntax error in an env file. It never quotes the file's content, which may contain secrets.
+#[derive(Debug, thiserror::Error)]
+enum SyntaxError {
+    #[error("expected NAME='value'")]
+    MissingName,
+    #[error("a value must be enclosed in single quotes")]
+    UnquotedValue,
+    #[error("unexpected text after a closing quote")]
+    TrailingText,
+}
+
 /// Parses an env file up to the first entry for `key`, and returns its value.
-fn find_value<'a>(mut text: &'a str, key: &str) -> Result<Option<&'a str>, &'static str> {
-    let first_line = |text: &'a str| text.split_once('\n').unwrap_or((text, ""));
+fn find_value<'a>(mut text: &'a str, key: &str) -> Result<Option<&'a str>, SyntaxError> {
     loop {
         text = text.trim_start();
-        let (line, rest) = first_line(text);
-        match line.split_once('=') {
-            _ if text.is_empty() => return Ok(None),
-            _ if line.starts_with('#') => text = rest,
-            None | Some(("", _)) => return Err("expected NAME='value'"),
-            Some((name, _)) => {
-                let quoted = text.get(name.len() + 1..).unwrap_or_default().trim_start_matches([' ', '\t']);
-                let value = quoted.strip_prefix('\'').and_then(|value| value.split_once('\''));
-                let (value, after) = value.ok_or("a value must be enclosed in single quotes")?;
-                let (trail, rest) = first_line(after);
-                if !trail.trim().is_empty() && !trail.trim().starts_with('#') {
-                    return Err("unexpected text after a closing quote");
-                }
-                if name.trim_end() == key {
-                    return Ok(Some(value));
-                }
-                text = rest;
-            }
+        if text.is_empty() {
+            return Ok(None);
         }
+        if text.starts_with('#') {
+            (_, text) = split_line(text);
+            continue;
+        }
+
+        let (name, after_name) = text.split_once('=').ok_or(SyntaxError::MissingName)?;
+        if name.is_empty() || name.contains('\n') {
+            return Err(SyntaxError::MissingName);
+        }
+
+        // A value may span several lines, and has no escapes.
+        let opened = after_name.trim_start_matches([' ', '\t']).strip_prefix('\'');
+        let (value, after_value) =
+            opened.and_then(|opened| opened.split_once('\'')).ok_or(SyntaxError::UnquotedValue)?;
+
+        let (trailing, rest) = split_line(after_value);
+        let trailing = trailing.trim();
+        if !trailing.is_empty() && !trailing.starts_with('#') {
+            return Err(SyntaxError::TrailingText);
+        }
+
+        if name.trim_end() == key {
+            return Ok(Some(value));
+        }
+        text = rest;
     }
+}
+
+/// Splits `text` into its first line and the rest.
+fn split_line(text: &str) -> (&str, &str) {
+    text.split_once('\n').unwrap_or((text, ""))
 }
 
 #[cfg(test)]

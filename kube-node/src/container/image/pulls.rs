@@ -56,7 +56,8 @@ struct SpaceFailures {
 }
 
 impl SpaceFailures {
-    /// The second check counts too, since the first spares the images that it sees for the first time.
+    /// Returns whether this check should free space for the image, which it does at ever longer intervals. The
+    /// second check counts too, since the first spares the images that it sees for the first time.
     fn is_collection_due(&self) -> bool {
         matches!(self.failed_checks, 1 | 2 | 16 | 128) || self.failed_checks.is_multiple_of(1024)
     }
@@ -97,13 +98,17 @@ impl ImagePullManager {
     pub(crate) async fn begin_pull(&self, images: &dyn ImageService, image: &str) -> Result<PullIntentGuard> {
         let mut state = self.lock().await;
         state.records.sync(&images.list().await?);
+
+        // Concurrent pulls from one repository share an intent, so that only the last of them clears it.
         let repository = repository(&normalize(image)).to_owned();
         let shared = state.active.get(&repository).and_then(Weak::upgrade);
         let intent = shared.unwrap_or_else(|| Arc::new(repository.clone()));
         state.active.insert(repository.clone(), Arc::downgrade(&intent));
         state.abandoned.remove(&repository);
         state.records.intents.insert(repository);
-        save(state).await.map(|()| PullIntentGuard(intent))
+
+        save(state).await?;
+        Ok(PullIntentGuard(intent))
     }
 
     /// Records a successful pull.
@@ -159,7 +164,14 @@ impl ImagePullManager {
     /// consecutive calls. The delay allows for a cancelled pull that still completes.
     pub(crate) async fn prune(&self, images: &dyn ImageService) {
         let mut state = self.lock().await;
-        let Ok(listed) = images.list().await else { return };
+        let listed = match images.list().await {
+            Ok(listed) => listed,
+            Err(error) => {
+                tracing::debug!(%error, "failed to list images, so the pull records are not pruned this time");
+                return;
+            }
+        };
+
         let ImagePullState { records, active, abandoned, .. } = &mut *state;
         records.sync(&listed);
         active.retain(|_, intent| intent.strong_count() > 0);
@@ -185,24 +197,31 @@ fn read(path: &Path) -> io::Result<PullRecords> {
 /// Writes the records if they have changed. The blocking task owns the lock, so that cancelling the caller
 /// cannot let a second writer in.
 async fn save(mut state: OwnedMutexGuard<ImagePullState>) -> Result<()> {
-    let Some(path) = state.path.clone().filter(|_| state.records != state.saved) else { return Ok(()) };
+    let Some(path) = state.path.clone() else { return Ok(()) };
+    if state.records == state.saved {
+        return Ok(());
+    }
+
     blocking(move || {
-        let written = path
-            .parent()
-            .map_or(Ok(()), make_private)
-            .and_then(|()| files::write_json(&path, &state.records));
-        written.map_err(Error::io(format!("write {}", path.display())))?;
+        write(&path, &state.records).map_err(Error::io(format!("write {}", path.display())))?;
         state.saved = state.records.clone();
         Ok(())
     })
     .await
 }
 
+fn write(path: &Path, records: &PullRecords) -> io::Result<()> {
+    if let Some(dir) = path.parent() {
+        make_private(dir)?;
+    }
+    files::write_json(path, records)
+}
+
 /// Saves the image pull records and only logs a failure. Until a later write succeeds, the pull intent on
 /// disk keeps the image from counting as preloaded.
 async fn save_or_warn(state: OwnedMutexGuard<ImagePullState>) {
     if let Err(error) = save(state).await {
-        tracing::warn!(%error, "failed to save the image pull records");
+        tracing::warn!(%error, "failed to save the image pull records, keeping them in memory");
     }
 }
 

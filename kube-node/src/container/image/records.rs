@@ -44,19 +44,29 @@ impl PullRecords {
     }
 
     pub(super) fn get(&self, image: &ImageStatus) -> PullRecord {
-        let unrecorded = || PullRecord { preloaded: !self.may_be_pulled(image), ..PullRecord::default() };
-        self.images.get(&image.id).cloned().unwrap_or_else(unrecorded)
+        match self.images.get(&image.id) {
+            Some(record) => record.clone(),
+            None => PullRecord { preloaded: !self.may_be_pulled(image), ..PullRecord::default() },
+        }
     }
 
+    /// Returns whether an image without a record may be the result of a pull with a pod's credentials.
     fn may_be_pulled(&self, image: &ImageStatus) -> bool {
-        let mut names = image.repo_tags.iter().chain(&image.repo_digests).peekable();
+        if image.pinned {
+            return false;
+        }
+        if self.intents.contains(ANY_REPOSITORY) {
+            return true;
+        }
+
         // An image without names may come from any pull in progress, since containerd briefly lists a new
         // image without its names.
-        let matches = match names.peek() {
-            None => !self.intents.is_empty(),
-            Some(_) => names.any(|name| self.intents.contains(repository(&normalize(name)))),
-        };
-        !image.pinned && (matches || self.intents.contains(ANY_REPOSITORY))
+        if image.repo_tags.is_empty() && image.repo_digests.is_empty() {
+            return !self.intents.is_empty();
+        }
+
+        let mut names = image.repo_tags.iter().chain(&image.repo_digests);
+        names.any(|name| self.intents.contains(repository(&normalize(name))))
     }
 
     /// Keeps pull records for exactly these images, so that later changes to the pull intents do not change
@@ -75,6 +85,6 @@ impl PullRecords {
                 record.fingerprints.push_back(fingerprint.clone());
             }
         }
-        record.fingerprints.drain(..record.fingerprints.len().saturating_sub(MAX_FINGERPRINTS));
+        record.fingerprints.retain_back(MAX_FINGERPRINTS);
     }
 }

@@ -1,3 +1,5 @@
+//! Parses the entries of a CRI log file.
+
 use jiff::Timestamp;
 
 /// One entry of a CRI log file: a full or partial line.

@@ -1,3 +1,5 @@
+//! Applies a query's `since`, `timestamps` and `limitBytes` to log entries.
+
 use bytes::BytesMut;
 use jiff::Timestamp;
 

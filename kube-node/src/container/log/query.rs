@@ -1,3 +1,5 @@
+//! The parameters of a request for a container's log.
+
 use jiff::{SignedDuration, Timestamp};
 
 use crate::{Error, Result};

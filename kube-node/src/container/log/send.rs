@@ -32,11 +32,12 @@ pub(crate) async fn send(
     ended: impl Future<Output = ()>,
     to: mpsc::Sender<Bytes>,
 ) -> Result<()> {
-    // Start watching before reading, so that no write is missed.
-    let mut watcher = query.follow.then(|| DirWatcher::for_file(path).ok()).flatten();
+    // Start watching before reading, so that no write is missed. If that fails, the log is polled instead.
+    let mut watcher = if query.follow { DirWatcher::for_file(path).ok() } else { None };
     let mut reader = LogReader::open(path, query).await?;
     let mut is_complete = !query.follow;
     let mut ended = std::pin::pin!(ended);
+
     loop {
         match reader.read().await? {
             LogReadOutcome::Lines(lines) if lines.is_empty() => {}
@@ -48,23 +49,23 @@ pub(crate) async fn send(
             LogReadOutcome::LimitReached => return Ok(()),
             LogReadOutcome::Eof if is_complete => return Ok(()),
             LogReadOutcome::Eof => {
-                let changed = async {
-                    match &mut watcher {
-                        Some(watcher) => watcher.changed().await,
-                        None => {
-                            tokio::time::sleep(POLL_INTERVAL).await;
-                            Ok(())
-                        }
-                    }
-                };
                 tokio::select! {
-                    changed = changed => changed?,
+                    changed = wait_for_change(watcher.as_mut()) => changed?,
+                    // The container may have written its last lines since the read, so read once more.
                     () = &mut ended => is_complete = true,
                     () = to.closed() => return Ok(()),
                 }
             }
         }
     }
+}
+
+async fn wait_for_change(watcher: Option<&mut DirWatcher>) -> Result<()> {
+    match watcher {
+        Some(watcher) => watcher.changed().await?,
+        None => tokio::time::sleep(POLL_INTERVAL).await,
+    }
+    Ok(())
 }
 
 /// Like [`send`], for a fixed log that a runtime holds in memory.
@@ -77,11 +78,20 @@ pub(crate) async fn send_lines(
     let tail = query.tail_lines.and_then(|lines| usize::try_from(lines).ok()).unwrap_or(usize::MAX);
     let mut formatter = LogFormatter::new(&query);
     let mut lines = BytesMut::new();
-    let mut selected = log.iter().skip(log.len().saturating_sub(tail));
-    let is_done = selected.any(|line| {
-        formatter.format_entry(format!("{line}\n").as_bytes(), &mut lines) == LogStreamControl::Done
-    });
-    if to.send(lines.freeze()).await.is_ok() && query.follow && !is_done {
+    let mut control = LogStreamControl::More;
+    for line in log.iter().skip(log.len().saturating_sub(tail)) {
+        control = formatter.format_entry(format!("{line}\n").as_bytes(), &mut lines);
+        if control == LogStreamControl::Done {
+            break;
+        }
+    }
+
+    if to.send(lines.freeze()).await.is_err() {
+        return;
+    }
+
+    // No more lines will come, but a followed log stays open as long as its container runs.
+    if query.follow && control == LogStreamControl::More {
         tokio::select! {
             () = ended => {}
             () = to.closed() => {}
@@ -130,17 +140,17 @@ impl LogReader {
         if self.formatter.is_finished() {
             return Ok(LogReadOutcome::LimitReached);
         }
+
         self.pending.reserve(CHUNK_BYTES);
         let mut selected = (&mut self.file).take(self.remaining);
         let read = selected.read_buf(&mut self.pending).await.map_err(read_error(&self.path))?;
         self.remaining -= read as u64;
         if read == 0 {
-            return Ok(if self.follow_rotation().await? {
-                LogReadOutcome::Lines(Bytes::new())
-            } else {
-                LogReadOutcome::Eof
-            });
+            // After a rotation, an empty chunk makes the caller read again without waiting.
+            let was_rotated = self.follow_rotation().await?;
+            return Ok(if was_rotated { LogReadOutcome::Lines(Bytes::new()) } else { LogReadOutcome::Eof });
         }
+
         let mut lines = BytesMut::new();
         while let Some(end) = self.pending.iter().position(|byte| *byte == b'\n') {
             let line = self.pending.split_to(end + 1);
@@ -163,6 +173,8 @@ impl LogReader {
             self.file = next;
             return Ok(true);
         }
+
+        // In the middle of a rotation, the path has no file.
         let Ok(at_path) = tokio::fs::metadata(&self.path).await else { return Ok(false) };
         let open_now = self.file.metadata().await.map_err(read_error(&self.path))?;
         if (at_path.dev(), at_path.ino()) == (open_now.dev(), open_now.ino()) {

@@ -1,3 +1,5 @@
+//! Finds the last lines of a log file, for `tailLines`.
+
 use std::io::SeekFrom;
 
 use tokio::fs::File;

@@ -62,8 +62,8 @@ impl ProbeTarget {
     }
 
     async fn attempt(&self, probe: &Probe) -> Result<ProbeOutcome> {
-        let timeout =
-            Duration::from_secs(u64::try_from(probe.timeout_seconds.unwrap_or(1)).unwrap_or(1).max(1));
+        let timeout_seconds = probe.timeout_seconds.unwrap_or(1).max(1);
+        let timeout = Duration::from_secs(timeout_seconds.unsigned_abs().into());
         let deadline = Instant::now() + timeout;
 
         if let Some(exec) = &probe.exec {
@@ -114,21 +114,24 @@ impl ProbeTarget {
                 _ => Ok(None),
             };
         }
-        let attempt = async {
-            if let Some(get) = &handler.http_get {
-                return self.http_hook(get).await;
-            }
-            if let Some(sleep) = &handler.sleep {
-                tokio::time::sleep(Duration::from_secs(u64::try_from(sleep.seconds).unwrap_or_default()))
-                    .await;
-                return Ok(None);
-            }
-            Err(Error::Invalid("invalid handler".to_owned()))
-        };
-        match tokio::time::timeout(timeout, attempt).await {
+
+        // The runtime enforces the timeout of a command. The other handlers need their own.
+        match tokio::time::timeout(timeout, self.http_or_sleep_hook(handler)).await {
             Ok(result) => result,
             Err(_) => Err(Error::Deadline("lifecycle handler".to_owned())),
         }
+    }
+
+    async fn http_or_sleep_hook(&self, handler: &LifecycleHandler) -> Result<Option<String>> {
+        if let Some(get) = &handler.http_get {
+            return self.http_hook(get).await;
+        }
+        if let Some(sleep) = &handler.sleep {
+            let seconds = u64::try_from(sleep.seconds).unwrap_or_default();
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            return Ok(None);
+        }
+        Err(Error::Invalid("invalid handler".to_owned()))
     }
 
     async fn exec(&self, command: &[String], timeout: Duration) -> Result<ProbeOutcome> {
@@ -206,10 +209,12 @@ impl ProbeTarget {
 
     async fn http_probe(&self, get: &HTTPGetAction, deadline: Instant) -> Result<ProbeOutcome> {
         let url = self.url(get)?;
-        let in_runtime = with_deadline(deadline, async { Ok(self.http_in_runtime(&url).await) }).await;
-        match in_runtime.transpose() {
-            Some(outcome) => Ok(outcome.and_then(into_result).into()),
-            None => http_get::probe(&url, get.http_headers.as_deref().unwrap_or_default(), deadline).await,
+        let headers = get.http_headers.as_deref().unwrap_or_default();
+
+        match with_deadline(deadline, async { Ok(self.http_in_runtime(&url).await) }).await {
+            Ok(Some(outcome)) => Ok(into_result(outcome).into()),
+            Ok(None) => http_get::probe(&url, headers, deadline).await,
+            Err(timed_out) => Ok(ProbeOutcome::Failure(timed_out.to_string())),
         }
     }
 

@@ -8,45 +8,65 @@ use prost::Message;
 
 use crate::{Error, Result};
 
+/// Values of the `grpc-status` header.
+const OK: &str = "0";
 const UNIMPLEMENTED: &str = "12";
+
+/// Values of `HealthCheckResponse.ServingStatus`.
+const SERVING: i32 = 1;
+const NOT_SERVING: i32 = 2;
+const SERVICE_UNKNOWN: i32 = 3;
+
+/// The size of the compression flag and the length that precede a gRPC message.
+const MESSAGE_PREFIX_BYTES: usize = 5;
+const MAX_RESPONSE_BYTES: usize = 1024;
 
 /// Runs a gRPC health check. Any status other than `SERVING` is a failure.
 pub(super) async fn check(host: String, port: u16, service: &str) -> Result<()> {
-    let failed = |e: &dyn std::fmt::Display| Error::Failed(format!("error: health rpc probe failed: {e}"));
-    let bare = host.trim_matches(['[', ']']).to_owned();
-    let stream = kube_shared_transport::connect((bare, port)).await;
-    let stream =
-        stream.map_err(|e| Error::Failed(format!("failed to connect service {host}:{port}: {e}")))?;
+    let address = host.trim_matches(['[', ']']).to_owned();
+    let stream = kube_shared_transport::connect((address, port))
+        .await
+        .map_err(|error| Error::Failed(format!("failed to connect service {host}:{port}: {error}")))?;
     let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
-    let (mut sender, connection) = handshake.map_err(|e| failed(&e))?;
-    let _driver = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
+    let (mut sender, connection) = handshake.map_err(rpc_error)?;
+    let _connection = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
+
     let request = Request::post(format!("http://{host}:{port}/grpc.health.v1.Health/Check"))
         .header(header::CONTENT_TYPE, "application/grpc")
         .header(header::TE, "trailers")
         .header(header::USER_AGENT, "kube-probe/1.35")
         .body(Full::new(encode(service)))
-        .map_err(|e| failed(&e))?;
-    let response = sender.send_request(request).await.map_err(|e| failed(&e))?;
-    check_rpc_status(response.headers())?;
+        .map_err(rpc_error)?;
+    let response = sender.send_request(request).await.map_err(rpc_error)?;
 
-    let body = Limited::new(response.into_body(), 1024).collect().await.map_err(|e| failed(&e))?;
-    body.trailers().map_or(Ok(()), check_rpc_status)?;
+    // The RPC's status is in the trailers, or in the headers of a response that has no body.
+    check_rpc_status(response.headers())?;
+    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await.map_err(rpc_error)?;
+    if let Some(trailers) = body.trailers() {
+        check_rpc_status(trailers)?;
+    }
 
     // The request and the response have the wire format of the wrapper types for a string and an integer.
-    let status = match i32::decode(body.to_bytes().get(5..).unwrap_or_default()).map_err(|e| failed(&e))? {
-        1 => return Ok(()),
-        2 => "NOT_SERVING",
-        3 => "SERVICE_UNKNOWN",
+    let bytes = body.to_bytes();
+    let message = bytes.get(MESSAGE_PREFIX_BYTES..).unwrap_or_default();
+    let status = match i32::decode(message).map_err(rpc_error)? {
+        SERVING => return Ok(()),
+        NOT_SERVING => "NOT_SERVING",
+        SERVICE_UNKNOWN => "SERVICE_UNKNOWN",
         _ => "UNKNOWN",
     };
     Err(Error::Failed(format!("service unhealthy (responded with {status:?})")))
+}
+
+fn rpc_error(error: impl std::fmt::Display) -> Error {
+    Error::Failed(format!("error: health rpc probe failed: {error}"))
 }
 
 fn check_rpc_status(headers: &HeaderMap) -> Result<()> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     let message = text("grpc-message").and_then(kube_api_values::url::path_unescape).unwrap_or_default();
     let problem = match text("grpc-status") {
-        None | Some("0") => return Ok(()),
+        None | Some(OK) => return Ok(()),
         Some(UNIMPLEMENTED) => {
             "this server does not implement the grpc health protocol (grpc.health.v1.Health):".to_owned()
         }

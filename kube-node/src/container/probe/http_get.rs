@@ -117,7 +117,11 @@ async fn get(
         if !next.has_same_host(&url) {
             return Ok(response);
         }
-        headers.retain(|header| !(is_absolute(&location) && header.name.eq_ignore_ascii_case("host")));
+
+        // A custom `Host` header follows only relative redirects.
+        if is_absolute(&location) {
+            headers.retain(|header| !header.name.eq_ignore_ascii_case("host"));
+        }
         url = next;
     }
     Err(get_error(&url, &format!("stopped after {MAX_REQUESTS} redirects")).into())
@@ -132,10 +136,12 @@ fn get_error(url: &ProbeUrl, reason: &dyn std::fmt::Display) -> Error {
 }
 
 fn redirect_location(response: &Response<ResponseBody>) -> Option<String> {
-    let is_redirect = matches!(response.status().as_u16(), 301..=303 | 307 | 308);
-    let location =
-        response.headers().get(header::LOCATION).filter(|location| is_redirect && !location.is_empty());
-    location.map(|location| String::from_utf8_lossy(location.as_bytes()).into_owned())
+    if !matches!(response.status().as_u16(), 301..=303 | 307 | 308) {
+        return None;
+    }
+
+    let location = response.headers().get(header::LOCATION).filter(|location| !location.is_empty())?;
+    Some(String::from_utf8_lossy(location.as_bytes()).into_owned())
 }
 
 fn build_request(
@@ -145,31 +151,34 @@ fn build_request(
 ) -> Result<Request<Empty<Bytes>>> {
     let target: Uri =
         url.path.parse().map_err(|_| Error::Invalid(format!("bad probe path in {:?}", url.to_string())))?;
-    let custom = |name: &str| {
-        custom_headers
-            .iter()
-            .find(|header| header.name.eq_ignore_ascii_case(name))
-            .map(|header| header.value.trim())
-    };
     let authority = format!("{}:{}", url.host, url.port);
-    let host = custom("host").filter(|host| !host.is_empty()).unwrap_or(&authority);
+    let host = first_value(custom_headers, "host").filter(|host| !host.is_empty()).unwrap_or(&authority);
 
     let mut request = Request::builder().uri(target).header(header::HOST, host);
-    for (name, value) in [("user-agent", user_agent), ("accept", "*/*"), ("connection", "close")] {
-        if custom(name).is_none() {
-            request = request.header(name, value);
+    for (name, default) in [("user-agent", user_agent), ("accept", "*/*"), ("connection", "close")] {
+        if first_value(custom_headers, name).is_none() {
+            request = request.header(name, default);
         }
     }
+
     for header in custom_headers {
-        match (header.name.to_ascii_lowercase().as_str(), header.value.trim()) {
-            ("host" | "content-length" | "transfer-encoding" | "trailer", _) => {}
-            (name @ ("user-agent" | "accept"), _) if custom(name) == Some("") => {}
-            ("user-agent", _)
-                if request.headers_ref().is_some_and(|sent| sent.contains_key("user-agent")) => {}
-            (name, value) => request = request.header(name, value),
+        let name = header.name.to_ascii_lowercase();
+        match name.as_str() {
+            // The host is set above, and the request has no body.
+            "host" | "content-length" | "transfer-encoding" | "trailer" => {}
+            // An empty first value turns off a header that has a default.
+            "user-agent" | "accept" if first_value(custom_headers, &name) == Some("") => {}
+            // Only the first `User-Agent` is sent.
+            "user-agent" if request.headers_ref().is_some_and(|sent| sent.contains_key("user-agent")) => {}
+            _ => request = request.header(name.as_str(), header.value.trim()),
         }
     }
-    request.body(Empty::new()).map_err(|e| Error::Invalid(e.to_string()))
+    request.body(Empty::new()).map_err(|error| Error::Invalid(error.to_string()))
+}
+
+fn first_value<'a>(headers: &[&'a HTTPHeader], name: &str) -> Option<&'a str> {
+    let header: &'a HTTPHeader = headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
+    Some(header.value.trim())
 }
 
 /// Returns `None` if the URL needs TLS and the server does not speak it.

@@ -4,7 +4,11 @@ use std::{panic::AssertUnwindSafe, time::Duration};
 
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::{ObjectReference, Probe};
-use tokio::{sync::mpsc, task::JoinSet};
+use tokio::{
+    sync::mpsc,
+    task::JoinSet,
+    time::{Instant, MissedTickBehavior},
+};
 
 use super::{ProbeTarget, ProbeThresholdCounter, action::ProbeOutcome};
 use crate::{
@@ -15,6 +19,11 @@ use crate::{
         metrics::{KubeletMetrics, ProbeLabels},
     },
 };
+
+/// The API's defaults for the fields of a probe.
+const DEFAULT_PERIOD_SECONDS: i32 = 10;
+const DEFAULT_SUCCESS_THRESHOLD: i32 = 1;
+const DEFAULT_FAILURE_THRESHOLD: i32 = 3;
 
 /// The delay before a probe that has panicked starts again.
 const RESTART_DELAY: Duration = Duration::from_secs(10);
@@ -114,34 +123,38 @@ impl Prober {
     }
 
     async fn run(&self, probe: &Probe, kind: ProbeType, jitter: f64) {
-        let period = seconds(probe.period_seconds, 10).max(Duration::from_secs(1));
+        let period = seconds(probe.period_seconds, DEFAULT_PERIOD_SECONDS).max(Duration::from_secs(1));
         let initial_delay = seconds(probe.initial_delay_seconds, 0).saturating_sub(self.container_age);
         tokio::time::sleep(initial_delay + period.mul_f64(jitter.clamp(0.0, 1.0))).await;
+
         let mut ticks = tokio::time::interval(period);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut counter = ProbeThresholdCounter::new(
-            probe.success_threshold.unwrap_or(1),
-            probe.failure_threshold.unwrap_or(3),
+            probe.success_threshold.unwrap_or(DEFAULT_SUCCESS_THRESHOLD),
+            probe.failure_threshold.unwrap_or(DEFAULT_FAILURE_THRESHOLD),
         );
-        let mut is_first = true;
         let labels = self.metric_labels(kind);
-        let mut failing_since = None::<tokio::time::Instant>;
+        let mut is_first = true;
+        let mut failing_since = None;
+
         loop {
             ticks.tick().await;
-            let start = tokio::time::Instant::now();
-            let result = match self.target.probe(probe).await {
+            let start = Instant::now();
+            let outcome = match self.target.probe(probe).await {
                 Ok(ProbeOutcome::NotRunning) => continue,
-                Ok(result) => result,
+                Ok(outcome) => outcome,
                 Err(error) => {
                     self.warn(kind, "Unhealthy", &format!("errored and resulted in unknown state: {error}"));
                     continue;
                 }
             };
-            let has_failed = matches!(result, ProbeOutcome::Failure(_));
+            let has_failed = matches!(outcome, ProbeOutcome::Failure(_));
 
             // The first attempt usually runs before the process listens, sooner than upstream's. Readiness is
             // retried early, and the container still gets `failureThreshold` whole periods before it is killed.
-            if std::mem::take(&mut is_first) && has_failed {
+            let has_failed_first = is_first && has_failed;
+            is_first = false;
+            if has_failed_first {
                 if kind == ProbeType::Readiness {
                     ticks.reset_after(Duration::from_secs(1));
                 } else if initial_delay.is_zero() && self.container_age < period {
@@ -150,23 +163,27 @@ impl Prober {
             }
 
             self.metrics.record_probe(&labels, !has_failed, start.elapsed());
-            let outcome = counter.record(!has_failed);
-            failing_since = has_failed.then(|| failing_since.unwrap_or(start));
-            let is_quiet = failing_since.is_some_and(|since| since.elapsed() < self.quiet_period)
-                && (kind == ProbeType::Readiness || outcome != Some(false));
-            match result {
+            let result = counter.record(!has_failed);
+            if has_failed {
+                failing_since.get_or_insert(start);
+            } else {
+                failing_since = None;
+            }
+
+            let kills_container = kind != ProbeType::Readiness && result == Some(false);
+            let is_quiet = failing_since.is_some_and(|since| since.elapsed() < self.quiet_period);
+            match outcome {
                 ProbeOutcome::Warning(text) => self.warn(kind, "ProbeWarning", &format!("warning: {text}")),
-                ProbeOutcome::Failure(text) if !is_quiet => {
-                    self.warn(kind, "Unhealthy", &format!("failed: {text}"))
+                ProbeOutcome::Failure(text) if kills_container || !is_quiet => {
+                    self.warn(kind, "Unhealthy", &format!("failed: {text}"));
                 }
                 _ => {}
             }
 
-            let Some(success) = outcome else { continue };
-            let probe_result = ProbeResult { id: self.target.id.clone(), kind, success };
+            let Some(success) = result else { continue };
+            let sent = self.results.send(ProbeResult { id: self.target.id.clone(), kind, success }).await;
             // A startup result or a liveness failure is final: the container has either started or will be killed.
-            let is_last = kind == ProbeType::Startup || (kind == ProbeType::Liveness && !success);
-            if self.results.send(probe_result).await.is_err() || is_last {
+            if sent.is_err() || kind == ProbeType::Startup || kills_container {
                 return;
             }
         }

@@ -9,10 +9,16 @@ use crate::{Error, Result};
 /// Returns `None` if the server does not speak TLS.
 pub(super) async fn connect_unverified(stream: Stream, host: &str) -> Result<Option<Stream>> {
     let config = Verifier::insecure().client_config().map_err(|error| Error::Failed(error.to_string()))?;
-    let secured = stream.secure(host, config.with_no_client_auth().into()).await;
 
-    secured.map(Some).or_else(|error| match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-        Some(rustls::Error::InvalidMessage(InvalidContentType)) => Ok(None),
-        _ => Err(Error::Failed(format!("tls: {error}"))),
-    })
+    match stream.secure(host, config.with_no_client_auth().into()).await {
+        Ok(secured) => Ok(Some(secured)),
+        Err(error) if is_not_tls(&error) => Ok(None),
+        Err(error) => Err(Error::Failed(format!("tls: {error}"))),
+    }
+}
+
+/// Returns whether a handshake failed because the server's answer was no TLS record.
+fn is_not_tls(error: &std::io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    matches!(cause, Some(rustls::Error::InvalidMessage(InvalidContentType)))
 }

@@ -66,15 +66,26 @@ impl ProbeUrl {
 /// Text that is no valid URL is a literal path. Unlike upstream, `//healthz` is a path and not a host.
 pub(super) fn request_target(text: &str) -> String {
     let url = text.split('#').next().unwrap_or_default();
-    let (path, query) = url.split_at(url.find('?').unwrap_or(url.len()));
-    let is_escape = |rest: &str| rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2;
-    let is_url = path.split('%').skip(1).all(is_escape) && !url.contains(|c: char| c.is_ascii_control());
+    let (path, query) = split_query(url);
+    let is_url = has_valid_escapes(path) && !url.contains(|c: char| c.is_ascii_control());
 
-    let target = match is_url {
-        true => escape(without_origin(path), b"\\^`{|}") + &escape(query, b""),
-        false => escape(text, b"\\^`{|}%?#"),
+    let target = if is_url {
+        escape(without_origin(path), b"\\^`{|}") + &escape(query, b"")
+    } else {
+        // In a literal path, `%`, `?` and `#` have no special meaning.
+        escape(text, b"\\^`{|}%?#")
     };
     if target.starts_with('/') { target } else { format!("/{target}") }
+}
+
+/// Splits a URL before its query string, which keeps its `?`.
+fn split_query(url: &str) -> (&str, &str) {
+    url.split_at(url.find('?').unwrap_or(url.len()))
+}
+
+/// Returns whether two hexadecimal digits follow each `%`.
+fn has_valid_escapes(path: &str) -> bool {
+    path.split('%').skip(1).all(|rest| rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2)
 }
 
 fn without_origin(url: &str) -> &str {
@@ -86,12 +97,15 @@ fn without_origin(url: &str) -> &str {
 
 /// Percent-encodes the bytes in `extra`, and those that no request target may contain.
 fn escape(text: &str, extra: &[u8]) -> String {
-    let encode =
-        |byte: u8| match byte.is_ascii_graphic() && !b"\"<>".contains(&byte) && !extra.contains(&byte) {
-            true => char::from(byte).to_string(),
-            false => format!("%{byte:02X}"),
-        };
-    text.bytes().map(encode).collect()
+    let mut escaped = String::with_capacity(text.len());
+    for byte in text.bytes() {
+        if byte.is_ascii_graphic() && !b"\"<>".contains(&byte) && !extra.contains(&byte) {
+            escaped.push(char::from(byte));
+        } else {
+            escaped.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    escaped
 }
 
 /// Returns whether a URL reference starts with a scheme.
@@ -99,8 +113,9 @@ pub(super) fn is_absolute(location: &str) -> bool {
     location.split(['/', '?']).next().is_some_and(|first| first.contains(':'))
 }
 
+/// Resolves `.` and `..` in a path (RFC 3986, section 5.2.4).
 fn remove_dot_segments(target: &str) -> String {
-    let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
+    let (path, query) = split_query(target);
     let mut kept = Vec::new();
     for segment in path.split('/').skip(1) {
         match segment {
@@ -109,7 +124,11 @@ fn remove_dot_segments(target: &str) -> String {
             _ => kept.push(segment),
         }
     }
-    kept.extend((path.ends_with("/.") || path.ends_with("/..")).then_some(""));
+
+    // A final dot segment names a directory, so the result ends with a slash.
+    if path.ends_with("/.") || path.ends_with("/..") {
+        kept.push("");
+    }
     format!("/{}{query}", kept.join("/"))
 }
 

@@ -30,8 +30,14 @@ impl ImageService for FakeImageService {
     async fn status(&self, image: &str) -> Result<Option<ImageStatus>> {
         let state = self.state.lock();
         let name = normalize(image);
-        let by_digest = || state.images.values().find(|i| i.id == image || i.repo_digests.contains(&name));
-        Ok(state.images.get(&name).or_else(by_digest).cloned())
+        if let Some(status) = state.images.get(&name) {
+            return Ok(Some(status.clone()));
+        }
+        Ok(state
+            .images
+            .values()
+            .find(|status| status.id == image || status.repo_digests.contains(&name))
+            .cloned())
     }
 
     async fn pull(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<ImageRef> {
@@ -40,17 +46,19 @@ impl ImageService for FakeImageService {
         if let Some(text) = state.scripts.pull_error(image) {
             return Err(Error::Failed(text));
         }
+
         let repository = repository(&name);
-        if state
-            .logins
-            .get(repository)
-            .is_some_and(|accepted| auth.is_none_or(|auth| !accepted.contains(auth)))
+        if let Some(accepted) = state.logins.get(repository)
+            && auth.is_none_or(|auth| !accepted.contains(auth))
         {
             return Err(Error::Failed(format!("pull access denied for {repository}")));
         }
-        if let Some(present) = state.images.values().find(|i| i.repo_digests.contains(&name)) {
+
+        // A pull by digest must find the image that was pulled by tag, although the two names hash differently.
+        if let Some(present) = state.images.values().find(|status| status.repo_digests.contains(&name)) {
             return Ok(present.id.clone());
         }
+
         let id = digest_of(&name);
         let status = ImageStatus {
             id: id.clone(),

@@ -4,9 +4,15 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use crate::{
-    pod::quantity,
+    pod::{
+        quantity,
+        resources::{MIN_CPU_SHARES, SHARES_PER_CPU},
+    },
     seam::{ContainerConfig, SandboxConfig},
 };
+
+/// The least memory that a container without a limit uses.
+const BASE_MEMORY_MIB: u64 = 16;
 
 /// Pod annotations that set the usage of each container in the pod. The keys are those of KWOK, another node
 /// simulator.
@@ -29,27 +35,28 @@ impl SimulatedUsage {
     /// Returns the usage set by the pod's annotations, or else a share of the container's CPU request and
     /// memory limit. The share is deterministic for a given namespace, pod and container name.
     pub(super) fn new(config: &ContainerConfig, pod: &SandboxConfig) -> Self {
-        let annotation = |name| pod.annotations.get(name).map(|text| Quantity(text.clone()));
-        let names = [&pod.pod.namespace, &pod.pod.name, &config.name];
-        let seed = names.iter().flat_map(|name| name.bytes());
-        let seed = seed.fold(0, |seed: u64, byte| seed.wrapping_mul(31).wrapping_add(byte.into()));
-        let mut random = fastrand::Rng::with_seed(seed);
+        let mut random = fastrand::Rng::with_seed(seed(&[&pod.pod.namespace, &pod.pod.name, &config.name]));
         let percent = random.u64(30..=70);
-        let small = random.u64(1..=20);
+        // The usage of a container without a request or limit, in millicores and in mebibytes above the base.
+        let baseline = random.u64(1..=20);
+
         let resources = &config.linux.resources;
-        // A container without a CPU request has the minimum of two cgroup CPU shares.
-        let cpu = resources.cpu_shares.filter(|shares| *shares > 2).map(|shares| shares * 1000 / 1024);
-        let limit = resources.memory_limit.and_then(|limit| u64::try_from(limit).ok());
-        let amount = |value: i64| u64::try_from(value).unwrap_or(0);
+        let cpu_millis = match resources.cpu_shares {
+            // A container without a CPU request has the minimum of CPU shares.
+            Some(shares) if shares > MIN_CPU_SHARES => {
+                let request = shares * 1000 / SHARES_PER_CPU;
+                (request * percent).div_ceil(100)
+            }
+            _ => baseline,
+        };
+        let memory = match resources.memory_limit.and_then(|limit| u64::try_from(limit).ok()) {
+            Some(limit) => limit / 100 * percent,
+            None => (BASE_MEMORY_MIB + baseline) << 20,
+        };
+
         Self {
-            cpu_millis: match annotation(CPU_ANNOTATION) {
-                Some(annotation) => amount(quantity::millis(&annotation)),
-                None => cpu.map_or(small, |cpu| (cpu * percent).div_ceil(100)),
-            },
-            memory: match annotation(MEMORY_ANNOTATION) {
-                Some(annotation) => amount(quantity::value(&annotation)),
-                None => limit.map_or((16 + small) << 20, |limit| limit / 100 * percent),
-            },
+            cpu_millis: annotated_usage(pod, CPU_ANNOTATION, quantity::millis).unwrap_or(cpu_millis),
+            memory: annotated_usage(pod, MEMORY_ANNOTATION, quantity::value).unwrap_or(memory),
         }
     }
 
@@ -58,6 +65,18 @@ impl SimulatedUsage {
         let elapsed = u64::try_from(now.duration_since(since).as_nanos()).unwrap_or(0);
         (elapsed / 1000).saturating_mul(self.cpu_millis)
     }
+}
+
+/// Returns the amount in a pod's annotation. An invalid or negative one counts as 0.
+fn annotated_usage(pod: &SandboxConfig, key: &str, parse: fn(&Quantity) -> i64) -> Option<u64> {
+    let amount = Quantity(pod.annotations.get(key)?.clone());
+    Some(u64::try_from(parse(&amount)).unwrap_or(0))
+}
+
+/// Hashes names into a seed that is the same in every run.
+fn seed(names: &[&str]) -> u64 {
+    let bytes = names.iter().flat_map(|name| name.bytes());
+    bytes.fold(0, |hash: u64, byte| hash.wrapping_mul(31).wrapping_add(byte.into()))
 }
 
 #[cfg(test)]

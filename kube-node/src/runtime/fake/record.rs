@@ -14,21 +14,25 @@ pub(super) struct FakeContainer {
     /// The usage that applies unless a script sets one.
     pub(super) default_load: SimulatedUsage,
     pub(super) load: SimulatedUsage,
-    /// The time of the last change of `load`, and the CPU time used until then.
-    pub(super) checkpoint: (Timestamp, u64),
+    /// The time of the last change of `load`.
+    pub(super) load_since: Timestamp,
+    /// The CPU time used until `load_since`.
+    pub(super) earlier_cpu_nanos: u64,
 }
 
 impl FakeContainer {
     /// Returns the simulated CPU time used so far, or 0 if the container is not running.
     pub(super) fn cpu_nanos(&self, now: Timestamp) -> u64 {
-        let (since, used) = self.checkpoint;
-        let is_running = self.status.state == ContainerState::Running;
-        if is_running { used.saturating_add(self.load.cpu_nanos(since, now)) } else { 0 }
+        if self.status.state != ContainerState::Running {
+            return 0;
+        }
+        self.earlier_cpu_nanos.saturating_add(self.load.cpu_nanos(self.load_since, now))
     }
 
     /// Applies the script's usage from `now` on.
     pub(super) fn set_usage(&mut self, script: &Script, now: Timestamp) {
-        self.checkpoint = (now, self.cpu_nanos(now));
+        self.earlier_cpu_nanos = self.cpu_nanos(now);
+        self.load_since = now;
         self.load.cpu_millis = script.cpu_millis.unwrap_or(self.default_load.cpu_millis);
         self.load.memory = script.memory_bytes.unwrap_or(self.default_load.memory);
     }

@@ -1,6 +1,6 @@
 //! The [`Runtime`] implementation on top of [`FakeRuntimeState`].
 
-use std::{io::Write, sync::Arc, time::Duration};
+use std::{io::Write, path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::{StreamExt, stream::BoxStream};
@@ -29,6 +29,8 @@ use crate::{
 
 /// The exit code of a process killed by SIGKILL.
 pub(super) const SIGKILL_EXIT_CODE: i32 = 137;
+/// The exit code of a container that failed to start.
+const START_ERROR_EXIT_CODE: i32 = 128;
 /// How many events a slow subscriber may lag behind before it is told to relist.
 const EVENT_BACKLOG: usize = 1024;
 
@@ -106,12 +108,12 @@ impl FakeRuntime {
 
     /// Makes a running container exit with `exit_code`.
     pub fn exit(&self, id: &ContainerId, exit_code: i32) {
-        self.terminate(id, exit_code, reason_for(exit_code, false));
+        self.terminate(id, exit_code, reason_for(exit_code));
     }
 
     /// Terminates a running container as if by the OOM killer.
     pub fn oom_kill(&self, id: &ContainerId) {
-        self.terminate(id, SIGKILL_EXIT_CODE, reason_for(SIGKILL_EXIT_CODE, true));
+        self.terminate(id, SIGKILL_EXIT_CODE, ContainerReason::OomKilled);
     }
 
     /// Returns the [`cdi_devices`](ContainerConfig::cdi_devices) that a container was created with, or an
@@ -148,26 +150,31 @@ impl FakeRuntime {
         let runtime = self.clone();
         let id = id.clone();
         let code = script.exit_code;
-        let oom = script.oom_killed;
+        let reason = if script.oom_killed { ContainerReason::OomKilled } else { reason_for(code) };
+
         tokio::spawn(async move {
             tokio::time::sleep(run_for).await;
-            runtime.terminate(&id, code, reason_for(code, oom));
+            runtime.terminate(&id, code, reason);
         });
     }
 
     /// Appends lines to the container's log file, and creates the file if it is missing.
     pub(super) fn write_logs(&self, status: &ContainerStatus, lines: &[String]) -> Result<()> {
-        if status.log_path.as_os_str().is_empty() {
+        let path = &status.log_path;
+        if path.is_empty() {
             return Ok(());
         }
-        let context = || format!("write {}", status.log_path.display());
-        if let Some(dir) = status.log_path.parent() {
-            std::fs::create_dir_all(dir).map_err(Error::io(context()))?;
+        self.append_lines(path, lines).map_err(Error::io(format!("write {}", path.display())))
+    }
+
+    fn append_lines(&self, path: &Path, lines: &[String]) -> std::io::Result<()> {
+        if let Some(dir) = path.parent() {
+            std::fs::create_dir_all(dir)?;
         }
-        let file = std::fs::OpenOptions::new().create(true).append(true).open(&status.log_path);
-        let mut file = file.map_err(Error::io(context()))?;
+
+        let mut file = std::fs::OpenOptions::new().create(true).append(true).open(path)?;
         for line in lines {
-            writeln!(file, "{:.9} stdout F {line}", self.clock.now()).map_err(Error::io(context()))?;
+            writeln!(file, "{:.9} stdout F {line}", self.clock.now())?;
         }
         Ok(())
     }
@@ -218,14 +225,15 @@ impl Runtime for FakeRuntime {
         for container in running.iter().filter(|c| c.state == ContainerState::Running) {
             self.terminate(&container.id, SIGKILL_EXIT_CODE, ContainerReason::Error);
         }
-        let changed = self.state.lock().sandboxes.get_mut(id).map(|sandbox| {
+
+        let pod_uid = {
+            let mut state = self.state.lock();
+            let Some(sandbox) = state.sandboxes.get_mut(id) else { return Ok(()) };
             sandbox.state = SandboxState::NotReady;
             sandbox.ips.clear();
             sandbox.pod.uid.clone()
-        });
-        if let Some(uid) = changed {
-            self.send_event(uid, RuntimeEventKind::SandboxChanged(id.clone()));
-        }
+        };
+        self.send_event(pod_uid, RuntimeEventKind::SandboxChanged(id.clone()));
         Ok(())
     }
 
@@ -271,7 +279,7 @@ impl Runtime for FakeRuntime {
         let started = self.state.lock().start(id, &script, self.clock.now());
         let (status, pod_uid) = match started {
             Err(Error::Failed(text)) => {
-                self.terminate(id, 128, ContainerReason::StartError);
+                self.terminate(id, START_ERROR_EXIT_CODE, ContainerReason::StartError);
                 return Err(Error::Failed(text));
             }
             started => started?,
@@ -297,7 +305,7 @@ impl Runtime for FakeRuntime {
         }
         let in_time = script.stop_takes <= grace && !grace.is_zero();
         let code = if in_time { script.exit_code } else { SIGKILL_EXIT_CODE };
-        self.terminate(id, code, reason_for(code, false));
+        self.terminate(id, code, reason_for(code));
         Ok(())
     }
 
@@ -325,9 +333,13 @@ impl Runtime for FakeRuntime {
     }
 
     fn events(&self) -> BoxStream<'static, RuntimeEvent> {
-        let lagged = || RuntimeEvent { pod_uid: String::new(), kind: RuntimeEventKind::Lagged };
         BroadcastStream::new(self.events.subscribe())
-            .map(move |event| event.unwrap_or_else(|BroadcastStreamRecvError::Lagged(_)| lagged()))
+            .map(|received| match received {
+                Ok(event) => event,
+                Err(BroadcastStreamRecvError::Lagged(_)) => {
+                    RuntimeEvent { pod_uid: String::new(), kind: RuntimeEventKind::Lagged }
+                }
+            })
             .boxed()
     }
 

@@ -78,7 +78,9 @@ impl Script {
     }
 
     pub(super) fn command(&self, argv: &[String]) -> Command {
-        let fallback = || Command { output: self.exec.clone(), takes: Duration::ZERO };
-        self.commands.get(argv).cloned().unwrap_or_else(fallback)
+        match self.commands.get(argv) {
+            Some(command) => command.clone(),
+            None => Command { output: self.exec.clone(), takes: Duration::ZERO },
+        }
     }
 }

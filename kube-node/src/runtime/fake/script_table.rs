@@ -65,8 +65,10 @@ impl ScriptTable {
         self.0.iter().map(|entry| (entry.selector.clone(), entry.has_applied)).collect()
     }
 
+    /// Returns the most specific of the matching scripts, and marks it as applied.
     fn apply(&mut self, matches: impl Fn(&ScriptEntry) -> bool) -> Option<Script> {
         let matching = self.0.iter_mut().filter(|entry| matches(entry));
+        // Among equally specific scripts, `max_by_key` returns the one that was set last.
         let entry = matching.max_by_key(|entry| entry.selector.specificity())?;
         entry.has_applied = true;
         Some(entry.script.clone())

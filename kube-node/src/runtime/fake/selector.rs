@@ -68,9 +68,14 @@ impl Selector {
         if !has_version(pattern) {
             return repository(&normalize(pattern)) == repository(&normalize(image));
         }
+
+        let pattern = normalize(pattern);
+        if normalize(image) == pattern {
+            return true;
+        }
+
         // Normalization drops the tag of an image that also has a digest.
-        let tagged = image.split_once('@').map(|(name, _)| name).filter(|name| has_version(name));
-        [image].into_iter().chain(tagged).any(|image| normalize(image) == normalize(pattern))
+        image.split_once('@').is_some_and(|(name, _digest)| has_version(name) && normalize(name) == pattern)
     }
 
     pub(super) fn has_image(&self) -> bool {
@@ -86,16 +91,34 @@ impl Selector {
         !self.has_container() && self.labels.is_empty() && self.annotations.is_empty()
     }
 
-    pub(super) fn specificity(&self) -> (bool, usize, Option<bool>) {
-        let metadata = self.labels.len() + self.annotations.len();
-        (self.has_container(), metadata, self.image.as_deref().map(has_version))
+    pub(super) fn specificity(&self) -> Specificity {
+        Specificity {
+            has_container: self.has_container(),
+            labels_and_annotations: self.labels.len() + self.annotations.len(),
+            has_image: self.has_image(),
+            has_image_version: self.image.as_deref().is_some_and(has_version),
+        }
     }
+}
+
+/// Ranks selectors that match the same container. The fields are compared in this order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Specificity {
+    has_container: bool,
+    labels_and_annotations: usize,
+    has_image: bool,
+    has_image_version: bool,
 }
 
 impl fmt::Display for Selector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut parts = Vec::from_iter(self.image.iter().map(|image| format!("image {image}")));
-        parts.extend(self.container.iter().map(|name| format!("container {name}")));
+        let mut parts = Vec::new();
+        if let Some(image) = &self.image {
+            parts.push(format!("image {image}"));
+        }
+        if let Some(name) = &self.container {
+            parts.push(format!("container {name}"));
+        }
         parts.extend(self.labels.iter().map(|(key, value)| format!("label {key}={value}")));
         parts.extend(self.annotations.iter().map(|(key, value)| format!("annotation {key}={value}")));
         if parts.is_empty() { f.write_str("all containers") } else { f.write_str(&parts.join(", ")) }

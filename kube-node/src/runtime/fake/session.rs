@@ -5,6 +5,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::runtime::SIGKILL_EXIT_CODE;
 use super::script::{Command, SIMULATION_NOTICE};
 use super::terminal::Terminal;
 use crate::seam::{ExecRequest, ExecSession, TerminalSize};
@@ -43,7 +44,7 @@ where
         stderr: (request.stderr && !request.tty).then(|| Box::new(client_stderr) as _),
         resize: request.tty.then_some(resize),
         // Report SIGKILL if the task was aborted or panicked.
-        exit: exit.map(|joined| Ok(joined.unwrap_or(137))).boxed(),
+        exit: exit.map(|joined| Ok(joined.unwrap_or(SIGKILL_EXIT_CODE))).boxed(),
     }
 }
 
@@ -87,12 +88,17 @@ impl FakeProcess {
                 read = stdin.read(&mut buffer) => {
                     let Ok(length @ 1..) = read else { return };
                     let input = buffer.get(..length).unwrap_or_default();
-                    self.terminal.as_mut().map_or_else(|| input.to_vec(), |terminal| terminal.echo(input))
+                    match &mut self.terminal {
+                        Some(terminal) => terminal.echo(input),
+                        None => input.to_vec(),
+                    }
                 }
-                Some(size) = self.sizes.recv() => match self.prints_sizes {
-                    true => format!("{} {}\n", size.height, size.width).into_bytes(),
-                    false => continue,
-                },
+                Some(size) = self.sizes.recv() => {
+                    if !self.prints_sizes {
+                        continue;
+                    }
+                    format!("{} {}\n", size.height, size.width).into_bytes()
+                }
             };
             let _ignored = self.stdout.write_all(&output).await;
         }

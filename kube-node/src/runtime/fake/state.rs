@@ -1,9 +1,10 @@
 //! The fake runtime's state and its transitions. Does no I/O and never blocks.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     net::{IpAddr, Ipv4Addr},
     ops::{Deref, DerefMut},
+    path::PathBuf,
 };
 
 use ipnet::IpNet;
@@ -106,16 +107,12 @@ impl FakeRuntimeState {
 
     /// Allocates one IP from each pod CIDR, round robin so that addresses are not reused soon.
     fn allocate_ips(&mut self) -> Result<Vec<IpAddr>> {
-        let used: std::collections::HashSet<IpAddr> = self
-            .sandboxes
-            .values()
-            .filter(|s| s.state == SandboxState::Ready)
-            .flat_map(|s| s.ips.iter().copied())
-            .collect();
+        let ready = self.sandboxes.values().filter(|sandbox| sandbox.state == SandboxState::Ready);
+        let used: HashSet<IpAddr> = ready.flat_map(|sandbox| sandbox.ips.iter().copied()).collect();
         self.cidrs.clone().iter().map(|cidr| self.allocate_ip(cidr, &used)).collect()
     }
 
-    fn allocate_ip(&mut self, cidr: &IpNet, used: &std::collections::HashSet<IpAddr>) -> Result<IpAddr> {
+    fn allocate_ip(&mut self, cidr: &IpNet, used: &HashSet<IpAddr>) -> Result<IpAddr> {
         let bits = u32::from(cidr.max_prefix_len() - cidr.prefix_len()).min(64);
         // The network, gateway and broadcast addresses are not allocated.
         let usable = (1u128 << bits).saturating_sub(3).max(1);
@@ -142,16 +139,13 @@ impl FakeRuntimeState {
         if sandbox_status.state != SandboxState::Ready {
             return Err(Error::Conflict(format!("sandbox {sandbox} is not ready")));
         }
-        let keys = LookupKeys::new(None, Some(sandbox));
-        let taken = self.containers.values().filter(|c| c.may_match(keys)).any(|c| {
-            c.status.sandbox == *sandbox && c.status.name == config.name && c.status.attempt == config.attempt
-        });
-        if taken {
+        if self.has_instance(sandbox, &config.name, config.attempt) {
             return Err(Error::Conflict(format!(
                 "container {} attempt {} exists already",
                 config.name, config.attempt
             )));
         }
+
         let pod_uid = sandbox_status.pod.uid.clone();
         let id = ContainerId(self.generate_id());
         let status = ContainerStatus {
@@ -168,26 +162,35 @@ impl FakeRuntimeState {
             annotations: config.annotations.clone(),
             ..ContainerStatus::default()
         };
-        if let Some(text) =
-            self.sandboxes.get(sandbox).and_then(|pod| self.scripts.create_error(&status, pod))
+        if let Some(pod) = self.sandboxes.get(sandbox)
+            && let Some(text) = self.scripts.create_error(&status, pod)
         {
             return Err(Error::Failed(text));
         }
+
         let load = SimulatedUsage::new(config, sandbox_config);
-        let resources = config.linux.resources.clone();
-        let cdi_devices = config.cdi_devices.clone();
         let container = FakeContainer {
             status,
             pod_uid,
-            resources,
-            cdi_devices,
+            resources: config.linux.resources.clone(),
+            cdi_devices: config.cdi_devices.clone(),
             default_load: load,
             load,
-            checkpoint: (now, 0),
+            load_since: now,
+            earlier_cpu_nanos: 0,
         };
         let keys = LookupKeys::new(config.labels.get(POD_UID), Some(sandbox));
         self.containers.insert(id.clone(), Keyed::new(keys, container));
         Ok(id)
+    }
+
+    /// Returns whether a sandbox already has a container with this name and attempt number.
+    fn has_instance(&self, sandbox: &SandboxId, name: &str, attempt: u32) -> bool {
+        let keys = LookupKeys::new(None, Some(sandbox));
+        let candidates = self.containers.values().filter(|container| container.may_match(keys));
+        candidates
+            .map(|container| &container.status)
+            .any(|status| status.sandbox == *sandbox && status.name == name && status.attempt == attempt)
     }
 
     pub(super) fn matching(&self, filter: &ContainerFilter) -> impl Iterator<Item = &FakeContainer> {
@@ -256,21 +259,25 @@ impl FakeRuntimeState {
 
     /// Returns the simulated resource usage of the whole node.
     pub(super) fn node_stats(&self, now: Timestamp) -> NodeStats {
-        let running = self.containers.values().filter(|c| c.status.state == ContainerState::Running);
-        let (cpu, memory) =
-            running.fold((0, 0), |(cpu, memory), c| (cpu + c.cpu_nanos(now), memory + c.load.memory));
         let mut stats = NodeStats::default();
         stats.at = now;
-        stats.cpu_nanos = SimulatedUsage::IDLE.cpu_nanos(self.since, now) + self.exited_cpu_nanos + cpu;
-        stats.memory_working_set = SimulatedUsage::IDLE.memory + memory;
+        stats.cpu_nanos = SimulatedUsage::IDLE.cpu_nanos(self.since, now) + self.exited_cpu_nanos;
+        stats.memory_working_set = SimulatedUsage::IDLE.memory;
+
+        for container in self.containers.values() {
+            if container.status.state == ContainerState::Running {
+                stats.cpu_nanos += container.cpu_nanos(now);
+                stats.memory_working_set += container.load.memory;
+            }
+        }
         stats
     }
 
+    /// Returns a container's script, or the default one if the container does not exist.
     pub(super) fn script_of(&mut self, id: &ContainerId) -> Script {
-        let container = self.containers.get(id).map(|container| &container.status);
-        let found =
-            container.and_then(|container| Some((container, self.sandboxes.get(&container.sandbox)?)));
-        found.map(|(container, pod)| self.scripts.for_container(container, pod)).unwrap_or_default()
+        let Some(container) = self.containers.get(id) else { return Script::default() };
+        let Some(pod) = self.sandboxes.get(&container.status.sandbox) else { return Script::default() };
+        self.scripts.for_container(&container.status, pod)
     }
 }
 
@@ -282,18 +289,14 @@ fn offset_address(network: IpAddr, offset: u128) -> IpAddr {
 }
 
 /// Returns the termination reason for an exit code.
-pub(super) fn reason_for(exit_code: i32, oom_killed: bool) -> ContainerReason {
-    match (exit_code, oom_killed) {
-        (_, true) => ContainerReason::OomKilled,
-        (0, false) => ContainerReason::Completed,
-        _ => ContainerReason::Error,
-    }
+pub(super) fn reason_for(exit_code: i32) -> ContainerReason {
+    if exit_code == 0 { ContainerReason::Completed } else { ContainerReason::Error }
 }
 
 /// Returns a container's log file, or an empty path if it has none.
-fn log_path(config: &ContainerConfig, sandbox_config: &SandboxConfig) -> std::path::PathBuf {
-    match config.log_path.as_os_str().is_empty() || sandbox_config.log_dir.as_os_str().is_empty() {
-        true => Default::default(),
-        false => sandbox_config.log_dir.join(&config.log_path),
+fn log_path(config: &ContainerConfig, sandbox_config: &SandboxConfig) -> PathBuf {
+    if config.log_path.is_empty() || sandbox_config.log_dir.is_empty() {
+        return PathBuf::new();
     }
+    sandbox_config.log_dir.join(&config.log_path)
 }

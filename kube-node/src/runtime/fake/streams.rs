@@ -46,6 +46,7 @@ impl RuntimeStreams for FakeRuntime {
         let (client, server) = tokio::io::duplex(16 * 1024);
         tokio::spawn(async move {
             let (mut read, mut write) = tokio::io::split(server);
+            // An in-memory stream fails only when the client has dropped its end.
             let _ = tokio::io::copy(&mut read, &mut write).await;
         });
         Ok(Box::new(client))

@@ -23,7 +23,9 @@ impl Terminal {
                 self.line.clear();
             } else {
                 output.push(byte);
-                self.line.extend((self.line.len() < MAX_LINE_BYTES).then_some(byte));
+                if self.line.len() < MAX_LINE_BYTES {
+                    self.line.push(byte);
+                }
             }
             if self.is_closed {
                 break;
