@@ -6,10 +6,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::object::text;
-use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_schema::object::{list, text};
 use kube_shared_base::Clock;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 
@@ -36,8 +35,9 @@ impl Admission for CertificateSubjectRestriction {
         _old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        let request = object.filter(|object| text(object, "/spec/signerName") == SIGNER);
-        if request.is_some_and(|request| organizations(text(request, "/spec/request")).any(|o| o == MASTERS))
+        if let Some(csr) = object
+            && text(csr, "/spec/signerName") == SIGNER
+            && has_organization(text(csr, "/spec/request"), MASTERS)
         {
             let detail = format!("use of {SIGNER} signer with {MASTERS} group is not allowed");
             return Err(Error::forbidden(review.target(), detail));
@@ -46,16 +46,14 @@ impl Admission for CertificateSubjectRestriction {
     }
 }
 
-/// Returns the organizations (groups) in the subject of a base64-encoded PEM CSR.
-fn organizations(request: &str) -> impl Iterator<Item = String> {
-    let bytes = STANDARD.decode(request).unwrap_or_default();
-    let pem = x509_parser::pem::parse_x509_pem(&bytes).ok().map(|(_, pem)| pem.contents).unwrap_or_default();
-    let subject = X509CertificationRequest::from_der(&pem).ok().map(|(_, request)| request);
-    let names = subject.map(|request| {
-        let subject = &request.certification_request_info.subject;
-        subject.iter_organization().filter_map(|o| o.as_str().ok().map(str::to_owned)).collect::<Vec<_>>()
-    });
-    names.unwrap_or_default().into_iter()
+/// Whether the subject of a base64-encoded PEM CSR has this organization (group). A malformed CSR has none.
+fn has_organization(request: &str, organization: &str) -> bool {
+    let Ok(bytes) = STANDARD.decode(request) else { return false };
+    let Ok((_, pem)) = x509_parser::pem::parse_x509_pem(&bytes) else { return false };
+    let Ok((_, request)) = X509CertificationRequest::from_der(&pem.contents) else { return false };
+
+    let mut organizations = request.certification_request_info.subject.iter_organization();
+    organizations.any(|attribute| attribute.as_str().is_ok_and(|name| name == organization))
 }
 
 /// Fills in the timestamps of new CSR conditions. Upstream does this in the CSR strategy; here it is an
@@ -78,37 +76,48 @@ impl Admission for ConditionTimes {
         old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        let before = old.and_then(|old| old.at("/status/conditions")).and_then(Value::as_array);
-        let list = object.pointer_mut("/status/conditions").and_then(Value::as_array_mut);
-        // Leave stored conditions without timestamps unchanged, because approval conditions are immutable.
-        let is_new = |condition: &&mut Value| {
-            !before.into_iter().flatten().any(|existing| conditions_equal(existing, condition))
-        };
-        let new = list.into_iter().flatten().filter(is_new);
-        for condition in new.filter_map(Value::as_object_mut) {
-            let now = Value::from(self.0.rfc3339());
-            let has_same_status =
-                |other: &&Value| ["type", "status"].iter().all(|key| other.get(*key) == condition.get(*key));
-            let existing = before.into_iter().flatten().find(has_same_status);
-            let since = existing
-                .and_then(|existing| existing.get("lastTransitionTime"))
-                .filter(|time| !time.is_null());
-            let since = since.unwrap_or(&now).clone();
-            for (key, time) in [("lastUpdateTime", now), ("lastTransitionTime", since)] {
-                if condition.get(key).is_none_or(Value::is_null) {
-                    condition.insert(key.to_owned(), time);
-                }
+        let stored = list(old.unwrap_or_default(), "/status/conditions");
+        let Some(Value::Array(conditions)) = object.pointer_mut("/status/conditions") else { return Ok(()) };
+
+        for condition in conditions {
+            // Leave stored conditions without timestamps unchanged, because approval conditions are immutable.
+            if stored.iter().any(|existing| conditions_equal(existing, condition)) {
+                continue;
+            }
+            if let Some(condition) = condition.as_object_mut() {
+                default_timestamps(condition, stored, self.0.rfc3339().into());
             }
         }
         Ok(())
     }
 }
 
+/// Sets the timestamps that a new or changed condition lacks.
+fn default_timestamps(condition: &mut Map<String, Value>, stored: &[Value], now: Value) {
+    if condition.get("lastTransitionTime").is_none_or(Value::is_null) {
+        // A condition that keeps its status has made no transition, so it keeps the stored time.
+        let previous = stored.iter().find(|other| {
+            other.get("type") == condition.get("type") && other.get("status") == condition.get("status")
+        });
+        let time = match previous {
+            Some(previous) if !previous["lastTransitionTime"].is_null() => &previous["lastTransitionTime"],
+            _ => &now,
+        };
+        condition.insert("lastTransitionTime".to_owned(), time.clone());
+    }
+
+    if condition.get("lastUpdateTime").is_none_or(Value::is_null) {
+        condition.insert("lastUpdateTime".to_owned(), now);
+    }
+}
+
 /// Whether two conditions are equal, treating `null` fields as absent.
 fn conditions_equal(one: &Value, other: &Value) -> bool {
-    let is_subset = |a: &Value, b: &Value| {
-        let mut fields = a.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-        fields.all(|(key, value)| b.get(key) == Some(value))
-    };
-    is_subset(one, other) && is_subset(other, one)
+    has_all_fields_of(one, other) && has_all_fields_of(other, one)
+}
+
+/// Whether `object` has every field that is set in `other`, with the same value.
+fn has_all_fields_of(object: &Value, other: &Value) -> bool {
+    let Some(fields) = other.as_object() else { return true };
+    fields.iter().all(|(key, value)| value.is_null() || object.get(key) == Some(value))
 }

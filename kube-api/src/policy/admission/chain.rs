@@ -6,18 +6,16 @@ use std::sync::Arc;
 
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
-use kube_api_schema::gates::BehaviorGate;
 use kube_api_storage::reload::ConfigReloadMetrics;
 use serde_json::Value;
 
 use super::matched::prune_custom_resource;
-use super::policy::{self, MutatingAdmissionPolicyPlugin, PolicySource, ValidatingAdmissionPolicyPlugin};
+use super::policy::{MutatingAdmissionPolicyPlugin, ValidatingAdmissionPolicyPlugin};
 use super::source::SourceFactory;
 use super::timing::{AdmissionPhase, AdmissionTimings};
-use super::webhook::{self, MutatingAdmissionWebhookPlugin, ValidatingAdmissionWebhookPlugin, WebhookSource};
+use super::webhook::{MutatingAdmissionWebhookPlugin, ValidatingAdmissionWebhookPlugin};
 use super::{Admission, CONNECT, Review, WebhookVisibleMetadata, operation_name};
 use crate::catalog::ApiStateReader;
-use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 use crate::policy::auth::Authorizer;
 
 /// Appends the webhook and policy plugins to the chain, after the built-in plugins and in upstream's order.
@@ -30,39 +28,17 @@ pub(crate) async fn add_dynamic_plugins(
     authorizer: &Arc<dyn Authorizer>,
     directories: &BTreeMap<String, PathBuf>,
 ) -> Result<()> {
-    let mut sources = SourceFactory { reader, directories, reloads: Vec::new() };
-    let authorizer = || Arc::clone(authorizer);
-    let balances_calls = reader.has_gate(BehaviorGate::WebhookRoundTripLoadBalancing);
-    let webhooks = |kind: StaticGroupResource| {
-        let metrics = chain.timings.metrics.clone();
-        move |all: &WatchedObjects| webhook::compile_webhooks(all, kind, &metrics, balances_calls)
-    };
-    let [mutating_webhooks, validating_webhooks] =
-        [webhook::MUTATING[0], webhook::VALIDATING[0]].map(webhooks);
-
     let metrics = chain.timings.metrics.clone();
-    let compile = move |all: &WatchedObjects| policy::compile_mutating(all, &metrics);
-    let policies = sources.start("MutatingAdmissionPolicy", policy::MUTATING, compile).await?;
-    let mutating_policies =
-        MutatingAdmissionPolicyPlugin(PolicySource { policies, authorizer: authorizer() });
-    let hooks = sources.start("MutatingAdmissionWebhook", webhook::MUTATING, mutating_webhooks).await?;
-    let mutating = MutatingAdmissionWebhookPlugin(WebhookSource { hooks, authorizer: authorizer() });
+    let mut sources = SourceFactory { reader, directories, metrics, reloads: Vec::new() };
 
-    let metrics = chain.timings.metrics.clone();
-    let compile = move |all: &WatchedObjects| policy::compile_validating(all, &metrics);
-    let policies = sources.start("ValidatingAdmissionPolicy", policy::VALIDATING, compile).await?;
-    let validating_policies =
-        ValidatingAdmissionPolicyPlugin(PolicySource { policies, authorizer: authorizer() });
-    let hooks = sources.start("ValidatingAdmissionWebhook", webhook::VALIDATING, validating_webhooks).await?;
-    let validating = ValidatingAdmissionWebhookPlugin(WebhookSource { hooks, authorizer: authorizer() });
+    let plugins: [Arc<dyn Admission>; 4] = [
+        Arc::new(MutatingAdmissionPolicyPlugin::start(&mut sources, Arc::clone(authorizer)).await?),
+        Arc::new(MutatingAdmissionWebhookPlugin::start(&mut sources, Arc::clone(authorizer)).await?),
+        Arc::new(ValidatingAdmissionPolicyPlugin::start(&mut sources, Arc::clone(authorizer)).await?),
+        Arc::new(ValidatingAdmissionWebhookPlugin::start(&mut sources, Arc::clone(authorizer)).await?),
+    ];
 
     chain.manifest_reloads = sources.reloads;
-    let plugins: [Arc<dyn Admission>; 4] = [
-        Arc::new(mutating_policies),
-        Arc::new(mutating),
-        Arc::new(validating_policies),
-        Arc::new(validating),
-    ];
     chain.dynamic_plugins = plugins.to_vec();
     chain.plugins.extend(plugins);
     Ok(())
@@ -148,7 +124,7 @@ impl AdmissionChain {
         let mut timer = self.timings.start_phase(AdmissionPhase::Admit, operation_name(review.operation));
         for (index, plugin) in self.plugins(review) {
             let outcome = if self.is_dynamic(plugin) {
-                Box::pin(shown.admit(&**plugin, review, (object, old), lookup)).await
+                Box::pin(shown.admit(&**plugin, review, object, old, lookup)).await
             } else {
                 plugin.admit(review, object, old, lookup).await
             };
@@ -171,7 +147,7 @@ impl AdmissionChain {
         let mut timer = self.timings.start_phase(AdmissionPhase::Validate, operation_name(review.operation));
         for (index, plugin) in self.plugins(review) {
             let outcome = if self.is_dynamic(plugin) {
-                Box::pin(shown.validate(&**plugin, review, (object, old), lookup)).await
+                Box::pin(shown.validate(&**plugin, review, object, old, lookup)).await
             } else {
                 plugin.validate(review, object, old, lookup).await
             };

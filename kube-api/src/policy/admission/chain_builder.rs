@@ -63,10 +63,10 @@ impl AdmissionChainBuilder {
             }),
             Arc::new(TaintNodesByCondition),
             Arc::new(Priority),
-            Arc::new(DefaultTolerationSeconds([
-                self.config.not_ready_seconds,
-                self.config.unreachable_seconds,
-            ])),
+            Arc::new(DefaultTolerationSeconds {
+                not_ready_seconds: self.config.not_ready_seconds,
+                unreachable_seconds: self.config.unreachable_seconds,
+            }),
             Arc::new(default_class::STORAGE),
             Arc::new(StorageObjectInUseProtection),
             Arc::new(RuntimeClass),
@@ -80,11 +80,12 @@ impl AdmissionChainBuilder {
             Arc::new(VolumePhaseTime(server.clock)),
             Arc::new(Expressions),
         ];
-        let builtin = builtin.into_iter().chain(pod_resize::plugins());
-        builtin
-            .chain(optional::enabled_plugins(&self.config))
-            .chain(self.appended_plugins.iter().cloned())
-            .collect()
+
+        let mut plugins = Vec::from(builtin);
+        plugins.extend(pod_resize::plugins());
+        plugins.extend(optional::enabled_plugins(&self.config));
+        plugins.extend_from_slice(&self.appended_plugins);
+        plugins
     }
 
     /// Adds the plugins that need the authorizer, and the webhook and policy plugins, then removes the
@@ -95,36 +96,43 @@ impl AdmissionChainBuilder {
         reader: &ApiStateReader,
         authorizer: &Arc<dyn Authorizer>,
     ) -> Result<()> {
-        let early: [SharedAdmissionPlugin; _] = [
+        let clock = reader.config.clock;
+        let mut leading: Vec<SharedAdmissionPlugin> = vec![
             Arc::new(PodSecurity(self.pod_security)),
             Arc::new(ServiceExternalIps(Arc::clone(authorizer))),
-            Arc::new(ConditionTimes(reader.config.clock)),
-            Arc::new(PodCertificateSigning(Arc::clone(authorizer), reader.config.clock)),
+            Arc::new(ConditionTimes(clock)),
+            Arc::new(PodCertificateSigning { authorizer: Arc::clone(authorizer), clock }),
         ];
-        let gated: [(BehaviorGate, SharedAdmissionPlugin); _] = [
-            (
-                BehaviorGate::DRAResourceClaimGranularStatusAuthorization,
-                Arc::new(ClaimStatusRights(Arc::clone(authorizer))),
-            ),
-            (BehaviorGate::ManifestBasedAdmissionControlConfig, Arc::new(ReservedNames)),
-        ];
-        let enabled = gated.into_iter().filter_map(|(gate, plugin)| reader.has_gate(gate).then_some(plugin));
-        chain.plugins.splice(..0, early.into_iter().chain(enabled).chain(signer::plugins(authorizer)));
+        if reader.has_gate(BehaviorGate::DRAResourceClaimGranularStatusAuthorization) {
+            leading.push(Arc::new(ClaimStatusRights(Arc::clone(authorizer))));
+        }
+        if reader.has_gate(BehaviorGate::ManifestBasedAdmissionControlConfig) {
+            leading.push(Arc::new(ReservedNames));
+        }
+        leading.extend(signer::plugins(authorizer));
+        chain.plugins.splice(..0, leading);
+
         chain::add_dynamic_plugins(chain, reader, authorizer, &self.config.static_manifests).await?;
+
+        // Custom plugins are inserted before any are removed, so that a disabled plugin still marks a position.
         for (before, plugin) in self.inserted_plugins {
-            let at = plugin_index(&chain.plugins, &before)?;
-            chain.plugins.insert(at, plugin);
+            let index = plugin_index(&chain.plugins, &before)?;
+            chain.plugins.insert(index, plugin);
         }
         chain.plugins.retain(|plugin| !self.config.is_disabled(plugin.name()));
         chain.has_quotas = !self.config.is_disabled("ResourceQuota");
+
+        // The timings find a plugin by its index, so the list must be final.
         chain.timings.register_plugins(&chain.plugins);
         Ok(())
     }
 }
 
-fn plugin_index(steps: &[SharedAdmissionPlugin], name: &str) -> Result<usize> {
-    let names: Vec<&str> = steps.iter().map(|plugin| plugin.name()).collect();
-    let unknown =
-        || Error::bad_request(format!("there is no admission step {name:?}, only {}", names.join(", ")));
-    names.iter().position(|candidate| *candidate == name).ok_or_else(unknown)
+fn plugin_index(plugins: &[SharedAdmissionPlugin], name: &str) -> Result<usize> {
+    if let Some(index) = plugins.iter().position(|plugin| plugin.name() == name) {
+        return Ok(index);
+    }
+
+    let names: Vec<&str> = plugins.iter().map(|plugin| plugin.name()).collect();
+    Err(Error::bad_request(format!("there is no admission step {name:?}, only {}", names.join(", "))))
 }

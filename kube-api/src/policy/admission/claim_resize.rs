@@ -5,10 +5,10 @@ use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
+use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
 use super::{Admission, Operation, Review};
-use kube_api_values::quantity::Quantity;
 
 const BETA_CLASS_ANNOTATION: &str = "/metadata/annotations/volume.beta.kubernetes.io~1storage-class";
 
@@ -48,20 +48,27 @@ impl Admission for PersistentVolumeClaimResize {
         if requested_size(new) <= requested_size(old) {
             return Ok(());
         }
-        let refuse = |detail: &str| Err(Error::forbidden(review.target(), detail));
+
         if text(old, "/status/phase") != "Bound" {
-            return refuse("Only bound persistent volume claims can be expanded");
+            let detail = "Only bound persistent volume claims can be expanded";
+            return Err(Error::forbidden(review.target(), detail));
         }
-        let name = storage_class_name(new);
-        let class = match name == storage_class_name(old) && !name.is_empty() {
-            true => lookup.get("storage.k8s.io", "storageclasses", "", name).await?,
-            false => None,
-        };
-        if class.is_some_and(|class| class["allowVolumeExpansion"] == true) {
-            return Ok(());
+        if !allows_expansion(new, old, lookup).await? {
+            let detail = "only dynamically provisioned pvc can be resized and the storageclass that provisions \
+                the pvc must support resize";
+            return Err(Error::forbidden(review.target(), detail));
         }
-        refuse(
-            "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize",
-        )
+        Ok(())
     }
+}
+
+/// Whether the claim keeps its StorageClass, and that class has `allowVolumeExpansion` set.
+async fn allows_expansion(new: &Value, old: &Value, lookup: &dyn Lookup) -> Result<bool> {
+    let name = storage_class_name(new);
+    if name.is_empty() || name != storage_class_name(old) {
+        return Ok(false);
+    }
+
+    let class = lookup.get("storage.k8s.io", "storageclasses", "", name).await?;
+    Ok(class.is_some_and(|class| class["allowVolumeExpansion"] == true))
 }

@@ -18,6 +18,11 @@ use crate::policy::auth::{Authorizer, Request, associated_node};
 
 const GROUP: &str = "resource.k8s.io";
 
+/// The verb prefix that covers the claims allocated on the user's own node.
+const ASSOCIATED_NODE: &str = "associated-node:";
+/// The verb prefix that covers the claims of every node.
+const ARBITRARY_NODE: &str = "arbitrary-node:";
+
 /// Authorizes ResourceClaim status changes. Upstream does this in validation, so the plugin cannot be disabled.
 #[derive(Debug)]
 pub(super) struct ClaimStatusRights(pub(super) Arc<dyn Authorizer>);
@@ -35,23 +40,27 @@ impl Admission for ClaimStatusRights {
         old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        let Some((new, old)) = object.zip(old) else { return Ok(()) };
-        let changes_binding = ["/status/allocation", "/status/reservedFor"]
-            .iter()
-            .any(|pointer| new.at(pointer) != old.at(pointer));
-        if changes_binding && let Some(denial) = self.denial(review, &[""], "binding", ("", "")).await {
+        let (Some(new), Some(old)) = (object, old) else { return Ok(()) };
+
+        let changes_binding = new.at("/status/allocation") != old.at("/status/allocation")
+            || new.at("/status/reservedFor") != old.at("/status/reservedFor");
+        if changes_binding && let Some(denial) = self.denial(review, &[""], "binding", "", "").await {
             let detail = format!(
                 "changing status.allocation or status.reservedFor requires resource=\"resourceclaims/binding\", verb=\"update\" permission: {denial}"
             );
             return Err(review.invalid(FieldError::forbidden("status.allocation", detail)));
         }
+
         let is_local = associated_node(review.user).is_some_and(|node| is_allocated_on_node(new, node));
-        let prefixes = &["associated-node:", "arbitrary-node:"][usize::from(!is_local)..];
+        let prefixes: &[&str] = if is_local { &[ASSOCIATED_NODE, ARBITRARY_NODE] } else { &[ARBITRARY_NODE] };
+
+        // The driver's name serves as the resource name, so that a role can be limited to one driver.
         for driver in changed_drivers(new, old) {
-            if let Some(denial) = self.denial(review, prefixes, "driver", (review.namespace, driver)).await {
-                let verbs = prefixes.join("update ");
+            if let Some(denial) = self.denial(review, prefixes, "driver", review.namespace, driver).await {
+                let verbs: Vec<String> = prefixes.iter().map(|prefix| format!("{prefix}update")).collect();
                 let detail = format!(
-                    "changing status.devices requires resource=\"resourceclaims/driver\", verb=\"[{verbs}update]\" permission: {denial}"
+                    "changing status.devices requires resource=\"resourceclaims/driver\", verb=\"[{}]\" permission: {denial}",
+                    verbs.join(" ")
                 );
                 return Err(review.invalid(FieldError::forbidden("status.devices", detail)));
             }
@@ -66,23 +75,27 @@ impl ClaimStatusRights {
     async fn denial(
         &self,
         review: &Review<'_>,
-        prefixes: &[&str],
+        verb_prefixes: &[&str],
         subresource: &str,
-        (namespace, name): (&str, &str),
+        namespace: &str,
+        name: &str,
     ) -> Option<Error> {
-        let mut first = None;
-        for prefix in prefixes {
-            for verb in ["update", "patch"].map(|verb| format!("{prefix}{verb}")) {
-                let resource = [GROUP, "resourceclaims", subresource];
+        let resource = [GROUP, "resourceclaims", subresource];
+        let mut first_denial = None;
+        for prefix in verb_prefixes {
+            for verb in ["update", "patch"] {
+                let verb = format!("{prefix}{verb}");
                 let request = Request::of_resource(review.user, &verb, resource, namespace, name);
                 let decision = self.0.authorize(&request).await;
                 if decision.is_allowed() {
                     return None;
                 }
-                first.get_or_insert_with(|| request.forbidden_error(decision.reason()));
+                if first_denial.is_none() {
+                    first_denial = Some(request.forbidden_error(decision.reason()));
+                }
             }
         }
-        first
+        first_denial
     }
 }
 
@@ -91,17 +104,18 @@ fn is_allocated_on_node(claim: &Value, node: &str) -> bool {
     claim.at("/status/allocation/nodeSelector/nodeSelectorTerms") == Some(&terms)
 }
 
-/// Returns the drivers whose `status.devices` entries change. Entries removed by deallocating the claim do
-/// not count.
+/// Returns the drivers whose `status.devices` entries change.
 fn changed_drivers<'v>(new: &'v Value, old: &'v Value) -> BTreeSet<&'v str> {
-    let [new_devices, old_devices] = [new, old].map(|claim| list(claim, "/status/devices"));
-    let removed = old_devices
-        .iter()
-        .filter(|entry| new.at("/status/allocation").is_some() && !new_devices.contains(entry));
-    new_devices
-        .iter()
-        .filter(|entry| !old_devices.contains(entry))
-        .chain(removed)
-        .map(|entry| text(entry, "/driver"))
-        .collect()
+    let new_devices = list(new, "/status/devices");
+    let old_devices = list(old, "/status/devices");
+
+    let added = new_devices.iter().filter(|entry| !old_devices.contains(entry));
+    let mut drivers: BTreeSet<&str> = added.map(|entry| text(entry, "/driver")).collect();
+
+    // Entries that are removed by deallocating the claim do not count.
+    if new.at("/status/allocation").is_some() {
+        let removed = old_devices.iter().filter(|entry| !new_devices.contains(entry));
+        drivers.extend(removed.map(|entry| text(entry, "/driver")));
+    }
+    drivers
 }

@@ -9,14 +9,45 @@ use super::optional;
 
 /// The upstream plugins that are enabled by default. Plugins with other names implement a kind's own
 /// semantics and cannot be disabled.
-const DEFAULT_PLUGINS: &str = "CertificateApproval CertificateSigning CertificateSubjectRestriction ClusterTrustBundleAttest \
-    DefaultIngressClass DefaultStorageClass DefaultTolerationSeconds LimitRanger MutatingAdmissionPolicy \
-    MutatingAdmissionWebhook NamespaceLifecycle NodeRestriction PersistentVolumeClaimResize PodSecurity \
-    PodTopologyLabels Priority ResourceQuota RuntimeClass ServiceAccount StorageObjectInUseProtection \
-    NodeDeclaredFeatureValidator PodResizeValidator TaintNodesByCondition ValidatingAdmissionPolicy ValidatingAdmissionWebhook";
+const DEFAULT_PLUGINS: &[&str] = &[
+    "CertificateApproval",
+    "CertificateSigning",
+    "CertificateSubjectRestriction",
+    "ClusterTrustBundleAttest",
+    "DefaultIngressClass",
+    "DefaultStorageClass",
+    "DefaultTolerationSeconds",
+    "LimitRanger",
+    "MutatingAdmissionPolicy",
+    "MutatingAdmissionWebhook",
+    "NamespaceLifecycle",
+    "NodeDeclaredFeatureValidator",
+    "NodeRestriction",
+    "PersistentVolumeClaimResize",
+    "PodResizeValidator",
+    "PodSecurity",
+    "PodTopologyLabels",
+    "Priority",
+    "ResourceQuota",
+    "RuntimeClass",
+    "ServiceAccount",
+    "StorageObjectInUseProtection",
+    "TaintNodesByCondition",
+    "ValidatingAdmissionPolicy",
+    "ValidatingAdmissionWebhook",
+];
 /// The upstream plugins that are disabled by default and not implemented here.
-const UNIMPLEMENTED_PLUGINS: &str = "AlwaysAdmit AlwaysDeny EventRateLimit ImagePolicyWebhook NamespaceAutoProvision NamespaceExists \
-    OwnerReferencesPermissionEnforcement PodNodeSelector PodTolerationRestriction";
+const UNIMPLEMENTED_PLUGINS: &[&str] = &[
+    "AlwaysAdmit",
+    "AlwaysDeny",
+    "EventRateLimit",
+    "ImagePolicyWebhook",
+    "NamespaceAutoProvision",
+    "NamespaceExists",
+    "OwnerReferencesPermissionEnforcement",
+    "PodNodeSelector",
+    "PodTolerationRestriction",
+];
 /// The plugins that take webhooks or policies from manifest files.
 const MANIFEST_PLUGINS: [&str; 4] = [
     "MutatingAdmissionPolicy",
@@ -51,14 +82,13 @@ pub struct AdmissionConfig {
 
 impl Default for AdmissionConfig {
     fn default() -> Self {
-        let (enable, disable, static_manifests) = Default::default();
         Self {
-            enable,
-            disable,
+            enable: Vec::new(),
+            disable: Vec::new(),
             allow_privileged: true,
             not_ready_seconds: 300,
             unreachable_seconds: 300,
-            static_manifests,
+            static_manifests: BTreeMap::new(),
         }
     }
 }
@@ -70,21 +100,25 @@ impl AdmissionConfig {
     /// Returns [`Error::BadRequest`] naming a plugin that is unknown, not implemented, both enabled and
     /// disabled, or cannot use its manifest directory.
     pub fn validate(&self) -> Result<()> {
-        let is_listed = |names: &str, name: &str| names.split_whitespace().any(|known| known == name);
         for name in self.enable.iter().chain(&self.disable) {
             let is_enabled = self.enable.contains(name);
-            let problem = match is_listed(UNIMPLEMENTED_PLUGINS, name) {
-                _ if is_enabled && self.is_disabled(name) => "is both enabled and disabled",
-                true if is_enabled => {
-                    "is not in this server; a ValidatingAdmissionPolicy or a webhook can take its place"
-                }
-                false if !is_listed(DEFAULT_PLUGINS, name) && !optional::is_optional_plugin(name) => {
-                    "is unknown"
-                }
-                _ => continue,
+            let is_implemented =
+                DEFAULT_PLUGINS.contains(&name.as_str()) || optional::is_optional_plugin(name);
+            let is_unimplemented = UNIMPLEMENTED_PLUGINS.contains(&name.as_str());
+
+            // An unimplemented plugin may be disabled, since it never runs anyway.
+            let problem = if is_enabled && self.is_disabled(name) {
+                "is both enabled and disabled"
+            } else if is_enabled && is_unimplemented {
+                "is not in this server; a ValidatingAdmissionPolicy or a webhook can take its place"
+            } else if !is_implemented && !is_unimplemented {
+                "is unknown"
+            } else {
+                continue;
             };
             return Err(Error::bad_request(format!("admission plugin {name:?} {problem}")));
         }
+
         for (name, directory) in &self.static_manifests {
             if !MANIFEST_PLUGINS.contains(&name.as_str()) || self.is_disabled(name) {
                 return Err(Error::bad_request(format!(

@@ -57,7 +57,8 @@ impl Admission for DefaultClassPlugin {
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        review.is(Operation::Create, self.resource.0, self.resource.1)
+        let (group, plural) = self.resource;
+        review.is(Operation::Create, group, plural)
     }
 
     async fn admit(
@@ -74,7 +75,9 @@ impl Admission for DefaultClassPlugin {
         if has_annotation || spec.get(self.field).is_some_and(|class| !class.is_null()) {
             return Ok(());
         }
-        let classes = lookup.list(self.class_resource.0, self.class_resource.1, "").await?;
+
+        let (group, plural) = self.class_resource;
+        let classes = lookup.list(group, plural, "").await?;
         if let Some(class) = newest(classes.iter().filter(|class| self.is_default(class))) {
             spec.insert(self.field.to_owned(), meta(class, "name").into());
         }
@@ -92,8 +95,9 @@ impl DefaultClassPlugin {
 /// Picks the newest of several default classes, so that a cluster can migrate to a new default. Ties go to
 /// the first name.
 fn newest<'c>(classes: impl Iterator<Item = &'c Arc<Value>>) -> Option<&'c Value> {
-    let age = |class: &&Arc<Value>| Reverse(text(class, "/metadata/creationTimestamp").to_owned());
-    classes.min_by_key(|class| (age(class), meta(class, "name").to_owned())).map(Arc::as_ref)
+    classes
+        .map(Arc::as_ref)
+        .min_by_key(|&class| (Reverse(text(class, "/metadata/creationTimestamp")), meta(class, "name")))
 }
 
 #[cfg(test)]

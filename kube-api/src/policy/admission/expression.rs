@@ -10,7 +10,7 @@ use kube_api_cel::{
 use kube_api_http::user::User;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::Result;
-use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_schema::object::{list, text};
 use serde_json::{Value, json};
 
 use super::Review;
@@ -143,14 +143,14 @@ impl CelInputs {
 
     /// Binds the inputs to the environment's variables.
     fn scope<'d>(&'d self, environment: &'d Environment, decisions: &'d AuthorizerDecisions) -> Scope<'d> {
-        let text =
-            |pointer: &str| self.request.at(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
         let mut check = AuthorizerCheck::default();
-        check.group = text("/requestResource/group");
-        check.resource = text("/requestResource/resource");
-        check.subresource = text("/requestSubResource");
-        check.namespace = text("/namespace");
-        check.name = text("/name");
+        check.group = text(&self.request, "/requestResource/group").to_owned();
+        check.resource = text(&self.request, "/requestResource/resource").to_owned();
+        check.subresource = text(&self.request, "/requestSubResource").to_owned();
+        check.namespace = text(&self.request, "/namespace").to_owned();
+        check.name = text(&self.request, "/name").to_owned();
+
+        // The values are bound by position, in the order in which `environment` declares the variables.
         let values = vec![
             Cel::json(&self.object),
             Cel::json(&self.old),
@@ -164,12 +164,18 @@ impl CelInputs {
     }
 }
 
-/// A compiled CEL program, or its compilation error.
-pub(super) type CompiledExpression = Result<Program, String>;
+/// A stored CEL expression with its program.
+#[derive(Debug)]
+pub(super) struct CompiledExpression {
+    pub(super) source: String,
+    /// A compilation error is kept, and reported when the expression is evaluated.
+    program: Result<Program, ExpressionError>,
+}
 
 /// Compiles a stored expression. The type of its result is checked when it is evaluated.
-pub(super) fn compile(environment: &Environment, text: &str) -> CompiledExpression {
-    environment.compile(text).map_err(|error| error.detail())
+pub(super) fn compile(environment: &Environment, source: &str) -> CompiledExpression {
+    let program = environment.compile(source).map_err(|error| ExpressionError::Compile(error.detail()));
+    CompiledExpression { source: source.to_owned(), program }
 }
 
 /// Evaluates the expressions of one set of match conditions, one policy or one mutation, under a shared cost
@@ -186,15 +192,21 @@ pub(super) enum ExpressionError {
     Compile(String),
     #[error("validation failed due to running out of cost budget, no further validation rules will be run")]
     OutOfBudget,
-    /// The evaluation failed, or its result or the policy's configuration is wrong.
-    #[error("{0}")]
-    Invalid(String),
+    #[error("expression '{expression}' resulted in error: {reason}")]
+    Evaluation { expression: String, reason: String },
+    #[error(
+        "valueExpression '{expression}' resulted in unsupported return type: {type_name}. \
+         Return type must be either string or null."
+    )]
+    AnnotationType { expression: String, type_name: String },
+    /// Several match conditions failed.
+    #[error("[{}]", join_errors(.0))]
+    Aggregate(Vec<ExpressionError>),
 }
 
-impl From<ExpressionError> for String {
-    fn from(error: ExpressionError) -> Self {
-        error.to_string()
-    }
+fn join_errors(errors: &[ExpressionError]) -> String {
+    let messages: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    messages.join(", ")
 }
 
 /// The reason why an evaluation stopped early.
@@ -210,20 +222,22 @@ impl<'d> CelEvaluator<'d> {
     /// Evaluates one expression. The inner `Err` is its compilation or runtime error.
     pub(super) fn evaluate(
         &mut self,
-        text: &str,
-        program: &CompiledExpression,
+        expression: &CompiledExpression,
     ) -> Result<Result<Cel<'d>, ExpressionError>, CelEvalInterrupt> {
-        let program = match program {
+        let program = match &expression.program {
             Ok(program) => program,
-            Err(error) => return Ok(Err(ExpressionError::Compile(error.clone()))),
+            Err(error) => return Ok(Err(error.clone())),
         };
+
         match self.scope.evaluate(program, &mut self.budget) {
             Ok(value) => Ok(Ok(value)),
             Err(Failure::NeedsAuthorization(check)) => Err(CelEvalInterrupt::NeedsAuthorization(check)),
+            // While some of the shared budget is left, only this expression fails, and the others still run.
             Err(Failure::CostLimitExceeded) if self.budget == 0 => Err(CelEvalInterrupt::OutOfBudget),
-            Err(failure) => {
-                Ok(Err(ExpressionError::Invalid(format!("expression '{text}' resulted in error: {failure}"))))
-            }
+            Err(failure) => Ok(Err(ExpressionError::Evaluation {
+                expression: expression.source.clone(),
+                reason: failure.to_string(),
+            })),
         }
     }
 }
@@ -277,13 +291,14 @@ async fn authorize_check(
 
 /// The `matchConditions` that must all be true for a webhook or policy to apply.
 #[derive(Debug)]
-pub(super) struct MatchConditions(Vec<(String, CompiledExpression)>);
+pub(super) struct MatchConditions(Vec<CompiledExpression>);
 
 impl MatchConditions {
-    pub(super) fn new(environment: &Environment, list: Option<&Value>) -> Self {
-        let list = list.and_then(Value::as_array).into_iter().flatten();
-        let texts = list.filter_map(|condition| condition.get("expression")?.as_str());
-        Self(texts.map(|text| (text.to_owned(), compile(environment, text))).collect())
+    /// Compiles the `matchConditions` field of a webhook or of a policy's spec.
+    pub(super) fn new(environment: &Environment, parent: &Value) -> Self {
+        let conditions = list(parent, "/matchConditions");
+        let sources = conditions.iter().filter_map(|condition| condition["expression"].as_str());
+        Self(sources.map(|source| compile(environment, source)).collect())
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -298,25 +313,30 @@ impl MatchConditions {
         environment: &Environment,
         inputs: &CelInputs,
     ) -> Result<bool, ExpressionError> {
-        let all = |evaluation: &mut CelEvaluator<'_>| {
-            let mut errors = Vec::new();
-            for (text, program) in &self.0 {
-                match evaluation.evaluate(text, program)? {
-                    Ok(Cel::Bool(false)) => return Ok(Ok(false)),
-                    Ok(_) => {}
-                    Err(error) => errors.push(error),
-                }
+        let budget = MATCH_CONDITIONS_COST_BUDGET;
+        evaluate_with_authorizer(authorizer, user, environment, inputs, budget, |evaluator| {
+            self.evaluate(evaluator)
+        })
+        .await?
+    }
+
+    fn evaluate(
+        &self,
+        evaluator: &mut CelEvaluator<'_>,
+    ) -> Result<Result<bool, ExpressionError>, CelEvalInterrupt> {
+        let mut errors = Vec::new();
+        for condition in &self.0 {
+            match evaluator.evaluate(condition)? {
+                Ok(Cel::Bool(false)) => return Ok(Ok(false)),
+                Ok(_) => {}
+                Err(error) => errors.push(error),
             }
-            Ok(match errors.as_slice() {
-                [] => Ok(true),
-                [error] => Err(error.clone()),
-                errors => {
-                    let messages: Vec<_> = errors.iter().map(ToString::to_string).collect();
-                    Err(ExpressionError::Invalid(format!("[{}]", messages.join(", "))))
-                }
-            })
-        };
-        evaluate_with_authorizer(authorizer, user, environment, inputs, MATCH_CONDITIONS_COST_BUDGET, all)
-            .await?
+        }
+
+        Ok(match errors.as_slice() {
+            [] => Ok(true),
+            [error] => Err(error.clone()),
+            _ => Err(ExpressionError::Aggregate(errors)),
+        })
     }
 }

@@ -21,9 +21,11 @@ pub(super) struct ServiceExternalIps(pub(super) Arc<dyn Authorizer>);
 
 /// Returns the denial message if the request adds an external IP.
 pub(super) fn deny_new_external_ips(new: &Value, old: &Value) -> Option<String> {
-    let [new, existing] = [new, old].map(|service| list(service, "/spec/externalIPs"));
-    let adds = new.iter().any(|address| !existing.contains(address));
-    adds.then(|| "Use of external IPs is denied by admission control".to_owned())
+    let existing = list(old, "/spec/externalIPs");
+    if list(new, "/spec/externalIPs").iter().all(|address| existing.contains(address)) {
+        return None;
+    }
+    Some("Use of external IPs is denied by admission control".to_owned())
 }
 
 #[async_trait]

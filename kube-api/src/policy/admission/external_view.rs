@@ -14,6 +14,7 @@ use super::{Admission, Review};
 
 const SET_AFTER_MUTATION: [&str; 2] = ["uid", "creationTimestamp"];
 
+/// The metadata of a write that is needed to show its objects to webhooks and policies.
 #[derive(Debug, Default)]
 pub(crate) struct WebhookVisibleMetadata<'s> {
     /// The `managedFields` of the new object, which mutation may change, and of the old object.
@@ -24,40 +25,55 @@ pub(crate) struct WebhookVisibleMetadata<'s> {
 }
 
 impl WebhookVisibleMetadata<'_> {
+    /// Runs a mutating plugin on the object as webhooks see it, and takes over its changes.
     pub(super) async fn admit(
         &mut self,
         plugin: &dyn Admission,
         review: &Review<'_>,
-        (object, old): (&mut Value, Option<&Value>),
+        object: &mut Value,
+        old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let mut visible = with_managed_fields(object.clone(), &self.managed_fields);
         let old = self.old_object(old);
+
+        // Hide the fields that upstream sets only after mutation.
         if self.is_name_generated {
             clear_meta(&mut visible, "name");
         }
         let is_new = old.is_none() && review.subresource.is_empty();
         let hidden: &[&str] = if is_new { &SET_AFTER_MUTATION } else { &[] };
-        hidden.iter().for_each(|key| clear_meta(&mut visible, key));
-        let name = &if is_new { meta(&visible, "name") } else { review.name }.to_owned();
-        plugin.admit(&Review { name, ..*review }, &mut visible, old.as_ref(), lookup).await?;
-        self.is_name_generated &= meta(&visible, "name").is_empty();
+        for key in hidden {
+            clear_meta(&mut visible, key);
+        }
+
+        // The request's attributes must not reveal a generated name either.
+        let name = if is_new { meta(&visible, "name").to_owned() } else { review.name.to_owned() };
+        plugin.admit(&Review { name: &name, ..*review }, &mut visible, old.as_ref(), lookup).await?;
+
+        // A name that the plugin has set replaces the generated one. The other hidden fields are restored.
+        if !meta(&visible, "name").is_empty() {
+            self.is_name_generated = false;
+        }
         if self.is_name_generated {
             set_meta(&mut visible, "name", meta(object, "name").to_owned());
         }
         for key in hidden {
             set_meta(&mut visible, key, meta(object, key).to_owned());
         }
+
         self.take_managed_fields(&mut visible);
         *object = visible;
         Ok(())
     }
 
+    /// Runs a validating plugin on the object as webhooks see it.
     pub(super) async fn validate(
         &self,
         plugin: &dyn Admission,
         review: &Review<'_>,
-        (object, old): (Option<&Value>, Option<&Value>),
+        object: Option<&Value>,
+        old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let object = object.map(|object| with_managed_fields(object.clone(), &self.managed_fields));

@@ -8,16 +8,17 @@ use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::budget;
 use kube_api_schema::budget::MemoryCost;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::object::text;
+use kube_api_schema::object::{list, text};
 use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_values::quantity::Quantity;
 use serde_json::{Map, Value};
 
 use super::totals::{Amounts, amounts, is_shared, of_containers};
 use super::{Admission, Operation, Review};
-use kube_api_values::quantity::Quantity;
 
 /// The annotation that lists the requests and limits that this plugin defaulted.
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
+const NANOS_PER_UNIT: f64 = 1e9;
 
 #[derive(Debug)]
 pub(super) struct LimitRanger;
@@ -25,14 +26,13 @@ pub(super) struct LimitRanger;
 #[async_trait]
 impl Admission for LimitRanger {
     fn handles(&self, review: &Review<'_>) -> bool {
-        let claims = |operation| review.is(operation, "", "persistentvolumeclaims");
-        let resize = review.operation == Operation::Update
+        let is_resize = review.operation == Operation::Update
             && review.kind.plural == "pods"
             && review.subresource == "resize";
         review.is(Operation::Create, "", "pods")
-            || claims(Operation::Create)
-            || claims(Operation::Update)
-            || resize
+            || review.is(Operation::Create, "", "persistentvolumeclaims")
+            || review.is(Operation::Update, "", "persistentvolumeclaims")
+            || is_resize
     }
 
     async fn admit(
@@ -44,7 +44,12 @@ impl Admission for LimitRanger {
     ) -> Result<()> {
         if review.kind.plural == "pods" && !is_terminating(old) {
             let ranges = lookup.list("", "limitranges", review.namespace).await?;
-            budget::with_default_budget(|| ranges.iter().for_each(|range| apply_defaults(object, range)))?;
+            // Every default is copied into every container, so the pod's growth needs a memory budget.
+            budget::with_default_budget(|| {
+                for range in &ranges {
+                    apply_defaults(object, range);
+                }
+            })?;
         }
         Ok(())
     }
@@ -56,10 +61,14 @@ impl Admission for LimitRanger {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let Some(object) = object.filter(|_| !is_terminating(old)) else { return Ok(()) };
+        let Some(object) = object else { return Ok(()) };
+        if is_terminating(old) {
+            return Ok(());
+        }
+
         for range in lookup.list("", "limitranges", review.namespace).await? {
-            let reasons =
-                dedup_messages(limit_items(&range).flat_map(|item| violations(item, review, object)));
+            let items = list(&range, "/spec/limits");
+            let reasons = dedup_messages(items.iter().flat_map(|item| violations(item, review, object)));
             match reasons.as_slice() {
                 [] => {}
                 [single] => return Err(Error::forbidden(review.target(), single.as_str())),
@@ -83,42 +92,51 @@ fn dedup_messages(reasons: impl Iterator<Item = String>) -> Vec<String> {
     reasons.filter(|reason| seen.insert(reason.clone())).collect()
 }
 
-fn limit_items(range: &Value) -> impl Iterator<Item = &Value> {
-    range.at("/spec/limits").and_then(Value::as_array).into_iter().flatten()
-}
-
 /// The container list fields of a pod, each with the wording used for it in the `kubernetes.io/limit-ranger`
 /// annotation.
 const CONTAINERS: [(&str, &str); 2] = [("containers", "container"), ("initContainers", "init container")];
 
 /// Applies a LimitRange's default requests and limits to containers that lack them.
 fn apply_defaults(pod: &mut Value, range: &Value) {
-    let container_items = || limit_items(range).filter(|item| text(item, "/type") == "Container");
-    let collect = |field: &str| -> Map<String, Value> {
-        let lists = container_items().filter_map(|item| item.get(field)?.as_object());
-        lists.flatten().map(|(name, amount)| (name.clone(), amount.clone())).collect()
-    };
-    let defaults =
-        [("requests", "request", collect("defaultRequest")), ("limits", "limit", collect("default"))];
+    let default_requests = container_defaults(range, "defaultRequest");
+    let default_limits = container_defaults(range, "default");
+
     let mut notes = Vec::new();
-    for (list, label) in CONTAINERS {
-        let containers = pod.pointer_mut(&format!("/spec/{list}")).and_then(Value::as_array_mut);
-        for container in containers.into_iter().flatten() {
-            let name = text(container, "/name").to_owned();
-            for (field, word, defaults) in &defaults {
-                let added = add_missing_resources(container, field, defaults);
-                if !added.is_empty() {
-                    notes.push(format!("{} {word} for {label} {name}", added.join(", ")));
-                }
+    for (field, label) in CONTAINERS {
+        let Some(Value::Array(containers)) = pod.pointer_mut(&format!("/spec/{field}")) else { continue };
+        for container in containers {
+            let requests = add_missing_resources(container, "requests", &default_requests);
+            let limits = add_missing_resources(container, "limits", &default_limits);
+
+            let name = text(container, "/name");
+            if !requests.is_empty() {
+                notes.push(format!("{} request for {label} {name}", requests.join(", ")));
+            }
+            if !limits.is_empty() {
+                notes.push(format!("{} limit for {label} {name}", limits.join(", ")));
             }
         }
     }
+
     if !notes.is_empty()
         && let Some(annotations) = map_at(pod, ["metadata", "annotations"])
     {
         let note = format!("LimitRanger plugin set: {}", notes.join("; "));
         annotations.insert(ANNOTATION.to_owned(), note.into());
     }
+}
+
+/// Merges the resource list `field` of a LimitRange's `Container` items. Later items take precedence.
+fn container_defaults(range: &Value, field: &str) -> Map<String, Value> {
+    let mut defaults = Map::new();
+    for item in list(range, "/spec/limits") {
+        if text(item, "/type") == "Container"
+            && let Some(resources) = item[field].as_object()
+        {
+            defaults.extend(resources.iter().map(|(name, amount)| (name.clone(), amount.clone())));
+        }
+    }
+    defaults
 }
 
 /// Returns the map at `path`, creating it if it is missing. Returns `None` for a value of another type, which
@@ -136,18 +154,26 @@ fn map_at<'v>(object: &'v mut Value, path: [&str; 2]) -> Option<&'v mut Map<Stri
 
 /// Adds the missing defaults to a container's `requests` or `limits`, and returns the added resource names.
 fn add_missing_resources(container: &mut Value, field: &str, defaults: &Map<String, Value>) -> Vec<String> {
-    let cost = |(at, (name, amount)): (usize, (&String, &Value))| {
-        MemoryCost::key(at, name.len()) + MemoryCost::of(amount)
-    };
-    if defaults.is_empty() || !defaults.iter().enumerate().map(cost).all(budget::spend) {
+    if defaults.is_empty() {
         return Vec::new();
     }
-    let Some(list) = map_at(container, ["resources", field]) else { return Vec::new() };
-    let mut missing: Vec<_> = defaults.iter().filter(|(name, _)| !list.contains_key(*name)).collect();
-    missing.sort_by_key(|(name, _)| *name);
-    let add = |(name, amount): &(&String, &Value)| _ = list.insert((*name).clone(), (*amount).clone());
-    missing.iter().for_each(add);
-    missing.into_iter().map(|(name, _)| name.clone()).collect()
+
+    // Once the budget is exhausted, nothing more is copied, and `with_default_budget` reports the error.
+    for (index, (name, amount)) in defaults.iter().enumerate() {
+        let is_within_budget = budget::spend(MemoryCost::key(index, name.len()) + MemoryCost::of(amount));
+        if !is_within_budget {
+            return Vec::new();
+        }
+    }
+
+    let Some(resources) = map_at(container, ["resources", field]) else { return Vec::new() };
+    let mut added: Vec<String> =
+        defaults.keys().filter(|name| !resources.contains_key(*name)).cloned().collect();
+    added.sort();
+    for name in &added {
+        resources.insert(name.clone(), defaults[name].clone());
+    }
+    added
 }
 
 /// Returns the violations of one LimitRange item by a pod or PVC.
@@ -158,12 +184,12 @@ fn violations(item: &Value, review: &Review<'_>, object: &Value) -> Vec<String> 
     let bounds = LimitConstraints::new(kind, item);
     match kind {
         "Container" if !is_claim => {
-            let lists = CONTAINERS.iter().filter_map(|(list, _)| spec.get(*list)?.as_array());
-            let resources = lists.flatten().map(|container| &container["resources"]);
-            let check_container = |resources: &Value| {
-                bounds.check(&amounts(&resources["requests"]), &amounts(&resources["limits"]))
-            };
-            resources.flat_map(check_container).collect()
+            let mut found = Vec::new();
+            for container in list(spec, "/containers").iter().chain(list(spec, "/initContainers")) {
+                let resources = &container["resources"];
+                found.extend(bounds.check(&amounts(&resources["requests"]), &amounts(&resources["limits"])));
+            }
+            found
         }
         "Pod" if !is_claim => bounds.check(&pod_resources(spec, "requests"), &pod_resources(spec, "limits")),
         "PersistentVolumeClaim" if is_claim => bounds.check_claim(&amounts(&spec["resources"]["requests"])),
@@ -188,10 +214,15 @@ struct LimitConstraints<'a> {
 
 impl<'a> LimitConstraints<'a> {
     fn new(kind: &'a str, item: &Value) -> Self {
-        let [min, max, ratio] = ["min", "max", "maxLimitRequestRatio"].map(|field| amounts(&item[field]));
-        Self { kind, min, max, ratio }
+        Self {
+            kind,
+            min: amounts(&item["min"]),
+            max: amounts(&item["max"]),
+            ratio: amounts(&item["maxLimitRequestRatio"]),
+        }
     }
 
+    /// Returns a message for each constraint that a container or pod violates.
     fn check(&self, requests: &Amounts, limits: &Amounts) -> Vec<String> {
         let min = self.min.iter().filter_map(|(name, bound)| {
             self.check_request_bound("minimum", name, bound, requests.get(name), limits.get(name), |given| {
@@ -262,16 +293,20 @@ impl<'a> LimitConstraints<'a> {
         limit: Option<Quantity>,
     ) -> Option<String> {
         let prefix = format!("{name} max limit to request ratio per {} is {bound}", self.kind);
-        let nonzero =
-            |amount: Option<Quantity>| amount.map(|amount| amount.nanos() as f64).filter(|n| *n != 0.0);
-        let Some(request) = nonzero(request) else {
+        let request = request.map_or(0, Quantity::nanos);
+        if request == 0 {
             return Some(format!("{prefix}, but no request is specified or request is 0"));
-        };
-        let Some(limit) = nonzero(limit) else {
+        }
+        let limit = limit.map_or(0, Quantity::nanos);
+        if limit == 0 {
             return Some(format!("{prefix}, but no limit is specified or limit is 0"));
-        };
-        let ratio = limit / request;
-        (ratio > bound.nanos() as f64 / 1e9).then(|| format!("{prefix}, but provided ratio is {ratio:.6}"))
+        }
+
+        let ratio = limit as f64 / request as f64;
+        if ratio > bound.nanos() as f64 / NANOS_PER_UNIT {
+            return Some(format!("{prefix}, but provided ratio is {ratio:.6}"));
+        }
+        None
     }
 }
 

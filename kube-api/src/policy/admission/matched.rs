@@ -59,18 +59,26 @@ impl MatchedApiVersion {
     ) -> Result<Value> {
         let request_kind = attrs.review.kind;
         let sub_schema = subresource_schema(attrs);
-        if let (Some(other), None) = (&self.0, &sub_schema) {
-            object = convert::convert_between(other, request_kind, object, attrs.lookup).await?;
+        if let Some(matched_kind) = &self.0
+            && sub_schema.is_none()
+        {
+            object = convert::convert_between(matched_kind, request_kind, object, attrs.lookup).await?;
         }
+
+        // The client's object has passed this check, so a failure is the mutation's fault and an internal error.
         let schema = sub_schema.as_ref().unwrap_or(&request_kind.schema);
         let checked =
             budget::with_default_budget(|| schema.check(&mut object, &[], FieldValidation::Ignore))?;
-        checked
-            .map_err(|error| Error::internal(error.for_kind(&request_kind.kind, &request_kind.version)))?;
+        if let Err(error) = checked {
+            return Err(Error::internal(error.for_kind(&request_kind.kind, &request_kind.version)));
+        }
+
+        // The chain works on the parent object, so the mutated Scale is applied to that.
         if attrs.review.subresource == "scale" {
             scale::validate_scale_metadata(request_kind, &object)?;
             return Ok(scale::with_scale(request_kind, attrs.object.unwrap_or_default(), &object));
         }
+
         if sub_schema.is_none() {
             if request_kind.rules.crd_versions().is_none() {
                 request_kind.rules.prune(&mut object);

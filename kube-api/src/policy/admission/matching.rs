@@ -5,12 +5,13 @@ use std::sync::Arc;
 use kube_api_kinds::kinds::Kind;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result, Target};
+use kube_api_schema::object::list;
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_values::selector::LabelSelector;
+use kube_api_values::selector::{LabelSelector, SelectorError};
 use serde_json::Value;
 
 pub(super) use super::matched::MatchedApiVersion;
-use super::{Review, namespace};
+use super::{CONNECT, Review, namespace, operation_name};
 
 /// An admission operation as rules spell it: `CREATE`, `UPDATE`, `DELETE` or `CONNECT`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,10 +30,13 @@ pub(super) struct AdmissionAttributes<'w> {
 /// The rules and selectors of a webhook, a policy or a binding.
 #[derive(Debug)]
 pub(super) struct RequestMatcher {
-    namespace_selector: Result<LabelSelector, String>,
-    object_selector: Result<LabelSelector, String>,
+    /// An invalid selector is kept as its error, which fails only the requests that the rules match.
+    namespace_selector: Result<LabelSelector, SelectorError>,
+    object_selector: Result<LabelSelector, SelectorError>,
     rules: Vec<ResourceRule>,
     excluded: Vec<ResourceRule>,
+    /// Whether the absence of rules selects every request, as it does in a binding.
+    matches_all: bool,
     /// Whether `matchPolicy` is `Equivalent`, so that other API versions of the resource also match.
     equivalent: bool,
 }
@@ -42,63 +46,188 @@ struct ResourceRule {
     operations: Vec<String>,
     groups: Vec<String>,
     versions: Vec<String>,
+    /// Patterns of the form `resource` or `resource/subresource`, in which either part may be `*`.
     resources: Vec<String>,
     scope: String,
     names: Vec<String>,
 }
 
-fn string_list(value: &Value, key: &str) -> Vec<String> {
-    let list = value.get(key).and_then(Value::as_array).into_iter().flatten();
-    list.filter_map(|text| Some(text.as_str()?.to_owned())).collect()
-}
+impl RequestMatcher {
+    /// Parses the match criteria of a webhook (`rules`) or of a policy (`resourceRules`).
+    pub(super) fn new(criteria: &Value) -> Self {
+        let rules = list(criteria, "/rules").iter().chain(list(criteria, "/resourceRules"));
+        Self {
+            namespace_selector: parse_selector(&criteria["namespaceSelector"]),
+            object_selector: parse_selector(&criteria["objectSelector"]),
+            rules: rules.map(ResourceRule::new).collect(),
+            excluded: list(criteria, "/excludeResourceRules").iter().map(ResourceRule::new).collect(),
+            matches_all: false,
+            equivalent: criteria["matchPolicy"] != "Exact",
+        }
+    }
 
-fn parse_rules(value: &Value, key: &str) -> Vec<ResourceRule> {
-    let list = value.get(key).and_then(Value::as_array).into_iter().flatten();
-    let rule = |rule: &Value| ResourceRule {
-        operations: string_list(rule, "operations"),
-        groups: string_list(rule, "apiGroups"),
-        versions: string_list(rule, "apiVersions"),
-        resources: string_list(rule, "resources"),
-        scope: rule.get("scope").and_then(Value::as_str).unwrap_or("*").to_owned(),
-        names: string_list(rule, "resourceNames"),
-    };
-    list.map(rule).collect()
-}
+    /// Parses the `matchResources` of a binding, in which an empty rule list matches every request.
+    pub(super) fn for_binding(criteria: &Value) -> Self {
+        let matcher = Self::new(criteria);
+        Self { matches_all: matcher.rules.is_empty(), ..matcher }
+    }
 
-fn matches_or_wildcard(list: &[String], value: &str) -> bool {
-    list.iter().any(|item| item == "*" || item == value)
+    /// Returns the version in which the request matches, if any.
+    ///
+    /// # Errors
+    /// Fails if the rules match but a selector cannot be evaluated.
+    pub(super) async fn matches(&self, attrs: &AdmissionAttributes<'_>) -> Result<Option<MatchedApiVersion>> {
+        if attrs.review.context.is_admitted() {
+            return Ok(None);
+        }
+        let Some(matched) = self.match_resource(attrs) else { return Ok(None) };
+
+        let objects = self.object_selector.as_ref().map_err(Error::internal)?;
+        if !objects.is_empty() && !attrs.matches_object_selector(objects) {
+            return Ok(None);
+        }
+
+        // The namespace selector comes last, because it may have to read the Namespace.
+        let namespaces = self.namespace_selector.as_ref().map_err(Error::internal)?;
+        if attrs.namespace().is_empty() || namespaces.is_empty() {
+            return Ok(Some(matched));
+        }
+        let labels = attrs.namespace_labels().await?;
+        if namespaces.matches_object(&labels) { Ok(Some(matched)) } else { Ok(None) }
+    }
+
+    /// Matches the request against the rules and the exclusions, without the selectors.
+    fn match_resource(&self, attrs: &AdmissionAttributes<'_>) -> Option<MatchedApiVersion> {
+        // Fast path: most writes are status updates, which few rules match, so skip the search for equivalent
+        // versions.
+        if !self.matches_all && !self.rules.iter().any(|rule| rule.matches_operation_and_subresource(attrs)) {
+            return None;
+        }
+
+        let versions = if self.equivalent { attrs.equivalent_versions() } else { Vec::new() };
+        if attrs.match_rules(&self.excluded, &versions).is_some() {
+            return None;
+        }
+        if self.matches_all {
+            return Some(MatchedApiVersion(None));
+        }
+        attrs.match_rules(&self.rules, &versions)
+    }
 }
 
 impl ResourceRule {
-    /// Whether the rule matches the request's operation and subresource, ignoring the resource.
-    fn matches_operation_and_subresource(&self, attrs: &AdmissionAttributes<'_>) -> bool {
-        let subresource = attrs.review.subresource;
-        let fits = |pattern: &String| {
-            let sub = pattern.split_once('/').map_or("", |(_, sub)| sub);
-            sub == "*" || sub == subresource
-        };
-        matches_or_wildcard(&self.operations, attrs.operation.0) && self.resources.iter().any(fits)
+    fn new(rule: &Value) -> Self {
+        Self {
+            operations: string_list(rule, "/operations"),
+            groups: string_list(rule, "/apiGroups"),
+            versions: string_list(rule, "/apiVersions"),
+            resources: string_list(rule, "/resources"),
+            scope: rule["scope"].as_str().unwrap_or("*").to_owned(),
+            names: string_list(rule, "/resourceNames"),
+        }
     }
 
+    /// Whether the rule matches the request's operation and subresource, ignoring the resource.
+    fn matches_operation_and_subresource(&self, attrs: &AdmissionAttributes<'_>) -> bool {
+        any_matches(&self.operations, attrs.operation.0)
+            && self.resources.iter().any(|pattern| {
+                let (_, subresource) = split_pattern(pattern);
+                pattern_matches(subresource, attrs.review.subresource)
+            })
+    }
+
+    /// Whether the rule matches the request, if that is taken to be for the API version of `kind`.
     fn matches(&self, attrs: &AdmissionAttributes<'_>, kind: &Kind) -> bool {
-        let plural = resource_name(attrs.review, kind);
-        let subresource = attrs.review.subresource;
-        let resource = |pattern: &String| {
-            let (resource, sub) = pattern.split_once('/').unwrap_or((pattern, ""));
-            (resource == "*" || resource == plural) && (sub == "*" || sub == subresource)
-        };
-        let namespaced = !attrs.review.namespace.is_empty() && !is_namespace(kind);
-        let scope = match self.scope.as_str() {
-            "Namespaced" => namespaced,
-            "Cluster" => !namespaced,
+        let review = attrs.review;
+        let is_namespaced = !review.namespace.is_empty() && !is_namespace(kind);
+        let is_in_scope = match self.scope.as_str() {
+            "Namespaced" => is_namespaced,
+            "Cluster" => !is_namespaced,
             _ => true,
         };
-        scope
-            && matches_or_wildcard(&self.operations, attrs.operation.0)
-            && matches_or_wildcard(&self.groups, &kind.group)
-            && matches_or_wildcard(&self.versions, &kind.version)
-            && self.resources.iter().any(resource)
-            && (self.names.is_empty() || self.names.iter().any(|name| name == attrs.review.name))
+
+        is_in_scope
+            && any_matches(&self.operations, attrs.operation.0)
+            && any_matches(&self.groups, &kind.group)
+            && any_matches(&self.versions, &kind.version)
+            && self.matches_resource(resource_name(review, kind), review.subresource)
+            && (self.names.is_empty() || self.names.iter().any(|name| name == review.name))
+    }
+
+    fn matches_resource(&self, resource: &str, subresource: &str) -> bool {
+        self.resources.iter().any(|pattern| {
+            let (resource_pattern, subresource_pattern) = split_pattern(pattern);
+            pattern_matches(resource_pattern, resource) && pattern_matches(subresource_pattern, subresource)
+        })
+    }
+}
+
+impl<'w> AdmissionAttributes<'w> {
+    /// Returns the attributes of a create, update or delete request.
+    pub(super) fn for_write(
+        review: &'w Review<'w>,
+        object: Option<&'w Value>,
+        old: Option<&'w Value>,
+        lookup: &'w dyn Lookup,
+    ) -> Self {
+        Self { review, operation: operation_name(review.operation), object, old, lookup }
+    }
+
+    /// Returns the attributes of a `CONNECT` request, whose options take the place of the object.
+    pub(super) fn for_connect(review: &'w Review<'w>, options: &'w Value, lookup: &'w dyn Lookup) -> Self {
+        Self { review, operation: CONNECT, object: Some(options), old: None, lookup }
+    }
+
+    /// Returns the request's namespace. For a Namespace object, that is its own name.
+    pub(super) fn namespace(&self) -> &str {
+        if is_namespace(self.review.kind) { self.review.name } else { self.review.namespace }
+    }
+
+    async fn namespace_labels(&self) -> Result<Value> {
+        // A Namespace that is being written is matched by its new labels, since it may not be stored yet.
+        if is_namespace(self.review.kind)
+            && self.review.subresource.is_empty()
+            && let Some(object) = self.object
+        {
+            return Ok(labels(object).clone());
+        }
+
+        let name = self.namespace();
+        match namespace::read(name, self.review.context, self.lookup).await? {
+            Some(namespace) => Ok(labels(&namespace).clone()),
+            None => Err(Error::NotFound(Target::new("", "namespaces", name))),
+        }
+    }
+
+    fn matches_object_selector(&self, selector: &LabelSelector) -> bool {
+        // For `/scale` these are the parent's labels, so that scaling does not evade the selector.
+        self.object.is_some_and(|object| selector.matches_object(labels(object)))
+            || self.old.is_some_and(|old| selector.matches_object(labels(old)))
+    }
+
+    /// Returns the other API versions that share the resource's storage.
+    fn equivalent_versions(&self) -> Vec<Arc<Kind>> {
+        let request_kind = self.review.kind;
+        let Some(kinds) = self.lookup.kinds() else { return Vec::new() };
+        let equivalent = kinds.iter().filter(|kind| {
+            kind.storage == request_kind.storage
+                && (kind.group != request_kind.group || kind.version != request_kind.version)
+        });
+        equivalent.cloned().collect()
+    }
+
+    /// Returns the version in which a rule matches: the request's own if possible, or else one of `versions`.
+    fn match_rules(&self, rules: &[ResourceRule], versions: &[Arc<Kind>]) -> Option<MatchedApiVersion> {
+        if rules.iter().any(|rule| rule.matches(self, self.review.kind)) {
+            return Some(MatchedApiVersion(None));
+        }
+
+        for rule in rules {
+            if let Some(kind) = versions.iter().find(|kind| rule.matches(self, kind)) {
+                return Some(MatchedApiVersion(Some(Arc::clone(kind))));
+            }
+        }
+        None
     }
 }
 
@@ -107,118 +236,34 @@ pub(super) fn resource_name<'k>(review: &Review<'_>, kind: &'k Kind) -> &'k str 
     if review.subresource == "binding" { "pods" } else { kind.plural.as_ref() }
 }
 
+/// Returns an object's labels, or `null` if it has none.
+pub(super) fn labels(object: &Value) -> &Value {
+    object.at("/metadata/labels").unwrap_or_default()
+}
+
+/// Returns the strings in the array at a JSON pointer.
+pub(super) fn string_list(value: &Value, pointer: &str) -> Vec<String> {
+    list(value, pointer).iter().filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+/// Parses a label selector. An absent one selects everything.
+fn parse_selector(selector: &Value) -> Result<LabelSelector, SelectorError> {
+    if selector.is_null() { Ok(LabelSelector::from_map([])) } else { LabelSelector::from_object(selector) }
+}
+
+/// Splits a resource pattern into its resource and its subresource, which may be empty.
+fn split_pattern(pattern: &str) -> (&str, &str) {
+    pattern.split_once('/').unwrap_or((pattern, ""))
+}
+
+fn pattern_matches(pattern: &str, value: &str) -> bool {
+    pattern == "*" || pattern == value
+}
+
+fn any_matches(patterns: &[String], value: &str) -> bool {
+    patterns.iter().any(|pattern| pattern_matches(pattern, value))
+}
+
 fn is_namespace(kind: &Kind) -> bool {
     kind.group.is_empty() && kind.plural == "namespaces"
-}
-
-impl AdmissionAttributes<'_> {
-    /// Returns the request's namespace. For a Namespace object, that is its own name.
-    pub(super) fn namespace(&self) -> &str {
-        if is_namespace(self.review.kind) { self.review.name } else { self.review.namespace }
-    }
-
-    async fn namespace_labels(&self) -> Result<Value> {
-        let labels = |object: &Value| object.at("/metadata/labels").cloned().unwrap_or_default();
-        if is_namespace(self.review.kind)
-            && self.review.subresource.is_empty()
-            && let Some(object) = self.object
-        {
-            return Ok(labels(object));
-        }
-        let name = self.namespace();
-        let namespace = namespace::read(name, self.review.context, self.lookup).await?;
-        let missing = || Error::NotFound(Target::new("", "namespaces", name));
-        namespace.map(|namespace| labels(&namespace)).ok_or_else(missing)
-    }
-
-    fn matches_object_selector(&self, selector: &LabelSelector) -> bool {
-        // For `/scale` these are the parent's labels, so that scaling does not evade the selector.
-        let labels =
-            |object: &Value| selector.matches_object(object.at("/metadata/labels").unwrap_or(&Value::Null));
-        self.object.is_some_and(labels) || self.old.is_some_and(labels)
-    }
-
-    /// Returns the other API versions that share the resource's storage.
-    fn equivalent_versions(&self) -> Vec<Arc<Kind>> {
-        let request_kind = self.review.kind;
-        let Some(kinds) = self.lookup.kinds() else { return Vec::new() };
-        let same = kinds.iter().filter(|kind| {
-            kind.storage == request_kind.storage
-                && (&kind.group, &kind.version) != (&request_kind.group, &request_kind.version)
-        });
-        same.cloned().collect()
-    }
-
-    fn match_rules(&self, rules: &[ResourceRule], versions: &[Arc<Kind>]) -> Option<MatchedApiVersion> {
-        if rules.iter().any(|rule| rule.matches(self, self.review.kind)) {
-            return Some(MatchedApiVersion(None));
-        }
-        let mut pairs = rules.iter().flat_map(|rule| versions.iter().map(move |kind| (rule, kind)));
-        let found = pairs.find(|(rule, kind)| rule.matches(self, kind));
-        found.map(|(_, kind)| MatchedApiVersion(Some(Arc::clone(kind))))
-    }
-}
-
-impl RequestMatcher {
-    /// Parses the match criteria of a webhook (`rules`) or of a policy or binding (`resourceRules`).
-    pub(super) fn new(value: &Value) -> Self {
-        let selector = |key: &str| match value.get(key) {
-            Some(selector) if !selector.is_null() => {
-                LabelSelector::from_object(selector).map_err(|error| error.to_string())
-            }
-            _ => Ok(LabelSelector::from_map([])),
-        };
-        let mut included = parse_rules(value, "rules");
-        included.extend(parse_rules(value, "resourceRules"));
-        Self {
-            namespace_selector: selector("namespaceSelector"),
-            object_selector: selector("objectSelector"),
-            rules: included,
-            excluded: parse_rules(value, "excludeResourceRules"),
-            equivalent: value.get("matchPolicy").is_none_or(|policy| policy != "Exact"),
-        }
-    }
-
-    /// Returns the version in which the request matches, if any. If `empty_matches_all` is set, as for
-    /// bindings, an empty rule list matches every request.
-    ///
-    /// # Errors
-    /// Fails if the rules match but a selector cannot be evaluated.
-    pub(super) async fn matches(
-        &self,
-        attrs: &AdmissionAttributes<'_>,
-        empty_matches_all: bool,
-    ) -> Result<Option<MatchedApiVersion>> {
-        if attrs.review.context.is_admitted() {
-            return Ok(None);
-        }
-
-        // Fast path: most writes are status updates, which few rules match, so skip the search for equivalent
-        // versions.
-        let matches_all = empty_matches_all && self.rules.is_empty();
-        if !matches_all && !self.rules.iter().any(|rule| rule.matches_operation_and_subresource(attrs)) {
-            return Ok(None);
-        }
-
-        let versions = if self.equivalent { attrs.equivalent_versions() } else { Vec::new() };
-        if attrs.match_rules(&self.excluded, &versions).is_some() {
-            return Ok(None);
-        }
-        let matched = if matches_all {
-            Some(MatchedApiVersion(None))
-        } else {
-            attrs.match_rules(&self.rules, &versions)
-        };
-        let Some(matched) = matched else { return Ok(None) };
-        let objects = self.object_selector.as_ref().map_err(Error::internal)?;
-        if !objects.is_empty() && !attrs.matches_object_selector(objects) {
-            return Ok(None);
-        }
-        let namespaces = self.namespace_selector.as_ref().map_err(Error::internal)?;
-        if attrs.namespace().is_empty() || namespaces.is_empty() {
-            return Ok(Some(matched));
-        }
-        let labels = attrs.namespace_labels().await?;
-        Ok(namespaces.matches_object(&labels).then_some(matched))
-    }
 }

@@ -135,9 +135,14 @@ impl Review<'_> {
 
     /// Builds an `Invalid` error, for plugins whose check is part of validation upstream.
     fn invalid(&self, error: FieldError) -> Error {
+        self.invalid_fields(vec![error])
+    }
+
+    /// Builds an `Invalid` error with a cause for each of `errors`.
+    fn invalid_fields(&self, errors: Vec<FieldError>) -> Error {
         let kind = self.kind.kind.to_string();
         let group = self.kind.group.to_string();
-        Error::Invalid { kind, group, name: self.name.to_owned(), errors: vec![error] }
+        Error::Invalid { kind, group, name: self.name.to_owned(), errors }
     }
 
     /// Returns the group, resource and name that identify the object in errors.

@@ -4,74 +4,96 @@
 //! As upstream, Secrets in volumes and in the environment of any container must be listed in the account's
 //! `secrets`, and image pull secrets in its `imagePullSecrets`. Secrets in projected volumes are not checked.
 
-use kube_api_schema::object::{meta, text};
+use kube_api_schema::object::{list, meta, text};
 use serde_json::Value;
 
 use crate::policy::auth::{VertexType, visit_pod_references};
 
 const ENFORCE_ANNOTATION: &str = "/metadata/annotations/kubernetes.io~1enforce-mountable-secrets";
-const EPHEMERAL_CONTAINERS: (&str, &str) = ("ephemeralContainers", "ephemeral container");
-const CONTAINERS: [(&str, &str); 3] =
-    [("initContainers", "init container"), ("containers", "container"), EPHEMERAL_CONTAINERS];
 
 /// Whether a pod references any Secret.
 pub(super) fn uses_secrets(pod: &Value) -> bool {
     let mut found = false;
-    visit_pod_references(&pod["spec"], &mut |what, _| found |= what == VertexType::Secret);
+    visit_pod_references(&pod["spec"], &mut |vertex_type, _| found |= vertex_type == VertexType::Secret);
     found
 }
 
-/// Returns upstream's denial message if a pod uses a Secret that the account does not list. If `is_update` is
-/// set, only ephemeral containers are checked.
-pub(super) fn denial_reason(account: &Value, pod: &Value, is_update: bool) -> Option<String> {
-    if !matches!(text(account, ENFORCE_ANNOTATION), "1" | "t" | "T" | "true" | "True" | "TRUE") {
-        return None;
-    }
-    let spec = &pod["spec"];
-    let account_name = meta(account, "name");
-    let has = |list: &str, name: &str| items(account, list).any(|reference| text(reference, "/name") == name);
-    let found = if is_update {
-        container_secret_references(spec, &[EPHEMERAL_CONTAINERS])
-    } else {
-        pod_secret_references(spec)
-    };
-    if let Some((location, secret)) = found.into_iter().find(|(_, secret)| !has("secrets", secret)) {
-        return Some(format!(
-            "{location} secret.secretName={secret:?} is not allowed because service account {account_name} does not reference that secret"
-        ));
-    }
-    let mut pull_secrets =
-        items(spec, "imagePullSecrets").map(|reference| text(reference, "/name")).enumerate();
-    let (at, name) = pull_secrets.find(|(_, name)| !is_update && !has("imagePullSecrets", name))?;
-    Some(format!(
-        "imagePullSecrets[{at}].name={name:?} is not allowed because service account {account_name} does not reference that imagePullSecret"
-    ))
+/// Whether an account limits its pods to its own Secrets. The values are those that Go parses as true.
+pub(super) fn is_enforced(account: &Value) -> bool {
+    matches!(text(account, ENFORCE_ANNOTATION), "1" | "t" | "T" | "true" | "True" | "TRUE")
 }
 
-fn items<'v>(value: &'v Value, key: &str) -> impl Iterator<Item = &'v Value> {
-    value.get(key).and_then(Value::as_array).into_iter().flatten()
-}
-
-/// Returns each Secret reference in a new pod, with a description of where it occurs.
-fn pod_secret_references(spec: &Value) -> Vec<(String, &str)> {
-    let volumes = items(spec, "volumes").map(|volume| text(volume, "/secret/secretName"));
-    let volumes = volumes.filter(|name| !name.is_empty()).map(|name| ("volume with".to_owned(), name));
-    volumes.chain(container_secret_references(spec, &CONTAINERS)).collect()
-}
-
-fn container_secret_references<'v>(spec: &'v Value, lists: &[(&str, &str)]) -> Vec<(String, &'v str)> {
-    let mut found = Vec::new();
-    for (list, container_type) in lists {
-        for container in items(spec, list) {
-            let location = format!("{container_type} {} with", text(container, "/name"));
-            for variable in items(container, "env") {
-                let what = format!("{location} envVar {} referencing", text(variable, "/name"));
-                found.push((what, text(variable, "/valueFrom/secretKeyRef/name")));
-            }
-            let all = items(container, "envFrom").map(|source| text(source, "/secretRef/name"));
-            found.extend(all.map(|secret| (format!("{location} envFrom referencing"), secret)));
+/// Returns upstream's denial message if a new pod uses a Secret that the account does not list.
+pub(super) fn pod_denial(account: &Value, pod: &Value) -> Option<String> {
+    for volume in list(pod, "/spec/volumes") {
+        let secret = text(volume, "/secret/secretName");
+        if is_forbidden(account, secret) {
+            return Some(secret_denial(account, "volume with", secret));
         }
     }
-    found.retain(|(_, secret)| !secret.is_empty());
-    found
+
+    containers_denial(account, list(pod, "/spec/initContainers"), "init container")
+        .or_else(|| containers_denial(account, list(pod, "/spec/containers"), "container"))
+        .or_else(|| ephemeral_containers_denial(account, pod))
+        .or_else(|| image_pull_secrets_denial(account, pod))
+}
+
+/// Returns upstream's denial message if an ephemeral container uses a Secret that the account does not list.
+pub(super) fn ephemeral_containers_denial(account: &Value, pod: &Value) -> Option<String> {
+    containers_denial(account, list(pod, "/spec/ephemeralContainers"), "ephemeral container")
+}
+
+fn containers_denial(account: &Value, containers: &[Value], container_type: &str) -> Option<String> {
+    for container in containers {
+        let name = text(container, "/name");
+
+        for variable in list(container, "/env") {
+            let secret = text(variable, "/valueFrom/secretKeyRef/name");
+            if is_forbidden(account, secret) {
+                let variable = text(variable, "/name");
+                let location = format!("{container_type} {name} with envVar {variable} referencing");
+                return Some(secret_denial(account, &location, secret));
+            }
+        }
+
+        for source in list(container, "/envFrom") {
+            let secret = text(source, "/secretRef/name");
+            if is_forbidden(account, secret) {
+                let location = format!("{container_type} {name} with envFrom referencing");
+                return Some(secret_denial(account, &location, secret));
+            }
+        }
+    }
+    None
+}
+
+fn image_pull_secrets_denial(account: &Value, pod: &Value) -> Option<String> {
+    for (index, reference) in list(pod, "/spec/imagePullSecrets").iter().enumerate() {
+        let name = text(reference, "/name");
+        if !contains_name(list(account, "/imagePullSecrets"), name) {
+            return Some(format!(
+                "imagePullSecrets[{index}].name={name:?} is not allowed because service account {} does not \
+                 reference that imagePullSecret",
+                meta(account, "name")
+            ));
+        }
+    }
+    None
+}
+
+/// Whether `secret` is missing from the account's `secrets`. An empty name refers to no Secret.
+fn is_forbidden(account: &Value, secret: &str) -> bool {
+    !secret.is_empty() && !contains_name(list(account, "/secrets"), secret)
+}
+
+fn contains_name(references: &[Value], name: &str) -> bool {
+    references.iter().any(|reference| text(reference, "/name") == name)
+}
+
+fn secret_denial(account: &Value, location: &str, secret: &str) -> String {
+    format!(
+        "{location} secret.secretName={secret:?} is not allowed because service account {} does not reference \
+         that secret",
+        meta(account, "name")
+    )
 }

@@ -9,7 +9,7 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, list, text};
 use kube_api_schema::pointer::JsonLookupExt;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::{Admission, AdmissionConfig, Review, pod_security};
 
@@ -20,6 +20,7 @@ struct OptionalAdmissionPlugin {
     name: &'static str,
     plural: &'static str,
     mutate: fn(&mut Value, &Value),
+    /// Returns the denial message, if the object is rejected.
     validate_object: fn(&Value, &Value) -> Option<String>,
 }
 
@@ -49,17 +50,24 @@ const PLUGINS: [OptionalAdmissionPlugin; 4] = [
         ..POD_PLUGIN_DEFAULTS
     },
 ];
-const CONTAINERS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
+const CONTAINER_FIELDS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 
 pub(super) fn is_optional_plugin(name: &str) -> bool {
     PLUGINS.iter().any(|plugin| plugin.name == name)
 }
 
 /// Returns the optional plugins that the configuration enables.
-pub(super) fn enabled_plugins(config: &AdmissionConfig) -> impl Iterator<Item = Arc<dyn Admission>> {
-    let enabled = PLUGINS.into_iter().filter(|plugin| config.enable.iter().any(|name| name == plugin.name));
-    let unprivileged = (!config.allow_privileged).then(|| Arc::new(Unprivileged) as _);
-    enabled.map(|plugin| Arc::new(plugin) as _).chain(unprivileged)
+pub(super) fn enabled_plugins(config: &AdmissionConfig) -> Vec<Arc<dyn Admission>> {
+    let mut enabled: Vec<Arc<dyn Admission>> = Vec::new();
+    for plugin in PLUGINS {
+        if config.enable.iter().any(|name| name == plugin.name) {
+            enabled.push(Arc::new(plugin));
+        }
+    }
+    if !config.allow_privileged {
+        enabled.push(Arc::new(Unprivileged));
+    }
+    enabled
 }
 
 #[async_trait]
@@ -92,68 +100,91 @@ impl Admission for OptionalAdmissionPlugin {
         old: Option<&Value>,
         _: &dyn Lookup,
     ) -> Result<()> {
-        let denial = new.and_then(|new| (self.validate_object)(new, old.unwrap_or_default()));
-        denial.map_or(Ok(()), |detail| Err(Error::forbidden(review.target(), detail)))
+        if let Some(new) = new
+            && let Some(detail) = (self.validate_object)(new, old.unwrap_or_default())
+        {
+            return Err(Error::forbidden(review.target(), detail));
+        }
+        Ok(())
     }
 }
 
-/// Iterates over all containers of a pod, each with its list field and index.
-fn containers(pod: &Value) -> impl Iterator<Item = (&'static str, usize, &Value)> {
-    CONTAINERS.into_iter().flat_map(|field| {
-        list(&pod["spec"][field], "")
-            .iter()
-            .enumerate()
-            .map(move |(index, container)| (field, index, container))
+/// The position of a container in a pod's spec.
+#[derive(Debug, Clone, Copy)]
+struct ContainerPosition {
+    field: &'static str,
+    index: usize,
+}
+
+impl ContainerPosition {
+    /// Returns the container at this position, or `null` if the pod has none there.
+    fn get(self, pod: &Value) -> &Value {
+        &pod["spec"][self.field][self.index]
+    }
+}
+
+/// Iterates over all containers of a pod, with their positions.
+fn containers(pod: &Value) -> impl Iterator<Item = (ContainerPosition, &Value)> {
+    CONTAINER_FIELDS.into_iter().flat_map(|field| {
+        let containers = list(&pod["spec"][field], "").iter().enumerate();
+        containers.map(move |(index, container)| (ContainerPosition { field, index }, container))
     })
 }
 
 /// Returns the containers with a new image whose `imagePullPolicy` is not `Always`.
-fn containers_without_pull_always(pod: &Value, old: &Value) -> Vec<(&'static str, usize)> {
-    let new = containers(pod)
-        .filter(|(field, index, container)| container["image"] != old["spec"][*field][*index]["image"]);
-    new.filter(|(.., container)| container["imagePullPolicy"] != "Always")
-        .map(|(field, index, _)| (field, index))
+fn containers_without_pull_always(pod: &Value, old: &Value) -> Vec<ContainerPosition> {
+    containers(pod)
+        .filter(|(position, container)| container["image"] != position.get(old)["image"])
+        .filter(|(_, container)| container["imagePullPolicy"] != "Always")
+        .map(|(position, _)| position)
         .collect()
 }
 
 fn set_pull_always(pod: &mut Value, old: &Value) {
-    for (field, index) in containers_without_pull_always(pod, old) {
+    for ContainerPosition { field, index } in containers_without_pull_always(pod, old) {
         pod["spec"][field][index]["imagePullPolicy"] = "Always".into();
     }
 }
 
 fn require_pull_always(pod: &Value, old: &Value) -> Option<String> {
-    let (field, index) = *containers_without_pull_always(pod, old).first()?;
-    let policy = text(&pod["spec"][field][index], "/imagePullPolicy");
-    Some(
-        FieldError::not_supported(format!("spec.{field}[{index}].imagePullPolicy"), policy, &["Always"])
-            .to_string(),
-    )
+    let position = *containers_without_pull_always(pod, old).first()?;
+    let path = format!("spec.{}[{}].imagePullPolicy", position.field, position.index);
+    let policy = text(position.get(pod), "/imagePullPolicy");
+    Some(FieldError::not_supported(path, policy, &["Always"]).to_string())
 }
 
-fn add_extended_resource_tolerations(pod: &mut Value, _: &Value) {
-    let names = containers(pod)
-        .filter_map(|(.., entry)| entry["resources"]["requests"].as_object())
-        .flat_map(|all| all.keys());
-    let extended: BTreeSet<_> =
-        names.filter(|name| name.contains('/') && !name.contains("kubernetes.io/")).collect();
-    let desired =
-        extended.into_iter().map(|key| json!({"key": key, "operator": "Exists", "effect": "NoSchedule"}));
-    let existing = list(pod, "/spec/tolerations");
-    let all: Vec<Value> =
-        existing.iter().cloned().chain(desired.filter(|entry| !existing.contains(entry))).collect();
-    if !all.is_empty() {
-        field_mut(pod, "spec").insert("tolerations".to_owned(), all.into());
+/// Makes a pod tolerate the taints that are named after the extended resources that it requests.
+fn add_extended_resource_tolerations(pod: &mut Value, _old: &Value) {
+    let extended_resources: BTreeSet<&String> = containers(pod)
+        .filter_map(|(_, container)| container["resources"]["requests"].as_object())
+        .flat_map(Map::keys)
+        .filter(|name| name.contains('/') && !name.contains("kubernetes.io/"))
+        .collect();
+
+    let mut tolerations = list(pod, "/spec/tolerations").to_vec();
+    for resource in extended_resources {
+        let toleration = json!({"key": resource, "operator": "Exists", "effect": "NoSchedule"});
+        if !tolerations.contains(&toleration) {
+            tolerations.push(toleration);
+        }
+    }
+
+    if !tolerations.is_empty() {
+        field_mut(pod, "spec").insert("tolerations".to_owned(), tolerations.into());
     }
 }
 
+/// Rejects a new pod whose required anti-affinity has a topology other than the node.
 fn require_hostname_anti_affinity(pod: &Value, old: &Value) -> Option<String> {
-    const HOST: &str = "kubernetes.io/hostname";
+    const HOSTNAME: &str = "kubernetes.io/hostname";
+    if !old.is_null() {
+        return None;
+    }
+
     let terms = list(pod, "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution");
-    let key =
-        terms.iter().map(|term| text(term, "/topologyKey")).find(|key| *key != HOST && old.is_null())?;
+    let key = terms.iter().map(|term| text(term, "/topologyKey")).find(|key| *key != HOSTNAME)?;
     Some(format!(
-        "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {key} but only key {HOST} is allowed"
+        "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {key} but only key {HOSTNAME} is allowed"
     ))
 }
 
@@ -171,23 +202,20 @@ impl Admission for Unprivileged {
         _: &dyn Lookup,
     ) -> Result<()> {
         let Some(pointer) = pod_security::pod_pointer(review) else { return Ok(()) };
-        let [pod, old] =
-            [new, old].map(|object| object.and_then(|object| object.at(pointer)).unwrap_or_default());
-        let is_privileged = |container: &Value| container["securityContext"]["privileged"] == true;
-        let found = containers(pod).filter(|(field, index, container)| {
-            is_privileged(container) && *container != &old["spec"][*field][*index]
-        });
-        let paths = found
-            .map(|(field, index, _)| format!("{pointer}/spec/{field}[{index}]/securityContext/privileged"));
-        let errors = paths
-            .map(|path| FieldError::forbidden(path[1..].replace('/', "."), "disallowed by cluster policy"));
-        let errors: Vec<_> = errors.collect();
-        let kind = review.kind.kind.to_string();
-        let group = review.kind.group.to_string();
-        if errors.is_empty() {
-            Ok(())
-        } else {
-            Err(Error::Invalid { kind, group, name: review.name.to_owned(), errors })
+        let pod = new.and_then(|new| new.at(pointer)).unwrap_or_default();
+        let old_pod = old.and_then(|old| old.at(pointer)).unwrap_or_default();
+
+        let mut errors = Vec::new();
+        for (position, container) in containers(pod) {
+            // An unchanged container passes, so that an object that is already privileged can still be updated.
+            if container["securityContext"]["privileged"] == true && container != position.get(old_pod) {
+                let ContainerPosition { field, index } = position;
+                let pointer = format!("{pointer}/spec/{field}[{index}]/securityContext/privileged");
+                let path = pointer.trim_start_matches('/').replace('/', ".");
+                errors.push(FieldError::forbidden(path, "disallowed by cluster policy"));
+            }
         }
+
+        if errors.is_empty() { Ok(()) } else { Err(review.invalid_fields(errors)) }
     }
 }

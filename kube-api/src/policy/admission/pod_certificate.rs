@@ -20,7 +20,10 @@ const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(5);
 /// Authorizes the signing of PodCertificateRequests. Upstream does this in validation, so the plugin cannot
 /// be disabled.
 #[derive(Debug)]
-pub(super) struct PodCertificateSigning(pub(super) Arc<dyn Authorizer>, pub(super) Clock);
+pub(super) struct PodCertificateSigning {
+    pub(super) authorizer: Arc<dyn Authorizer>,
+    pub(super) clock: Clock,
+}
 
 #[async_trait]
 impl Admission for PodCertificateSigning {
@@ -35,22 +38,25 @@ impl Admission for PodCertificateSigning {
         old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        let Some((new, old)) = object.zip(old).filter(|(new, old)| new["status"] != old["status"]) else {
+        let (Some(new), Some(old)) = (object, old) else { return Ok(()) };
+        if new["status"] == old["status"] {
             return Ok(());
-        };
+        }
+
+        // Take the signer from the stored object, so that the client cannot substitute another.
         let name = text(old, "/spec/signerName");
-        let start = text(new, "/status/notBefore");
-        if !signer::is_authorized_for_signer(&*self.0, review.user, "sign", name).await {
+        if !signer::is_authorized_for_signer(&*self.authorizer, review.user, "sign", name).await {
             let detail =
                 format!("User {:?} is not permitted to \"sign\" for signer {name:?}", review.user.name);
             return Err(review.invalid(FieldError::forbidden("spec.signerName", detail)));
         }
-        if start
-            .parse()
-            .is_ok_and(|start: Timestamp| start.duration_since(self.1.now()).abs() > MAX_CLOCK_SKEW)
+
+        let not_before = text(new, "/status/notBefore");
+        if let Ok(time) = not_before.parse::<Timestamp>()
+            && time.duration_since(self.clock.now()).abs() > MAX_CLOCK_SKEW
         {
             let detail = "must be set to within 5 minutes of kube-apiserver's current time";
-            return Err(review.invalid(FieldError::invalid("status.notBefore", start, detail)));
+            return Err(review.invalid(FieldError::invalid("status.notBefore", not_before, detail)));
         }
         Ok(())
     }

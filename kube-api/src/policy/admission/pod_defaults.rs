@@ -4,15 +4,17 @@
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
+use kube_api_schema::object::text;
 use serde_json::{Value, json};
 
 use super::{Admission, Operation, Review};
 
-const TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
-
 /// The plugin, with the default `tolerationSeconds` for the `not-ready` and `unreachable` taints.
 #[derive(Debug)]
-pub(super) struct DefaultTolerationSeconds(pub(super) [i64; 2]);
+pub(super) struct DefaultTolerationSeconds {
+    pub(super) not_ready_seconds: i64,
+    pub(super) unreachable_seconds: i64,
+}
 
 #[async_trait]
 impl Admission for DefaultTolerationSeconds {
@@ -30,21 +32,28 @@ impl Admission for DefaultTolerationSeconds {
         let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) else { return Ok(()) };
         let tolerations = spec.entry("tolerations").or_insert_with(|| json!([]));
         let Some(tolerations) = tolerations.as_array_mut() else { return Ok(()) };
-        for (key, seconds) in TAINTS.into_iter().zip(self.0) {
-            if !tolerations.iter().any(|t| tolerates(t, key)) {
-                tolerations.push(json!({
-                    "key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds,
-                }));
-            }
-        }
+
+        add_if_missing(tolerations, "node.kubernetes.io/not-ready", self.not_ready_seconds);
+        add_if_missing(tolerations, "node.kubernetes.io/unreachable", self.unreachable_seconds);
         Ok(())
     }
 }
 
-fn tolerates(toleration: &Value, key: &str) -> bool {
-    let is_empty_or = |field: &str, also: &str| {
-        let value = toleration[field].as_str().unwrap_or_default();
-        value.is_empty() || value == also
-    };
-    is_empty_or("key", key) && is_empty_or("effect", "NoExecute")
+/// Adds a toleration for the `NoExecute` taint with this key, unless one applies to it already.
+fn add_if_missing(tolerations: &mut Vec<Value>, taint_key: &str, seconds: i64) {
+    if tolerations.iter().any(|toleration| tolerates(toleration, taint_key)) {
+        return;
+    }
+    tolerations.push(json!({
+        "key": taint_key,
+        "operator": "Exists",
+        "effect": "NoExecute",
+        "tolerationSeconds": seconds,
+    }));
+}
+
+fn tolerates(toleration: &Value, taint_key: &str) -> bool {
+    // An empty key or effect matches every taint.
+    let key = text(toleration, "/key");
+    (key.is_empty() || key == taint_key) && matches!(text(toleration, "/effect"), "" | "NoExecute")
 }

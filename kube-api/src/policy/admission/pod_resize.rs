@@ -13,9 +13,12 @@ use serde_json::{Value, json};
 
 use super::{Admission, Review, totals};
 
-/// A resize plugin: its name, and a function from the new pod, the old pod and the node to a denial.
+/// A plugin that checks a resize against the pod's node.
 #[derive(Debug)]
-pub(super) struct PodResizePlugin(&'static str, fn(&Value, &Value, &Value) -> Option<Denial>);
+struct PodResizePlugin {
+    name: &'static str,
+    check: fn(new: &Value, old: &Value, node: &Value) -> Option<Denial>,
+}
 
 struct Denial {
     message: String,
@@ -36,16 +39,15 @@ impl Denial {
 
 pub(super) fn plugins() -> [Arc<dyn Admission>; 2] {
     [
-        PodResizePlugin("NodeDeclaredFeatureValidator", check_declared_features),
-        PodResizePlugin("PodResizeValidator", check_feasibility),
+        Arc::new(PodResizePlugin { name: "NodeDeclaredFeatureValidator", check: check_declared_features }),
+        Arc::new(PodResizePlugin { name: "PodResizeValidator", check: check_feasibility }),
     ]
-    .map(|plugin| Arc::new(plugin) as _)
 }
 
 #[async_trait]
 impl Admission for PodResizePlugin {
     fn name(&self) -> &str {
-        self.0
+        self.name
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
@@ -59,54 +61,81 @@ impl Admission for PodResizePlugin {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let resized = object.zip(old).filter(|(new, old)| new["spec"] != old["spec"]);
-        let Some((new, old)) = resized.filter(|(new, _)| !text(new, "/spec/nodeName").is_empty()) else {
+        let (Some(new), Some(old)) = (object, old) else { return Ok(()) };
+        let node_name = text(new, "/spec/nodeName");
+        if node_name.is_empty() || new["spec"] == old["spec"] {
             return Ok(());
+        }
+
+        let Some(node) = lookup.get("", "nodes", "", node_name).await? else {
+            return Err(Error::forbidden(review.target(), format!("node {node_name:?} not found")));
         };
-        let name = text(new, "/spec/nodeName");
-        let denial = match lookup.get("", "nodes", "", name).await? {
-            Some(node) => (self.1)(new, old, &node),
-            None => Some(Denial { message: format!("node {name:?} not found"), cause: None }),
-        };
-        denial.map_or(Ok(()), |denial| Err(denial.into_error(review.target())))
+        match (self.check)(new, old, &node) {
+            Some(denial) => Err(denial.into_error(review.target())),
+            None => Ok(()),
+        }
     }
 }
 
+/// Denies a resize that needs a feature that is missing from the node's `status.declaredFeatures`.
 fn check_declared_features(new: &Value, old: &Value, node: &Value) -> Option<Denial> {
+    if new.at("/spec/resources").is_some()
+        && let Some(denial) = require_feature(node, "InPlacePodLevelResourcesVerticalScaling")
+    {
+        return Some(denial);
+    }
+    if resizes_init_container(new, old) {
+        return require_feature(node, "InPlacePodVerticalScalingInitContainers");
+    }
+    None
+}
+
+/// Whether an init container changes that is not a sidecar.
+fn resizes_init_container(new: &Value, old: &Value) -> bool {
     let mut pairs = list(new, "/spec/initContainers").iter().zip(list(old, "/spec/initContainers"));
-    let resizes_init_container = pairs.any(|(now, then)| now != then && then["restartPolicy"] != "Always");
-    let needed = [
-        ("InPlacePodLevelResourcesVerticalScaling", new.at("/spec/resources").is_some()),
-        ("InPlacePodVerticalScalingInitContainers", resizes_init_container),
-    ];
-    let is_declared = |name: &str| list(node, "/status/declaredFeatures").iter().any(|it| it == name);
-    let (name, _) = needed.into_iter().find(|(name, is_needed)| *is_needed && !is_declared(name))?;
-    let message = format!(
-        "pod update requires the feature {name}, which node {:?} does not declare",
-        text(node, "/metadata/name")
-    );
+    pairs.any(|(new, old)| new != old && old["restartPolicy"] != "Always")
+}
+
+fn require_feature(node: &Value, feature: &str) -> Option<Denial> {
+    if list(node, "/status/declaredFeatures").iter().any(|declared| declared == feature) {
+        return None;
+    }
+
+    let name = text(node, "/metadata/name");
+    let message = format!("pod update requires the feature {feature}, which node {name:?} does not declare");
     Some(Denial { message, cause: None })
 }
 
+/// Denies a resize on a node that is not Linux, or whose allocatable resources are less than the pod requests.
 fn check_feasibility(new: &Value, _old: &Value, node: &Value) -> Option<Denial> {
-    if let Some(os) = node["metadata"]["labels"]["kubernetes.io/os"].as_str().filter(|os| *os != "linux") {
+    if let Some(os) = node["metadata"]["labels"]["kubernetes.io/os"].as_str()
+        && os != "linux"
+    {
         let name = text(node, "/metadata/name");
         let message = format!("pod resize is only supported on linux nodes, node {name:?} is {os:?}");
         return Some(Denial { message, cause: Some("UnsupportedPlatform") });
     }
 
-    let lists = [totals::of_pod(&new["spec"], "requests"), totals::amounts(&node["status"]["allocatable"])];
-    let shortage = |name: &str| {
-        let amounts = [lists[0].get(name)?, lists[1].get(name)?];
-        let [requested, allocatable] =
-            amounts.map(|amount| if name == "cpu" { amount.millis() } else { amount.value() });
-        (requested > allocatable)
-            .then(|| format!("{name}, requested: {requested}, allocatable: {allocatable}"))
-    };
-    let shortages: Vec<String> = ["cpu", "memory"].into_iter().filter_map(shortage).collect();
+    let requests = totals::of_pod(&new["spec"], "requests");
+    let node_resources = totals::amounts(&node["status"]["allocatable"]);
+
+    let mut shortages = Vec::new();
+    for name in ["cpu", "memory"] {
+        let (Some(request), Some(limit)) = (requests.get(name), node_resources.get(name)) else { continue };
+
+        // CPU is compared and reported in millicores, and memory in bytes.
+        let requested = if name == "cpu" { request.millis() } else { request.value() };
+        let allocatable = if name == "cpu" { limit.millis() } else { limit.value() };
+        if requested > allocatable {
+            shortages.push(format!("{name}, requested: {requested}, allocatable: {allocatable}"));
+        }
+    }
+    if shortages.is_empty() {
+        return None;
+    }
 
     let message = format!("node didn't have enough allocatable resources: {}", shortages.join("; "));
-    (!shortages.is_empty()).then_some(Denial { message, cause: Some("NodeCapacity") })
+    Some(Denial { message, cause: Some("NodeCapacity") })
 }
 
 #[cfg(test)]

@@ -7,16 +7,12 @@ use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{field_mut, meta, text};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::{Admission, Operation, Review};
 
 #[derive(Debug)]
 pub(super) struct Priority;
-
-fn is_priority_class(review: &Review<'_>) -> bool {
-    review.is(review.operation, "scheduling.k8s.io", "priorityclasses")
-}
 
 #[async_trait]
 impl Admission for Priority {
@@ -33,17 +29,20 @@ impl Admission for Priority {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let class = match (old, text(pod, "/spec/priorityClassName")) {
-            _ if is_priority_class(review) => return Ok(()),
-            (Some(old), _) => {
-                preserve_priority(pod, old);
-                return Ok(());
-            }
-            (None, "") => default_class(lookup).await?,
-            (None, named) => get_priority_class(review, lookup, named).await?,
+        if is_priority_class(review) {
+            return Ok(());
+        }
+        if let Some(old) = old {
+            preserve_priority(pod, old);
+            return Ok(());
+        }
+
+        let class = match text(pod, "/spec/priorityClassName") {
+            "" => default_class(lookup).await?,
+            name => Some(get_priority_class(review, lookup, name).await?),
         };
         set_priority(pod, class.as_deref().unwrap_or_default())
-            .map_err(|detail| Error::forbidden(review.target(), detail))
+            .map_err(|conflict| Error::forbidden(review.target(), conflict))
     }
 
     async fn validate(
@@ -53,23 +52,32 @@ impl Admission for Priority {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let is_default = |class: Option<&Value>| class.is_some_and(|class| class["globalDefault"] == true);
-        let detail =
-            if new.is_none() && matches!(review.name, "system-node-critical" | "system-cluster-critical") {
-                "this is a system priority class and cannot be deleted".to_owned()
-            } else if is_default(new)
-                && !is_default(old)
-                && let Some(other) = default_class(lookup).await?
-            {
-                format!(
-                    "PriorityClass {} is already marked as default. Only one default can exist",
-                    meta(&other, "name")
-                )
-            } else {
-                return Ok(());
-            };
-        Err(Error::forbidden(review.target(), detail))
+        if new.is_none() && matches!(review.name, "system-node-critical" | "system-cluster-critical") {
+            let detail = "this is a system priority class and cannot be deleted";
+            return Err(Error::forbidden(review.target(), detail));
+        }
+
+        let becomes_default = new.is_some_and(is_default) && !old.is_some_and(is_default);
+        if becomes_default && let Some(other) = default_class(lookup).await? {
+            let name = meta(&other, "name");
+            let detail =
+                format!("PriorityClass {name} is already marked as default. Only one default can exist");
+            return Err(Error::forbidden(review.target(), detail));
+        }
+        Ok(())
     }
+}
+
+/// A pod sets a field to another value than the one that follows from its PriorityClass.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the {description} ({given}) must not be provided in pod spec; priority admission controller computed \
+     {computed} from the given PriorityClass name"
+)]
+struct PriorityConflict {
+    description: &'static str,
+    given: String,
+    computed: String,
 }
 
 /// Keeps the stored `priority` and `preemptionPolicy` if an update omits them, so that a manifest can be reapplied.
@@ -82,41 +90,57 @@ fn preserve_priority(pod: &mut Value, old: &Value) {
 }
 
 /// Sets a pod's priority and preemption policy from its PriorityClass, which is `null` if it has none.
-fn set_priority(pod: &mut Value, class: &Value) -> Result<(), String> {
-    let value = Value::from(class["value"].as_i64().unwrap_or(0));
-    let policy = Value::from(class["preemptionPolicy"].as_str().unwrap_or("PreemptLowerPriority"));
+fn set_priority(pod: &mut Value, class: &Value) -> Result<(), PriorityConflict> {
+    let priority = class["value"].as_i64().unwrap_or(0);
+    let policy = class["preemptionPolicy"].as_str().unwrap_or("PreemptLowerPriority");
+
     let spec = field_mut(pod, "spec");
-    for (key, description, value) in [
-        ("priority", "integer value of priority", value),
-        ("preemptionPolicy", "string value of PreemptionPolicy", policy),
-    ] {
-        if let Some(given) = spec.get(key).filter(|given| **given != value) {
-            let [given, value] = [given, &value].map(|value| value.to_string().replace('"', ""));
-            return Err(format!(
-                "the {description} ({given}) must not be provided in pod spec; priority admission controller computed {value} from the given PriorityClass name"
-            ));
-        }
-        spec.insert(key.to_owned(), value);
-    }
+    set_computed(spec, "priority", priority.into(), "integer value of priority")?;
+    set_computed(spec, "preemptionPolicy", policy.into(), "string value of PreemptionPolicy")?;
     if !class.is_null() {
         spec.insert("priorityClassName".to_owned(), meta(class, "name").into());
     }
     Ok(())
 }
 
-async fn get_priority_class(
-    review: &Review<'_>,
-    lookup: &dyn Lookup,
-    name: &str,
-) -> Result<Option<Arc<Value>>> {
-    let class = lookup.get("scheduling.k8s.io", "priorityclasses", "", name).await?;
-    let missing =
-        || Error::forbidden(review.target(), format!("no PriorityClass with name {name} was found"));
-    class.ok_or_else(missing).map(Some)
+/// Sets a field that the client may only leave out or set to the same value.
+fn set_computed(
+    spec: &mut Map<String, Value>,
+    key: &str,
+    computed: Value,
+    description: &'static str,
+) -> Result<(), PriorityConflict> {
+    if let Some(given) = spec.get(key)
+        && *given != computed
+    {
+        return Err(PriorityConflict { description, given: unquoted(given), computed: unquoted(&computed) });
+    }
+    spec.insert(key.to_owned(), computed);
+    Ok(())
 }
 
+fn unquoted(value: &Value) -> String {
+    value.to_string().replace('"', "")
+}
+
+async fn get_priority_class(review: &Review<'_>, lookup: &dyn Lookup, name: &str) -> Result<Arc<Value>> {
+    let class = lookup.get("scheduling.k8s.io", "priorityclasses", "", name).await?;
+    class.ok_or_else(|| {
+        Error::forbidden(review.target(), format!("no PriorityClass with name {name} was found"))
+    })
+}
+
+/// Returns the default PriorityClass. Concurrent writes can leave several, and then the lowest one applies.
 async fn default_class(lookup: &dyn Lookup) -> Result<Option<Arc<Value>>> {
     let classes = lookup.list("scheduling.k8s.io", "priorityclasses", "").await?;
-    let defaults = classes.into_iter().filter(|c| c["globalDefault"] == true);
-    Ok(defaults.min_by_key(|c| c["value"].as_i64().unwrap_or(i64::MAX)))
+    let defaults = classes.into_iter().filter(|class| is_default(class));
+    Ok(defaults.min_by_key(|class| class["value"].as_i64().unwrap_or(i64::MAX)))
+}
+
+fn is_default(class: &Value) -> bool {
+    class["globalDefault"] == true
+}
+
+fn is_priority_class(review: &Review<'_>) -> bool {
+    review.is(review.operation, "scheduling.k8s.io", "priorityclasses")
 }

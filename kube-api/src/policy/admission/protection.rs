@@ -8,19 +8,21 @@ use serde_json::{Value, json};
 
 use super::{Admission, Operation, Review};
 
-/// The protection finalizer of each resource. A controller removes it once the object is unused.
-const FINALIZERS: [(&str, &str, &str); 3] = [
-    ("", "persistentvolumes", "kubernetes.io/pv-protection"),
-    ("", "persistentvolumeclaims", "kubernetes.io/pvc-protection"),
-    ("storage.k8s.io", "volumeattributesclasses", "kubernetes.io/vac-protection"),
-];
-
 #[derive(Debug)]
 pub(super) struct StorageObjectInUseProtection;
 
+/// Returns the protection finalizer for a new object. A controller removes it once the object is unused.
 fn finalizer(review: &Review<'_>) -> Option<&'static str> {
-    let found = FINALIZERS.iter().find(|(group, plural, _)| review.is(Operation::Create, group, plural));
-    found.map(|(.., finalizer)| *finalizer)
+    if review.operation != Operation::Create || !review.subresource.is_empty() {
+        return None;
+    }
+
+    match (review.kind.group.as_ref(), review.kind.plural.as_ref()) {
+        ("", "persistentvolumes") => Some("kubernetes.io/pv-protection"),
+        ("", "persistentvolumeclaims") => Some("kubernetes.io/pvc-protection"),
+        ("storage.k8s.io", "volumeattributesclasses") => Some("kubernetes.io/vac-protection"),
+        _ => None,
+    }
 }
 
 #[async_trait]

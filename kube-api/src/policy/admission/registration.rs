@@ -4,9 +4,9 @@
 use async_trait::async_trait;
 use kube_api_cel::{Environment, Type};
 use kube_api_kinds::lookup::Lookup;
-use kube_api_schema::error::{Error, Result};
+use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
-use kube_api_schema::object::text;
+use kube_api_schema::object::{list, text};
 use serde_json::Value;
 
 use super::expression::{environment, request_environment, with_authorizer};
@@ -53,44 +53,40 @@ impl Admission for Expressions {
         old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
+        let Some(object) = object else { return Ok(()) };
+
         // Skip unchanged objects, so that expressions that are already stored stay accepted.
-        let same = |key: &str| old.is_some_and(|old| object.is_some_and(|new| new.get(key) == old.get(key)));
-        let Some(object) = object.filter(|_| !(same("spec") && same("webhooks"))) else { return Ok(()) };
-        let errors = expression_errors(object, old.unwrap_or(&Value::Null));
-        if errors.is_empty() {
+        if let Some(old) = old
+            && object.get("spec") == old.get("spec")
+            && object.get("webhooks") == old.get("webhooks")
+        {
             return Ok(());
         }
-        let kind = review.kind.kind.to_string();
-        let group = review.kind.group.to_string();
-        Err(Error::Invalid { kind, group, name: review.name.to_owned(), errors })
+
+        let errors = expression_errors(object, old.unwrap_or_default());
+        if errors.is_empty() { Ok(()) } else { Err(review.invalid_fields(errors)) }
     }
 }
 
-fn items<'v>(value: &'v Value, key: &str) -> impl Iterator<Item = (usize, &'v Value)> {
-    value.get(key).and_then(Value::as_array).into_iter().flatten().enumerate()
-}
-
-/// Returns the errors in the CEL expressions of a webhook configuration or an admission policy. An expression that
-/// `stored` has too needs only what earlier releases required.
+/// Returns the errors in the CEL expressions of a webhook configuration or an admission policy.
+///
+/// An expression that also occurs in `stored` need only compile in the lenient environment that evaluates it, so that
+/// an object that an earlier release accepted can still be updated.
 pub(super) fn expression_errors(object: &Value, stored: &Value) -> Vec<FieldError> {
-    let mut check = ExpressionCheck { stored, errors: Vec::new() };
-    for (index, webhook) in items(object, "webhooks") {
-        check.items(
-            &Environments::new(&Value::Null),
-            webhook,
-            &format!("webhooks[{index}]"),
-            &MATCH_CONDITION,
-        );
+    let mut checker = ExpressionChecker { stored, errors: Vec::new() };
+    for (index, webhook) in list(object, "/webhooks").iter().enumerate() {
+        // A webhook has neither parameters nor mutations.
+        let environments = Environments::new(&Value::Null);
+        checker.check_field(&environments, webhook, &format!("webhooks[{index}]"), &MATCH_CONDITION);
     }
 
     if let Some(spec) = object.get("spec") {
-        check.policy(spec);
+        checker.check_policy(spec);
     }
-    check.errors
+    checker.errors
 }
 
-/// The environments of a new expression and of a stored one.
-#[derive(Clone)]
+/// The strict environment for new expressions, and the lenient one for stored expressions.
 struct Environments {
     new: Environment,
     stored: Environment,
@@ -98,32 +94,34 @@ struct Environments {
 
 impl Environments {
     fn new(spec: &Value) -> Self {
-        let Self { new, stored } = Self::without_authorizer(spec);
-        Self { new: with_authorizer(new), stored }
-    }
-
-    /// Only a new expression lacks the authorizer.
-    fn without_authorizer(spec: &Value) -> Self {
-        let has_params = spec["paramKind"].is_object();
-        let new = request_environment(Type::admission_request(), Type::admission_namespace());
-        let new = if has_params { new.with("params", Type::dynamic()) } else { new };
-
-        let stored = environment(has_params);
-        Self { new, stored: if spec.get("mutations").is_some() { stored.with_patches() } else { stored } }
+        let mut stored = environment(spec["paramKind"].is_object());
+        if spec.get("mutations").is_some() {
+            stored = stored.with_patches();
+        }
+        Self { new: with_authorizer(typed_environment(spec)), stored }
     }
 }
 
-struct ExpressionCheck<'s> {
+/// Builds an environment in which `request` and `namespaceObject` have their real types. It has no `authorizer`.
+fn typed_environment(spec: &Value) -> Environment {
+    let environment = request_environment(Type::admission_request(), Type::admission_namespace());
+    if spec["paramKind"].is_object() { environment.with("params", Type::dynamic()) } else { environment }
+}
+
+/// Collects the errors in the expressions of one object.
+struct ExpressionChecker<'s> {
+    /// The stored version of the object, or `null`.
     stored: &'s Value,
     errors: Vec<FieldError>,
 }
 
-impl ExpressionCheck<'_> {
-    fn policy(&mut self, spec: &Value) {
+impl ExpressionChecker<'_> {
+    fn check_policy(&mut self, spec: &Value) {
+        // Match conditions are checked before the variables are defined, so that they cannot use them.
         let mut environments = Environments::new(spec);
-        self.items(&environments, spec, "spec", &MATCH_CONDITION);
+        self.check_field(&environments, spec, "spec", &MATCH_CONDITION);
 
-        for (index, variable) in items(spec, VARIABLE.list) {
+        for (index, variable) in list(spec, "/variables").iter().enumerate() {
             let name = text(variable, "/name");
             let expression = text(variable, "/expression");
             let new = environments.new.define(name, expression);
@@ -137,54 +135,81 @@ impl ExpressionCheck<'_> {
             }
         }
 
-        let for_messages = Environments::without_authorizer(spec).new.with_definitions_of(&environments.new);
-        self.items(&Environments { new: for_messages, ..environments.clone() }, spec, "spec", &MESSAGE);
+        // A new `messageExpression` can use the variables, but not the authorizer.
+        let for_messages = Environments {
+            new: typed_environment(spec).with_definitions_of(&environments.new),
+            stored: environments.stored.clone(),
+        };
+        self.check_field(&for_messages, spec, "spec", &MESSAGE);
 
         if spec.get("mutations").is_some() {
             environments.new = environments.new.with_patches();
         }
-        POLICY_FIELDS.iter().for_each(|field| self.items(&environments, spec, "spec", field));
-    }
-
-    /// Checks one field of each item of a list in `parent`, which is at `path`.
-    fn items(&mut self, environments: &Environments, parent: &Value, path: &str, field: &ExpressionField) {
-        for (index, expression) in field.expressions(parent).filter(|(_, text)| !text.trim().is_empty()) {
-            let Err(detail) = field.check(&environments.new, expression) else { continue };
-            if !(self.is_stored(field, expression) && field.accepts_stored(&environments.stored, expression))
-            {
-                let path = format!("{path}.{}[{index}].{}", field.list, field.path);
-                self.errors.push(FieldError::invalid(path, expression, detail));
-            }
+        for field in &POLICY_FIELDS {
+            self.check_field(&environments, spec, "spec", field);
         }
     }
 
+    /// Checks one field of each item of a list in `parent`, which is at `path`.
+    fn check_field(
+        &mut self,
+        environments: &Environments,
+        parent: &Value,
+        path: &str,
+        field: &ExpressionField,
+    ) {
+        for (index, expression) in field.expressions(parent).into_iter().enumerate() {
+            if expression.trim().is_empty() {
+                continue;
+            }
+            let Some(detail) = field.validation_message(&environments.new, expression) else { continue };
+            if self.is_stored(field, expression) && field.accepts_stored(&environments.stored, expression) {
+                continue;
+            }
+
+            let path = format!("{path}.{}[{index}].{}", field.list, field.path);
+            self.errors.push(FieldError::invalid(path, expression, detail));
+        }
+    }
+
+    /// Whether the stored object has the same expression in this field, at any index.
     fn is_stored(&self, field: &ExpressionField, expression: &str) -> bool {
-        let parents =
-            items(self.stored, "webhooks").map(|(_, webhook)| webhook).chain(self.stored.get("spec"));
-        parents.flat_map(|parent| field.expressions(parent)).any(|(_, stored)| stored == expression)
+        let webhooks = list(self.stored, "/webhooks");
+        webhooks.iter().any(|webhook| field.expressions(webhook).contains(&expression))
+            || field.expressions(&self.stored["spec"]).contains(&expression)
     }
 }
 
 impl ExpressionField {
-    fn expressions<'v>(&self, parent: &'v Value) -> impl Iterator<Item = (usize, &'v str)> {
+    /// Returns the expression of each item of the list, which is empty if the item has none.
+    fn expressions<'v>(&self, parent: &'v Value) -> Vec<&'v str> {
+        let Some(items) = parent[self.list].as_array() else { return Vec::new() };
         let pointer = format!("/{}", self.path.replace('.', "/"));
-        items(parent, self.list).map(move |(index, item)| (index, text(item, &pointer)))
+        items.iter().map(|item| text(item, &pointer)).collect()
     }
 
-    fn check(&self, environment: &Environment, expression: &str) -> Result<(), String> {
-        let program = environment.compile(expression).map_err(|error| error.detail())?;
+    /// Returns the message for a new expression that does not compile or has the wrong type.
+    fn validation_message(&self, environment: &Environment, expression: &str) -> Option<String> {
+        let program = match environment.compile(expression) {
+            Ok(program) => program,
+            Err(error) => return Some(error.detail()),
+        };
+
         let result = format!("{:#}", program.result());
         match self.results {
-            results if results.contains(&result.as_str()) => Ok(()),
-            [only] => Err(format!("must evaluate to {only} but got {result}")),
-            results => Err(format!("must evaluate to one of [{}] but got {result}", results.join(" "))),
+            results if results.contains(&result.as_str()) => None,
+            [only] => Some(format!("must evaluate to {only} but got {result}")),
+            results => Some(format!("must evaluate to one of [{}] but got {result}", results.join(" "))),
         }
     }
 
-    /// An audit annotation could have any type.
+    /// Whether an expression passes the lenient check for stored expressions.
     fn accepts_stored(&self, environment: &Environment, expression: &str) -> bool {
-        let fits = |result: &Type| result.is_dynamic() || self.results.contains(&result.to_string().as_str());
-        environment.compile(expression).is_ok_and(|program| self.results.len() > 1 || fits(program.result()))
+        let Ok(program) = environment.compile(expression) else { return false };
+
+        // Only an audit annotation has several result types, and a stored one may have any type.
+        let result = program.result();
+        self.results.len() > 1 || result.is_dynamic() || self.results.contains(&result.to_string().as_str())
     }
 }
 

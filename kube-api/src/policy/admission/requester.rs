@@ -18,9 +18,8 @@ pub(super) struct CertificateRequester;
 #[async_trait]
 impl Admission for CertificateRequester {
     fn handles(&self, review: &Review<'_>) -> bool {
-        let is_csr_write =
-            |operation| review.is(operation, "certificates.k8s.io", "certificatesigningrequests");
-        is_csr_write(Operation::Create) || is_csr_write(Operation::Update)
+        review.is(Operation::Create, "certificates.k8s.io", "certificatesigningrequests")
+            || review.is(Operation::Update, "certificates.k8s.io", "certificatesigningrequests")
     }
 
     async fn admit(
@@ -34,16 +33,24 @@ impl Admission for CertificateRequester {
         let user = review.user;
         let requester =
             json!({"username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra});
+
+        // An update keeps the user who created the request.
         let source = old.and_then(|old| old.get("spec")).unwrap_or(&requester);
         for field in USER_FIELDS {
-            let value = source
-                .get(field)
-                .filter(|value| **value != "" && !value.as_object().is_some_and(serde_json::Map::is_empty));
-            match value {
-                Some(value) => spec.insert(field.to_owned(), value.clone()),
-                None => spec.remove(field),
+            match source.get(field) {
+                Some(value) if !is_empty(value) => spec.insert(field.to_owned(), value.clone()),
+                _ => spec.remove(field),
             };
         }
         Ok(())
+    }
+}
+
+/// Whether a value is an empty string or map, which is left out of the object.
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::String(text) => text.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+        _ => false,
     }
 }

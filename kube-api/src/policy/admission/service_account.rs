@@ -14,6 +14,9 @@ use super::{Admission, Operation, Review, mountable_secrets};
 
 const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const VOLUME_NAME_PREFIX: &str = "kube-api-access-";
+/// The file mode and the token lifetime of the projected volume. Both are upstream's.
+const VOLUME_FILE_MODE: u32 = 0o644;
+const TOKEN_EXPIRATION_SECONDS: u32 = 3607;
 
 #[derive(Debug)]
 pub(super) struct ServiceAccount {
@@ -39,27 +42,33 @@ impl Admission for ServiceAccount {
             return Ok(());
         }
         if is_mirror(object) {
-            return validate_mirror_pod(review, object);
+            return match mirror_pod_denial(object) {
+                Some(detail) => Err(Error::forbidden(review.target(), detail)),
+                None => Ok(()),
+            };
         }
-        let given = text(object, "/spec/serviceAccountName");
-        let name = if given.is_empty() { "default" } else { given }.to_owned();
+
+        let name = match text(object, "/spec/serviceAccountName") {
+            "" => "default".to_owned(),
+            given => given.to_owned(),
+        };
         let account = self.get_account(review, &name, lookup).await?;
-        let Some(spec) = object.get_mut("spec").filter(|s| s.is_object()) else { return Ok(()) };
+
+        let Some(spec) = object.get_mut("spec").filter(|spec| spec.is_object()) else { return Ok(()) };
         spec["serviceAccountName"] = name.as_str().into();
         spec["serviceAccount"] = name.as_str().into();
-        let secrets = account.field("imagePullSecrets").filter(|s| s.is_array());
-        if let (None, Some(secrets)) = (spec.field("imagePullSecrets"), secrets) {
+
+        if spec.field("imagePullSecrets").is_none()
+            && let Some(secrets) = account.field("imagePullSecrets")
+            && secrets.is_array()
+        {
             spec["imagePullSecrets"] = secrets.clone();
         }
-        let automount =
-            |object: &Value| object.field("automountServiceAccountToken").and_then(Value::as_bool);
-        if automount(spec).or(automount(&account)).unwrap_or(true) {
-            let mut names = list(spec, "/volumes").iter().map(|volume| text(volume, "/name"));
-            let existing = names.find(|name| name.starts_with(VOLUME_NAME_PREFIX)).map(str::to_owned);
-            mount_token(
-                spec,
-                &existing.unwrap_or_else(|| format!("{VOLUME_NAME_PREFIX}{}", lookup.suffix())),
-            );
+
+        // The pod's setting takes precedence over the account's.
+        if automount_setting(spec).or(automount_setting(&account)).unwrap_or(true) {
+            let volume = token_volume_name(spec, lookup);
+            mount_token(spec, &volume);
         }
         Ok(())
     }
@@ -72,22 +81,26 @@ impl Admission for ServiceAccount {
         _old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let needs_check = |pod: &&Value| !is_mirror(pod) && mountable_secrets::uses_secrets(pod);
-        let Some(pod) = object.filter(needs_check) else { return Ok(()) };
+        let Some(pod) = object else { return Ok(()) };
+        if is_mirror(pod) || !mountable_secrets::uses_secrets(pod) {
+            return Ok(());
+        }
+
         let account = self.get_account(review, text(pod, "/spec/serviceAccountName"), lookup).await?;
-        let denial = mountable_secrets::denial_reason(&account, pod, is_ephemeral_containers_update(review));
-        denial.map_or(Ok(()), |detail| Err(Error::forbidden(review.target(), detail)))
+        if !mountable_secrets::is_enforced(&account) {
+            return Ok(());
+        }
+
+        let denial = if is_ephemeral_containers_update(review) {
+            mountable_secrets::ephemeral_containers_denial(&account, pod)
+        } else {
+            mountable_secrets::pod_denial(&account, pod)
+        };
+        match denial {
+            Some(detail) => Err(Error::forbidden(review.target(), detail)),
+            None => Ok(()),
+        }
     }
-}
-
-fn is_mirror(pod: &Value) -> bool {
-    pod["metadata"]["annotations"].get("kubernetes.io/config.mirror").is_some()
-}
-
-/// Whether the request updates a pod's `ephemeralcontainers` subresource.
-fn is_ephemeral_containers_update(review: &Review<'_>) -> bool {
-    let is_pod = review.kind.group.is_empty() && review.kind.plural == "pods";
-    is_pod && review.operation == Operation::Update && review.subresource == "ephemeralcontainers"
 }
 
 impl ServiceAccount {
@@ -108,52 +121,89 @@ impl ServiceAccount {
     }
 }
 
-/// Rejects a mirror pod that references a ServiceAccount, Secret, token projection or ResourceClaim.
-fn validate_mirror_pod(review: &Review<'_>, object: &Value) -> Result<()> {
-    let refuse =
-        |what: &str| Err(Error::forbidden(review.target(), format!("a mirror pod may not reference {what}")));
-    if !text(object, "/spec/serviceAccountName").is_empty() {
-        return refuse("service accounts");
-    }
-    if mountable_secrets::uses_secrets(object) {
-        return refuse("secrets");
-    }
-    let volumes = object.at("/spec/volumes").and_then(Value::as_array).into_iter().flatten();
-    let mut sources = volumes.filter_map(|volume| volume.at("/projected/sources")?.as_array()).flatten();
-    if sources.any(|source| source.field("serviceAccountToken").is_some()) {
-        let detail = "a mirror pod may not use ServiceAccountToken volume projections";
-        return Err(Error::forbidden(review.target(), detail));
-    }
-    if object.at("/spec/resourceClaims").is_some() {
-        return refuse("resource claims");
-    }
-    Ok(())
+fn is_mirror(pod: &Value) -> bool {
+    pod["metadata"]["annotations"].get("kubernetes.io/config.mirror").is_some()
 }
 
+/// Whether the request updates a pod's `ephemeralcontainers` subresource.
+fn is_ephemeral_containers_update(review: &Review<'_>) -> bool {
+    let is_pod = review.kind.group.is_empty() && review.kind.plural == "pods";
+    is_pod && review.operation == Operation::Update && review.subresource == "ephemeralcontainers"
+}
+
+/// Returns the denial message if a mirror pod references a ServiceAccount, Secret, token or ResourceClaim.
+fn mirror_pod_denial(pod: &Value) -> Option<&'static str> {
+    if !text(pod, "/spec/serviceAccountName").is_empty() {
+        return Some("a mirror pod may not reference service accounts");
+    }
+    if mountable_secrets::uses_secrets(pod) {
+        return Some("a mirror pod may not reference secrets");
+    }
+
+    let mut sources = list(pod, "/spec/volumes").iter().flat_map(|volume| list(volume, "/projected/sources"));
+    if sources.any(|source| source.field("serviceAccountToken").is_some()) {
+        return Some("a mirror pod may not use ServiceAccountToken volume projections");
+    }
+    if pod.at("/spec/resourceClaims").is_some() {
+        return Some("a mirror pod may not reference resource claims");
+    }
+    None
+}
+
+/// Returns `automountServiceAccountToken` of a pod spec or a ServiceAccount, if it is set.
+fn automount_setting(object: &Value) -> Option<bool> {
+    object.field("automountServiceAccountToken").and_then(Value::as_bool)
+}
+
+/// Returns the name for the token volume. An existing one is reused, so that reinvocation adds no second volume.
+fn token_volume_name(spec: &Value, lookup: &dyn Lookup) -> String {
+    let mut names = list(spec, "/volumes").iter().map(|volume| text(volume, "/name"));
+    match names.find(|name| name.starts_with(VOLUME_NAME_PREFIX)) {
+        Some(existing) => existing.to_owned(),
+        None => format!("{VOLUME_NAME_PREFIX}{}", lookup.suffix()),
+    }
+}
+
+/// Mounts the token in each container that has nothing else at its path, and adds the volume if any needs it.
 fn mount_token(spec: &mut Value, volume: &str) {
+    let Some(spec) = spec.as_object_mut() else { return };
     let mount = json!({"name": volume, "mountPath": MOUNT_PATH, "readOnly": true});
-    let mut used = false;
-    for list in ["initContainers", "containers"] {
-        for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            let mounts =
-                container.as_object_mut().map(|c| c.entry("volumeMounts").or_insert_with(|| json!([])));
-            let Some(mounts) = mounts.and_then(Value::as_array_mut) else { continue };
-            if !mounts.iter().any(|m| m["mountPath"] == MOUNT_PATH) {
+
+    let mut needs_volume = false;
+    for field in ["initContainers", "containers"] {
+        let Some(Value::Array(containers)) = spec.get_mut(field) else { continue };
+        for container in containers.iter_mut().filter_map(Value::as_object_mut) {
+            if let Value::Array(mounts) = container.entry("volumeMounts").or_insert_with(|| json!([]))
+                && !mounts.iter().any(|existing| existing["mountPath"] == MOUNT_PATH)
+            {
                 mounts.push(mount.clone());
-                used = true;
+                needs_volume = true;
             }
         }
     }
-    let Some(map) = spec.as_object_mut().filter(|_| used) else { return };
-    if let Some(volumes) = map.entry("volumes").or_insert_with(|| json!([])).as_array_mut()
+
+    if needs_volume
+        && let Value::Array(volumes) = spec.entry("volumes").or_insert_with(|| json!([]))
         && !volumes.iter().any(|existing| existing["name"] == volume)
     {
-        volumes.push(json!({"name": volume, "projected": {"defaultMode": 420, "sources": [
-            {"serviceAccountToken": {"expirationSeconds": 3607, "path": "token"}},
-            {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
-            {"downwardAPI": {"items": [{
-                "path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"},
-            }]}},
-        ]}}));
+        volumes.push(token_volume(volume));
     }
+}
+
+/// Builds the projected volume with the token, the cluster's CA bundle and the pod's namespace.
+fn token_volume(name: &str) -> Value {
+    json!({
+        "name": name,
+        "projected": {
+            "defaultMode": VOLUME_FILE_MODE,
+            "sources": [
+                {"serviceAccountToken": {"expirationSeconds": TOKEN_EXPIRATION_SECONDS, "path": "token"}},
+                {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
+                {"downwardAPI": {"items": [{
+                    "path": "namespace",
+                    "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"},
+                }]}},
+            ],
+        },
+    })
 }

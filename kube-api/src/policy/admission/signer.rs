@@ -19,43 +19,69 @@ const GROUP: &str = "certificates.k8s.io";
 /// An admission plugin that checks one verb on the `signers` resource.
 #[derive(Debug)]
 struct SignerAuthorization {
-    name: &'static str,
-    verb: &'static str,
+    verb: SignerVerb,
     authorizer: Arc<dyn Authorizer>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SignerVerb {
+    Approve,
+    Sign,
+    Attest,
+}
+
+impl SignerVerb {
+    /// Returns the verb that a request needs, if any.
+    fn required_for(review: &Review<'_>) -> Option<Self> {
+        if review.kind.group != GROUP {
+            return None;
+        }
+        match (review.kind.plural.as_ref(), review.subresource, review.operation) {
+            ("certificatesigningrequests", "approval", Operation::Update) => Some(Self::Approve),
+            ("certificatesigningrequests", "status", Operation::Update) => Some(Self::Sign),
+            ("clustertrustbundles", "", Operation::Create | Operation::Update) => Some(Self::Attest),
+            _ => None,
+        }
+    }
+
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Approve => "approve",
+            Self::Sign => "sign",
+            Self::Attest => "attest",
+        }
+    }
+
+    /// Returns the wording for the denial message.
+    fn description(self) -> &'static str {
+        match self {
+            Self::Approve => "approve requests with",
+            Self::Sign => "sign requests with",
+            Self::Attest => "attest for",
+        }
+    }
 }
 
 pub(super) fn plugins(authorizer: &Arc<dyn Authorizer>) -> [Arc<dyn Admission>; 3] {
     [
-        ("CertificateApproval", "approve"),
-        ("CertificateSigning", "sign"),
-        ("ClusterTrustBundleAttest", "attest"),
+        Arc::new(SignerAuthorization { verb: SignerVerb::Approve, authorizer: Arc::clone(authorizer) }),
+        Arc::new(SignerAuthorization { verb: SignerVerb::Sign, authorizer: Arc::clone(authorizer) }),
+        Arc::new(SignerAuthorization { verb: SignerVerb::Attest, authorizer: Arc::clone(authorizer) }),
     ]
-    .map(|(name, verb)| Arc::new(SignerAuthorization { name, verb, authorizer: Arc::clone(authorizer) }) as _)
-}
-
-/// Returns the signer verb that a request needs, and its wording for the denial message.
-fn required_verb(review: &Review<'_>) -> Option<(&'static str, &'static str)> {
-    if review.kind.group != GROUP || review.operation == Operation::Delete {
-        return None;
-    }
-    match (review.kind.plural.as_ref(), review.subresource, review.operation) {
-        ("certificatesigningrequests", "approval", Operation::Update) => {
-            Some(("approve", "approve requests with"))
-        }
-        ("certificatesigningrequests", "status", Operation::Update) => Some(("sign", "sign requests with")),
-        ("clustertrustbundles", "", _) => Some(("attest", "attest for")),
-        _ => None,
-    }
 }
 
 #[async_trait]
 impl Admission for SignerAuthorization {
     fn name(&self) -> &str {
-        self.name
+        match self.verb {
+            SignerVerb::Approve => "CertificateApproval",
+            SignerVerb::Sign => "CertificateSigning",
+            SignerVerb::Attest => "ClusterTrustBundleAttest",
+        }
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        required_verb(review).is_some_and(|(verb, _)| verb == self.verb)
+        SignerVerb::required_for(review) == Some(self.verb)
     }
 
     async fn validate(
@@ -65,29 +91,31 @@ impl Admission for SignerAuthorization {
         old: Option<&Value>,
         _lookup: &dyn Lookup,
     ) -> Result<()> {
-        let (Some((verb, description)), Some(object)) = (required_verb(review), object) else {
-            return Ok(());
+        let Some(object) = object else { return Ok(()) };
+
+        let signer = match self.verb {
+            SignerVerb::Sign if old.is_some_and(|old| has_same_signer_fields(old, object)) => return Ok(()),
+            // Take a CSR's signer from the stored object, so that the client cannot substitute another.
+            SignerVerb::Approve | SignerVerb::Sign => text(old.unwrap_or(object), "/spec/signerName"),
+            // A ClusterTrustBundle need not belong to a signer.
+            SignerVerb::Attest => match text(object, "/spec/signerName") {
+                "" => return Ok(()),
+                signer => signer,
+            },
         };
-        if verb == "sign" && old.is_some_and(|old| signer_fields(old) == signer_fields(object)) {
+        if is_authorized_for_signer(&*self.authorizer, review.user, self.verb.as_str(), signer).await {
             return Ok(());
         }
-        // Take a CSR's signer from the stored object, so that the client cannot substitute another.
-        let signer = text(if verb == "attest" { object } else { old.unwrap_or(object) }, "/spec/signerName");
-        if (verb == "attest" && signer.is_empty())
-            || is_authorized_for_signer(&*self.authorizer, review.user, verb, signer).await
-        {
-            return Ok(());
-        }
-        Err(Error::forbidden(
-            review.target(),
-            format!("user not permitted to {description} signerName {signer:?}"),
-        ))
+
+        let detail = format!("user not permitted to {} signerName {signer:?}", self.verb.description());
+        Err(Error::forbidden(review.target(), detail))
     }
 }
 
-/// Returns the CSR status fields that a signer sets: the certificate and the conditions.
-fn signer_fields(request: &Value) -> [Option<&Value>; 2] {
-    ["/status/certificate", "/status/conditions"].map(|pointer| request.at(pointer))
+/// Whether two CSRs agree in the status fields that a signer sets.
+fn has_same_signer_fields(old: &Value, new: &Value) -> bool {
+    old.at("/status/certificate") == new.at("/status/certificate")
+        && old.at("/status/conditions") == new.at("/status/conditions")
 }
 
 /// Whether a user may perform `verb` on a signer, by its exact name or by the wildcard `DOMAIN/*`.

@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::Level;
 use kube_api_schema::error::Result;
+use kube_api_schema::object::list;
 use kube_shared_base::Clock;
 use serde_json::Value;
 
@@ -33,30 +34,43 @@ impl Admission for DeviceTaintTimes {
         _lookup: &dyn Lookup,
     ) -> Result<()> {
         let now = Value::from(self.0.rfc3339());
-        let old = &old.unwrap_or_default()["spec"];
+        let old_spec = &old.unwrap_or_default()["spec"];
+
+        // A DeviceTaintRule has one taint, and a ResourceSlice has a list for each device.
         if let Some(taint) = object.pointer_mut("/spec/taint") {
-            default_time_added(taint, &old["taint"], &now);
+            default_time_added(taint, &old_spec["taint"], &now);
         }
-        for device in object.pointer_mut("/spec/devices").and_then(Value::as_array_mut).into_iter().flatten()
-        {
-            let before =
-                old["devices"].as_array().into_iter().flatten().find(|it| it["name"] == device["name"]);
-            let old_taints = before.and_then(|it| it["taints"].as_array()).map_or(&[][..], Vec::as_slice);
-            for taint in device.get_mut("taints").and_then(Value::as_array_mut).into_iter().flatten() {
-                let same =
-                    old_taints.iter().find(|it| it["key"] == taint["key"] && it["effect"] == taint["effect"]);
-                default_time_added(taint, same.unwrap_or_default(), &now);
+        if let Some(Value::Array(devices)) = object.pointer_mut("/spec/devices") {
+            for device in devices {
+                let old_device = list(old_spec, "/devices").iter().find(|old| old["name"] == device["name"]);
+                default_device_taints(device, old_device.unwrap_or_default(), &now);
             }
         }
         Ok(())
     }
 }
 
+fn default_device_taints(device: &mut Value, old_device: &Value, now: &Value) {
+    let Some(Value::Array(taints)) = device.get_mut("taints") else { return };
+    let old_taints = list(old_device, "/taints");
+    for taint in taints {
+        let old =
+            old_taints.iter().find(|old| old["key"] == taint["key"] && old["effect"] == taint["effect"]);
+        default_time_added(taint, old.unwrap_or_default(), now);
+    }
+}
+
 /// Defaults `timeAdded` unless the client changed it. Keeps the old time if the effect is unchanged, and
 /// otherwise uses `now`.
 fn default_time_added(taint: &mut Value, old: &Value, now: &Value) {
-    if taint.is_object() && (taint[TIME_ADDED].is_null() || taint[TIME_ADDED] == old[TIME_ADDED]) {
-        taint[TIME_ADDED] =
-            old.get(TIME_ADDED).filter(|_| taint["effect"] == old["effect"]).unwrap_or(now).clone();
+    let is_set_by_client = !taint[TIME_ADDED].is_null() && taint[TIME_ADDED] != old[TIME_ADDED];
+    if is_set_by_client || !taint.is_object() {
+        return;
     }
+
+    let time = match old.get(TIME_ADDED) {
+        Some(old_time) if taint["effect"] == old["effect"] => old_time,
+        _ => now,
+    };
+    taint[TIME_ADDED] = time.clone();
 }

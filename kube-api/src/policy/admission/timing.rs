@@ -11,7 +11,6 @@ use super::matching::OperationName;
 use super::{Admission, AdmissionMetrics};
 
 const OPERATIONS: [&str; 4] = ["CREATE", "UPDATE", "DELETE", "CONNECT"];
-const REJECTED: [&str; 2] = ["false", "true"];
 
 /// A pass over all admission plugins: mutating or validating.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,9 +19,38 @@ pub(super) enum AdmissionPhase {
     Validate,
 }
 
-/// The cached histograms of one plugin or of a whole phase, indexed by phase, operation and whether the
-/// request was rejected.
-type CachedLatencyHistograms = [OnceLock<Arc<AtomicHistogram>>; 2 * OPERATIONS.len() * REJECTED.len()];
+impl AdmissionPhase {
+    const COUNT: usize = 2;
+
+    fn type_label(self) -> &'static str {
+        match self {
+            Self::Admit => "admit",
+            Self::Validate => "validate",
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Admitted,
+    Rejected,
+}
+
+impl Outcome {
+    const COUNT: usize = 2;
+
+    fn rejected_label(self) -> &'static str {
+        match self {
+            Self::Admitted => "false",
+            Self::Rejected => "true",
+        }
+    }
+}
+
+type HistogramSlot = OnceLock<Arc<AtomicHistogram>>;
+
+/// The cached histograms of one plugin or of whole phases, indexed by phase, operation and outcome.
+type CachedLatencyHistograms = [[[HistogramSlot; Outcome::COUNT]; OPERATIONS.len()]; AdmissionPhase::COUNT];
 
 /// The metrics of an admission chain, with cached latency histograms.
 #[derive(Debug, Default)]
@@ -58,50 +86,53 @@ impl AdmissionTimings {
 pub(super) struct AdmissionPhaseTimer<'r> {
     timings: &'r AdmissionTimings,
     phase: AdmissionPhase,
+    /// The index into [`OPERATIONS`].
     operation: usize,
     started: Instant,
+    /// The time at which the previous plugin ended.
     last: Instant,
 }
 
 impl AdmissionPhaseTimer<'_> {
     /// Records the duration of the plugin at `index` and returns its result. An error also ends the phase.
-    pub(super) fn record_plugin(&mut self, index: usize, outcome: Result<()>) -> Result<()> {
+    pub(super) fn record_plugin(&mut self, index: usize, result: Result<()>) -> Result<()> {
         let now = Instant::now();
-        let rejected = usize::from(outcome.is_err());
-        if let Some((name, slots)) = self.timings.plugins.get(index) {
-            let histogram = || {
-                let [ty, operation, rejected] = self.labels(rejected);
-                self.timings.metrics.plugins.per_plugin.with_label_values([name, ty, operation, rejected])
-            };
-            let histogram = slots[self.slot_index(rejected)].get_or_init(histogram);
+        let outcome = if result.is_ok() { Outcome::Admitted } else { Outcome::Rejected };
+
+        // No plugins are registered yet during the server's bootstrap writes.
+        if let Some((name, histograms)) = self.timings.plugins.get(index) {
+            let histogram = self.slot(histograms, outcome).get_or_init(|| {
+                let [phase, operation, rejected] = self.labels(outcome);
+                self.timings.metrics.plugins.per_plugin.with_label_values([name, phase, operation, rejected])
+            });
             histogram.observe((now - self.last).as_secs_f64());
         }
         self.last = now;
-        if outcome.is_err() {
-            self.record_phase(rejected);
+
+        if outcome == Outcome::Rejected {
+            self.record_phase(outcome);
         }
-        outcome
+        result
     }
 
     /// Records a phase in which no plugin rejected the request.
     pub(super) fn finish(self) {
-        self.record_phase(0);
+        self.record_phase(Outcome::Admitted);
     }
 
-    fn record_phase(&self, rejected: usize) {
-        let histogram = || self.timings.metrics.plugins.phases.with_label_values(self.labels(rejected));
-        let histogram = self.timings.phases[self.slot_index(rejected)].get_or_init(histogram);
+    fn record_phase(&self, outcome: Outcome) {
+        let histogram = self
+            .slot(&self.timings.phases, outcome)
+            .get_or_init(|| self.timings.metrics.plugins.phases.with_label_values(self.labels(outcome)));
         histogram.observe((self.last - self.started).as_secs_f64());
     }
 
-    fn slot_index(&self, rejected: usize) -> usize {
-        (usize::from(self.phase == AdmissionPhase::Validate) * OPERATIONS.len() + self.operation)
-            * REJECTED.len()
-            + rejected
+    fn slot<'h>(&self, histograms: &'h CachedLatencyHistograms, outcome: Outcome) -> &'h HistogramSlot {
+        &histograms[self.phase as usize][self.operation][outcome as usize]
     }
 
-    fn labels(&self, rejected: usize) -> [&'static str; 3] {
-        let ty = if self.phase == AdmissionPhase::Admit { "admit" } else { "validate" };
-        [ty, OPERATIONS[self.operation], REJECTED[rejected]]
+    /// Returns the values of the labels `type`, `operation` and `rejected`.
+    fn labels(&self, outcome: Outcome) -> [&'static str; 3] {
+        [self.phase.type_label(), OPERATIONS[self.operation], outcome.rejected_label()]
     }
 }

@@ -33,20 +33,28 @@ fn is_equal(a: &Value, b: &Value) -> bool {
 
 /// Whether `wide` tolerates every taint that `narrow` does, for at least as long.
 fn is_superset(wide: &Value, narrow: &Value) -> bool {
-    let equal = |key: &str| text(wide, key) == text(narrow, key);
-    let empty = |key: &str| text(wide, key).is_empty();
-    let every_key = empty("key") && text(wide, "operator") == "Exists";
-    let lasts_as_long = match (text(wide, "effect"), seconds(wide)) {
-        ("NoExecute", Some(most)) => seconds(narrow).is_some_and(|seconds| seconds <= most),
-        _ => true,
-    };
-    let values = match text(wide, "operator") {
-        "" | "Equal" => text(narrow, "operator") == "Equal" && equal("value"),
+    if is_equal(wide, narrow) {
+        return true;
+    }
+
+    // An empty key with `Exists` matches every key, and an empty effect matches every effect.
+    let key = text(wide, "key");
+    let operator = text(wide, "operator");
+    let effect = text(wide, "effect");
+    let covers_key = key == text(narrow, "key") || (key.is_empty() && operator == "Exists");
+    let covers_effect = effect == text(narrow, "effect") || effect.is_empty();
+    let covers_value = match operator {
+        "" | "Equal" => text(narrow, "operator") == "Equal" && text(wide, "value") == text(narrow, "value"),
         "Exists" => true,
         _ => false,
     };
-    is_equal(wide, narrow)
-        || ((equal("key") || every_key) && (equal("effect") || empty("effect")) && lasts_as_long && values)
+
+    // A toleration without `tolerationSeconds` lasts forever.
+    let lasts_as_long = match (effect, seconds(wide)) {
+        ("NoExecute", Some(limit)) => seconds(narrow).is_some_and(|seconds| seconds <= limit),
+        _ => true,
+    };
+    covers_key && covers_effect && covers_value && lasts_as_long
 }
 
 #[cfg(test)]

@@ -13,11 +13,12 @@ const TOPOLOGY_LABELS: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kub
 #[derive(Debug)]
 pub(super) struct PodTopologyLabels;
 
-/// Returns the JSON pointer to the node name in a Pod or a Binding.
-fn node_name_pointer(review: &Review<'_>, object: &Value) -> Option<&'static str> {
+/// Returns the node that a Pod or a Binding names, or an empty string.
+fn node_name<'v>(review: &Review<'_>, object: &'v Value) -> &'v str {
     match review.kind.plural.as_ref() {
-        "bindings" => (text(object, "/target/kind") == "Node").then_some("/target/name"),
-        _ => Some("/spec/nodeName"),
+        "bindings" if text(object, "/target/kind") == "Node" => text(object, "/target/name"),
+        "bindings" => "",
+        _ => text(object, "/spec/nodeName"),
     }
 }
 
@@ -35,17 +36,18 @@ impl Admission for PodTopologyLabels {
         _old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let name = node_name_pointer(review, object).map_or("", |pointer| text(object, pointer)).to_owned();
+        let name = node_name(review, object);
         if name.is_empty() {
             return Ok(());
         }
+
         // Skip an unknown node here. An invalid node name is rejected by validation later.
-        let Some(node_labels) = lookup.labels("", "nodes", "", &name).await? else { return Ok(()) };
-        let node_labels: Vec<_> =
-            TOPOLOGY_LABELS.iter().filter_map(|key| Some((*key, node_labels.get(*key)?.clone()))).collect();
-        if !node_labels.is_empty() {
-            let labels = field_mut(object, "metadata").entry("labels").or_insert(Value::Null);
-            map_mut(labels).extend(node_labels.into_iter().map(|(key, value)| (key.to_owned(), value)));
+        let Some(node_labels) = lookup.labels("", "nodes", "", name).await? else { return Ok(()) };
+        for key in TOPOLOGY_LABELS {
+            if let Some(value) = node_labels.get(key) {
+                let labels = field_mut(object, "metadata").entry("labels").or_insert(Value::Null);
+                map_mut(labels).insert(key.to_owned(), value.clone());
+            }
         }
         Ok(())
     }

@@ -6,6 +6,8 @@ use super::demand::SeatDemandStats;
 const SMOOTHING_COEFFICIENT: f64 = 0.977;
 /// The minimum seat target of a priority level, so that an idle priority level still gets some of the unused seats.
 const MIN_TARGET: f64 = 0.001;
+/// The number of times that [`allocate_seats`] halves its search interval.
+const BISECTION_STEPS: usize = 64;
 
 /// A priority level's seat bounds and demand: the input of seat allocation.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -59,11 +61,20 @@ impl PriorityLevelSeatDemand {
 /// and upper bounds.
 pub(super) fn allocate_seats(total: u32, claims: &[PriorityLevelSeatDemand]) -> Vec<u32> {
     let total = f64::from(total);
-    let sum = |proportion: f64| claims.iter().map(|claim| claim.seats_at(proportion)).sum::<f64>();
-    let mut bounds = (0.0, total / MIN_TARGET);
-    for _ in 0..64 {
-        let middle = f64::midpoint(bounds.0, bounds.1);
-        if sum(middle) < total { bounds.0 = middle } else { bounds.1 = middle }
+
+    // The allocated seats only grow with the proportion, so bisection finds the one that uses all of them. At the
+    // initial upper bound, even the smallest target amounts to all seats.
+    let mut low = 0.0;
+    let mut high = total / MIN_TARGET;
+    for _ in 0..BISECTION_STEPS {
+        let middle = f64::midpoint(low, high);
+        let allocated: f64 = claims.iter().map(|claim| claim.seats_at(middle)).sum();
+        if allocated < total {
+            low = middle;
+        } else {
+            high = middle;
+        }
     }
-    claims.iter().map(|claim| claim.seats_at(bounds.1).round() as u32).collect()
+
+    claims.iter().map(|claim| claim.seats_at(high).round() as u32).collect()
 }

@@ -15,111 +15,246 @@ pub(super) struct BootstrapFlowObject {
     pub(super) object: Value,
 }
 
-/// The queuing priority levels: name, shares, lendable percent, and `[queues, handSize, queueLengthLimit]`.
-const QUEUING_LEVELS: [(&str, u32, u32, [u32; 3]); 6] = [
-    ("system", 30, 33, [64, 6, 50]),
-    ("node-high", 40, 25, [64, 6, 50]),
-    ("leader-election", 10, 0, [16, 4, 50]),
-    ("workload-high", 40, 50, [128, 6, 50]),
-    ("workload-low", 100, 90, [128, 6, 50]),
-    ("global-default", 20, 50, [128, 6, 50]),
-];
-
-const ALL_USERS: &[&str] = &["group system:unauthenticated", "group system:authenticated"];
-const SYSTEM_ACCOUNTS: &str = "account kube-system/*";
-const CONTROLLER_MANAGER: &str = "user system:kube-controller-manager";
-const SCHEDULER: &str = "user system:kube-scheduler";
-
-/// The requests that a default FlowSchema matches.
-#[derive(Clone, Copy)]
-enum DefaultFlowSchemaRules {
-    Everything,
-    Probes,
-    LeaderElection,
-    Nodes,
+/// A default priority level that queues the requests for which it has no seats.
+struct QueuingLevel {
+    name: &'static str,
+    shares: u32,
+    lendable_percent: u32,
+    queues: u32,
+    hand_size: u32,
 }
 
-/// A default FlowSchema: name, priority level, precedence, distinguisher method, subjects and matched requests.
-type DefaultFlowSchemaDef =
-    (&'static str, &'static str, u32, &'static str, &'static [&'static str], DefaultFlowSchemaRules);
+struct DefaultFlowSchema {
+    name: &'static str,
+    priority_level: &'static str,
+    precedence: u32,
+    distinguisher: Option<&'static str>,
+    subjects: &'static [Subject],
+    requests: Requests,
+}
 
-const FLOW_SCHEMAS: [DefaultFlowSchemaDef; 11] = [
-    ("exempt", "exempt", 1, "", &["group system:masters"], DefaultFlowSchemaRules::Everything),
-    ("probes", "exempt", 2, "", ALL_USERS, DefaultFlowSchemaRules::Probes),
-    (
-        "system-leader-election",
-        "leader-election",
-        100,
-        "ByUser",
-        &[CONTROLLER_MANAGER, SCHEDULER, SYSTEM_ACCOUNTS],
-        DefaultFlowSchemaRules::LeaderElection,
-    ),
-    ("system-node-high", "node-high", 400, "ByUser", &["group system:nodes"], DefaultFlowSchemaRules::Nodes),
-    ("system-nodes", "system", 500, "ByUser", &["group system:nodes"], DefaultFlowSchemaRules::Everything),
-    (
-        "kube-controller-manager",
-        "workload-high",
-        800,
-        "ByNamespace",
-        &[CONTROLLER_MANAGER],
-        DefaultFlowSchemaRules::Everything,
-    ),
-    ("kube-scheduler", "workload-high", 800, "ByNamespace", &[SCHEDULER], DefaultFlowSchemaRules::Everything),
-    (
-        "kube-system-service-accounts",
-        "workload-high",
-        900,
-        "ByNamespace",
-        &[SYSTEM_ACCOUNTS],
-        DefaultFlowSchemaRules::Everything,
-    ),
-    (
-        "service-accounts",
-        "workload-low",
-        9000,
-        "ByUser",
-        &["group system:serviceaccounts"],
-        DefaultFlowSchemaRules::Everything,
-    ),
-    ("global-default", "global-default", 9900, "ByUser", ALL_USERS, DefaultFlowSchemaRules::Everything),
-    ("catch-all", "catch-all", 10_000, "ByUser", ALL_USERS, DefaultFlowSchemaRules::Everything),
+enum Subject {
+    User(&'static str),
+    Group(&'static str),
+    /// All ServiceAccounts in this namespace.
+    ServiceAccounts(&'static str),
+}
+
+/// The requests that a default FlowSchema matches.
+enum Requests {
+    All,
+    Probes,
+    LeaderElection,
+    NodeHealth,
+}
+
+const QUEUE_LENGTH_LIMIT: u32 = 50;
+const CATCH_ALL_SHARES: u32 = 5;
+
+const QUEUING_LEVELS: [QueuingLevel; 6] = [
+    QueuingLevel { name: "system", shares: 30, lendable_percent: 33, queues: 64, hand_size: 6 },
+    QueuingLevel { name: "node-high", shares: 40, lendable_percent: 25, queues: 64, hand_size: 6 },
+    QueuingLevel { name: "leader-election", shares: 10, lendable_percent: 0, queues: 16, hand_size: 4 },
+    QueuingLevel { name: "workload-high", shares: 40, lendable_percent: 50, queues: 128, hand_size: 6 },
+    QueuingLevel { name: "workload-low", shares: 100, lendable_percent: 90, queues: 128, hand_size: 6 },
+    QueuingLevel { name: "global-default", shares: 20, lendable_percent: 50, queues: 128, hand_size: 6 },
+];
+
+const ALL_USERS: &[Subject] =
+    &[Subject::Group("system:unauthenticated"), Subject::Group("system:authenticated")];
+const NODES: Subject = Subject::Group("system:nodes");
+const SYSTEM_ACCOUNTS: Subject = Subject::ServiceAccounts("kube-system");
+const CONTROLLER_MANAGER: Subject = Subject::User("system:kube-controller-manager");
+const SCHEDULER: Subject = Subject::User("system:kube-scheduler");
+
+const FLOW_SCHEMAS: [DefaultFlowSchema; 11] = [
+    DefaultFlowSchema {
+        name: "exempt",
+        priority_level: "exempt",
+        precedence: 1,
+        distinguisher: None,
+        subjects: &[Subject::Group("system:masters")],
+        requests: Requests::All,
+    },
+    DefaultFlowSchema {
+        name: "probes",
+        priority_level: "exempt",
+        precedence: 2,
+        distinguisher: None,
+        subjects: ALL_USERS,
+        requests: Requests::Probes,
+    },
+    DefaultFlowSchema {
+        name: "system-leader-election",
+        priority_level: "leader-election",
+        precedence: 100,
+        distinguisher: Some("ByUser"),
+        subjects: &[CONTROLLER_MANAGER, SCHEDULER, SYSTEM_ACCOUNTS],
+        requests: Requests::LeaderElection,
+    },
+    DefaultFlowSchema {
+        name: "system-node-high",
+        priority_level: "node-high",
+        precedence: 400,
+        distinguisher: Some("ByUser"),
+        subjects: &[NODES],
+        requests: Requests::NodeHealth,
+    },
+    DefaultFlowSchema {
+        name: "system-nodes",
+        priority_level: "system",
+        precedence: 500,
+        distinguisher: Some("ByUser"),
+        subjects: &[NODES],
+        requests: Requests::All,
+    },
+    DefaultFlowSchema {
+        name: "kube-controller-manager",
+        priority_level: "workload-high",
+        precedence: 800,
+        distinguisher: Some("ByNamespace"),
+        subjects: &[CONTROLLER_MANAGER],
+        requests: Requests::All,
+    },
+    DefaultFlowSchema {
+        name: "kube-scheduler",
+        priority_level: "workload-high",
+        precedence: 800,
+        distinguisher: Some("ByNamespace"),
+        subjects: &[SCHEDULER],
+        requests: Requests::All,
+    },
+    DefaultFlowSchema {
+        name: "kube-system-service-accounts",
+        priority_level: "workload-high",
+        precedence: 900,
+        distinguisher: Some("ByNamespace"),
+        subjects: &[SYSTEM_ACCOUNTS],
+        requests: Requests::All,
+    },
+    DefaultFlowSchema {
+        name: "service-accounts",
+        priority_level: "workload-low",
+        precedence: 9000,
+        distinguisher: Some("ByUser"),
+        subjects: &[Subject::Group("system:serviceaccounts")],
+        requests: Requests::All,
+    },
+    DefaultFlowSchema {
+        name: "global-default",
+        priority_level: "global-default",
+        precedence: 9900,
+        distinguisher: Some("ByUser"),
+        subjects: ALL_USERS,
+        requests: Requests::All,
+    },
+    DefaultFlowSchema {
+        name: "catch-all",
+        priority_level: "catch-all",
+        precedence: 10_000,
+        distinguisher: Some("ByUser"),
+        subjects: ALL_USERS,
+        requests: Requests::All,
+    },
 ];
 
 /// Returns all default priority levels and FlowSchemas.
 pub(super) fn defaults() -> Vec<BootstrapFlowObject> {
     let exempt = json!({"type": "Exempt", "exempt": {"nominalConcurrencyShares": 0, "lendablePercent": 0}});
-    let reject = json!({"type": "Reject"});
-    let mut defaults = vec![level("exempt", &exempt), level("catch-all", &limited(5, 0, &reject))];
-    defaults.extend(QUEUING_LEVELS.map(|(name, shares, lendable, [queues, hand, length])| {
-        let queuing = json!({"queues": queues, "handSize": hand, "queueLengthLimit": length});
-        level(name, &limited(shares, lendable, &json!({"type": "Queue", "queuing": queuing})))
-    }));
-    defaults.extend(FLOW_SCHEMAS.map(schema));
+    let catch_all = limited_spec(CATCH_ALL_SHARES, 0, &json!({"type": "Reject"}));
+
+    let mut defaults = vec![priority_level("exempt", &exempt), priority_level("catch-all", &catch_all)];
+    defaults.extend(QUEUING_LEVELS.iter().map(QueuingLevel::to_object));
+    defaults.extend(FLOW_SCHEMAS.iter().map(DefaultFlowSchema::to_object));
     defaults
 }
 
-fn limited(shares: u32, lendable: u32, response: &Value) -> Value {
-    let limited =
-        json!({"nominalConcurrencyShares": shares, "lendablePercent": lendable, "limitResponse": response});
-    json!({"type": "Limited", "limited": limited})
-}
-
-fn level(name: &'static str, spec: &Value) -> BootstrapFlowObject {
-    object(LEVELS, "PriorityLevelConfiguration", name, spec)
-}
-
-fn schema(
-    (name, level, precedence, distinguisher, subjects, matched): DefaultFlowSchemaDef,
-) -> BootstrapFlowObject {
-    let mut rule = rules(matched);
-    rule["subjects"] = subjects.iter().map(|subject| self::subject(subject)).collect();
-    let mut spec = json!({
-        "priorityLevelConfiguration": {"name": level}, "matchingPrecedence": precedence, "rules": [rule],
-    });
-    if !distinguisher.is_empty() {
-        spec["distinguisherMethod"] = json!({"type": distinguisher});
+impl QueuingLevel {
+    fn to_object(&self) -> BootstrapFlowObject {
+        let response = json!({
+            "type": "Queue",
+            "queuing": {"queues": self.queues, "handSize": self.hand_size, "queueLengthLimit": QUEUE_LENGTH_LIMIT},
+        });
+        priority_level(self.name, &limited_spec(self.shares, self.lendable_percent, &response))
     }
-    object(SCHEMAS, "FlowSchema", name, &spec)
+}
+
+impl DefaultFlowSchema {
+    fn to_object(&self) -> BootstrapFlowObject {
+        let mut rule = self.requests.to_rule();
+        rule["subjects"] = self.subjects.iter().map(Subject::to_json).collect();
+
+        let mut spec = json!({
+            "priorityLevelConfiguration": {"name": self.priority_level},
+            "matchingPrecedence": self.precedence,
+            "rules": [rule],
+        });
+        if let Some(distinguisher) = self.distinguisher {
+            spec["distinguisherMethod"] = json!({"type": distinguisher});
+        }
+        object(SCHEMAS, "FlowSchema", self.name, &spec)
+    }
+}
+
+impl Subject {
+    fn to_json(&self) -> Value {
+        match self {
+            Self::User(name) => json!({"kind": "User", "user": {"name": name}}),
+            Self::Group(name) => json!({"kind": "Group", "group": {"name": name}}),
+            Self::ServiceAccounts(namespace) => {
+                json!({"kind": "ServiceAccount", "serviceAccount": {"namespace": namespace, "name": "*"}})
+            }
+        }
+    }
+}
+
+impl Requests {
+    /// Returns a FlowSchema rule without subjects.
+    fn to_rule(&self) -> Value {
+        match self {
+            Self::All => json!({
+                "resourceRules": [cluster_wide_rule("*", &["*"])],
+                "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
+            }),
+            Self::Probes => json!({
+                "nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}],
+            }),
+            Self::LeaderElection => json!({"resourceRules": [lease_rule(&["get", "create", "update"])]}),
+            Self::NodeHealth => json!({
+                "resourceRules": [cluster_wide_rule("", &["nodes", "nodes/status"]), lease_rule(&["*"])],
+            }),
+        }
+    }
+}
+
+/// Builds a rule for every verb on these resources, at cluster scope and in all namespaces.
+fn cluster_wide_rule(group: &str, resources: &[&str]) -> Value {
+    json!({
+        "verbs": ["*"],
+        "apiGroups": [group],
+        "resources": resources,
+        "clusterScope": true,
+        "namespaces": ["*"],
+    })
+}
+
+fn lease_rule(verbs: &[&str]) -> Value {
+    json!({"verbs": verbs, "apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "namespaces": ["*"]})
+}
+
+fn limited_spec(shares: u32, lendable_percent: u32, limit_response: &Value) -> Value {
+    json!({
+        "type": "Limited",
+        "limited": {
+            "nominalConcurrencyShares": shares,
+            "lendablePercent": lendable_percent,
+            "limitResponse": limit_response,
+        },
+    })
+}
+
+fn priority_level(name: &'static str, spec: &Value) -> BootstrapFlowObject {
+    object(LEVELS, "PriorityLevelConfiguration", name, spec)
 }
 
 fn object(
@@ -129,39 +264,10 @@ fn object(
     spec: &Value,
 ) -> BootstrapFlowObject {
     let object = json!({
-        "apiVersion": format!("{GROUP}/v1"), "kind": kind_name, "spec": spec,
+        "apiVersion": format!("{GROUP}/v1"),
+        "kind": kind_name,
+        "spec": spec,
         "metadata": {"name": name, "annotations": {"apf.kubernetes.io/autoupdate-spec": "true"}},
     });
     BootstrapFlowObject { kind, name, is_mandatory: matches!(name, "exempt" | "catch-all"), object }
-}
-
-fn subject(text: &str) -> Value {
-    match text.split_once(' ') {
-        Some(("group", name)) => json!({"kind": "Group", "group": {"name": name}}),
-        Some(("account", account)) => {
-            let (namespace, name) = account.split_once('/').unwrap_or_default();
-            json!({"kind": "ServiceAccount", "serviceAccount": {"namespace": namespace, "name": name}})
-        }
-        _ => json!({"kind": "User", "user": {"name": text.trim_start_matches("user ")}}),
-    }
-}
-
-fn rules(matched: DefaultFlowSchemaRules) -> Value {
-    let leases = |verbs: &[&str]| json!({"verbs": verbs, "apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "namespaces": ["*"]});
-    match matched {
-        DefaultFlowSchemaRules::Everything => json!({
-            "resourceRules": [{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "clusterScope": true, "namespaces": ["*"]}],
-            "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
-        }),
-        DefaultFlowSchemaRules::Probes => {
-            json!({"nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}]})
-        }
-        DefaultFlowSchemaRules::LeaderElection => {
-            json!({"resourceRules": [leases(&["get", "create", "update"])]})
-        }
-        DefaultFlowSchemaRules::Nodes => json!({"resourceRules": [
-            {"verbs": ["*"], "apiGroups": [""], "resources": ["nodes", "nodes/status"], "clusterScope": true, "namespaces": ["*"]},
-            leases(&["*"]),
-        ]}),
-    }
 }

@@ -11,10 +11,11 @@ use kube_api_schema::error::{Error, Result};
 use kube_shared_base::next_poll;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::level::PriorityLevels;
-use super::metrics::FlowMetricsCollector;
+use super::level::{PriorityLevels, SeatRequest};
+use super::metrics::{FlowMetricsCollector, RequestKind};
 use super::nodes::{KUBELET_SCHEMA, NodeRequest, NodeRequestPacer, max_pacing_wait};
 use super::plan::{CompiledFlowConfig, CompiledFlowSchema};
+use super::queues::RejectReason;
 use super::reconcile::PendingFlowWrite;
 use super::request_seats::RequestSeats;
 use super::{GROUP, KINDS};
@@ -46,37 +47,25 @@ impl FlowController {
         reader: &ApiStateReader,
         write: impl FnOnce(Vec<PendingFlowWrite>) -> W,
     ) -> Result<Self> {
-        let Config { max_requests_inflight, max_mutating_requests_inflight, request_timeout, .. } =
-            &reader.config;
-        let total = max_requests_inflight.saturating_add(*max_mutating_requests_inflight);
-        let total = u32::try_from(total)
-            .ok()
-            .filter(|total| *total > 0)
-            .unwrap_or(UNLIMITED_SEATS)
-            .min(UNLIMITED_SEATS);
-        let levels = Arc::new(PriorityLevels::new(total));
-        let serves = KINDS.iter().all(|(_, plural)| reader.kind(GROUP, "v1", plural).is_ok());
-        let shared = Arc::clone(&levels);
-        let compile = move |objects: &WatchedObjects| {
-            let plan = CompiledFlowConfig::new(objects, &shared);
-            // If the server does not serve the flow control resources, the default FlowSchemas and priority
-            // levels apply without being stored.
-            if serves { plan } else { CompiledFlowConfig { pending_writes: Vec::new(), ..plan } }
-        };
-        let mut view = reader.synced_view(KINDS, compile.clone()).await?;
+        let levels = Arc::new(PriorityLevels::new(total_seats(&reader.config)));
+
+        let mut view = watch_config(reader, Arc::clone(&levels)).await?;
         let pending = view.get().pending_writes.clone();
         if !pending.is_empty() {
             write(pending).await;
             // Reload the APF configuration, so that the first request sees the objects that were just written.
-            view = reader.synced_view(KINDS, compile).await?;
+            view = watch_config(reader, Arc::clone(&levels)).await?;
         }
+
         let stop = reader.stop.clone();
         reader
             .tasks
             .spawn("seat rebalancing", async move { stop.run_until_cancelled(rebalance_loop(levels)).await });
+
         Ok(Self {
             view,
-            queue_timeout: MAX_QUEUE_WAIT.min(*request_timeout / 4),
+            // A request waits for a quarter of its timeout at most, which leaves it time to run.
+            queue_timeout: MAX_QUEUE_WAIT.min(reader.config.request_timeout / 4),
             nodes: NodeRequestPacer::new(),
         })
     }
@@ -122,27 +111,57 @@ impl FlowController {
             // This wait has its own timeout, or a request would enter the queues with no time left.
             let max_wait = max_pacing_wait(info, timeout);
             if tokio::time::timeout(max_wait, self.nodes.wait(request, flow, &schema.level)).await.is_err() {
-                schema.metrics.rejected("time-out");
+                schema.metrics.record_rejection(RejectReason::TimeOut);
                 return Err(Error::Overloaded { retry_after: 1 });
             }
         }
-        let seats =
-            estimate_seats(reader, info, query).min(schema.level.allocation().max_request_seats).max(1);
-        let is_read_only = match &info.verb {
-            Verb::Get | Verb::List | Verb::Watch => true,
-            Verb::Http(method) => matches!(method.as_str(), "get" | "head"),
-            _ => false,
-        };
-        let request = Arc::new(RequestSeats {
-            schema: Arc::clone(schema),
-            seats,
+
+        let estimate = estimate_seats(reader, info, query);
+        let request = SeatRequest {
+            seats: estimate.min(schema.level.allocation().max_request_seats).max(1),
             flow,
-            is_mutating: !is_read_only,
+            kind: request_kind(&info.verb),
             queue_timeout: timeout,
-            held: parking_lot::Mutex::default(),
-        });
-        request.acquire().await?;
-        Ok((None, Some(request)))
+        };
+        let seats = Arc::new(RequestSeats::new(Arc::clone(schema), request));
+        seats.acquire().await?;
+        Ok((None, Some(seats)))
+    }
+}
+
+/// Returns the server's seats: the sum of its two in-flight limits, where 0 means unlimited.
+fn total_seats(config: &Config) -> u32 {
+    let total = config.max_requests_inflight.saturating_add(config.max_mutating_requests_inflight);
+    match u32::try_from(total) {
+        Ok(0) | Err(_) => UNLIMITED_SEATS,
+        Ok(total) => total.min(UNLIMITED_SEATS),
+    }
+}
+
+/// Watches the FlowSchemas and priority levels, and applies each change to `levels`.
+async fn watch_config(
+    reader: &ApiStateReader,
+    levels: Arc<PriorityLevels>,
+) -> Result<MaterializedView<CompiledFlowConfig>> {
+    let is_served = KINDS.iter().all(|(_, plural)| reader.kind(GROUP, "v1", plural).is_ok());
+    reader
+        .synced_view(KINDS, move |objects: &WatchedObjects| {
+            let mut config = CompiledFlowConfig::new(objects, &levels);
+            // If the server does not serve the flow control resources, the default FlowSchemas and priority
+            // levels apply without being stored.
+            if !is_served {
+                config.pending_writes = Vec::new();
+            }
+            config
+        })
+        .await
+}
+
+fn request_kind(verb: &Verb) -> RequestKind {
+    match verb {
+        Verb::Get | Verb::List | Verb::Watch => RequestKind::ReadOnly,
+        Verb::Http(method) if matches!(method.as_str(), "get" | "head") => RequestKind::ReadOnly,
+        _ => RequestKind::Mutating,
     }
 }
 
@@ -156,15 +175,18 @@ fn estimate_seats(reader: &ApiStateReader, info: &RequestInfo, query: &str) -> u
     if !is_list || !info.is_resource || !info.name.is_empty() {
         return 1;
     }
+
+    // Only a watch cache tells the size of a collection.
     let kind = reader.kind(&info.group, &info.version, &info.resource);
     let Ok(cache) = kind.and_then(|kind| reader.cache(&kind)) else { return 1 };
-    let (objects, bytes) = cache.size();
-    let limit = QueryParams::parse(query)
-        .get("limit")
-        .and_then(|limit| limit.parse().ok())
-        .filter(|limit| *limit > 0);
-    let returned = limit.unwrap_or(objects).min(objects);
-    let bytes = (bytes / objects.max(1)).saturating_mul(returned).min(MAX_LIST_BYTES);
+    let (objects, total_bytes) = cache.size();
+    let average_bytes = total_bytes / objects.max(1);
+
+    let returned = match QueryParams::parse(query).get("limit").map(|limit| limit.parse::<usize>()) {
+        Some(Ok(limit)) if limit > 0 => limit.min(objects),
+        _ => objects,
+    };
+    let bytes = average_bytes.saturating_mul(returned).min(MAX_LIST_BYTES);
     u32::try_from(bytes.div_ceil(BYTES_PER_SEAT)).unwrap_or(1)
 }
 

@@ -1,7 +1,6 @@
 //! Priority levels and their seats.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,16 +13,19 @@ use tokio::time::Instant;
 
 use super::borrow::{self, PriorityLevelSeatDemand, nominal_seats, percent_of, smooth};
 use super::demand::SeatDemandStats;
-use super::metrics::FlowSchemaMetrics;
+use super::metrics::{FlowSchemaMetrics, RequestKind};
 use super::plan::{CompiledFlowSchema, uid_header};
-use super::queues::{ExecutingRequest, QueueDecision, QueueSet, QueueSetLimits};
+use super::queues::{ExecutingRequest, QueueDecision, QueueSet, QueueSetLimits, RejectReason};
 use super::retry::RetryAfterTracker;
 use super::seat::{QueueGuard, SeatGuard};
 
 /// The cap on queues per priority level. More would cost memory without isolating flows any better.
 const MAX_QUEUES: u64 = 4096;
 /// The seat limit for one request: as an absolute number, and as a percentage of the level's seats.
-const MAX_REQUEST_SEATS: (u32, u32) = (10, 15);
+const MAX_REQUEST_SEATS: u32 = 10;
+const MAX_REQUEST_SEATS_PERCENT: u32 = 15;
+/// The default `nominalConcurrencyShares` of a level that is not exempt.
+const DEFAULT_SHARES: u32 = 30;
 
 /// The parsed spec of a `PriorityLevelConfiguration`.
 #[derive(Debug)]
@@ -35,30 +37,50 @@ pub(super) struct PriorityLevelSpec {
     /// The percentage of seats that may be lent.
     lendable_percent: u32,
     borrowing_limit_percent: Option<u32>,
-    /// `[queues, handSize, queueLengthLimit]`.
-    queuing: [usize; 3],
+    /// The number of queues, which is 0 if the level does not queue.
+    queues: usize,
+    hand_size: usize,
+    queue_length_limit: usize,
 }
 
 impl PriorityLevelSpec {
-    pub(super) fn parse(level: &Value) -> Result<Self, Infallible> {
+    pub(super) fn parse(level: &Value) -> Self {
         let is_exempt = text(level, "/spec/type") == "Exempt";
-        let limited = &level["spec"][if is_exempt { "exempt" } else { "limited" }];
-        let number = |value: &Value| value.as_u64().map(|number| u32::try_from(number).unwrap_or(u32::MAX));
-        let of = |key: &str| number(&limited[key]);
-        let queuing = &limited["limitResponse"]["queuing"];
-        let queuing = ["queues", "handSize", "queueLengthLimit"].map(|key| {
-            usize::try_from(queuing[key].as_u64().unwrap_or_default().min(MAX_QUEUES)).unwrap_or_default()
-        });
-        Ok(Self {
+        let limits = if is_exempt { &level["spec"]["exempt"] } else { &level["spec"]["limited"] };
+        let queuing = &limits["limitResponse"]["queuing"];
+        let default_shares = if is_exempt { 0 } else { DEFAULT_SHARES };
+
+        Self {
             name: meta(level, "name").to_owned(),
             uid: uid_header(level),
             is_exempt,
-            shares: of("nominalConcurrencyShares").unwrap_or(if is_exempt { 0 } else { 30 }),
-            lendable_percent: of("lendablePercent").unwrap_or_default().min(100),
-            borrowing_limit_percent: of("borrowingLimitPercent"),
-            queuing,
-        })
+            shares: saturating_u32(&limits["nominalConcurrencyShares"]).unwrap_or(default_shares),
+            lendable_percent: saturating_u32(&limits["lendablePercent"]).unwrap_or_default().min(100),
+            borrowing_limit_percent: saturating_u32(&limits["borrowingLimitPercent"]),
+            queues: queuing_parameter(&queuing["queues"]),
+            hand_size: queuing_parameter(&queuing["handSize"]),
+            queue_length_limit: queuing_parameter(&queuing["queueLengthLimit"]),
+        }
     }
+
+    /// Returns the most seats that one request may occupy in a level with these nominal seats.
+    fn max_request_seats(&self, nominal: u32) -> u32 {
+        let limit = match u32::try_from(self.hand_size) {
+            Ok(0) | Err(_) => MAX_REQUEST_SEATS,
+            // One request from each queue of a flow's hand must fit into the level together.
+            Ok(hand_size) => percent_of(nominal, MAX_REQUEST_SEATS_PERCENT).min(nominal / hand_size),
+        };
+        limit.clamp(1, MAX_REQUEST_SEATS)
+    }
+}
+
+fn saturating_u32(value: &Value) -> Option<u32> {
+    value.as_u64().map(|number| u32::try_from(number).unwrap_or(u32::MAX))
+}
+
+/// Reads a field of `queuing`, which is 0 if it is absent and at most [`MAX_QUEUES`].
+fn queuing_parameter(value: &Value) -> usize {
+    usize::try_from(value.as_u64().unwrap_or_default().min(MAX_QUEUES)).unwrap_or_default()
 }
 
 /// All priority levels, which share the server's seats.
@@ -73,39 +95,65 @@ impl PriorityLevels {
         Self { total, levels: Mutex::default() }
     }
 
-    /// Applies the PriorityLevelConfiguration specs. A deleted priority level keeps its seats until its
-    /// queues have drained.
+    /// Applies the PriorityLevelConfiguration specs, and returns each level with its UID. A deleted priority level
+    /// keeps its seats until its queues have drained.
     pub(super) fn apply_specs(
         &self,
         specs: Vec<PriorityLevelSpec>,
     ) -> Vec<(Arc<PriorityLevel>, HeaderValue)> {
         let total_shares = specs.iter().map(|spec| u64::from(spec.shares)).sum();
+
         let mut current = self.levels.lock();
-        let settle = |spec: PriorityLevelSpec| {
-            let same = current.iter().find(|level| level.name == spec.name).cloned();
-            let level = same.unwrap_or_else(|| Arc::new(PriorityLevel::new(&spec)));
+        let mut configured = Vec::with_capacity(specs.len());
+        for spec in specs {
+            // An existing level is reconfigured in place, so that it keeps its queued and executing requests.
+            let level = match current.iter().find(|level| level.name == spec.name) {
+                Some(existing) => Arc::clone(existing),
+                None => Arc::new(PriorityLevel::new(&spec)),
+            };
             level.configure(&spec, nominal_seats(self.total, spec.shares, total_shares), self.total);
-            (level, spec.uid)
-        };
-        let levels: Vec<_> = specs.into_iter().map(settle).collect();
-        *current = levels.iter().map(|(level, _)| Arc::clone(level)).collect();
+            configured.push((level, spec.uid));
+        }
+        *current = configured.iter().map(|(level, _)| Arc::clone(level)).collect();
         drop(current);
+
+        // A new level has no seats until it is allocated some.
         self.rebalance();
-        levels
+        configured
     }
 
     /// Lends the unused seats of idle levels to busy levels.
     pub(super) fn rebalance(&self) {
-        let (levels, now) = (self.levels.lock().clone(), Instant::now());
-        let claims = levels.iter().map(|level| (level, level.claim(now)));
-        let (exempt, limited): (Vec<_>, Vec<_>) = claims.partition(|(level, _)| level.allocation().is_exempt);
-        let seats: u32 = levels.iter().map(|level| level.allocation().nominal).sum();
-        let used: f64 = exempt.iter().map(|(_, claim)| claim.demand.max.max(claim.lower.into())).sum();
-        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a number of places")]
-        let left = seats.saturating_sub(used as u32);
-        let claims: Vec<PriorityLevelSeatDemand> = limited.iter().map(|(_, claim)| *claim).collect();
-        for ((level, claim), seats) in limited.into_iter().zip(borrow::allocate_seats(left, &claims)) {
-            level.set_seats(seats.max(claim.nominal.min(1)), now);
+        let levels = self.levels.lock().clone();
+        let now = Instant::now();
+
+        // Exempt levels cannot be limited, so the others share what those leave.
+        let mut exempt_seats: f64 = 0.0;
+        let mut limited = Vec::new();
+        let mut demands = Vec::new();
+        for level in &levels {
+            let demand = level.take_demand(now);
+            if level.allocation().is_exempt {
+                exempt_seats += demand.demand.max.max(demand.lower.into());
+            } else {
+                limited.push(level);
+                demands.push(demand);
+            }
+        }
+
+        let total: u32 = levels.iter().map(|level| level.allocation().nominal).sum();
+        #[expect(
+            clippy::cast_possible_truncation,
+            clippy::cast_sign_loss,
+            reason = "a whole number of seats"
+        )]
+        let available = total.saturating_sub(exempt_seats as u32);
+        let allocated = borrow::allocate_seats(available, &demands);
+
+        for (index, level) in limited.into_iter().enumerate() {
+            // A level with nominal seats never lends its last one.
+            let min_seats = demands[index].nominal.min(1);
+            level.set_seats(allocated[index].max(min_seats), now);
         }
     }
 }
@@ -124,11 +172,21 @@ pub(super) struct SeatAllocation {
     pub(super) max_request_seats: u32,
 }
 
+/// The seats that a request asks of its priority level.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SeatRequest {
+    pub(super) seats: u32,
+    /// The hash of the request's flow, which selects its queues.
+    pub(super) flow: u64,
+    pub(super) kind: RequestKind,
+    pub(super) queue_timeout: Duration,
+}
+
 /// The handle that wakes a queued request with its seats.
 #[derive(Debug)]
 pub(super) struct QueuedRequest {
     schema: Arc<CompiledFlowSchema>,
-    is_mutating: bool,
+    kind: RequestKind,
     sender: oneshot::Sender<SeatGuard>,
 }
 
@@ -159,26 +217,25 @@ impl PriorityLevel {
     }
 
     fn configure(&self, spec: &PriorityLevelSpec, nominal: u32, total: u32) {
-        let borrowing = spec.borrowing_limit_percent.map_or(total, |part| percent_of(nominal, part));
-        let [queues, hand, length] = spec.queuing;
-        let part = match u32::try_from(hand) {
-            Ok(hand) if hand > 0 => percent_of(nominal, MAX_REQUEST_SEATS.1).min(nominal / hand),
-            _ => MAX_REQUEST_SEATS.0,
-        };
+        // Without a borrowing limit, a level may borrow all of the server's seats.
+        let borrowable = spec.borrowing_limit_percent.map_or(total, |percent| percent_of(nominal, percent));
         let current = {
             let mut allocation = self.allocation.lock();
             allocation.is_exempt = spec.is_exempt;
             allocation.nominal = nominal;
             allocation.lower = nominal - percent_of(nominal, spec.lendable_percent);
-            allocation.upper = nominal.saturating_add(borrowing);
-            allocation.max_request_seats = part.clamp(1, MAX_REQUEST_SEATS.0);
+            allocation.upper = nominal.saturating_add(borrowable);
+            allocation.max_request_seats = spec.max_request_seats(nominal);
             allocation.current
         };
-        let seats = (!spec.is_exempt).then_some(current);
-        self.queues.lock().set_limits(
-            QueueSetLimits { seats, queues, hand_size: hand, queue_length_limit: length },
-            Instant::now(),
-        );
+
+        let limits = QueueSetLimits {
+            seats: if spec.is_exempt { None } else { Some(current) },
+            queues: spec.queues,
+            hand_size: spec.hand_size,
+            queue_length_limit: spec.queue_length_limit,
+        };
+        self.queues.lock().set_limits(limits, Instant::now());
     }
 
     pub(super) fn allocation(&self) -> SeatAllocation {
@@ -197,7 +254,8 @@ impl PriorityLevel {
         queues.waiting > 0 || queues.seats > nominal
     }
 
-    fn claim(&self, now: Instant) -> PriorityLevelSeatDemand {
+    /// Ends the current adjustment period, and returns the level's demand during it.
+    fn take_demand(&self, now: Instant) -> PriorityLevelSeatDemand {
         let demand = self.queues.lock().demand.take(now);
         let mut allocation = self.allocation.lock();
         allocation.smoothed = smooth(allocation.smoothed, demand);
@@ -218,24 +276,23 @@ impl PriorityLevel {
 
     /// Returns a FlowSchema's metrics at this level, and drops those of deleted FlowSchemas.
     pub(super) fn schema_metrics(&self, schema: &str) -> Arc<FlowSchemaMetrics> {
-        let mut counts = self.schema_metrics.lock();
-        counts.retain(|_, counts| Arc::strong_count(counts) > 1);
-        Arc::clone(counts.entry(schema.to_owned()).or_default())
+        let mut by_schema = self.schema_metrics.lock();
+        by_schema.retain(|_, metrics| Arc::strong_count(metrics) > 1);
+        Arc::clone(by_schema.entry(schema.to_owned()).or_default())
     }
 
     /// Acquires seats for a request, queuing it if none are free. The error is the `Retry-After` value in seconds.
     pub(super) async fn acquire(
         &self,
         schema: &Arc<CompiledFlowSchema>,
-        (seats, flow): (u32, u64),
-        is_mutating: bool,
-        timeout: Duration,
+        request: SeatRequest,
     ) -> Result<SeatGuard, u32> {
+        let SeatRequest { seats, flow, kind, queue_timeout } = request;
         let (waiting, receiver) = {
             let mut queues = self.queues.lock();
             match queues.arrive(seats, flow, Instant::now()) {
                 QueueDecision::Serve(ticket) => {
-                    return Ok(SeatGuard::new(Arc::clone(schema), ticket, is_mutating));
+                    return Ok(SeatGuard::new(Arc::clone(schema), ticket, kind));
                 }
                 QueueDecision::Refuse(reason) => {
                     drop(queues);
@@ -243,32 +300,36 @@ impl PriorityLevel {
                 }
                 QueueDecision::Wait(queue) => {
                     let (sender, receiver) = oneshot::channel();
-                    let wake = QueuedRequest { schema: Arc::clone(schema), is_mutating, sender };
+                    let wake = QueuedRequest { schema: Arc::clone(schema), kind, sender };
                     let id = queues.enqueue(queue, seats, wake);
-                    (QueueGuard::new(schema, (queue, id), is_mutating), receiver)
+                    (QueueGuard::new(schema, queue, id, kind), receiver)
                 }
             }
         };
+
+        // Seats may be free although others wait, and this request may be the next by fair queuing.
         self.dispatch();
-        let seat = tokio::time::timeout(timeout, receiver).await;
+
+        let seat = tokio::time::timeout(queue_timeout, receiver).await;
         waiting.finish(seat.is_ok());
         match seat {
             Ok(Ok(seat)) => Ok(seat),
-            _ => Err(self.reject(schema, "time-out")),
+            _ => Err(self.reject(schema, RejectReason::TimeOut)),
         }
     }
 
-    fn reject(&self, schema: &CompiledFlowSchema, reason: &'static str) -> u32 {
-        schema.metrics.rejected(reason);
+    /// Records a rejection, and returns the `Retry-After` value in seconds.
+    fn reject(&self, schema: &CompiledFlowSchema, reason: RejectReason) -> u32 {
+        schema.metrics.record_rejection(reason);
         self.retry.lock().record_rejection(self.created_at.elapsed().as_secs())
     }
 
     /// Removes a request that stopped waiting from its queue.
-    pub(super) fn cancel(&self, (queue, id): (usize, u64)) {
+    pub(super) fn cancel(&self, queue: usize, id: u64) {
         // Drop the cancelled request after releasing the queue lock, because the request holds a reference to
         // its FlowSchema.
-        let left = self.queues.lock().cancel(queue, id, Instant::now());
-        if left.is_some() {
+        let cancelled = self.queues.lock().cancel(queue, id, Instant::now());
+        if cancelled.is_some() {
             self.dispatch();
         }
     }
@@ -279,12 +340,15 @@ impl PriorityLevel {
         self.dispatch();
     }
 
-    /// Dispatches queued requests while seats are free. A cancelled request releases its seats again.
+    /// Dispatches queued requests while seats are free.
     fn dispatch(&self) {
         loop {
             let next = self.queues.lock().dispatch_next();
-            let Some((QueuedRequest { schema, is_mutating, sender }, ticket)) = next else { return };
-            drop(sender.send(SeatGuard::new(schema, ticket, is_mutating)));
+            let Some((QueuedRequest { schema, kind, sender }, ticket)) = next else { return };
+
+            // If the request has been cancelled, the guard comes back, and dropping it releases the seats. That
+            // takes the queue lock, so the lock must not be held here.
+            drop(sender.send(SeatGuard::new(schema, ticket, kind)));
         }
     }
 }

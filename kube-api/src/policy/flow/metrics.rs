@@ -15,222 +15,286 @@ use prometheus_client::metrics::histogram::Histogram;
 
 use super::level::SeatAllocation;
 use super::plan::{CompiledFlowConfig, CompiledFlowSchema};
+use super::queues::RejectReason;
 use crate::catalog::view::MaterializedView;
 
-const REJECT_REASONS: [&str; 3] = ["concurrency-limit", "queue-full", "time-out"];
 const DURATION_BUCKETS: [f64; 13] = [0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0];
 
-/// The request metrics of one FlowSchema. `running` and `waiting` are indexed as `[read-only, mutating]`.
+/// The values of the `request_kind` label.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RequestKind {
+    ReadOnly,
+    Mutating,
+}
+
+impl RequestKind {
+    const ALL: [Self; 2] = [Self::ReadOnly, Self::Mutating];
+
+    fn label(self) -> &'static str {
+        match self {
+            Self::ReadOnly => "readOnly",
+            Self::Mutating => "mutating",
+        }
+    }
+}
+
+/// A number of requests for each [`RequestKind`].
+#[derive(Debug, Default)]
+struct RequestGauge([AtomicI64; RequestKind::ALL.len()]);
+
+impl RequestGauge {
+    fn add(&self, kind: RequestKind, delta: i64) {
+        self.0[kind as usize].fetch_add(delta, Relaxed);
+    }
+
+    fn get(&self, kind: RequestKind) -> i64 {
+        self.0[kind as usize].load(Relaxed)
+    }
+
+    fn total(&self) -> i64 {
+        self.get(RequestKind::ReadOnly) + self.get(RequestKind::Mutating)
+    }
+}
+
+/// The request metrics of one FlowSchema.
 #[derive(Debug)]
 pub(crate) struct FlowSchemaMetrics {
     dispatched: AtomicU64,
-    rejected: [AtomicU64; 3],
-    running: [AtomicI64; 2],
-    waiting: [AtomicI64; 2],
+    /// The rejected requests, indexed by [`RejectReason`].
+    rejected: [AtomicU64; RejectReason::ALL.len()],
+    running: RequestGauge,
+    waiting: RequestGauge,
     seats: AtomicI64,
     durations: Histogram,
-    /// Queue wait times, indexed as `[executed, not executed]`.
-    waits: [Histogram; 2],
+    /// The queue wait times of the requests that got their seats, and of those that timed out.
+    served_waits: Histogram,
+    rejected_waits: Histogram,
 }
 
 impl Default for FlowSchemaMetrics {
     fn default() -> Self {
-        let histogram = || Histogram::new(DURATION_BUCKETS);
         Self {
             dispatched: AtomicU64::default(),
-            rejected: <[AtomicU64; 3]>::default(),
-            running: <[AtomicI64; 2]>::default(),
-            waiting: <[AtomicI64; 2]>::default(),
+            rejected: Default::default(),
+            running: RequestGauge::default(),
+            waiting: RequestGauge::default(),
             seats: AtomicI64::default(),
-            durations: histogram(),
-            waits: [histogram(), histogram()],
+            durations: Histogram::new(DURATION_BUCKETS),
+            served_waits: Histogram::new(DURATION_BUCKETS),
+            rejected_waits: Histogram::new(DURATION_BUCKETS),
         }
     }
 }
 
 impl FlowSchemaMetrics {
-    pub(super) fn rejected(&self, why: &str) {
-        let at = REJECT_REASONS.iter().position(|reason| *reason == why).unwrap_or_default();
-        self.rejected[at].fetch_add(1, Relaxed);
+    pub(super) fn record_rejection(&self, reason: RejectReason) {
+        self.rejected[reason as usize].fetch_add(1, Relaxed);
     }
 
-    pub(super) fn record_dispatch(&self, is_mutating: bool, seats: u32) {
+    pub(super) fn record_dispatch(&self, kind: RequestKind, seats: u32) {
         self.dispatched.fetch_add(1, Relaxed);
-        self.running[usize::from(is_mutating)].fetch_add(1, Relaxed);
+        self.running.add(kind, 1);
         self.seats.fetch_add(seats.into(), Relaxed);
     }
 
-    pub(super) fn record_finish(&self, is_mutating: bool, seats: u32, elapsed: Duration) {
-        self.running[usize::from(is_mutating)].fetch_sub(1, Relaxed);
+    pub(super) fn record_finish(&self, kind: RequestKind, seats: u32, elapsed: Duration) {
+        self.running.add(kind, -1);
         self.seats.fetch_sub(seats.into(), Relaxed);
         self.durations.observe(elapsed.as_secs_f64());
     }
 
-    pub(super) fn waits(&self, is_mutating: bool, delta: i64) {
-        self.waiting[usize::from(is_mutating)].fetch_add(delta, Relaxed);
+    pub(super) fn record_enqueue(&self, kind: RequestKind) {
+        self.waiting.add(kind, 1);
+    }
+
+    pub(super) fn record_dequeue(&self, kind: RequestKind) {
+        self.waiting.add(kind, -1);
     }
 
     pub(super) fn record_wait(&self, is_served: bool, elapsed: Duration) {
-        self.waits[usize::from(!is_served)].observe(elapsed.as_secs_f64());
+        let waits = if is_served { &self.served_waits } else { &self.rejected_waits };
+        waits.observe(elapsed.as_secs_f64());
     }
-}
-
-fn sum(pair: &[AtomicI64; 2]) -> i64 {
-    pair.iter().map(|count| count.load(Relaxed)).sum()
 }
 
 /// The Prometheus collector for the APF metrics.
 #[derive(Debug)]
 pub(super) struct FlowMetricsCollector(pub(super) MaterializedView<CompiledFlowConfig>);
 
-/// A gauge definition: name, help text and value getter.
-type GaugeDef<T, N> = (&'static str, &'static str, fn(&T) -> N);
+/// A gauge whose value is read from a `T` when the metrics are collected.
+struct GaugeDefinition<T, N> {
+    name: &'static str,
+    help: &'static str,
+    read: fn(&T) -> N,
+}
 
-const SCHEMA_GAUGES: [GaugeDef<FlowSchemaMetrics, i64>; 3] = [
-    (
-        "apiserver_flowcontrol_current_executing_requests",
-        "Number of requests in any execution stage, of a watch only while it begins",
-        |counts| sum(&counts.running),
-    ),
-    (
-        "apiserver_flowcontrol_current_inqueue_requests",
-        "Number of requests currently pending in queues",
-        |counts| sum(&counts.waiting),
-    ),
-    (
-        "apiserver_flowcontrol_current_executing_seats",
-        "Number of seats occupied by the currently executing requests",
-        |counts| counts.seats.load(Relaxed),
-    ),
+const SCHEMA_GAUGES: [GaugeDefinition<FlowSchemaMetrics, i64>; 3] = [
+    GaugeDefinition {
+        name: "apiserver_flowcontrol_current_executing_requests",
+        help: "Number of requests in any execution stage, of a watch only while it begins",
+        read: |metrics| metrics.running.total(),
+    },
+    GaugeDefinition {
+        name: "apiserver_flowcontrol_current_inqueue_requests",
+        help: "Number of requests currently pending in queues",
+        read: |metrics| metrics.waiting.total(),
+    },
+    GaugeDefinition {
+        name: "apiserver_flowcontrol_current_executing_seats",
+        help: "Number of seats occupied by the currently executing requests",
+        read: |metrics| metrics.seats.load(Relaxed),
+    },
 ];
 
-const LEVEL_GAUGES: [GaugeDef<SeatAllocation, f64>; 8] = [
-    (
-        "apiserver_flowcontrol_nominal_limit_seats",
-        "Nominal number of execution seats configured for each priority level",
-        |share| share.nominal.into(),
-    ),
-    (
-        "apiserver_flowcontrol_lower_limit_seats",
-        "Configured lower bound on number of execution seats available to each priority level",
-        |share| share.lower.into(),
-    ),
-    (
-        "apiserver_flowcontrol_upper_limit_seats",
-        "Configured upper bound on number of execution seats available to each priority level",
-        |share| share.upper.into(),
-    ),
-    (
-        "apiserver_flowcontrol_current_limit_seats",
-        "Current derived number of execution seats available to each priority level",
-        |share| share.current.into(),
-    ),
-    (
-        "apiserver_flowcontrol_demand_seats_high_watermark",
-        "High watermark, over last adjustment period, of the seats that each level could use",
-        |share| share.demand.max,
-    ),
-    (
-        "apiserver_flowcontrol_demand_seats_average",
-        "Time-weighted average, over last adjustment period, of the same",
-        |share| share.demand.average,
-    ),
-    (
-        "apiserver_flowcontrol_demand_seats_stdev",
-        "Time-weighted standard deviation, over last adjustment period, of the same",
-        |share| share.demand.deviation,
-    ),
-    ("apiserver_flowcontrol_demand_seats_smoothed", "Smoothed seat demands", |share| share.smoothed),
+const LEVEL_GAUGES: [GaugeDefinition<SeatAllocation, f64>; 8] = [
+    GaugeDefinition {
+        name: "apiserver_flowcontrol_nominal_limit_seats",
+        help: "Nominal number of execution seats configured for each priority level",
+        read: |allocation| allocation.nominal.into(),
+    },
+    GaugeDefinition {
+        name: "apiserver_flowcontrol_lower_limit_seats",
+        help: "Configured lower bound on number of execution seats available to each priority level",
+        read: |allocation| allocation.lower.into(),
+    },
+    GaugeDefinition {
+        name: "apiserver_flowcontrol_upper_limit_seats",
+        help: "Configured upper bound on number of execution seats available to each priority level",
+        read: |allocation| allocation.upper.into(),
+    },
+    GaugeDefinition {
+        name: "apiserver_flowcontrol_current_limit_seats",
+        help: "Current derived number of execution seats available to each priority level",
+        read: |allocation| allocation.current.into(),
+    },
+    GaugeDefinition {
+        name: "apiserver_flowcontrol_demand_seats_high_watermark",
+        help: "High watermark, over last adjustment period, of the seats that each level could use",
+        read: |allocation| allocation.demand.max,
+    },
+    GaugeDefinition {
+        name: "apiserver_flowcontrol_demand_seats_average",
+        help: "Time-weighted average, over last adjustment period, of the same",
+        read: |allocation| allocation.demand.average,
+    },
+    GaugeDefinition {
+        name: "apiserver_flowcontrol_demand_seats_stdev",
+        help: "Time-weighted standard deviation, over last adjustment period, of the same",
+        read: |allocation| allocation.demand.deviation,
+    },
+    GaugeDefinition {
+        name: "apiserver_flowcontrol_demand_seats_smoothed",
+        help: "Smoothed seat demands",
+        read: |allocation| allocation.smoothed,
+    },
 ];
 
-const REQUEST_KINDS: [(&str, usize); 2] = [("readOnly", 0), ("mutating", 1)];
+impl Collector for FlowMetricsCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let config = self.0.get();
+        encode_schema_gauges(&mut encoder, &config)?;
+        encode_level_gauges(&mut encoder, &config)?;
+        encode_counters(&mut encoder, &config)?;
+        encode_histograms(&mut encoder, &config)?;
+
+        let name = "apiserver_current_inflight_requests";
+        let help = "Requests that are being answered";
+        encode_by_request_kind(&mut encoder, &config, name, help, |metrics| &metrics.running)?;
+
+        let name = "apiserver_current_inqueue_requests";
+        let help = "Requests that wait in a queue";
+        encode_by_request_kind(&mut encoder, &config, name, help, |metrics| &metrics.waiting)
+    }
+}
 
 fn labels(schema: &CompiledFlowSchema) -> [(&'static str, &str); 2] {
     [("priority_level", &schema.level.name), ("flow_schema", &schema.name)]
 }
 
-impl Collector for FlowMetricsCollector {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let plan = self.0.get();
-        for (name, help, read) in SCHEMA_GAUGES {
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for schema in &plan.schemas {
-                ConstGauge::new(read(&schema.metrics)).encode(family.encode_family(&labels(schema))?)?;
-            }
+fn encode_schema_gauges(encoder: &mut DescriptorEncoder<'_>, config: &CompiledFlowConfig) -> fmt::Result {
+    for GaugeDefinition { name, help, read } in SCHEMA_GAUGES {
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for schema in &config.schemas {
+            ConstGauge::new(read(&schema.metrics)).encode(family.encode_family(&labels(schema))?)?;
         }
-        let levels: BTreeMap<&str, SeatAllocation> = plan
-            .schemas
-            .iter()
-            .map(|schema| (schema.level.name.as_str(), schema.level.allocation()))
-            .collect();
-        for (name, help, read) in LEVEL_GAUGES {
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for (level, share) in &levels {
-                let labels = [("priority_level", *level)];
-                ConstGauge::new(read(share)).encode(family.encode_family(&labels)?)?;
-            }
-        }
-        encode_counters(&mut encoder, &plan)?;
-        encode_histograms(&mut encoder, &plan)?;
-        encode_request_kinds(&mut encoder, &plan)
     }
+    Ok(())
 }
 
-fn encode_counters(encoder: &mut DescriptorEncoder<'_>, plan: &CompiledFlowConfig) -> fmt::Result {
+fn encode_level_gauges(encoder: &mut DescriptorEncoder<'_>, config: &CompiledFlowConfig) -> fmt::Result {
+    // Several FlowSchemas may share a level, which must appear only once.
+    let levels: BTreeMap<&str, SeatAllocation> =
+        config.schemas.iter().map(|schema| (schema.level.name.as_str(), schema.level.allocation())).collect();
+
+    for GaugeDefinition { name, help, read } in LEVEL_GAUGES {
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for (level, allocation) in &levels {
+            let labels = [("priority_level", *level)];
+            ConstGauge::new(read(allocation)).encode(family.encode_family(&labels)?)?;
+        }
+    }
+    Ok(())
+}
+
+fn encode_counters(encoder: &mut DescriptorEncoder<'_>, config: &CompiledFlowConfig) -> fmt::Result {
     let name = "apiserver_flowcontrol_dispatched_requests";
     let help = "Number of requests executed";
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-    for schema in &plan.schemas {
+    for schema in &config.schemas {
         let count = schema.metrics.dispatched.load(Relaxed);
         ConstCounter::new(count).encode(family.encode_family(&labels(schema))?)?;
     }
+
     let name = "apiserver_flowcontrol_rejected_requests";
     let help = "Number of requests rejected";
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-    for schema in &plan.schemas {
-        for (reason, count) in REJECT_REASONS.iter().zip(&schema.metrics.rejected) {
-            let [level, name] = labels(schema);
-            let labels = [level, name, ("reason", reason)];
-            ConstCounter::new(count.load(Relaxed)).encode(family.encode_family(&labels)?)?;
+    for schema in &config.schemas {
+        let [level, flow_schema] = labels(schema);
+        for reason in RejectReason::ALL {
+            let count = schema.metrics.rejected[reason as usize].load(Relaxed);
+            let labels = [level, flow_schema, ("reason", reason.label())];
+            ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
         }
     }
     Ok(())
 }
 
-fn encode_histograms(encoder: &mut DescriptorEncoder<'_>, plan: &CompiledFlowConfig) -> fmt::Result {
+fn encode_histograms(encoder: &mut DescriptorEncoder<'_>, config: &CompiledFlowConfig) -> fmt::Result {
     let name = "apiserver_flowcontrol_request_execution_seconds";
     let help = "Duration of request execution, of a watch only while it begins";
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
-    for schema in &plan.schemas {
+    for schema in &config.schemas {
         schema.metrics.durations.encode(family.encode_family(&labels(schema))?)?;
     }
+
     let name = "apiserver_flowcontrol_request_wait_duration_seconds";
     let help = "Length of time a request spent waiting in its queue";
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
-    for schema in &plan.schemas {
-        for (is_served, waits) in ["true", "false"].iter().zip(&schema.metrics.waits) {
-            let [level, name] = labels(schema);
-            waits.encode(family.encode_family(&[level, name, ("execute", is_served)])?)?;
-        }
+    for schema in &config.schemas {
+        let [level, flow_schema] = labels(schema);
+        let metrics = &schema.metrics;
+        metrics.served_waits.encode(family.encode_family(&[level, flow_schema, ("execute", "true")])?)?;
+        metrics.rejected_waits.encode(family.encode_family(&[
+            level,
+            flow_schema,
+            ("execute", "false"),
+        ])?)?;
     }
     Ok(())
 }
 
-/// Selects a `[read-only, mutating]` pair of gauges.
-type GaugePairGetter = fn(&FlowSchemaMetrics) -> &[AtomicI64; 2];
-
-/// Encodes the in-flight and queued requests of all FlowSchemas by `request_kind`.
-fn encode_request_kinds(encoder: &mut DescriptorEncoder<'_>, plan: &CompiledFlowConfig) -> fmt::Result {
-    let lines: [(&str, &str, GaugePairGetter); 2] = [
-        ("apiserver_current_inflight_requests", "Requests that are being answered", |counts| &counts.running),
-        ("apiserver_current_inqueue_requests", "Requests that wait in a queue", |counts| &counts.waiting),
-    ];
-    for (name, help, read) in lines {
-        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (kind, at) in REQUEST_KINDS {
-            let sum: i64 = plan.schemas.iter().map(|schema| read(&schema.metrics)[at].load(Relaxed)).sum();
-            ConstGauge::new(sum).encode(family.encode_family(&[("request_kind", kind)])?)?;
-        }
+/// Encodes the sum of one gauge over all FlowSchemas, by `request_kind`.
+fn encode_by_request_kind(
+    encoder: &mut DescriptorEncoder<'_>,
+    config: &CompiledFlowConfig,
+    name: &'static str,
+    help: &'static str,
+    gauge: fn(&FlowSchemaMetrics) -> &RequestGauge,
+) -> fmt::Result {
+    let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+    for kind in RequestKind::ALL {
+        let sum: i64 = config.schemas.iter().map(|schema| gauge(&schema.metrics).get(kind)).sum();
+        ConstGauge::new(sum).encode(family.encode_family(&[("request_kind", kind.label())])?)?;
     }
     Ok(())
 }

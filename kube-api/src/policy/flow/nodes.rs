@@ -33,6 +33,8 @@ const LEASE_SCHEMA: &str = "system-node-high";
 pub(super) const KUBELET_SCHEMA: &str = "system-nodes";
 /// The number of lists and watches that start per round of the run queue.
 const READS_PER_ROUND: usize = 32;
+/// The number of queued requests up to which a [`NodeRequest::Read`] enters its priority level at once.
+const MAX_BACKLOG_FOR_READS: u32 = 128;
 /// The number of lanes of a [`BacklogGate`].
 const LANES: usize = 128;
 /// The interval at which a waiting request looks at the queues of its priority level.
@@ -60,12 +62,13 @@ impl NodeRequest {
     pub(super) fn classify(user: &User, info: &RequestInfo, query: &str) -> Option<Self> {
         let node = node_identity(user)?;
         let is_own_lease = info.resource == "leases" && info.name == node;
-        let streams_list = || QueryParams::parse(query).flag("sendInitialEvents");
         let resync = if info.resource == "pods" { Self::PodResync } else { Self::Resync };
         match info.verb {
             Verb::Get | Verb::Update if is_own_lease => Some(Self::LeaseRenewal),
             Verb::List if info.name.is_empty() => Some(resync),
-            Verb::Watch if info.name.is_empty() && streams_list() => Some(resync),
+            Verb::Watch if info.name.is_empty() && QueryParams::parse(query).flag("sendInitialEvents") => {
+                Some(resync)
+            }
             Verb::List | Verb::Watch => Some(Self::Read),
             _ => None,
         }
@@ -110,7 +113,10 @@ impl NodeRequestPacer {
                 POD_RESYNC_INTERVAL..=100 * POLL_INTERVAL,
             ),
             resyncs: BacklogGate::new(|level| level.backlog() == 0, Duration::ZERO..=20 * POLL_INTERVAL),
-            reads: BacklogGate::new(|level| level.backlog() <= 128, Duration::ZERO..=POLL_INTERVAL),
+            reads: BacklogGate::new(
+                |level| level.backlog() <= MAX_BACKLOG_FOR_READS,
+                Duration::ZERO..=POLL_INTERVAL,
+            ),
             // At least 50 pass per second, which is the rate limit of upstream's scheduler.
             bulk_writes: BacklogGate::new(|level| level.backlog() == 0, Duration::ZERO..=10 * POLL_INTERVAL),
             turnstile: Turnstile::new(READS_PER_ROUND),
@@ -195,11 +201,16 @@ impl BacklogGate {
         if min_interval.is_zero() && (self.has_room)(level) {
             return;
         }
+
+        // Tokio's mutex is fair, and only one request per lane waits for the head, so the lanes take turns.
         let _lane = self.lanes[(flow % LANES as u64) as usize].lock().await;
         let mut head = self.head.lock().await;
-        if let Some(not_before) = head.not_before.filter(|time| *time > Instant::now()) {
+        if let Some(not_before) = head.not_before
+            && not_before > Instant::now()
+        {
             tokio::time::sleep_until(not_before).await;
         }
+
         let deadline = *head.deadline.get_or_insert_with(|| Instant::now() + max_wait);
         while !(self.has_room)(level) && Instant::now() < deadline {
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -10,13 +10,13 @@ use kube_api_schema::object::{meta, text};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::defaults::defaults;
+use super::defaults::{BootstrapFlowObject, defaults};
 use super::level::{PriorityLevel, PriorityLevelSpec, PriorityLevels};
 use super::metrics::FlowSchemaMetrics;
-use super::reconcile::{PendingFlowWrite, pending_writes};
+use super::reconcile::{PendingFlowWrite, find_stored, pending_writes};
 use super::rule::PolicyRulesWithSubjects;
-use super::{GROUP, LEVELS, SCHEMAS};
-use crate::catalog::view::WatchedObjects;
+use super::{LEVELS, SCHEMAS};
+use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 
 /// The FlowSchemas in matching order, and the pending writes to the stored objects.
 #[derive(Debug)]
@@ -58,22 +58,23 @@ impl CompiledFlowConfig {
     /// Compiles all FlowSchemas and priority levels, and adds the mandatory ones if they are not stored.
     pub(super) fn new(objects: &WatchedObjects, levels: &PriorityLevels) -> Self {
         let defaults = defaults();
-        let missing = |kind: crate::catalog::view::StaticGroupResource| {
-            let stored =
-                move |name: &str| objects.list(kind.0, kind.1).any(|object| meta(object, "name") == name);
-            let needed = defaults.iter().filter(move |default| default.is_mandatory && default.kind == kind);
-            needed.filter(move |default| !stored(default.name)).map(|default| &default.object)
-        };
-        let specs = objects
-            .parse_each(GROUP, LEVELS.1, PriorityLevelSpec::parse)
-            .chain(missing(LEVELS).filter_map(|default| PriorityLevelSpec::parse(default).ok()));
-        let levels = levels.apply_specs(specs.collect());
-        let read = |object: &Value| CompiledFlowSchema::compile(object, &levels);
-        let schemas = objects
-            .parse_each(GROUP, SCHEMAS.1, read)
-            .chain(missing(SCHEMAS).filter_map(|default| read(default).ok()));
-        let mut schemas: Vec<Arc<CompiledFlowSchema>> = schemas.flatten().map(Arc::new).collect();
+
+        let (group, plural) = LEVELS;
+        let level_objects = objects.list(group, plural).chain(missing_mandatory(objects, &defaults, LEVELS));
+        let levels = levels.apply_specs(level_objects.map(PriorityLevelSpec::parse).collect());
+
+        // `parse_each` logs a malformed FlowSchema. One without a priority level is reported by its `Dangling`
+        // condition instead.
+        let (group, plural) = SCHEMAS;
+        let stored = objects.parse_each(group, plural, |object| CompiledFlowSchema::compile(object, &levels));
+        let mut schemas: Vec<Arc<CompiledFlowSchema>> = stored.flatten().map(Arc::new).collect();
+        for default in missing_mandatory(objects, &defaults, SCHEMAS) {
+            if let Ok(Some(schema)) = CompiledFlowSchema::compile(default, &levels) {
+                schemas.push(Arc::new(schema));
+            }
+        }
         schemas.sort_by(|a, b| (a.precedence, &a.name).cmp(&(b.precedence, &b.name)));
+
         Self { schemas, pending_writes: pending_writes(objects) }
     }
 
@@ -124,6 +125,20 @@ impl CompiledFlowSchema {
         (self.name.as_str(), distinguisher).hash(&mut hasher);
         hasher.finish()
     }
+}
+
+/// Returns the mandatory objects of a kind that are not stored.
+fn missing_mandatory<'d>(
+    objects: &WatchedObjects,
+    defaults: &'d [BootstrapFlowObject],
+    kind: StaticGroupResource,
+) -> Vec<&'d Value> {
+    defaults
+        .iter()
+        .filter(|default| default.is_mandatory && default.kind == kind)
+        .filter(|default| find_stored(objects, kind, default.name).is_none())
+        .map(|default| &default.object)
+        .collect()
 }
 
 /// Returns an object's UID as a header value, which is empty if the object is not stored.

@@ -1,11 +1,11 @@
 //! Computes the writes that reconcile stored FlowSchemas and priority levels.
 
-use kube_api_schema::object::{field_mut, map_mut, meta, meta_mut, text};
+use kube_api_schema::object::{field_mut, list, map_mut, meta, meta_mut, text};
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
 use super::defaults::{BootstrapFlowObject, defaults};
-use super::{GROUP, LEVELS, SCHEMAS};
+use super::{LEVELS, SCHEMAS};
 use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 
 const AUTO_UPDATE: &str = "apf.kubernetes.io/autoupdate-spec";
@@ -28,67 +28,97 @@ pub(crate) enum FlowObjectChange {
     Condition(Value),
 }
 
+/// Returns the writes that bring the default objects and the `Dangling` conditions up to date.
 pub(crate) fn pending_writes(objects: &WatchedObjects) -> Vec<PendingFlowWrite> {
-    let find = |kind: StaticGroupResource, name: &str| {
-        objects.list(kind.0, kind.1).find(|object| meta(object, "name") == name)
-    };
-    let default_writes = defaults().into_iter().filter_map(|desired| {
-        let change = match find(desired.kind, desired.name) {
+    let mut writes = Vec::new();
+    for desired in defaults() {
+        let change = match find_stored(objects, desired.kind, desired.name) {
             None => FlowObjectChange::Create(desired.object),
-            Some(stored) => FlowObjectChange::Replace(updated_default(stored, &desired)?),
+            Some(stored) => {
+                let Some(updated) = updated_default(stored, &desired) else { continue };
+                FlowObjectChange::Replace(updated)
+            }
         };
-        Some(PendingFlowWrite { kind: desired.kind, name: desired.name.to_owned(), change })
-    });
-    let conditions = objects.list(GROUP, SCHEMAS.1).filter_map(|schema| {
-        let level = text(schema, "/spec/priorityLevelConfiguration/name");
-        let change =
-            FlowObjectChange::Condition(dangling_condition(schema, level, find(LEVELS, level).is_some())?);
-        Some(PendingFlowWrite { kind: SCHEMAS, name: meta(schema, "name").to_owned(), change })
-    });
-    default_writes.chain(conditions).collect()
+        writes.push(PendingFlowWrite { kind: desired.kind, name: desired.name.to_owned(), change });
+    }
+
+    let (group, plural) = SCHEMAS;
+    for schema in objects.list(group, plural) {
+        let condition = dangling_condition(objects, schema);
+        if !has_condition(schema, &condition) {
+            let name = meta(schema, "name").to_owned();
+            writes.push(PendingFlowWrite {
+                kind: SCHEMAS,
+                name,
+                change: FlowObjectChange::Condition(condition),
+            });
+        }
+    }
+    writes
 }
 
-/// Returns the updated object if a stored default FlowSchema or priority level is out of date. Users opt out
-/// of updates with the `autoupdate-spec` annotation or, if it is absent, by editing the object.
+pub(super) fn find_stored<'o>(
+    objects: &'o WatchedObjects,
+    kind: StaticGroupResource,
+    name: &str,
+) -> Option<&'o Value> {
+    let (group, plural) = kind;
+    objects.list(group, plural).find(|object| meta(object, "name") == name)
+}
+
+/// Returns the updated object if a stored default FlowSchema or priority level is out of date.
 fn updated_default(stored: &Value, desired: &BootstrapFlowObject) -> Option<Value> {
-    let annotation = stored.at("/metadata/annotations").and_then(|annotations| annotations.get(AUTO_UPDATE));
-    let annotation =
-        annotation.and_then(Value::as_str).and_then(|annotation| annotation.parse::<bool>().ok());
-    let is_untouched = || stored.at("/metadata/generation").is_some_and(|generation| *generation == 1);
-    let auto_update = desired.is_mandatory || annotation.unwrap_or_else(is_untouched);
+    // Users opt out of updates with the annotation or, if it is absent or invalid, by editing the object.
+    let annotation = match stored["metadata"]["annotations"][AUTO_UPDATE].as_str() {
+        Some("true") => Some(true),
+        Some("false") => Some(false),
+        _ => None,
+    };
+    let is_unedited = stored["metadata"]["generation"] == 1;
+    let auto_update = desired.is_mandatory || annotation.unwrap_or(is_unedited);
+
+    // Administrators may configure the shares of the exempt level.
     let mut spec = desired.object["spec"].clone();
-    if let Some(exempt) =
-        stored.at("/spec/exempt").filter(|_| desired.kind == LEVELS && desired.name == "exempt")
+    if desired.kind == LEVELS
+        && desired.name == "exempt"
+        && let Some(exempt) = stored.at("/spec/exempt")
     {
-        // Administrators may configure the shares of the exempt level.
         spec["exempt"] = exempt.clone();
     }
-    let differs = auto_update && stored.get("spec") != Some(&spec);
-    if !differs && annotation == Some(auto_update) {
+
+    let replaces_spec = auto_update && stored.get("spec") != Some(&spec);
+    if !replaces_spec && annotation == Some(auto_update) {
         return None;
     }
+
     let mut object = stored.clone();
-    if differs {
+    if replaces_spec {
         map_mut(&mut object).insert("spec".to_owned(), spec);
     }
-    let metadata = meta_mut(&mut object)?.entry("annotations").or_insert_with(|| json!({}));
-    map_mut(metadata).insert(AUTO_UPDATE.to_owned(), auto_update.to_string().into());
+    let annotations = meta_mut(&mut object)?.entry("annotations").or_insert_with(|| json!({}));
+    map_mut(annotations).insert(AUTO_UPDATE.to_owned(), auto_update.to_string().into());
     Some(object)
 }
 
-/// Returns the `Dangling` condition for a FlowSchema, or `None` if it is up to date.
-fn dangling_condition(schema: &Value, level: &str, exists: bool) -> Option<Value> {
-    let (status, reason, end) = match exists {
-        true => ("False", "Found", "and it exists"),
-        false => ("True", "NotFound", "but there is no such object"),
-    };
-    let message =
-        format!("This FlowSchema references the PriorityLevelConfiguration object named {level:?} {end}");
-    let desired = json!({"type": "Dangling", "status": status, "reason": reason, "message": message});
-    let existing = schema.at("/status/conditions").and_then(Value::as_array).into_iter().flatten();
-    let mut existing = existing.filter(|condition| condition["type"] == "Dangling");
-    let same = |stored: &Value| ["status", "reason", "message"].iter().all(|key| stored[key] == desired[key]);
-    (!existing.next().is_some_and(same)).then_some(desired)
+/// Returns the `Dangling` condition that a FlowSchema should have.
+fn dangling_condition(objects: &WatchedObjects, schema: &Value) -> Value {
+    let level = text(schema, "/spec/priorityLevelConfiguration/name");
+    let reference =
+        format!("This FlowSchema references the PriorityLevelConfiguration object named {level:?}");
+
+    if find_stored(objects, LEVELS, level).is_some() {
+        let message = format!("{reference} and it exists");
+        json!({"type": "Dangling", "status": "False", "reason": "Found", "message": message})
+    } else {
+        let message = format!("{reference} but there is no such object");
+        json!({"type": "Dangling", "status": "True", "reason": "NotFound", "message": message})
+    }
+}
+
+/// Whether a FlowSchema has the `desired` condition, with any `lastTransitionTime`.
+fn has_condition(schema: &Value, desired: &Value) -> bool {
+    let stored = list(schema, "/status/conditions").iter().find(|stored| stored["type"] == desired["type"]);
+    stored.is_some_and(|stored| ["status", "reason", "message"].iter().all(|key| stored[key] == desired[key]))
 }
 
 /// Returns the FlowSchema with its `Dangling` condition replaced.

@@ -1,12 +1,12 @@
 //! The seats of one request, which it gives up while it waits for something that upstream never waits for.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use kube_api_schema::error::{Error, Result};
 use parking_lot::Mutex;
 
+use super::level::SeatRequest;
 use super::plan::CompiledFlowSchema;
 use super::seat::SeatGuard;
 use crate::net::tenant_memory::ReleasablePermit;
@@ -14,15 +14,17 @@ use crate::net::tenant_memory::ReleasablePermit;
 /// A request's claim to seats, and the seats while it has them. They are released on drop.
 #[derive(Debug)]
 pub(crate) struct RequestSeats {
-    pub(super) schema: Arc<CompiledFlowSchema>,
-    pub(super) seats: u32,
-    pub(super) flow: u64,
-    pub(super) is_mutating: bool,
-    pub(super) queue_timeout: Duration,
-    pub(super) held: Mutex<Option<SeatGuard>>,
+    schema: Arc<CompiledFlowSchema>,
+    request: SeatRequest,
+    held: Mutex<Option<SeatGuard>>,
 }
 
 impl RequestSeats {
+    /// Creates a claim that holds no seats yet.
+    pub(super) fn new(schema: Arc<CompiledFlowSchema>, request: SeatRequest) -> Self {
+        Self { schema, request, held: Mutex::default() }
+    }
+
     /// Whether other requests are queued for the seats of this priority level.
     pub(crate) fn is_contended(&self) -> bool {
         self.schema.level.backlog() > 0
@@ -34,10 +36,8 @@ impl RequestSeats {
             return Ok(());
         }
 
-        let level = &self.schema.level;
-        let acquired =
-            level.acquire(&self.schema, (self.seats, self.flow), self.is_mutating, self.queue_timeout);
-        let guard = acquired.await.map_err(|retry_after| Error::Overloaded { retry_after })?;
+        let acquired = self.schema.level.acquire(&self.schema, self.request).await;
+        let guard = acquired.map_err(|retry_after| Error::Overloaded { retry_after })?;
         *self.held.lock() = Some(guard);
         Ok(())
     }

@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 
 /// The maximum `Retry-After` value, in seconds.
 const MAX_RETRY_AFTER_SECS: u64 = 32;
+/// The rate of rejections from which the `Retry-After` value grows.
+const HIGH_REJECTIONS_PER_SEC: u64 = 3;
 
 /// An adaptive `Retry-After` value that grows while many requests are rejected and shrinks when few are.
 /// Times are seconds from an arbitrary origin.
@@ -35,11 +37,15 @@ impl RetryAfterTracker {
         u32::try_from(self.after).unwrap_or(1)
     }
 
+    /// Doubles the value or lowers it by a second, depending on the rejections within the last `after` seconds.
     fn adapt(&mut self, now: u64) {
         self.rejections.retain(|(second, _)| second + MAX_RETRY_AFTER_SECS >= now);
         let recent = self.rejections.iter().filter(|(second, _)| second + self.after >= now);
         let count: u64 = recent.map(|(_, count)| count).sum();
-        if count >= 3 * self.after && self.raised_at.is_none_or(|raised| raised + self.after <= now) {
+
+        // An increase shows its effect only once the clients have waited that long.
+        let may_raise = self.raised_at.is_none_or(|raised| raised + self.after <= now);
+        if may_raise && count >= HIGH_REJECTIONS_PER_SEC * self.after {
             self.after = (2 * self.after).min(MAX_RETRY_AFTER_SECS);
             self.raised_at = Some(now);
         } else if count < self.after {

@@ -66,25 +66,25 @@ fn contains_or_wildcard(list: &[String], value: &str) -> bool {
 
 impl PolicyRulesWithSubjects {
     pub(super) fn matches(&self, user: &User, info: &RequestInfo) -> bool {
-        self.subjects.iter().any(|subject| subject.matches(user))
-            && match info.is_resource {
-                true => self.resource_rules.iter().any(|rule| rule.matches(info)),
-                false => self.non_resource_rules.iter().any(|rule| rule.matches(info)),
-            }
+        if !self.subjects.iter().any(|subject| subject.matches(user)) {
+            return false;
+        }
+
+        if info.is_resource {
+            self.resource_rules.iter().any(|rule| rule.matches(info))
+        } else {
+            self.non_resource_rules.iter().any(|rule| rule.matches(info))
+        }
     }
 }
 
 impl FlowSchemaSubject {
     fn matches(&self, user: &User) -> bool {
-        match (self.kind.as_str(), &self.user, &self.group, &self.service_account) {
-            ("User", Some(named), ..) => named.name == "*" || named.name == user.name,
-            ("Group", _, Some(named), _) => named.name == "*" || user.is_in(&named.name),
-            ("ServiceAccount", .., Some(named)) => {
-                let account =
-                    user.name.strip_prefix("system:serviceaccount:").and_then(|name| name.split_once(':'));
-                account.is_some_and(|(namespace, name)| {
-                    namespace == named.namespace && (named.name == "*" || named.name == name)
-                })
+        match self.kind.as_str() {
+            "User" if let Some(subject) = &self.user => subject.name == "*" || subject.name == user.name,
+            "Group" if let Some(subject) = &self.group => subject.name == "*" || user.is_in(&subject.name),
+            "ServiceAccount" if let Some(subject) = &self.service_account => {
+                service_account_matches(subject, user)
             }
             _ => false,
         }
@@ -93,11 +93,6 @@ impl FlowSchemaSubject {
 
 impl ResourcePolicyRule {
     fn matches(&self, info: &RequestInfo) -> bool {
-        let is_resource = |rule: &String| match rule.split_once('/') {
-            _ if rule == "*" => true,
-            None => info.subresource.is_empty() && *rule == info.resource,
-            Some((resource, subresource)) => subresource == info.subresource && resource == info.resource,
-        };
         let in_scope = if info.namespace.is_empty() {
             self.cluster_scope
         } else {
@@ -106,19 +101,38 @@ impl ResourcePolicyRule {
         in_scope
             && contains_or_wildcard(&self.verbs, info.verb.as_str())
             && contains_or_wildcard(&self.api_groups, &info.group)
-            && self.resources.iter().any(is_resource)
+            && self.resources.iter().any(|pattern| resource_matches(pattern, info))
     }
 }
 
 impl NonResourcePolicyRule {
     fn matches(&self, info: &RequestInfo) -> bool {
-        // A rule's URL also matches the paths below it, with or without a trailing `*`.
-        let covers = |url: &String| {
-            let root = url.trim_end_matches('*').trim_end_matches('/');
-            url == "*"
-                || *url == info.path
-                || info.path.strip_prefix(root).is_some_and(|rest| rest.starts_with('/'))
-        };
-        contains_or_wildcard(&self.verbs, info.verb.as_str()) && self.urls.iter().any(covers)
+        contains_or_wildcard(&self.verbs, info.verb.as_str())
+            && self.urls.iter().any(|pattern| url_matches(pattern, &info.path))
     }
+}
+
+fn service_account_matches(subject: &FlowSchemaSubjectName, user: &User) -> bool {
+    let Some(account) = user.name.strip_prefix("system:serviceaccount:") else { return false };
+    let Some((namespace, name)) = account.split_once(':') else { return false };
+    subject.namespace == namespace && (subject.name == "*" || subject.name == name)
+}
+
+/// Matches `*`, `resource` or `resource/subresource`.
+fn resource_matches(pattern: &str, info: &RequestInfo) -> bool {
+    if pattern == "*" {
+        return true;
+    }
+    let (resource, subresource) = pattern.split_once('/').unwrap_or((pattern, ""));
+    subresource == info.subresource && resource == info.resource
+}
+
+fn url_matches(pattern: &str, path: &str) -> bool {
+    if pattern == "*" || pattern == path {
+        return true;
+    }
+
+    // A rule's URL also matches the paths below it, with or without a trailing `*`.
+    let root = pattern.trim_end_matches('*').trim_end_matches('/');
+    path.strip_prefix(root).is_some_and(|rest| rest.starts_with('/'))
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
+use super::metrics::RequestKind;
 use super::plan::CompiledFlowSchema;
 use super::queues::ExecutingRequest;
 
@@ -12,20 +13,20 @@ use super::queues::ExecutingRequest;
 pub(super) struct SeatGuard {
     schema: Arc<CompiledFlowSchema>,
     ticket: ExecutingRequest,
-    is_mutating: bool,
+    kind: RequestKind,
     started_at: Instant,
 }
 
 impl SeatGuard {
-    pub(super) fn new(schema: Arc<CompiledFlowSchema>, ticket: ExecutingRequest, is_mutating: bool) -> Self {
-        schema.metrics.record_dispatch(is_mutating, ticket.seats);
-        Self { schema, ticket, is_mutating, started_at: Instant::now() }
+    pub(super) fn new(schema: Arc<CompiledFlowSchema>, ticket: ExecutingRequest, kind: RequestKind) -> Self {
+        schema.metrics.record_dispatch(kind, ticket.seats);
+        Self { schema, ticket, kind, started_at: Instant::now() }
     }
 }
 
 impl Drop for SeatGuard {
     fn drop(&mut self) {
-        self.schema.metrics.record_finish(self.is_mutating, self.ticket.seats, self.started_at.elapsed());
+        self.schema.metrics.record_finish(self.kind, self.ticket.seats, self.started_at.elapsed());
         self.schema.level.finish(self.ticket);
     }
 }
@@ -34,15 +35,17 @@ impl Drop for SeatGuard {
 #[derive(Debug)]
 pub(super) struct QueueGuard {
     schema: Arc<CompiledFlowSchema>,
-    position: (usize, u64),
-    is_mutating: bool,
+    /// The index of the queue, and the request's ID in it.
+    queue: usize,
+    id: u64,
+    kind: RequestKind,
     enqueued_at: Instant,
 }
 
 impl QueueGuard {
-    pub(super) fn new(schema: &Arc<CompiledFlowSchema>, position: (usize, u64), is_mutating: bool) -> Self {
-        schema.metrics.waits(is_mutating, 1);
-        Self { schema: Arc::clone(schema), position, is_mutating, enqueued_at: Instant::now() }
+    pub(super) fn new(schema: &Arc<CompiledFlowSchema>, queue: usize, id: u64, kind: RequestKind) -> Self {
+        schema.metrics.record_enqueue(kind);
+        Self { schema: Arc::clone(schema), queue, id, kind, enqueued_at: Instant::now() }
     }
 
     /// Records the queue wait time and whether the request got its seats.
@@ -53,7 +56,7 @@ impl QueueGuard {
 
 impl Drop for QueueGuard {
     fn drop(&mut self) {
-        self.schema.metrics.waits(self.is_mutating, -1);
-        self.schema.level.cancel(self.position);
+        self.schema.metrics.record_dequeue(self.kind);
+        self.schema.level.cancel(self.queue, self.id);
     }
 }

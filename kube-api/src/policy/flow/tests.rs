@@ -11,10 +11,11 @@ use tokio::time::Instant;
 use super::borrow::{PriorityLevelSeatDemand, allocate_seats};
 use super::defaults::defaults;
 use super::demand::SeatDemandStats;
-use super::level::PriorityLevels;
+use super::level::{PriorityLevels, SeatRequest};
+use super::metrics::RequestKind;
 use super::nodes::{NodeRequest, NodeRequestPacer, max_pacing_wait};
 use super::plan::{CompiledFlowConfig, CompiledFlowSchema};
-use super::queues::{ExecutingRequest, QueueDecision, QueueSet, QueueSetLimits};
+use super::queues::{ExecutingRequest, QueueDecision, QueueSet, QueueSetLimits, RejectReason};
 use super::reconcile::{FlowObjectChange, pending_writes, with_dangling_condition};
 use super::retry::RetryAfterTracker;
 use super::*;
@@ -24,8 +25,14 @@ use crate::catalog::view::WatchedObjects;
 fn objects(more: &[(StaticGroupResource, Value)]) -> WatchedObjects {
     let mut objects = WatchedObjects::new(KINDS);
     let defaults = defaults().into_iter().map(|default| (default.kind, default.object));
-    defaults.chain(more.iter().cloned()).for_each(|(kind, object)| objects.add(kind, object));
+    for (kind, object) in defaults.chain(more.iter().cloned()) {
+        objects.add(kind, object);
+    }
     objects
+}
+
+fn one_seat(flow: u64) -> SeatRequest {
+    SeatRequest { seats: 1, flow, kind: RequestKind::Mutating, queue_timeout: Duration::from_secs(15) }
 }
 
 fn info(method: &str, target: &str) -> RequestInfo {
@@ -173,7 +180,7 @@ async fn fair_queuing_enforces_queue_length_and_concurrency_limits() {
     let wide = expect_ticket(queues.arrive(5, 0, now));
     assert_eq!(queues.arrive(1, 0, now), QueueDecision::Wait(0), "who wants more than there is has it all");
     let first = queues.enqueue(0, 1, "first");
-    assert_eq!(queues.arrive(1, 0, now), QueueDecision::Refuse("queue-full"));
+    assert_eq!(queues.arrive(1, 0, now), QueueDecision::Refuse(RejectReason::QueueFull));
     assert_eq!(queues.arrive(1, 1, now), QueueDecision::Wait(1), "others have a queue of their own");
     queues.enqueue(1, 5, "wide");
     assert_eq!((queues.cancel(0, first, now), queues.cancel(0, first, now)), (Some("first"), None));
@@ -181,7 +188,7 @@ async fn fair_queuing_enforces_queue_length_and_concurrency_limits() {
     assert_eq!(queues.dispatch_next().map(|(name, _)| name), Some("wide"));
     assert!(queues.dispatch_next().is_none());
     queues.set_limits(QueueSetLimits { seats: Some(1), queues: 0, hand_size: 0, queue_length_limit: 0 }, now);
-    assert_eq!(queues.arrive(1, 0, now), QueueDecision::Refuse("concurrency-limit"));
+    assert_eq!(queues.arrive(1, 0, now), QueueDecision::Refuse(RejectReason::ConcurrencyLimit));
     queues.set_limits(QueueSetLimits { seats: None, queues: 0, hand_size: 0, queue_length_limit: 0 }, now);
     expect_ticket(queues.arrive(1, 0, now));
 }
@@ -225,7 +232,7 @@ async fn apf_releases_seat_on_drop() {
     let plan =
         CompiledFlowConfig::new(&objects(&[(LEVELS, level), (SCHEMAS, schema)]), &PriorityLevels::new(1));
     let schema = Arc::clone(plan.schemas.iter().find(|schema| schema.name == "small").unwrap());
-    let enter = || schema.level.acquire(&schema, (1, 0), true, Duration::from_secs(15));
+    let enter = || schema.level.acquire(&schema, one_seat(0));
     let first = enter().await.unwrap();
     let mut second = Box::pin(enter());
     assert!(futures::poll!(second.as_mut()).is_pending());
@@ -275,7 +282,7 @@ async fn backlog(schema: &Arc<CompiledFlowSchema>) -> impl Sized {
     let mut running = Vec::new();
     let mut queued = Vec::new();
     while schema.level.backlog() == 0 {
-        let mut request = Box::pin(schema.level.acquire(schema, (1, 0), true, Duration::from_secs(15)));
+        let mut request = Box::pin(schema.level.acquire(schema, one_seat(0)));
         match futures::poll!(request.as_mut()) {
             std::task::Poll::Ready(seat) => running.push(seat.unwrap()),
             std::task::Poll::Pending => queued.push(request),
@@ -372,7 +379,7 @@ async fn apf_backlog_rejects_lists_of_nodes_but_lets_their_watches_wait() {
 async fn apf_does_not_delay_pod_lists_of_exempt_nodes() {
     let plan = CompiledFlowConfig::new(&objects(&[]), &PriorityLevels::new(600));
     let schema = plan.schemas.iter().find(|schema| schema.name == "exempt").unwrap();
-    let _seat = schema.level.acquire(schema, (1, 0), true, Duration::from_secs(15)).await.unwrap();
+    let _seat = schema.level.acquire(schema, one_seat(0)).await.unwrap();
     let pacer = NodeRequestPacer::new();
     let started = Instant::now();
     for flow in 0..3 {
@@ -391,7 +398,7 @@ async fn apf_admits_returning_nodes_at_the_pace_of_their_writes() {
     let started = Instant::now();
     let write = async |flow| {
         let sent = Instant::now();
-        let _seat = schema.level.acquire(schema, (1, flow), true, Duration::from_secs(15)).await.unwrap();
+        let _seat = schema.level.acquire(schema, one_seat(flow)).await.unwrap();
         let _cpu = cpu.lock().await;
         tokio::time::sleep(Duration::from_millis(2)).await;
         sent.elapsed()

@@ -13,6 +13,7 @@ use kube_api_values::yaml::Document;
 use serde_json::Value;
 
 use super::super::registration::expression_errors;
+use super::error::{DocumentError, ManifestError, ObjectError};
 use super::{ManifestFile, NAME_SUFFIX};
 use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 
@@ -28,82 +29,115 @@ pub(super) fn parse(
     level: Level,
     kinds: &'static [StaticGroupResource],
     files: &[ManifestFile],
-) -> Result<WatchedObjects, String> {
-    let empty = |&resource: &StaticGroupResource| {
-        let kind = Arc::clone(Kinds::at(level).find(resource.0, "v1", resource.1)?);
-        Some(ManifestsOfKind { resource, kind, objects: BTreeMap::new() })
-    };
-    let mut all: Vec<_> = kinds.iter().filter_map(empty).collect();
+) -> Result<WatchedObjects, ManifestError> {
+    let mut all: Vec<_> =
+        kinds.iter().filter_map(|&resource| ManifestsOfKind::new(level, resource)).collect();
     for file in files {
-        add_file(&mut all, &file.text).map_err(|error| format!("{}: {error}", file.path.display()))?;
+        add_file(&mut all, &file.text)
+            .map_err(|error| ManifestError::Document { path: file.path.clone(), error: Box::new(error) })?;
     }
+
+    // Only the policy plugins have two kinds. Their bindings may not refer to policies in the API.
     if let [policies, bindings] = all.as_slice() {
-        let mut bound =
-            bindings.objects.iter().map(|(name, binding)| (name, text(binding, "/spec/policyName")));
-        if let Some((binding, policy)) = bound.find(|(_, policy)| !policies.objects.contains_key(*policy)) {
-            return Err(format!(
-                "the policy {policy:?} of the binding {binding:?} is not in the same directory"
-            ));
+        for (name, binding) in &bindings.objects {
+            let policy = text(binding, "/spec/policyName");
+            if !policies.objects.contains_key(policy) {
+                return Err(ManifestError::MissingPolicy {
+                    policy: policy.to_owned(),
+                    binding: name.clone(),
+                });
+            }
         }
     }
+
     let mut objects = WatchedObjects::new(kinds);
-    for of_kind in all {
-        for (name, object) in of_kind.objects {
-            objects.insert(of_kind.resource, name.into(), object);
+    for manifests in all {
+        for (name, object) in manifests.objects {
+            objects.insert(manifests.resource, name.into(), object);
         }
     }
     Ok(objects)
 }
 
-fn add_file(all: &mut [ManifestsOfKind], text: &str) -> Result<(), String> {
-    for document in Document::all(text).map_err(|error| error.to_string())? {
-        let object = document.strict().and_then(|document| document.decode());
-        add_document(all, object.map_err(|error| error.to_string())?)?;
+fn add_file(all: &mut [ManifestsOfKind], text: &str) -> Result<(), DocumentError> {
+    for document in Document::all(text)? {
+        add_document(all, document.strict()?.decode()?)?;
     }
     Ok(())
 }
 
 /// Adds an object, or the items of a list.
-fn add_document(all: &mut [ManifestsOfKind], mut object: Value) -> Result<(), String> {
-    let version = text(&object, "/apiVersion").to_owned();
-    let kind = text(&object, "/kind").to_owned();
-    let item_kind = kind.strip_suffix("List");
-    let is_match =
-        |of: &ManifestsOfKind| of.kind.api_version() == version && of.kind.kind == item_kind.unwrap_or(&kind);
-    let items = |object: &Value| {
-        let items = object.get("items").and_then(Value::as_array);
-        items.cloned().ok_or_else(|| format!("the {kind} has no items"))
-    };
-    match all.iter().position(is_match) {
-        None if (&*version, &*kind) == ("v1", "List") => {
-            items(&object)?.into_iter().try_for_each(|item| add_document(all, item))
+fn add_document(all: &mut [ManifestsOfKind], document: Value) -> Result<(), DocumentError> {
+    let api_version = text(&document, "/apiVersion").to_owned();
+    let kind = text(&document, "/kind").to_owned();
+
+    // The items of a generic list name their own kinds.
+    if api_version == "v1" && kind == "List" {
+        for item in list_items(&document)? {
+            add_document(all, item.clone())?;
         }
-        None => Err(format!("this plugin takes no objects of the kind {kind:?} in {version:?}")),
-        Some(at) if item_kind.is_some() => items(&object)?.into_iter().try_for_each(|item| all[at].add(item)),
-        Some(at) => all[at].add(object.take()),
+        return Ok(());
+    }
+
+    let item_kind = kind.strip_suffix("List");
+    let object_kind = item_kind.unwrap_or(&kind);
+    let found = all
+        .iter_mut()
+        .find(|manifests| manifests.kind.api_version() == api_version && manifests.kind.kind == object_kind);
+    let Some(manifests) = found else { return Err(DocumentError::UnexpectedKind { kind, api_version }) };
+
+    if item_kind.is_none() {
+        return manifests.add(document);
+    }
+    for item in list_items(&document)? {
+        manifests.add(item.clone())?;
+    }
+    Ok(())
+}
+
+fn list_items(document: &Value) -> Result<&[Value], DocumentError> {
+    match document.get("items") {
+        Some(Value::Array(items)) => Ok(items),
+        _ => Err(DocumentError::NoItems { kind: text(document, "/kind").to_owned() }),
     }
 }
 
 impl ManifestsOfKind {
-    fn add(&mut self, mut object: Value) -> Result<(), String> {
+    /// Returns an empty set, or `None` if Kubernetes at `level` does not serve the resource as `v1`.
+    fn new(level: Level, resource: StaticGroupResource) -> Option<Self> {
+        let (group, plural) = resource;
+        let kind = Arc::clone(Kinds::at(level).find(group, "v1", plural)?);
+        Some(Self { resource, kind, objects: BTreeMap::new() })
+    }
+
+    /// Defaults, validates and adds an object.
+    fn add(&mut self, mut object: Value) -> Result<(), DocumentError> {
         let kind = &self.kind;
         let name = meta(&object, "name").to_owned();
-        let invalid = |reason: String| format!("{} {name:?}: {reason}", kind.kind);
-        kind.schema
-            .check(&mut object, &[], FieldValidation::Strict)
-            .map_err(|error| invalid(error.to_string()))?;
+        if let Err(error) = kind.schema.check(&mut object, &[], FieldValidation::Strict) {
+            return Err(self.rejection(name, ObjectError::Schema(error)));
+        }
         kind.default(&mut object);
         kind.prepare_create(&mut object);
-        // A file that an earlier release accepted must not prevent a start.
-        let errors =
-            [kind.validate(&object), expression_errors(&object, &object), manifest_errors(&object)].concat();
+
+        let mut errors = kind.validate(&object);
+        // The expressions are checked as stored ones, because a file that an earlier release accepted must not
+        // prevent a start.
+        errors.extend(expression_errors(&object, &object));
+        errors.extend(manifest_errors(&object));
         if !errors.is_empty() {
-            return Err(invalid(Vec::from_iter(errors.iter().map(ToString::to_string)).join(", ")));
+            return Err(self.rejection(name, ObjectError::Invalid(errors)));
         }
-        match self.objects.insert(name.clone(), object) {
-            Some(_) => Err(invalid("the name is used twice".to_owned())),
-            None => Ok(()),
+
+        if self.objects.contains_key(&name) {
+            return Err(self.rejection(name, ObjectError::DuplicateName));
         }
+        self.objects.insert(name, object);
+        Ok(())
+    }
+
+    fn rejection(&self, name: String, error: ObjectError) -> DocumentError {
+        DocumentError::Object { kind: self.kind.kind.to_string(), name, error: Box::new(error) }
     }
 }
 
@@ -146,7 +180,7 @@ mod tests {
         let parsed = parse(Level::V1_37, kinds, &[ManifestFile { path: "a.yaml".into(), text }]);
         let count =
             |objects: WatchedObjects| kinds.iter().map(|kind| objects.list(kind.0, kind.1).count()).sum();
-        match (parsed.map(count), expected) {
+        match (parsed.map(count).map_err(|error| error.to_string()), expected) {
             (Err(error), Err(expected)) => assert!(error.contains(expected), "{error}"),
             (found, expected) => assert_eq!(found, expected.map_err(str::to_owned)),
         }

@@ -141,16 +141,7 @@ impl KubeletWriteRequest<'_> {
 
     /// Allows a node to update only the capacity, conditions and allocated resources in a PVC's status.
     fn admit_pvc_status(&self) -> Result<()> {
-        const MUTABLE_FIELDS: [&str; 4] =
-            ["capacity", "conditions", "allocatedResourceStatuses", "allocatedResources"];
-        let immutable_fields = |claim: &Value| {
-            let mut claim = claim.clone();
-            field_mut(&mut claim, "status").retain(|key, _| !MUTABLE_FIELDS.contains(&key.as_str()));
-            field_mut(&mut claim, "metadata")
-                .retain(|key, _| key != "resourceVersion" && key != "managedFields");
-            claim
-        };
-        if self.object.map(immutable_fields) == self.old.map(immutable_fields) {
+        if self.object.map(immutable_pvc_fields) == self.old.map(immutable_pvc_fields) {
             return Ok(());
         }
         let detail = "is not allowed to update fields other than status.quantity and status.conditions";
@@ -161,12 +152,11 @@ impl KubeletWriteRequest<'_> {
     fn admit_csr(&self) -> Result<()> {
         const SIGNERS: [&str; 2] =
             ["kubernetes.io/kubelet-serving", "kubernetes.io/kube-apiserver-client-kubelet"];
-        let Some(request) = self.object.filter(|_| self.review.operation == Operation::Create) else {
-            return Ok(());
-        };
+        let (Operation::Create, Some(request)) = (self.review.operation, self.object) else { return Ok(()) };
         if !SIGNERS.contains(&text(request, "/spec/signerName")) {
             return Ok(());
         }
+
         let expected = format!("system:node:{}", self.node);
         match common_name(text(request, "/spec/request")) {
             Some(name) if name == expected => Ok(()),
@@ -176,12 +166,28 @@ impl KubeletWriteRequest<'_> {
     }
 }
 
-/// Returns a CSR's common name, if it has exactly one.
+/// Returns a PVC without the fields that may change when a node updates its status.
+fn immutable_pvc_fields(claim: &Value) -> Value {
+    const MUTABLE_STATUS_FIELDS: [&str; 4] =
+        ["capacity", "conditions", "allocatedResourceStatuses", "allocatedResources"];
+
+    let mut claim = claim.clone();
+    field_mut(&mut claim, "status").retain(|key, _| !MUTABLE_STATUS_FIELDS.contains(&key.as_str()));
+    field_mut(&mut claim, "metadata").retain(|key, _| key != "resourceVersion" && key != "managedFields");
+    claim
+}
+
+/// Returns a CSR's common name, if it is well-formed and has exactly one. The caller rejects any other CSR with
+/// one fixed message, so the parse errors are not needed.
 fn common_name(request: &str) -> Option<String> {
     let bytes = STANDARD.decode(request).ok()?;
     let (_, pem) = x509_parser::pem::parse_x509_pem(&bytes).ok()?;
     let (_, request) = X509CertificationRequest::from_der(&pem.contents).ok()?;
+
     let mut names = request.certification_request_info.subject.iter_common_name();
-    let name = names.next()?.as_str().ok()?.to_owned();
-    names.next().is_none().then_some(name)
+    let name = names.next()?.as_str().ok()?;
+    if names.next().is_some() {
+        return None;
+    }
+    Some(name.to_owned())
 }

@@ -1,12 +1,13 @@
 //! `NodeRestriction` rules for a kubelet's writes to its own Node object.
 
 use kube_api_schema::error::Result;
-use kube_api_schema::object::text;
+use kube_api_schema::object::{list, text};
 use kube_api_schema::pointer::JsonLookupExt;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::KubeletWriteRequest;
 use crate::policy::admission::Operation;
+use crate::policy::admission::matching::labels;
 
 /// The labels in Kubernetes' reserved domains that a kubelet may set.
 const KUBELET_LABELS: [&str; 11] = [
@@ -22,9 +23,10 @@ const KUBELET_LABELS: [&str; 11] = [
     "failure-domain.beta.kubernetes.io/zone",
     "failure-domain.beta.kubernetes.io/region",
 ];
-/// The label prefix that a kubelet may never set.
-const RESTRICTED_PREFIX: &str = "node-restriction.kubernetes.io";
-const KUBELET_PREFIXES: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
+/// The label domain in which a kubelet may never set labels.
+const RESTRICTED_DOMAIN: &str = "node-restriction.kubernetes.io";
+/// The reserved label domains in which a kubelet may set any label.
+const KUBELET_DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
 
 impl KubeletWriteRequest<'_> {
     pub(super) fn admit_node(&self) -> Result<()> {
@@ -33,13 +35,19 @@ impl KubeletWriteRequest<'_> {
         if name != node {
             return self.forbid(format!("node {node:?} is not allowed to modify node {name:?}"));
         }
-        let Some(object) = self.object else { return self.admit_node_delete() };
-        let source = object.at("/spec/configSource").filter(|source| !source.is_null());
-        let old_source = self.old.and_then(|old| old.at("/spec/configSource"));
-        if source.is_some() && source != old_source {
+
+        let old = self.old.unwrap_or_default();
+        let Some(new) = self.object else { return self.admit_node_delete(old) };
+
+        if let Some(source) = new.at("/spec/configSource")
+            && !source.is_null()
+            && old.at("/spec/configSource") != Some(source)
+        {
             return self.forbid(format!("node {node:?} is not allowed to set configSource"));
         }
-        let forbidden = forbidden_labels(object, self.old);
+
+        // A node may register with any taints and owners, but may not change them afterwards.
+        let forbidden = forbidden_labels(new, old);
         if self.review.operation == Operation::Create {
             if forbidden.is_empty() {
                 return Ok(());
@@ -47,72 +55,68 @@ impl KubeletWriteRequest<'_> {
             let detail = format!("node {node:?} is not allowed to set the following labels: {forbidden}");
             return self.forbid(detail);
         }
-        for (field, pointer) in [("taints", "/spec/taints"), ("ownerReferences", "/metadata/ownerReferences")]
-        {
-            if items(Some(object), pointer) != items(self.old, pointer) {
-                return self.forbid(format!("node {node:?} is not allowed to modify {field}"));
-            }
-        }
-        if forbidden.is_empty() {
-            return Ok(());
-        }
-        self.forbid(format!("is not allowed to modify labels: {forbidden}"))
-    }
-}
 
-impl KubeletWriteRequest<'_> {
+        if list(new, "/spec/taints") != list(old, "/spec/taints") {
+            return self.forbid(format!("node {node:?} is not allowed to modify taints"));
+        }
+        if list(new, "/metadata/ownerReferences") != list(old, "/metadata/ownerReferences") {
+            return self.forbid(format!("node {node:?} is not allowed to modify ownerReferences"));
+        }
+        if !forbidden.is_empty() {
+            return self.forbid(format!("is not allowed to modify labels: {forbidden}"));
+        }
+        Ok(())
+    }
+
     /// Checks a node's deletion of itself, which the default roles do not permit anyway. Rejects it if
     /// re-registering would shed a taint or label that the kubelet may not remove.
-    fn admit_node_delete(&self) -> Result<()> {
-        let taints = items(self.old, "/spec/taints").iter().map(|taint| text(taint, "/key"));
-        let labels = self.old.and_then(|old| old.at("/metadata/labels")?.as_object());
-        let labels = labels.into_iter().flat_map(|labels| labels.keys()).map(String::as_str);
+    fn admit_node_delete(&self, stored: &Value) -> Result<()> {
         // Taints that Kubernetes itself adds and removes according to the node's conditions do not count as
         // protected.
-        let mut protected = taints
-            .filter(|key| !key.starts_with("node.kubernetes.io/"))
-            .chain(labels.filter(|key| is_in_domain(label_prefix(key), RESTRICTED_PREFIX)));
-        match protected.next() {
-            Some(protected) => self
-                .forbid(format!("node {:?} is not allowed to delete itself: it has {protected}", self.node)),
-            None => Ok(()),
+        let protected_taints = list(stored, "/spec/taints")
+            .iter()
+            .map(|taint| text(taint, "/key"))
+            .filter(|key| !key.starts_with("node.kubernetes.io/"));
+        let protected_labels = label_keys(stored).filter(|key| is_in_domain(key, RESTRICTED_DOMAIN));
+
+        if let Some(key) = protected_taints.chain(protected_labels).next() {
+            return self
+                .forbid(format!("node {:?} is not allowed to delete itself: it has {key}", self.node));
         }
+        Ok(())
     }
 }
 
-fn items<'v>(object: Option<&'v Value>, pointer: &str) -> &'v [Value] {
-    let list = object.and_then(|object| object.at(pointer)).and_then(Value::as_array);
-    list.map_or(&[], Vec::as_slice)
-}
-
-/// Returns the changed labels that a kubelet may not set, because they could attract workloads that are not
+/// Lists the changed labels that a kubelet may not set, because they could attract workloads that are not
 /// meant for the node.
-fn forbidden_labels(object: &Value, old: Option<&Value>) -> String {
-    let label = |object: Option<&Value>, key: &str| object?.at("/metadata/labels")?.get(key).cloned();
-    let labels = [Some(object), old].into_iter().flatten();
-    let keys = labels.filter_map(|object| object.at("/metadata/labels")?.as_object()).flat_map(|l| l.keys());
-    let differs = |key: &&String| label(Some(object), key) != label(old, key);
-    let mut forbidden: Vec<&str> =
-        keys.filter(differs).map(String::as_str).filter(|key| !is_kubelet_settable(key)).collect();
+fn forbidden_labels(new: &Value, old: &Value) -> String {
+    let mut forbidden: Vec<&str> = label_keys(new)
+        .chain(label_keys(old))
+        .filter(|key| labels(new).get(*key) != labels(old).get(*key))
+        .filter(|key| !is_kubelet_settable(key))
+        .collect();
     forbidden.sort_unstable();
     forbidden.dedup();
     forbidden.join(", ")
 }
 
-fn label_prefix(key: &str) -> &str {
-    key.split_once('/').map_or("", |(prefix, _)| prefix)
+fn label_keys(node: &Value) -> impl Iterator<Item = &str> {
+    labels(node).as_object().into_iter().flat_map(Map::keys).map(String::as_str)
 }
 
-fn is_in_domain(prefix: &str, root: &str) -> bool {
-    prefix.strip_suffix(root).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+/// Whether the prefix of a label key is `domain` or one of its subdomains.
+fn is_in_domain(key: &str, domain: &str) -> bool {
+    let Some((prefix, _)) = key.split_once('/') else { return false };
+    prefix.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
 fn is_kubelet_settable(key: &str) -> bool {
-    let in_domain = |root: &str| is_in_domain(label_prefix(key), root);
-    if in_domain(RESTRICTED_PREFIX) {
+    if is_in_domain(key, RESTRICTED_DOMAIN) {
         return false;
     }
-    !(in_domain("kubernetes.io") || in_domain("k8s.io"))
+
+    let is_reserved = is_in_domain(key, "kubernetes.io") || is_in_domain(key, "k8s.io");
+    !is_reserved
         || KUBELET_LABELS.contains(&key)
-        || KUBELET_PREFIXES.into_iter().any(in_domain)
+        || KUBELET_DOMAINS.iter().any(|domain| is_in_domain(key, domain))
 }

@@ -16,26 +16,31 @@ const REQUEST_SIGNER_VERB: &str = "request-serviceaccounts-podcertificate-signer
 
 impl KubeletWriteRequest<'_> {
     pub(super) async fn admit_pod_certificate_request(&self, authorizer: &dyn Authorizer) -> Result<()> {
-        let Some(request) = self.object.filter(|_| self.review.operation == Operation::Create) else {
+        let (Operation::Create, Some(request)) = (self.review.operation, self.object) else {
             return self.forbid("nodes may only create PodCertificateRequests");
         };
         let spec = &request["spec"];
         let namespace = self.review.namespace;
+
         if text(spec, "/nodeName") != self.node {
             return self.forbid(format!("spec.nodeName is not the requesting node {:?}", self.node));
         }
-        self.get_referenced(spec, "node", ("nodes", "")).await?;
-        let pod = self.get_referenced(spec, "pod", ("pods", namespace)).await?;
-        let account = text(spec, "/serviceAccountName");
-        let signer = text(spec, "/signerName");
+        self.get_referenced(spec, "node", "nodes", "").await?;
+
+        // A node creates its mirror pods itself, so they prove nothing about an identity.
+        let pod = self.get_referenced(spec, "pod", "pods", namespace).await?;
         let is_mirror = pod["metadata"]["annotations"].get("kubernetes.io/config.mirror").is_some();
         if text(&pod, "/spec/nodeName") != self.node || is_mirror {
             return self.forbid(format!("the pod is a mirror pod, or not running on node {:?}", self.node));
         }
+
+        let account = text(spec, "/serviceAccountName");
         if text(&pod, "/spec/serviceAccountName") != account {
             return self.forbid("spec.serviceAccountName differs from that of the running pod");
         }
-        self.get_referenced(spec, "serviceAccount", ("serviceaccounts", namespace)).await?;
+        self.get_referenced(spec, "serviceAccount", "serviceaccounts", namespace).await?;
+
+        let signer = text(spec, "/signerName");
         let resource = ["certificates.k8s.io", &signer.replace('/', ":"), ""];
         let attributes =
             Request::of_resource(self.review.user, REQUEST_SIGNER_VERB, resource, namespace, account);
@@ -51,16 +56,18 @@ impl KubeletWriteRequest<'_> {
         &self,
         spec: &Value,
         field_prefix: &str,
-        (plural, namespace): (&str, &str),
+        plural: &str,
+        namespace: &str,
     ) -> Result<Arc<Value>> {
-        let [name, uid] = ["Name", "UID"].map(|part| text(spec, &format!("/{field_prefix}{part}")));
-        let found = self.lookup.get("", plural, namespace, name).await?;
-        let unknown = || {
-            Error::internal(format!(
+        let name = text(spec, &format!("/{field_prefix}Name"));
+        let uid = text(spec, &format!("/{field_prefix}UID"));
+
+        match self.lookup.get("", plural, namespace, name).await? {
+            Some(object) if meta(&object, "uid") == uid => Ok(object),
+            _ => Err(Error::internal(format!(
                 "the PodCertificateRequest names {field_prefix} {name:?} with UID {uid:?}, which was not found"
-            ))
-        };
-        found.filter(|found| meta(found, "uid") == uid).ok_or_else(unknown)
+            ))),
+        }
     }
 }
 

@@ -1,5 +1,8 @@
 //! The checks of the `baseline` Pod Security Standard, which prevent known privilege escalations.
+//!
+//! Each check takes a pod and the minor version of the standard, and returns the violation, if there is one.
 
+use kube_api_schema::object::{list, text};
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
@@ -8,13 +11,6 @@ use super::containers::{
     PodSecurityInput, describe_names, pluralize, quoted, security_context, sorted_unique, uses,
 };
 use super::standard::PodSecurityCheck;
-
-const fn check(
-    id: &'static str,
-    find: fn(&PodSecurityInput<'_>, u32) -> Option<PodSecurityViolation>,
-) -> PodSecurityCheck {
-    PodSecurityCheck { id, since: 0, overrides: "", check_pod: find }
-}
 
 /// The `baseline` checks, in the order in which violations are reported.
 pub(super) const CHECKS: &[PodSecurityCheck] = &[
@@ -32,283 +28,345 @@ pub(super) const CHECKS: &[PodSecurityCheck] = &[
     check("windowsHostProcess", host_process),
 ];
 
-fn violation(reason: &'static str, detail: String) -> Option<PodSecurityViolation> {
-    Some(PodSecurityViolation { reason, detail })
-}
+/// The capabilities that a container may add.
+const DEFAULT_CAPABILITIES: [&str; 13] = [
+    "AUDIT_WRITE",
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "FOWNER",
+    "FSETID",
+    "KILL",
+    "MKNOD",
+    "NET_BIND_SERVICE",
+    "SETFCAP",
+    "SETGID",
+    "SETPCAP",
+    "SETUID",
+    "SYS_CHROOT",
+];
 
-fn text<'v>(value: &'v Value, pointer: &str) -> Option<&'v str> {
-    value.at(pointer).and_then(Value::as_str)
+/// The safe sysctls, each with the minor version from which it is allowed.
+const SAFE_SYSCTLS: [(&str, u32); 14] = [
+    ("kernel.shm_rmid_forced", 0),
+    ("net.ipv4.ip_local_port_range", 0),
+    ("net.ipv4.tcp_syncookies", 0),
+    ("net.ipv4.ping_group_range", 0),
+    ("net.ipv4.ip_unprivileged_port_start", 0),
+    ("net.ipv4.ip_local_reserved_ports", 27),
+    ("net.ipv4.tcp_keepalive_time", 29),
+    ("net.ipv4.tcp_fin_timeout", 29),
+    ("net.ipv4.tcp_keepalive_intvl", 29),
+    ("net.ipv4.tcp_keepalive_probes", 29),
+    ("net.ipv4.tcp_rmem", 32),
+    ("net.ipv4.tcp_wmem", 32),
+    ("net.ipv4.tcp_slow_start_after_idle", 37),
+    ("net.ipv4.tcp_notsent_lowat", 37),
+];
+
+/// The minor version from which the seccomp profile is read from security contexts instead of annotations.
+const SECCOMP_FIELD_SINCE: u32 = 19;
+/// The minor version from which the SELinux type `container_engine_t` is allowed.
+const CONTAINER_ENGINE_TYPE_SINCE: u32 = 31;
+
+/// Defines a check that is part of every version of the standard.
+const fn check(
+    id: &'static str,
+    check_pod: fn(&PodSecurityInput<'_>, u32) -> Option<PodSecurityViolation>,
+) -> PodSecurityCheck {
+    PodSecurityCheck { id, since: 0, overrides: "", check_pod }
 }
 
 fn app_armor(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
-    const PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
-    let bad = |context: &Value| {
-        text(context, "/appArmorProfile/type")
-            .filter(|ty| !matches!(*ty, "RuntimeDefault" | "Localhost"))
-            .is_some()
-    };
-    let contexts =
-        std::iter::once(security_context(pod.spec)).chain(pod.containers.iter().map(|c| security_context(c)));
-    let types = sorted_unique(contexts.filter(|c| bad(c)).filter_map(|c| text(c, "/appArmorProfile/type")));
-    let annotations = pod.annotations.as_object().into_iter().flatten();
-    let bad_annotations =
-        annotations.filter_map(|(key, value)| Some((key, value.as_str()?))).filter(|(key, value)| {
-            let allowed = value.is_empty() || *value == "runtime/default" || value.starts_with("localhost/");
-            key.starts_with(PREFIX) && !allowed
-        });
-    let mut bad_annotations: Vec<String> =
-        bad_annotations.map(|(key, value)| format!("{key}={value:?}")).collect();
-    bad_annotations.sort();
-    let annotation_label =
-        (!bad_annotations.is_empty()).then(|| pluralize("annotation", bad_annotations.len()));
-    let setters: Vec<String> = pod.bad_setters(bad).into_iter().chain(annotation_label).collect();
+    let mut setters = Vec::new();
+    if let Some(contexts) = pod.bad_setters(|context| forbidden_app_armor_type(context).is_some()) {
+        setters.push(contexts);
+    }
+    let annotations = forbidden_app_armor_annotations(pod);
+    if !annotations.is_empty() {
+        setters.push(pluralize("annotation", annotations.len()));
+    }
     if setters.is_empty() {
         return None;
     }
-    let values: Vec<String> = types.into_iter().map(str::to_owned).chain(bad_annotations).collect();
+
+    let mut values = sorted_unique(pod.security_contexts().filter_map(forbidden_app_armor_type));
+    values.extend(annotations.iter().map(String::as_str));
     let reason = if values.len() == 1 { "forbidden AppArmor profile" } else { "forbidden AppArmor profiles" };
     let detail =
         format!("{} must not set AppArmor profile type to {}", setters.join(" and "), quoted(&values));
-    violation(reason, detail)
+    Some(PodSecurityViolation { reason, detail })
 }
 
-/// Returns the capabilities that a container adds.
-pub(super) fn added_capabilities(container: &Value) -> impl Iterator<Item = &str> {
-    let list = security_context(container).at("/capabilities/add").and_then(Value::as_array);
-    list.into_iter().flatten().filter_map(Value::as_str)
+fn forbidden_app_armor_type(context: &Value) -> Option<&str> {
+    forbidden_profile_type(context, "/appArmorProfile/type")
+}
+
+/// Returns the annotations that set a forbidden AppArmor profile, as sorted `key="value"` pairs.
+fn forbidden_app_armor_annotations(pod: &PodSecurityInput<'_>) -> Vec<String> {
+    const PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
+    let Some(annotations) = pod.annotations.as_object() else { return Vec::new() };
+
+    let mut forbidden = Vec::new();
+    for (key, value) in annotations {
+        let profile = value.as_str().unwrap_or_default();
+        let is_allowed = matches!(profile, "" | "runtime/default") || profile.starts_with("localhost/");
+        if key.starts_with(PREFIX) && !is_allowed {
+            forbidden.push(format!("{key}={profile:?}"));
+        }
+    }
+    forbidden.sort();
+    forbidden
+}
+
+/// Returns the AppArmor or seccomp profile type at `pointer`, unless it is `RuntimeDefault` or `Localhost`.
+fn forbidden_profile_type<'v>(context: &'v Value, pointer: &str) -> Option<&'v str> {
+    match context.at(pointer)?.as_str()? {
+        "RuntimeDefault" | "Localhost" => None,
+        other => Some(other),
+    }
 }
 
 fn capabilities(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
-    const DEFAULT_CAPABILITIES: [&str; 13] = [
-        "AUDIT_WRITE",
-        "CHOWN",
-        "DAC_OVERRIDE",
-        "FOWNER",
-        "FSETID",
-        "KILL",
-        "MKNOD",
-        "NET_BIND_SERVICE",
-        "SETFCAP",
-        "SETGID",
-        "SETPCAP",
-        "SETUID",
-        "SYS_CHROOT",
-    ];
-    let is_non_default = |name: &&str| !DEFAULT_CAPABILITIES.contains(name);
-    let names = pod
-        .container_names_where(|container| added_capabilities(container).any(|name| is_non_default(&name)));
-    let capabilities = sorted_unique(
-        pod.containers.iter().flat_map(|container| added_capabilities(container)).filter(is_non_default),
-    );
-    (!names.is_empty()).then(|| PodSecurityViolation {
-        reason: "non-default capabilities",
-        detail: format!(
-            "{} must not include {} in securityContext.capabilities.add",
-            describe_names("container", &names),
-            quoted(&capabilities)
-        ),
-    })
+    let detail = describe_added_capabilities(pod, &DEFAULT_CAPABILITIES)?;
+    Some(PodSecurityViolation { reason: "non-default capabilities", detail })
+}
+
+/// Describes the containers that add capabilities other than the `allowed` ones, if there are any.
+pub(super) fn describe_added_capabilities(pod: &PodSecurityInput<'_>, allowed: &[&str]) -> Option<String> {
+    let names = pod.container_names_where(|container| {
+        added_capabilities(container).any(|name| !allowed.contains(&name))
+    });
+    if names.is_empty() {
+        return None;
+    }
+
+    let added = pod.containers.iter().copied().flat_map(added_capabilities);
+    let forbidden = sorted_unique(added.filter(|name| !allowed.contains(name)));
+    Some(format!(
+        "{} must not include {} in securityContext.capabilities.add",
+        describe_names("container", &names),
+        quoted(&forbidden)
+    ))
+}
+
+fn added_capabilities(container: &Value) -> impl Iterator<Item = &str> {
+    list(security_context(container), "/capabilities/add").iter().filter_map(Value::as_str)
 }
 
 fn host_namespaces(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
-    let shared = ["hostNetwork", "hostPID", "hostIPC"].into_iter().filter(|key| pod.spec[*key] == true);
-    let shared: Vec<String> = shared.map(|key| format!("{key}=true")).collect();
-    if shared.is_empty() { None } else { violation("host namespaces", shared.join(", ")) }
-}
-
-/// Iterates over a pod's volumes, each with its name.
-pub(super) fn volumes<'p>(pod: &PodSecurityInput<'p>) -> impl Iterator<Item = (&'p str, &'p Value)> {
-    let list = pod.spec.get("volumes").and_then(Value::as_array).into_iter().flatten();
-    list.map(|volume| (text(volume, "/name").unwrap_or_default(), volume))
+    let shared: Vec<String> = ["hostNetwork", "hostPID", "hostIPC"]
+        .into_iter()
+        .filter(|field| pod.spec[*field] == true)
+        .map(|field| format!("{field}=true"))
+        .collect();
+    if shared.is_empty() {
+        return None;
+    }
+    Some(PodSecurityViolation { reason: "host namespaces", detail: shared.join(", ") })
 }
 
 fn host_paths(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
-    let names = volumes(pod).filter(|(_, volume)| volume.get("hostPath").is_some()).map(|(name, _)| name);
-    let names: Vec<&str> = names.collect();
-    if names.is_empty() { None } else { violation("hostPath volumes", describe_names("volume", &names)) }
+    let names: Vec<&str> = list(pod.spec, "/volumes")
+        .iter()
+        .filter(|volume| volume.get("hostPath").is_some())
+        .map(|volume| text(volume, "/name"))
+        .collect();
+    if names.is_empty() {
+        return None;
+    }
+    Some(PodSecurityViolation { reason: "hostPath volumes", detail: describe_names("volume", &names) })
 }
 
 fn host_ports(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
-    let ports = |container: &Value| -> Vec<String> {
-        let ports = container.get("ports").and_then(Value::as_array).into_iter().flatten();
-        let ports = ports.filter_map(|port| port.get("hostPort")?.as_i64()).filter(|port| *port != 0);
-        ports.map(|port| port.to_string()).collect()
-    };
-    let names = pod.container_names_where(|container| !ports(container).is_empty());
+    let names = pod.container_names_where(|container| !container_host_ports(container).is_empty());
     if names.is_empty() {
         return None;
     }
-    let all: Vec<String> = pod.containers.iter().flat_map(|container| ports(container)).collect();
-    let all = sorted_unique(all.iter().map(String::as_str));
-    let what = pluralize("hostPort", all.len());
-    violation(
-        "hostPort",
-        format!("{} {} {what} {}", describe_names("container", &names), uses(names.len()), all.join(", ")),
-    )
+
+    let ports = sorted_unique(pod.containers.iter().copied().flat_map(container_host_ports));
+    let detail = format!(
+        "{} {} {} {}",
+        describe_names("container", &names),
+        uses(names.len()),
+        pluralize("hostPort", ports.len()),
+        ports.join(", ")
+    );
+    Some(PodSecurityViolation { reason: "hostPort", detail })
+}
+
+/// Returns a container's host ports as text, which is also how the message sorts them.
+fn container_host_ports(container: &Value) -> Vec<String> {
+    list(container, "/ports")
+        .iter()
+        .filter_map(|port| port["hostPort"].as_i64())
+        .filter(|port| *port != 0)
+        .map(|port| port.to_string())
+        .collect()
 }
 
 fn host_probes(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
-    const HANDLER_FIELDS: [&str; 5] =
-        ["/livenessProbe", "/readinessProbe", "/startupProbe", "/lifecycle/postStart", "/lifecycle/preStop"];
-    let hosts = |container: &Value| -> Vec<String> {
-        let pointers = HANDLER_FIELDS
-            .iter()
-            .flat_map(|pointer| [format!("{pointer}/httpGet/host"), format!("{pointer}/tcpSocket/host")]);
-        let hosts = pointers.filter_map(|pointer| text(container, &pointer).map(str::to_owned));
-        hosts.filter(|host| !host.is_empty()).collect()
-    };
-    let names =
-        sorted_unique(pod.container_names_where(|container| !hosts(container).is_empty()).into_iter());
+    let names = pod.container_names_where(|container| !handler_hosts(container).is_empty());
     if names.is_empty() {
         return None;
     }
-    let all: Vec<String> = pod.containers.iter().flat_map(|container| hosts(container)).collect();
-    let all = sorted_unique(all.iter().map(String::as_str));
-    let what = pluralize("probe or lifecycle host", all.len());
-    let detail =
-        format!("{} {} {what} {}", describe_names("container", &names), uses(names.len()), quoted(&all));
-    violation("probe or lifecycle host", detail)
+
+    let names = sorted_unique(names.into_iter());
+    let hosts = sorted_unique(pod.containers.iter().copied().flat_map(handler_hosts));
+    let detail = format!(
+        "{} {} {} {}",
+        describe_names("container", &names),
+        uses(names.len()),
+        pluralize("probe or lifecycle host", hosts.len()),
+        quoted(&hosts)
+    );
+    Some(PodSecurityViolation { reason: "probe or lifecycle host", detail })
+}
+
+/// Returns the hosts that a container's probes and lifecycle hooks name.
+fn handler_hosts(container: &Value) -> Vec<&str> {
+    const HANDLERS: [&str; 5] =
+        ["/livenessProbe", "/readinessProbe", "/startupProbe", "/lifecycle/postStart", "/lifecycle/preStop"];
+
+    HANDLERS
+        .iter()
+        .filter_map(|pointer| container.at(pointer))
+        .flat_map(|handler| [text(handler, "/httpGet/host"), text(handler, "/tcpSocket/host")])
+        .filter(|host| !host.is_empty())
+        .collect()
 }
 
 fn privileged(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     let names = pod.container_names_where(|container| security_context(container)["privileged"] == true);
-    (!names.is_empty()).then(|| PodSecurityViolation {
-        reason: "privileged",
-        detail: format!(
-            "{} must not set securityContext.privileged=true",
-            describe_names("container", &names)
-        ),
-    })
+    if names.is_empty() {
+        return None;
+    }
+
+    let containers = describe_names("container", &names);
+    let detail = format!("{containers} must not set securityContext.privileged=true");
+    Some(PodSecurityViolation { reason: "privileged", detail })
 }
 
 fn proc_mount(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
-    unmasked_proc(pod).filter(|_| !pod.is_user_namespace_exempt(version))
+    if pod.is_user_namespace_exempt(version) {
+        return None;
+    }
+    unmasked_proc(pod)
 }
 
+/// Reports the containers that set a `procMount` other than `Default`.
 pub(super) fn unmasked_proc(pod: &PodSecurityInput<'_>) -> Option<PodSecurityViolation> {
-    let mount = |container: &'_ Value| {
-        text(security_context(container), "/procMount").filter(|ty| *ty != "Default").map(str::to_owned)
-    };
-    let names = pod.container_names_where(|container| mount(container).is_some());
-    let types: Vec<String> = pod.containers.iter().filter_map(|container| mount(container)).collect();
-    (!names.is_empty()).then(|| PodSecurityViolation {
-        reason: "procMount",
-        detail: format!(
-            "{} must not set securityContext.procMount to {}",
-            describe_names("container", &names),
-            quoted(&sorted_unique(types.iter().map(String::as_str)))
-        ),
-    })
+    let names = pod.container_names_where(|container| non_default_proc_mount(container).is_some());
+    if names.is_empty() {
+        return None;
+    }
+
+    let containers = describe_names("container", &names);
+    let types = sorted_unique(pod.containers.iter().copied().filter_map(non_default_proc_mount));
+    let detail = format!("{containers} must not set securityContext.procMount to {}", quoted(&types));
+    Some(PodSecurityViolation { reason: "procMount", detail })
+}
+
+fn non_default_proc_mount(container: &Value) -> Option<&str> {
+    security_context(container)["procMount"].as_str().filter(|mount| *mount != "Default")
 }
 
 fn se_linux(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
-    let allowed = |ty: &str| {
-        matches!(ty, "" | "container_t" | "container_init_t" | "container_kvm_t")
-            || (version >= 31 && ty == "container_engine_t")
-    };
-    let option = |context: &Value, key: &str| {
-        text(context, &format!("/seLinuxOptions/{key}")).unwrap_or_default().to_owned()
-    };
-    let is_set = |context: &Value, key: &str| !option(context, key).is_empty();
     let setters = pod.bad_setters(|context| {
-        !allowed(&option(context, "type")) || is_set(context, "user") || is_set(context, "role")
+        forbidden_se_linux_type(context, version).is_some()
+            || sets_se_linux_user(context)
+            || sets_se_linux_role(context)
     })?;
-    let contexts = || {
-        std::iter::once(security_context(pod.spec)).chain(pod.containers.iter().map(|c| security_context(c)))
-    };
-    let types: Vec<String> =
-        contexts().map(|context| option(context, "type")).filter(|ty| !allowed(ty)).collect();
-    let types = sorted_unique(types.iter().map(String::as_str));
-    let mut data = Vec::new();
+
+    let mut problems = Vec::new();
+    let types = sorted_unique(
+        pod.security_contexts().filter_map(|context| forbidden_se_linux_type(context, version)),
+    );
     if !types.is_empty() {
-        data.push(describe_names("type", &types));
+        problems.push(describe_names("type", &types));
     }
-    for key in ["user", "role"] {
-        if contexts().any(|context| is_set(context, key)) {
-            data.push(format!("{key} may not be set"));
-        }
+    if pod.security_contexts().any(sets_se_linux_user) {
+        problems.push("user may not be set".to_owned());
     }
-    violation(
-        "seLinuxOptions",
-        format!("{setters} set forbidden securityContext.seLinuxOptions: {}", data.join("; ")),
-    )
+    if pod.security_contexts().any(sets_se_linux_role) {
+        problems.push("role may not be set".to_owned());
+    }
+
+    let detail = format!("{setters} set forbidden securityContext.seLinuxOptions: {}", problems.join("; "));
+    Some(PodSecurityViolation { reason: "seLinuxOptions", detail })
 }
 
-/// Whether a security context sets a seccomp profile other than `RuntimeDefault` or `Localhost`.
-pub(super) fn is_unconfined(context: &Value) -> bool {
-    text(context, "/seccompProfile/type").is_some_and(|ty| !matches!(ty, "RuntimeDefault" | "Localhost"))
+fn forbidden_se_linux_type(context: &Value, version: u32) -> Option<&str> {
+    match text(context, "/seLinuxOptions/type") {
+        "" | "container_t" | "container_init_t" | "container_kvm_t" => None,
+        "container_engine_t" if version >= CONTAINER_ENGINE_TYPE_SINCE => None,
+        other => Some(other),
+    }
+}
+
+fn sets_se_linux_user(context: &Value) -> bool {
+    !text(context, "/seLinuxOptions/user").is_empty()
+}
+
+fn sets_se_linux_role(context: &Value) -> bool {
+    !text(context, "/seLinuxOptions/role").is_empty()
+}
+
+fn seccomp(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
+    if version >= SECCOMP_FIELD_SINCE { unconfined_seccomp(pod) } else { seccomp_annotations(pod) }
 }
 
 /// Reports the pod and containers that set an unconfined seccomp profile.
 pub(super) fn unconfined_seccomp(pod: &PodSecurityInput<'_>) -> Option<PodSecurityViolation> {
-    let setters = pod.bad_setters(is_unconfined)?;
-    let contexts =
-        std::iter::once(security_context(pod.spec)).chain(pod.containers.iter().map(|c| security_context(c)));
-    let types = contexts.filter(|c| is_unconfined(c)).filter_map(|c| text(c, "/seccompProfile/type"));
-    let types = quoted(&sorted_unique(types));
-    violation(
-        "seccompProfile",
-        format!("{setters} must not set securityContext.seccompProfile.type to {types}"),
-    )
+    let setters = pod.bad_setters(|context| forbidden_seccomp_type(context).is_some())?;
+    let types = quoted(&sorted_unique(pod.security_contexts().filter_map(forbidden_seccomp_type)));
+    let detail = format!("{setters} must not set securityContext.seccompProfile.type to {types}");
+    Some(PodSecurityViolation { reason: "seccompProfile", detail })
 }
 
-/// Checks the seccomp profile, which is set by annotations before policy version 1.19.
-fn seccomp(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
-    const POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
-    const PREFIX: &str = "container.seccomp.security.alpha.kubernetes.io/";
-    if version >= 19 {
-        return unconfined_seccomp(pod);
+fn forbidden_seccomp_type(context: &Value) -> Option<&str> {
+    forbidden_profile_type(context, "/seccompProfile/type")
+}
+
+/// Reports the annotations that set an unconfined seccomp profile for the pod or one of its containers.
+fn seccomp_annotations(pod: &PodSecurityInput<'_>) -> Option<PodSecurityViolation> {
+    let mut keys = vec!["seccomp.security.alpha.kubernetes.io/pod".to_owned()];
+    for container in &pod.containers {
+        keys.push(format!("container.seccomp.security.alpha.kubernetes.io/{}", text(container, "/name")));
     }
-    let container_keys =
-        pod.container_names_where(|_| true).into_iter().map(|name| format!("{PREFIX}{name}"));
-    let forbidden = std::iter::once(POD.to_owned()).chain(container_keys).filter_map(|key| {
-        let value = pod.annotations.get(&key)?.as_str()?;
-        let allowed =
-            matches!(value, "runtime/default" | "docker/default") || value.starts_with("localhost/");
-        (!allowed).then(|| format!("{key}={value:?}"))
-    });
-    let forbidden: Vec<String> = forbidden.collect();
-    let forbidden = sorted_unique(forbidden.iter().map(String::as_str));
+
+    let mut forbidden = Vec::new();
+    for key in &keys {
+        if let Some(profile) = pod.annotations[key].as_str()
+            && !matches!(profile, "runtime/default" | "docker/default")
+            && !profile.starts_with("localhost/")
+        {
+            forbidden.push(format!("{key}={profile:?}"));
+        }
+    }
     if forbidden.is_empty() {
         return None;
     }
-    violation(
-        "seccompProfile",
-        format!("forbidden {} {}", pluralize("annotation", forbidden.len()), forbidden.join(", ")),
-    )
+
+    let forbidden = sorted_unique(forbidden.into_iter());
+    let detail = format!("forbidden {} {}", pluralize("annotation", forbidden.len()), forbidden.join(", "));
+    Some(PodSecurityViolation { reason: "seccompProfile", detail })
 }
 
 fn sysctls(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
-    /// The safe sysctls, each with the minor version from which it is allowed.
-    const SAFE_SYSCTLS: [(&str, u32); 14] = [
-        ("kernel.shm_rmid_forced", 0),
-        ("net.ipv4.ip_local_port_range", 0),
-        ("net.ipv4.tcp_syncookies", 0),
-        ("net.ipv4.ping_group_range", 0),
-        ("net.ipv4.ip_unprivileged_port_start", 0),
-        ("net.ipv4.ip_local_reserved_ports", 27),
-        ("net.ipv4.tcp_keepalive_time", 29),
-        ("net.ipv4.tcp_fin_timeout", 29),
-        ("net.ipv4.tcp_keepalive_intvl", 29),
-        ("net.ipv4.tcp_keepalive_probes", 29),
-        ("net.ipv4.tcp_rmem", 32),
-        ("net.ipv4.tcp_wmem", 32),
-        ("net.ipv4.tcp_slow_start_after_idle", 37),
-        ("net.ipv4.tcp_notsent_lowat", 37),
-    ];
-    let list = security_context(pod.spec).get("sysctls").and_then(Value::as_array).into_iter().flatten();
-    let names = list.filter_map(|sysctl| text(sysctl, "/name"));
-    let names =
-        names.filter(|name| !SAFE_SYSCTLS.iter().any(|(safe, since)| safe == name && *since <= version));
-    let names: Vec<&str> = names.collect();
-    if names.is_empty() { None } else { violation("forbidden sysctls", names.join(", ")) }
+    let forbidden: Vec<&str> = list(security_context(pod.spec), "/sysctls")
+        .iter()
+        .filter_map(|sysctl| sysctl["name"].as_str())
+        .filter(|name| !SAFE_SYSCTLS.iter().any(|(safe, since)| safe == name && *since <= version))
+        .collect();
+    if forbidden.is_empty() {
+        return None;
+    }
+    Some(PodSecurityViolation { reason: "forbidden sysctls", detail: forbidden.join(", ") })
 }
 
 fn host_process(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     let setters =
         pod.bad_setters(|context| context.at("/windowsOptions/hostProcess") == Some(&Value::Bool(true)))?;
-    violation(
-        "hostProcess",
-        format!("{setters} must not set securityContext.windowsOptions.hostProcess=true"),
-    )
+    let detail = format!("{setters} must not set securityContext.windowsOptions.hostProcess=true");
+    Some(PodSecurityViolation { reason: "hostProcess", detail })
 }

@@ -45,10 +45,21 @@ impl<'p> PodSecurityInput<'p> {
     /// `None` if there are none.
     pub(super) fn bad_setters(&self, is_bad: impl Fn(&Value) -> bool) -> Option<String> {
         let containers = self.container_names_where(|container| is_bad(security_context(container)));
-        let pod = is_bad(security_context(self.spec)).then(|| "pod".to_owned());
-        let named = (!containers.is_empty()).then(|| describe_names("container", &containers));
-        let setters: Vec<String> = pod.into_iter().chain(named).collect();
-        (!setters.is_empty()).then(|| setters.join(" and "))
+
+        let mut setters = Vec::new();
+        if is_bad(security_context(self.spec)) {
+            setters.push("pod".to_owned());
+        }
+        if !containers.is_empty() {
+            setters.push(describe_names("container", &containers));
+        }
+
+        if setters.is_empty() { None } else { Some(setters.join(" and ")) }
+    }
+
+    /// Iterates over the security contexts of the pod and of its containers.
+    pub(super) fn security_contexts(&self) -> impl Iterator<Item = &'p Value> {
+        std::iter::once(self.spec).chain(self.containers.iter().copied()).map(security_context)
     }
 }
 
@@ -79,7 +90,6 @@ pub(super) fn quoted(names: &[impl AsRef<str>]) -> String {
     names.iter().map(|name| format!("\"{}\"", name.as_ref())).collect::<Vec<_>>().join(", ")
 }
 
-/// Sorts and deduplicates strings.
-pub(super) fn sorted_unique<'t>(texts: impl Iterator<Item = &'t str>) -> Vec<&'t str> {
-    texts.collect::<BTreeSet<_>>().into_iter().collect()
+pub(super) fn sorted_unique<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {
+    items.collect::<BTreeSet<_>>().into_iter().collect()
 }

@@ -26,6 +26,9 @@ use super::{Admission, Operation, Review, namespace};
 use containers::PodSecurityInput;
 use standard::{NamespacePodSecurityPolicy, PodSecurityLevel, PodSecurityStandard};
 
+/// The number of existing pods that are checked when a namespace gets a new `enforce` standard.
+const MAX_PODS_TO_CHECK: usize = 3000;
+
 /// Cluster-wide defaults and exemptions for Pod Security admission.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -44,42 +47,36 @@ pub struct PodSecurityConfig {
 #[derive(Debug)]
 pub(super) struct PodSecurity(pub(super) PodSecurityConfig);
 
-/// The workload resources, each with the JSON pointer to its pod template.
-const POD_TEMPLATE_POINTERS: [(&str, &str, &str); 8] = [
-    ("", "replicationcontrollers", "/spec/template"),
-    ("", "podtemplates", "/template"),
-    ("apps", "replicasets", "/spec/template"),
-    ("apps", "deployments", "/spec/template"),
-    ("apps", "statefulsets", "/spec/template"),
-    ("apps", "daemonsets", "/spec/template"),
-    ("batch", "jobs", "/spec/template"),
-    ("batch", "cronjobs", "/spec/jobTemplate/spec/template"),
-];
+/// A failed Pod Security check, with a short reason and the details.
+#[derive(Debug, PartialEq, Eq)]
+struct PodSecurityViolation {
+    reason: &'static str,
+    detail: String,
+}
 
 /// The type of object that Pod Security checks in a request.
 enum CheckedObjectKind {
     Namespace,
     Pod,
+    /// A workload, with the JSON pointer to its pod template.
     Template(&'static str),
 }
 
 fn checked_object(review: &Review<'_>) -> Option<CheckedObjectKind> {
-    let is = |group: &str, plural: &str| review.kind.group == group && review.kind.plural == plural;
     if review.operation == Operation::Delete {
         return None;
     }
-    if is("", "pods") {
-        return matches!(review.subresource, "" | "ephemeralcontainers" | "resize")
-            .then_some(CheckedObjectKind::Pod);
+
+    match (review.kind.group.as_ref(), review.kind.plural.as_ref(), review.subresource) {
+        ("", "pods", "" | "ephemeralcontainers" | "resize") => Some(CheckedObjectKind::Pod),
+        ("", "namespaces", "") => Some(CheckedObjectKind::Namespace),
+        ("", "podtemplates", "") => Some(CheckedObjectKind::Template("/template")),
+        ("", "replicationcontrollers", "")
+        | ("apps", "replicasets" | "deployments" | "statefulsets" | "daemonsets", "")
+        | ("batch", "jobs", "") => Some(CheckedObjectKind::Template("/spec/template")),
+        ("batch", "cronjobs", "") => Some(CheckedObjectKind::Template("/spec/jobTemplate/spec/template")),
+        _ => None,
     }
-    if !review.subresource.is_empty() {
-        return None;
-    }
-    if is("", "namespaces") {
-        return Some(CheckedObjectKind::Namespace);
-    }
-    let template = POD_TEMPLATE_POINTERS.iter().find(|(group, plural, _)| is(group, plural));
-    template.map(|(.., pointer)| CheckedObjectKind::Template(pointer))
 }
 
 /// Returns the JSON pointer to the pod or pod template in a request's object.
@@ -112,10 +109,19 @@ impl Admission for PodSecurity {
             return Ok(());
         }
 
-        let Some(policy) = self.policy(review, pod, lookup).await? else { return Ok(()) };
+        if let Some(reason) = self.exemption(review, pod) {
+            add_audit_annotation(review, "exempt", reason.to_owned());
+            return Ok(());
+        }
+
+        let Some(namespace) = namespace::read(review.namespace, review.context, lookup).await? else {
+            return Ok(());
+        };
+        let policy = self.policy(&namespace);
         let pod = PodSecurityInput::new(pod);
         let level = review.kind.level();
 
+        // `audit` comes first, so that the audit event of a rejected pod has its violations too.
         if let Some(message) = violation_message(policy.audit, level, &pod) {
             add_audit_annotation(review, "audit-violations", format!("would violate {message}"));
         }
@@ -146,85 +152,50 @@ impl Admission for PodSecurity {
     }
 }
 
-/// Returns a message with the standard and the pod's violations of it, if there are any.
-fn violation_message(
-    standard: PodSecurityStandard,
-    level: Level,
-    pod: &PodSecurityInput<'_>,
-) -> Option<String> {
-    let violations = standard.at(level).violations(pod);
-    (!violations.is_empty())
-        .then(|| format!("PodSecurity \"{standard}\": {}", format_violations(&violations)))
-}
-
-fn add_audit_annotation(review: &Review<'_>, key: &str, value: String) {
-    review.context.recorder.annotate([standard::LABEL_PREFIX, key].concat(), value);
-}
-
-/// A failed Pod Security check, with a short reason and the details.
-#[derive(Debug, PartialEq, Eq)]
-struct PodSecurityViolation {
-    reason: &'static str,
-    detail: String,
-}
-
-fn format_violations(violations: &[PodSecurityViolation]) -> String {
-    let messages = violations.iter().map(|violation| format!("{} ({})", violation.reason, violation.detail));
-    messages.collect::<Vec<_>>().join(", ")
-}
-
-/// Whether an update changes the pod's containers or images. Other updates need no new check.
-fn is_significant_update(new: &Value, old: &Value) -> bool {
-    images(new) != images(old)
-}
-
-fn images(pod: &Value) -> Vec<[&Value; 2]> {
-    let containers = PodSecurityInput::new(pod).containers.into_iter();
-    containers.map(|container| [&container["name"], &container["image"]]).collect()
-}
-
 impl PodSecurity {
-    fn is_exempt(&self, namespace: &str) -> bool {
-        self.0.exempt_namespaces.iter().any(|exempt| exempt == namespace)
+    /// Returns the reason for the `exempt` audit annotation, if the request is exempt from all checks.
+    fn exemption(&self, review: &Review<'_>, pod: &Value) -> Option<&'static str> {
+        if self.is_exempt_namespace(review.namespace) {
+            Some("namespace")
+        } else if self.0.exempt_users.contains(&review.user.name) {
+            Some("user")
+        } else if self.has_exempt_runtime_class(pod) {
+            Some("runtimeClass")
+        } else {
+            None
+        }
     }
 
-    /// Returns the namespace's Pod Security policy, or `None` if the request is exempt or the namespace does
-    /// not exist.
-    async fn policy(
-        &self,
-        review: &Review<'_>,
-        pod: &Value,
-        lookup: &dyn Lookup,
-    ) -> Result<Option<NamespacePodSecurityPolicy>> {
-        let class = text(pod, "/spec/runtimeClassName");
-        let exemptions = [
-            ("namespace", self.is_exempt(review.namespace)),
-            ("user", self.0.exempt_users.contains(&review.user.name)),
-            ("runtimeClass", self.0.exempt_runtime_classes.iter().any(|exempt| exempt == class)),
-        ];
-        if let Some((reason, _)) = exemptions.into_iter().find(|(_, holds)| *holds) {
-            add_audit_annotation(review, "exempt", reason.to_owned());
-            return Ok(None);
-        }
+    fn is_exempt_namespace(&self, name: &str) -> bool {
+        self.0.exempt_namespaces.iter().any(|exempt| exempt == name)
+    }
 
-        let namespace = namespace::read(review.namespace, review.context, lookup).await?;
-        Ok(namespace
-            .map(|namespace| NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, &namespace).0))
+    fn has_exempt_runtime_class(&self, pod: &Value) -> bool {
+        let class = text(pod, "/spec/runtimeClassName");
+        self.0.exempt_runtime_classes.iter().any(|exempt| exempt == class)
+    }
+
+    /// Returns a namespace's policy, with fallbacks in place of invalid labels.
+    fn policy(&self, namespace: &Value) -> NamespacePodSecurityPolicy {
+        let (policy, _errors) = NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, namespace);
+        policy
     }
 
     /// Rejects a namespace whose Pod Security labels are newly invalid.
     fn validate_labels(&self, review: &Review<'_>, namespace: &Value, old: Option<&Value>) -> Result<()> {
-        let errors = NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, namespace).1;
-        if errors.is_empty()
-            || old.is_some_and(|old| {
-                NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, old).1 == errors
-            })
-        {
+        let (_, errors) = NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, namespace);
+        if errors.is_empty() {
             return Ok(());
         }
-        let kind = review.kind.kind.to_string();
-        let name = review.name.to_owned();
-        Err(Error::Invalid { kind, group: String::new(), name, errors })
+
+        // A namespace that is stored with these errors can still be updated in other ways.
+        if let Some(old) = old {
+            let (_, old_errors) = NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, old);
+            if old_errors == errors {
+                return Ok(());
+            }
+        }
+        Err(review.invalid_fields(errors))
     }
 
     /// Returns warnings about existing pods that violate a namespace's new, stricter `enforce` standard.
@@ -235,23 +206,24 @@ impl PodSecurity {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<Vec<String>> {
-        const MAX_PODS_TO_CHECK: usize = 3000;
         let name = meta(namespace, "name");
-        let policy = NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, namespace).0;
-        if self.is_exempt(name) {
+        let policy = self.policy(namespace);
+        if self.is_exempt_namespace(name) {
             return Ok(policy.exempt_warning(name, namespace).into_iter().collect());
         }
-        let Some(before) =
-            old.map(|old| NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, old).0.enforce)
-        else {
-            return Ok(Vec::new());
-        };
+
+        // A new namespace has no pods yet.
+        let Some(old) = old else { return Ok(Vec::new()) };
+
+        // Another version may have other checks, so only levels of the same version can be compared.
+        let old_standard = self.policy(old).enforce;
         let new_standard = policy.enforce;
-        if new_standard.level == PodSecurityLevel::Privileged
-            || (new_standard.version == before.version && new_standard.level <= before.level)
-        {
+        let is_no_stricter =
+            new_standard.version == old_standard.version && new_standard.level <= old_standard.level;
+        if new_standard.level == PodSecurityLevel::Privileged || is_no_stricter {
             return Ok(Vec::new());
         }
+
         let pods = lookup.list("", "pods", name).await?;
         let mut warnings = Vec::new();
         if pods.len() > MAX_PODS_TO_CHECK {
@@ -260,15 +232,13 @@ impl PodSecurity {
                 pods.len()
             ));
         }
-        warnings.extend(self.violating_pod_warnings(
-            name,
-            new_standard,
-            level,
-            pods.iter().take(MAX_PODS_TO_CHECK).map(AsRef::as_ref),
-        ));
+
+        let checked = pods.iter().take(MAX_PODS_TO_CHECK).map(AsRef::as_ref);
+        warnings.extend(self.violating_pod_warnings(name, new_standard, level, checked));
         Ok(warnings)
     }
 
+    /// Returns a heading and one warning for each group of pods that violate a standard for the same reasons.
     fn violating_pod_warnings<'p>(
         &self,
         name: &str,
@@ -278,9 +248,8 @@ impl PodSecurity {
     ) -> Vec<String> {
         let mut by_reason: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
         for pod in pods {
-            let class = text(pod, "/spec/runtimeClassName");
             let violations = new_standard.at(level).violations(&PodSecurityInput::new(pod));
-            if violations.is_empty() || self.0.exempt_runtime_classes.iter().any(|exempt| exempt == class) {
+            if violations.is_empty() || self.has_exempt_runtime_class(pod) {
                 continue;
             }
             let reasons: Vec<_> = violations.iter().map(|violation| violation.reason).collect();
@@ -289,22 +258,57 @@ impl PodSecurity {
         if by_reason.is_empty() {
             return Vec::new();
         }
-        let mut lines: Vec<String> = by_reason
-            .iter()
-            .map(|(reason, pods)| {
-                let first = pods.first().copied().unwrap_or_default();
-                match pods.len() {
-                    1 => format!("{first}: {reason}"),
-                    2 => format!("{first} (and 1 other pod): {reason}"),
-                    many => format!("{first} (and {} other pods): {reason}", many - 1),
-                }
-            })
-            .collect();
+
+        let mut lines: Vec<String> =
+            by_reason.iter().map(|(reason, pods)| format!("{}: {reason}", describe_pods(pods))).collect();
         lines.sort();
-        let head = format!(
+
+        let heading = format!(
             "existing pods in namespace {name:?} violate the new PodSecurity enforce level \"{new_standard}\""
         );
-        lines.insert(0, head);
+        lines.insert(0, heading);
         lines
     }
+}
+
+/// Names the first pod and counts the others.
+fn describe_pods(names: &BTreeSet<&str>) -> String {
+    let first = names.first().copied().unwrap_or_default();
+    match names.len() {
+        1 => first.to_owned(),
+        2 => format!("{first} (and 1 other pod)"),
+        count => format!("{first} (and {} other pods)", count - 1),
+    }
+}
+
+/// Returns a message with the standard and the pod's violations of it, if there are any.
+fn violation_message(
+    standard: PodSecurityStandard,
+    level: Level,
+    pod: &PodSecurityInput<'_>,
+) -> Option<String> {
+    let violations = standard.at(level).violations(pod);
+    if violations.is_empty() {
+        return None;
+    }
+    Some(format!("PodSecurity \"{standard}\": {}", format_violations(&violations)))
+}
+
+fn format_violations(violations: &[PodSecurityViolation]) -> String {
+    let messages = violations.iter().map(|violation| format!("{} ({})", violation.reason, violation.detail));
+    messages.collect::<Vec<_>>().join(", ")
+}
+
+fn add_audit_annotation(review: &Review<'_>, key: &str, value: String) {
+    review.context.recorder.annotate([standard::LABEL_PREFIX, key].concat(), value);
+}
+
+/// Whether an update changes the pod's containers or images. Other updates need no new check.
+fn is_significant_update(new: &Value, old: &Value) -> bool {
+    names_and_images(new) != names_and_images(old)
+}
+
+fn names_and_images(pod: &Value) -> Vec<(&Value, &Value)> {
+    let containers = PodSecurityInput::new(pod).containers.into_iter();
+    containers.map(|container| (&container["name"], &container["image"])).collect()
 }

@@ -1,10 +1,10 @@
 //! The checks of the `restricted` Pod Security Standard, which require pods to drop unneeded privileges.
 
-use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_schema::object::{list, text};
 use serde_json::Value;
 
 use super::PodSecurityViolation;
-use super::baseline::{added_capabilities, is_unconfined, unconfined_seccomp, unmasked_proc, volumes};
+use super::baseline::{describe_added_capabilities, unconfined_seccomp, unmasked_proc};
 use super::containers::{
     PodSecurityInput, describe_names, pluralize, quoted, security_context, sorted_unique, uses,
 };
@@ -46,54 +46,6 @@ pub(super) const CHECKS: &[PodSecurityCheck] = &[
     },
 ];
 
-/// The minor version from which Windows pods are exempt from Linux-only checks.
-const WINDOWS_EXEMPT_SINCE: u32 = 25;
-
-fn is_windows_exempt(pod: &PodSecurityInput<'_>, version: u32) -> bool {
-    version >= WINDOWS_EXEMPT_SINCE && pod.is_windows()
-}
-
-fn allow_privilege_escalation(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
-    let names = pod
-        .container_names_where(|container| security_context(container)["allowPrivilegeEscalation"] != false);
-    (!names.is_empty() && !is_windows_exempt(pod, version)).then(|| PodSecurityViolation {
-        reason: "allowPrivilegeEscalation != false",
-        detail: format!(
-            "{} must set securityContext.allowPrivilegeEscalation=false",
-            describe_names("container", &names)
-        ),
-    })
-}
-
-fn capabilities(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
-    const ALLOWED_CAPABILITY: &str = "NET_BIND_SERVICE";
-    let drops_all = |container: &Value| {
-        let dropped = security_context(container).at("/capabilities/drop").and_then(Value::as_array);
-        dropped.is_some_and(|dropped| dropped.iter().any(|name| name == "ALL"))
-    };
-    let missing_drop_all = pod.container_names_where(|container| !drops_all(container));
-    let adding = pod.container_names_where(|container| {
-        added_capabilities(container).any(|name| name != ALLOWED_CAPABILITY)
-    });
-    let mut details = Vec::new();
-    if !missing_drop_all.is_empty() {
-        let subject = describe_names("container", &missing_drop_all);
-        details.push(format!("{subject} must set securityContext.capabilities.drop=[\"ALL\"]"));
-    }
-    if !adding.is_empty() {
-        let names = pod
-            .containers
-            .iter()
-            .flat_map(|container| added_capabilities(container))
-            .filter(|name| *name != ALLOWED_CAPABILITY);
-        let subject = describe_names("container", &adding);
-        let names = quoted(&sorted_unique(names));
-        details.push(format!("{subject} must not include {names} in securityContext.capabilities.add"));
-    }
-    (!details.is_empty() && !is_windows_exempt(pod, version))
-        .then(|| PodSecurityViolation { reason: "unrestricted capabilities", detail: details.join("; ") })
-}
-
 /// The allowed volume types, which expose nothing of the node.
 const ALLOWED_VOLUME_TYPES: [&str; 9] = [
     "configMap",
@@ -107,24 +59,71 @@ const ALLOWED_VOLUME_TYPES: [&str; 9] = [
     "secret",
 ];
 
+/// The minor version from which Windows pods are exempt from Linux-only checks.
+const WINDOWS_EXEMPT_SINCE: u32 = 25;
+
+fn is_windows_exempt(pod: &PodSecurityInput<'_>, version: u32) -> bool {
+    version >= WINDOWS_EXEMPT_SINCE && pod.is_windows()
+}
+
+fn allow_privilege_escalation(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
+    let names = pod
+        .container_names_where(|container| security_context(container)["allowPrivilegeEscalation"] != false);
+    if names.is_empty() || is_windows_exempt(pod, version) {
+        return None;
+    }
+
+    let containers = describe_names("container", &names);
+    let detail = format!("{containers} must set securityContext.allowPrivilegeEscalation=false");
+    Some(PodSecurityViolation { reason: "allowPrivilegeEscalation != false", detail })
+}
+
+fn capabilities(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
+    let mut details = Vec::new();
+    let not_dropping = pod.container_names_where(|container| !drops_all_capabilities(container));
+    if !not_dropping.is_empty() {
+        let containers = describe_names("container", &not_dropping);
+        details.push(format!("{containers} must set securityContext.capabilities.drop=[\"ALL\"]"));
+    }
+    if let Some(detail) = describe_added_capabilities(pod, &["NET_BIND_SERVICE"]) {
+        details.push(detail);
+    }
+
+    if details.is_empty() || is_windows_exempt(pod, version) {
+        return None;
+    }
+    Some(PodSecurityViolation { reason: "unrestricted capabilities", detail: details.join("; ") })
+}
+
+fn drops_all_capabilities(container: &Value) -> bool {
+    list(security_context(container), "/capabilities/drop").iter().any(|name| name == "ALL")
+}
+
 fn volume_types(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
-    let is_allowed = |volume: &Value| ALLOWED_VOLUME_TYPES.iter().any(|ty| volume.get(*ty).is_some());
-    let bad: Vec<_> = volumes(pod).filter(|(_, volume)| !is_allowed(volume)).collect();
-    let names: Vec<&str> = bad.iter().map(|(name, _)| *name).collect();
-    let types = sorted_unique(bad.iter().map(|(_, volume)| {
-        let fields = volume.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
-        fields.into_iter().find(|key| *key != "name").unwrap_or("unknown")
-    }));
-    (!names.is_empty()).then(|| PodSecurityViolation {
-        reason: "restricted volume types",
-        detail: format!(
-            "{} {} {} {}",
-            describe_names("volume", &names),
-            uses(names.len()),
-            pluralize("restricted volume type", types.len()),
-            quoted(&types)
-        ),
-    })
+    let forbidden: Vec<&Value> = list(pod.spec, "/volumes")
+        .iter()
+        .filter(|volume| !ALLOWED_VOLUME_TYPES.iter().any(|allowed| volume.get(*allowed).is_some()))
+        .collect();
+    if forbidden.is_empty() {
+        return None;
+    }
+
+    let names: Vec<&str> = forbidden.iter().map(|volume| text(volume, "/name")).collect();
+    let types = sorted_unique(forbidden.iter().copied().map(volume_type));
+    let detail = format!(
+        "{} {} {} {}",
+        describe_names("volume", &names),
+        uses(names.len()),
+        pluralize("restricted volume type", types.len()),
+        quoted(&types)
+    );
+    Some(PodSecurityViolation { reason: "restricted volume types", detail })
+}
+
+/// Returns the name of a volume's source, which is its only field besides `name`.
+fn volume_type(volume: &Value) -> &str {
+    let source = volume.as_object().and_then(|fields| fields.keys().find(|key| *key != "name"));
+    source.map_or("unknown", String::as_str)
 }
 
 fn run_as_non_root(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
@@ -136,44 +135,56 @@ fn run_as_non_root(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecuri
         let detail = format!("{setters} must not set securityContext.runAsNonRoot=false");
         return Some(PodSecurityViolation { reason: REASON, detail });
     }
+
+    // Containers inherit the pod's setting. Without one, each needs its own.
     if security_context(pod.spec)["runAsNonRoot"] == true {
         return None;
     }
     let unset = pod.container_names_where(|container| security_context(container)["runAsNonRoot"] != true);
-    (!unset.is_empty()).then(|| PodSecurityViolation {
-        reason: REASON,
-        detail: format!(
-            "pod or {} must set securityContext.runAsNonRoot=true",
-            describe_names("container", &unset)
-        ),
-    })
+    if unset.is_empty() {
+        return None;
+    }
+
+    let containers = describe_names("container", &unset);
+    let detail = format!("pod or {containers} must set securityContext.runAsNonRoot=true");
+    Some(PodSecurityViolation { reason: REASON, detail })
 }
 
 fn run_as_user(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
-    let setters = pod
-        .bad_setters(|context| context["runAsUser"] == 0)
-        .filter(|_| !pod.is_user_namespace_exempt(version))?;
-    Some(PodSecurityViolation {
-        reason: "runAsUser=0",
-        detail: format!("{setters} must not set runAsUser=0"),
-    })
+    if pod.is_user_namespace_exempt(version) {
+        return None;
+    }
+
+    let setters = pod.bad_setters(|context| context["runAsUser"] == 0)?;
+    let detail = format!("{setters} must not set runAsUser=0");
+    Some(PodSecurityViolation { reason: "runAsUser=0", detail })
 }
 
 fn seccomp(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
     if is_windows_exempt(pod, version) {
         return None;
     }
-    let has = |context: &Value| context.get("seccompProfile").is_some() && !is_unconfined(context);
-    let bad = unconfined_seccomp(pod);
-    if bad.is_some() || has(security_context(pod.spec)) {
-        return bad;
+    if let Some(violation) = unconfined_seccomp(pod) {
+        return Some(violation);
     }
-    let unset = pod.container_names_where(|container| !has(security_context(container)));
-    (!unset.is_empty()).then(|| PodSecurityViolation {
-        reason: "seccompProfile",
-        detail: format!(
-            "pod or {} must set securityContext.seccompProfile.type to \"RuntimeDefault\" or \"Localhost\"",
-            describe_names("container", &unset)
-        ),
-    })
+
+    // Every profile that is set is allowed at this point. Containers inherit the pod's, or each needs its own.
+    if has_seccomp_profile(pod.spec) {
+        return None;
+    }
+    let unset = pod.container_names_where(|container| !has_seccomp_profile(container));
+    if unset.is_empty() {
+        return None;
+    }
+
+    let containers = describe_names("container", &unset);
+    let detail = format!(
+        "pod or {containers} must set securityContext.seccompProfile.type to \"RuntimeDefault\" or \"Localhost\""
+    );
+    Some(PodSecurityViolation { reason: "seccompProfile", detail })
+}
+
+/// Whether a container or a pod spec sets a seccomp profile.
+fn has_seccomp_profile(parent: &Value) -> bool {
+    security_context(parent).get("seccompProfile").is_some()
 }

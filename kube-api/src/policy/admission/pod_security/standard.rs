@@ -5,11 +5,15 @@ use std::fmt;
 
 use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
-use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::containers::PodSecurityInput;
 use super::{PodSecurityViolation, baseline, restricted};
+
+/// The minor version that stands for `latest`.
+pub(super) const LATEST: u32 = u32::MAX;
+
+pub(super) const LABEL_PREFIX: &str = "pod-security.kubernetes.io/";
 
 /// A Pod Security level, ordered from least to most restrictive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,14 +23,19 @@ pub(super) enum PodSecurityLevel {
     Restricted,
 }
 
-const LEVELS: [(&str, PodSecurityLevel); 3] = [
-    ("privileged", PodSecurityLevel::Privileged),
-    ("baseline", PodSecurityLevel::Baseline),
-    ("restricted", PodSecurityLevel::Restricted),
-];
+impl PodSecurityLevel {
+    fn parse(name: &str) -> Option<Self> {
+        [Self::Privileged, Self::Baseline, Self::Restricted].into_iter().find(|level| level.name() == name)
+    }
 
-/// The minor version that stands for `latest`.
-pub(super) const LATEST: u32 = u32::MAX;
+    fn name(self) -> &'static str {
+        match self {
+            Self::Privileged => "privileged",
+            Self::Baseline => "baseline",
+            Self::Restricted => "restricted",
+        }
+    }
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PodSecurityStandard {
@@ -37,7 +46,7 @@ pub(super) struct PodSecurityStandard {
 
 impl fmt::Display for PodSecurityStandard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let level = LEVELS.iter().find(|(_, level)| *level == self.level).map_or("", |(name, _)| name);
+        let level = self.level.name();
         match self.version {
             LATEST => write!(f, "{level}:latest"),
             minor => write!(f, "{level}:v1.{minor}"),
@@ -45,10 +54,12 @@ impl fmt::Display for PodSecurityStandard {
     }
 }
 
-/// One Pod Security check, with the minor version that introduced it and the ID of the check that it overrides.
+/// One Pod Security check.
 pub(super) struct PodSecurityCheck {
     pub(super) id: &'static str,
+    /// The minor version that introduced the check.
     pub(super) since: u32,
+    /// The ID of the `baseline` check that this one replaces, or an empty string.
     pub(super) overrides: &'static str,
     /// Checks a pod under the given minor version of the standard.
     pub(super) check_pod: fn(&PodSecurityInput<'_>, u32) -> Option<PodSecurityViolation>,
@@ -62,16 +73,69 @@ impl PodSecurityStandard {
 
     /// Returns a pod's violations of this standard.
     pub(super) fn violations(self, pod: &PodSecurityInput<'_>) -> Vec<PodSecurityViolation> {
-        let strict: &[PodSecurityCheck] =
-            if self.level == PodSecurityLevel::Restricted { restricted::CHECKS } else { &[] };
-        let strict: Vec<&PodSecurityCheck> =
-            strict.iter().filter(|check| check.since <= self.version).collect();
-        let common: &[PodSecurityCheck] =
-            if self.level == PodSecurityLevel::Privileged { &[] } else { baseline::CHECKS };
-        let is_replaced = |check: &&PodSecurityCheck| strict.iter().any(|other| other.overrides == check.id);
-        let common = common.iter().filter(|check| check.since <= self.version && !is_replaced(check));
-        let all: Vec<&PodSecurityCheck> = common.chain(strict.iter().copied()).collect();
-        all.into_iter().filter_map(|check| (check.check_pod)(pod, self.version)).collect()
+        let restricted_checks: Vec<&PodSecurityCheck> = match self.level {
+            PodSecurityLevel::Privileged => return Vec::new(),
+            PodSecurityLevel::Baseline => Vec::new(),
+            PodSecurityLevel::Restricted => {
+                restricted::CHECKS.iter().filter(|check| check.since <= self.version).collect()
+            }
+        };
+
+        // `restricted` includes the `baseline` checks, except for those of which it has a stricter form.
+        let baseline_checks = baseline::CHECKS
+            .iter()
+            .filter(|check| check.since <= self.version)
+            .filter(|check| !restricted_checks.iter().any(|stricter| stricter.overrides == check.id));
+
+        baseline_checks
+            .chain(restricted_checks.iter().copied())
+            .filter_map(|check| (check.check_pod)(pod, self.version))
+            .collect()
+    }
+
+    /// Takes the level and the version from the labels of one mode, where they are set. An invalid level becomes
+    /// `fallback`, and an invalid version `latest`.
+    fn apply(&mut self, labels: &ModeLabels<'_>, fallback: PodSecurityLevel, errors: &mut Vec<FieldError>) {
+        if let Some(value) = labels.level {
+            if let Some(level) = PodSecurityLevel::parse(value) {
+                self.level = level;
+            } else {
+                self.level = fallback;
+                let path = format!("metadata.labels[{LABEL_PREFIX}{}]", labels.mode);
+                errors.push(FieldError::invalid(
+                    path,
+                    value,
+                    "must be one of privileged, baseline, restricted",
+                ));
+            }
+        }
+
+        if let Some(value) = labels.version {
+            if let Some(version) = parse_minor_version(value) {
+                self.version = version;
+            } else {
+                self.version = LATEST;
+                let path = format!("metadata.labels[{LABEL_PREFIX}{}-version]", labels.mode);
+                errors.push(FieldError::invalid(path, value, "must be \"latest\" or \"v1.x\""));
+            }
+        }
+    }
+}
+
+/// The values of the two labels that configure one mode.
+struct ModeLabels<'l> {
+    mode: &'static str,
+    level: Option<&'l str>,
+    version: Option<&'l str>,
+}
+
+impl<'l> ModeLabels<'l> {
+    fn read(mode: &'static str, label: impl Fn(&str) -> Option<&'l str>) -> Self {
+        Self {
+            mode,
+            level: label(&format!("{LABEL_PREFIX}{mode}")),
+            version: label(&format!("{LABEL_PREFIX}{mode}-version")),
+        }
     }
 }
 
@@ -83,64 +147,44 @@ pub(super) struct NamespacePodSecurityPolicy {
     pub(super) warn: PodSecurityStandard,
 }
 
-pub(super) const LABEL_PREFIX: &str = "pod-security.kubernetes.io/";
-
 impl NamespacePodSecurityPolicy {
     /// Parses a namespace's policy from its labels, and also returns the errors for invalid labels.
     pub(super) fn from_namespace(
         defaults: &BTreeMap<String, String>,
         namespace: &Value,
     ) -> (Self, Vec<FieldError>) {
-        let none = PodSecurityStandard { level: PodSecurityLevel::Privileged, version: LATEST };
-        let mut policy = Self { enforce: none, audit: none, warn: none };
+        let privileged = PodSecurityStandard { level: PodSecurityLevel::Privileged, version: LATEST };
+        let mut policy = Self { enforce: privileged, audit: privileged, warn: privileged };
+
+        // This runs for every new pod, so skip building the label keys if none can be found.
         let labels = &namespace["metadata"]["labels"];
-        if defaults.is_empty()
-            && !labels.as_object().into_iter().flatten().any(|(key, _)| key.starts_with(LABEL_PREFIX))
-        {
+        if defaults.is_empty() && !has_pod_security_label(labels) {
             return (policy, Vec::new());
         }
-        policy.apply_labels(|label| defaults.get(label).map(String::as_str));
-        let errors = policy.apply_labels(|label| labels.get(label).and_then(Value::as_str));
+
+        // Only the errors in its own labels count against the namespace, not those in the cluster's defaults.
+        policy.apply_labels(|key| defaults.get(key).map(String::as_str));
+        let errors = policy.apply_labels(|key| labels.get(key).and_then(Value::as_str));
         (policy, errors)
     }
 
     fn apply_labels<'l>(&mut self, label: impl Fn(&str) -> Option<&'l str>) -> Vec<FieldError> {
-        let mut errors = Vec::new();
-        let mut parse_mode =
-            |mode: &str, standard: &mut PodSecurityStandard, fallback: PodSecurityLevel| -> [bool; 2] {
-                let mut add_error = |label: &str, value: &str, detail: &str| {
-                    errors.push(FieldError::invalid(format!("metadata.labels[{label}]"), value, detail));
-                };
-                let level = format!("{LABEL_PREFIX}{mode}");
-                let version = format!("{LABEL_PREFIX}{mode}-version");
-                let level_label = label(&level);
-                let version_label = label(&version);
-                let parsed =
-                    level_label.and_then(|level_label| LEVELS.iter().find(|(name, _)| *name == level_label));
-                match (level_label, parsed) {
-                    (Some(_), Some((_, parsed))) => standard.level = *parsed,
-                    (Some(level_label), None) => {
-                        standard.level = fallback;
-                        add_error(&level, level_label, "must be one of privileged, baseline, restricted");
-                    }
-                    (None, _) => {}
-                }
-                if let Some(version_label) = version_label {
-                    standard.version = parse_minor_version(version_label).unwrap_or_else(|| {
-                        add_error(&version, version_label, "must be \"latest\" or \"v1.x\"");
-                        LATEST
-                    });
-                }
-                [parsed.is_some(), version_label.is_some()]
-            };
+        let enforce = ModeLabels::read("enforce", &label);
+        let audit = ModeLabels::read("audit", &label);
+        let warn = ModeLabels::read("warn", &label);
+
         // An invalid level falls back to `restricted` for `enforce`, and to `privileged` for the other modes.
-        let enforced = parse_mode("enforce", &mut self.enforce, PodSecurityLevel::Restricted)[0];
-        parse_mode("audit", &mut self.audit, PodSecurityLevel::Privileged);
-        let [_, versioned] = parse_mode("warn", &mut self.warn, PodSecurityLevel::Privileged);
-        if enforced && label(&format!("{LABEL_PREFIX}warn")).is_none() && self.enforce.level > self.warn.level
-        {
+        let mut errors = Vec::new();
+        self.enforce.apply(&enforce, PodSecurityLevel::Restricted, &mut errors);
+        self.audit.apply(&audit, PodSecurityLevel::Privileged, &mut errors);
+        self.warn.apply(&warn, PodSecurityLevel::Privileged, &mut errors);
+
+        // `warn` follows a stricter `enforce` unless it is set, because only `warn` tells the author of a
+        // workload that its pods will be rejected.
+        let has_valid_enforce_level = enforce.level.and_then(PodSecurityLevel::parse).is_some();
+        if has_valid_enforce_level && warn.level.is_none() && self.enforce.level > self.warn.level {
             self.warn.level = self.enforce.level;
-            if !versioned {
+            if warn.version.is_none() {
                 self.warn.version = self.enforce.version;
             }
         }
@@ -149,28 +193,41 @@ impl NamespacePodSecurityPolicy {
 
     /// Returns the warning for Pod Security labels on an exempt namespace, where they have no effect.
     pub(super) fn exempt_warning(&self, name: &str, namespace: &Value) -> Option<String> {
-        let labels = namespace.at("/metadata/labels").unwrap_or(&Value::Null);
-        let modes = [("enforce", self.enforce), ("audit", self.audit), ("warn", self.warn)];
-        let given = modes.iter().filter(|(mode, standard)| {
-            let label = |suffix: &str| labels.get(format!("{LABEL_PREFIX}{mode}{suffix}")).is_some();
-            standard.level != PodSecurityLevel::Privileged && (label("") || label("-version"))
-        });
-        let given: Vec<String> = given.map(|(mode, standard)| format!("{mode}={standard}")).collect();
-        (!given.is_empty()).then(|| {
-            let policy = given.join(", ");
-            format!(
-                "namespace {name:?} is exempt from Pod Security, and the policy ({policy}) will be ignored"
-            )
-        })
+        let labels = &namespace["metadata"]["labels"];
+        let mut ignored = Vec::new();
+        for (mode, standard) in [("enforce", self.enforce), ("audit", self.audit), ("warn", self.warn)] {
+            let has_label = labels.get(format!("{LABEL_PREFIX}{mode}")).is_some()
+                || labels.get(format!("{LABEL_PREFIX}{mode}-version")).is_some();
+            if has_label && standard.level != PodSecurityLevel::Privileged {
+                ignored.push(format!("{mode}={standard}"));
+            }
+        }
+        if ignored.is_empty() {
+            return None;
+        }
+
+        let policy = ignored.join(", ");
+        Some(format!(
+            "namespace {name:?} is exempt from Pod Security, and the policy ({policy}) will be ignored"
+        ))
     }
 }
 
+fn has_pod_security_label(labels: &Value) -> bool {
+    labels.as_object().is_some_and(|labels| labels.keys().any(|key| key.starts_with(LABEL_PREFIX)))
+}
+
+/// Parses `latest` or `v1.N`.
 fn parse_minor_version(version: &str) -> Option<u32> {
     if version == "latest" {
         return Some(LATEST);
     }
+
+    // `parse` alone would also accept a plus sign and leading zeros.
     let digits = version.strip_prefix("v1.")?;
-    let is_canonical =
-        digits.bytes().all(|b| b.is_ascii_digit()) && (digits == "0" || !digits.starts_with('0'));
-    digits.parse().ok().filter(|_| is_canonical)
+    let has_leading_zero = digits != "0" && digits.starts_with('0');
+    if has_leading_zero || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    digits.parse().ok()
 }

@@ -4,6 +4,7 @@
 //! has no effect. An error in a policy surfaces only when the policy matches a request, and is handled
 //! according to its `failurePolicy`.
 
+mod error;
 mod mutating;
 mod mutation;
 mod params;
@@ -14,34 +15,42 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use kube_api_cel::Environment;
-use kube_api_schema::error::Result;
-use kube_api_schema::object::{meta, text};
+use kube_api_schema::object::{list, meta, text};
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::AdmissionMetrics;
 use super::expression::{CelInputs, ExpressionError, MatchConditions, environment};
-use super::matching::{AdmissionAttributes, MatchedApiVersion, RequestMatcher};
-use super::source::AdmissionSource;
+use super::matching::{AdmissionAttributes, MatchedApiVersion, RequestMatcher, string_list};
 use super::webhook::GROUP;
 use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 use crate::policy::auth::Authorizer;
 
-use mutation::CompiledPolicyMutations;
+use error::ConfigError;
 use params::{ParamKind, ParamRef};
-use validation::CompiledPolicyValidations;
 
 pub(super) use mutating::MutatingAdmissionPolicyPlugin;
 pub(super) use validating::ValidatingAdmissionPolicyPlugin;
 
+/// The resources of each plugin: its policies, then their bindings.
 pub(super) const VALIDATING: &[StaticGroupResource] =
     &[(GROUP, "validatingadmissionpolicies"), (GROUP, "validatingadmissionpolicybindings")];
 pub(super) const MUTATING: &[StaticGroupResource] =
     &[(GROUP, "mutatingadmissionpolicies"), (GROUP, "mutatingadmissionpolicybindings")];
 
+/// The part in which the two kinds of policy differ: their validations or mutations.
+trait PolicyRules: Send + Sync + 'static {
+    /// The resources of the policies and of their bindings.
+    const RESOURCES: &'static [StaticGroupResource];
+    /// Whether expressions can use the `Object` and `JSONPatch` types.
+    const HAS_PATCH_TYPES: bool;
+
+    fn compile(spec: &Value, environment: &Environment) -> Self;
+}
+
 /// A policy with its bindings.
 #[derive(Debug)]
-pub(super) struct BoundPolicy<R> {
+struct BoundPolicy<R> {
     policy: Arc<CompiledPolicy<R>>,
     bindings: Vec<Arc<PolicyBinding>>,
 }
@@ -70,87 +79,61 @@ struct PolicyBinding {
     actions: Vec<String>,
 }
 
-/// The compiled policies and the authorizer, as used by both the validating and the mutating policy plugin.
-#[derive(Debug)]
-pub(super) struct PolicySource<R> {
-    pub(super) policies: AdmissionSource<BoundPolicy<R>>,
-    pub(super) authorizer: Arc<dyn Authorizer>,
-}
-
-/// Compiles all MutatingAdmissionPolicies.
-pub(super) fn compile_mutating(
-    objects: &WatchedObjects,
-    metrics: &AdmissionMetrics,
-) -> Vec<BoundPolicy<CompiledPolicyMutations>> {
-    compile_policies(objects, MUTATING, CompiledPolicyMutations::new, metrics)
-}
-
-/// Compiles all ValidatingAdmissionPolicies.
-pub(super) fn compile_validating(
-    objects: &WatchedObjects,
-    metrics: &AdmissionMetrics,
-) -> Vec<BoundPolicy<CompiledPolicyValidations>> {
-    compile_policies(objects, VALIDATING, CompiledPolicyValidations::new, metrics)
-}
-
 /// Compiles the policies of one kind with their bindings, sorted by name.
-fn compile_policies<R: Send + Sync + 'static>(
+fn compile_policies<R: PolicyRules>(
     objects: &WatchedObjects,
-    kinds: &[StaticGroupResource],
-    rules: fn(&Value, &Environment) -> R,
     metrics: &AdmissionMetrics,
 ) -> Vec<BoundPolicy<R>> {
-    let [policies, bindings] = kinds else { return Vec::new() };
-    let bindings: Vec<_> = objects.compile_each(*bindings, PolicyBinding::new).collect();
+    let &[policy_resource, binding_resource] = R::RESOURCES else { return Vec::new() };
+
+    let bindings: Vec<_> = objects.compile_each(binding_resource, PolicyBinding::new).collect();
     let mut by_policy: HashMap<&str, Vec<_>> = HashMap::with_capacity(bindings.len());
     for binding in &bindings {
         by_policy.entry(&binding.policy_name).or_default().push(Arc::clone(binding));
     }
-    let compile = |policy: &Value| CompiledPolicy::new(policy, rules, kinds == MUTATING, metrics.clone());
-    let bind = |policy: Arc<CompiledPolicy<R>>| BoundPolicy {
-        bindings: by_policy.remove(policy.name.as_str()).unwrap_or_default(),
-        policy,
-    };
-    objects.compile_each(*policies, compile).map(bind).collect()
+
+    let mut bound = Vec::new();
+    for policy in objects.compile_each(policy_resource, |policy| CompiledPolicy::<R>::new(policy, metrics)) {
+        let bindings = by_policy.remove(policy.name.as_str()).unwrap_or_default();
+        bound.push(BoundPolicy { policy, bindings });
+    }
+    bound
 }
 
-impl<R> CompiledPolicy<R> {
-    fn new(
-        policy: &Value,
-        rules: fn(&Value, &Environment) -> R,
-        is_mutating: bool,
-        metrics: AdmissionMetrics,
-    ) -> Self {
-        let spec = policy.get("spec").unwrap_or(&Value::Null);
-        let param = spec.get("paramKind").filter(|kind| kind.is_object()).map(ParamKind::new);
-        let mut environment = environment(param.is_some());
-        if is_mutating {
+impl<R: PolicyRules> CompiledPolicy<R> {
+    fn new(policy: &Value, metrics: &AdmissionMetrics) -> Self {
+        let spec = &policy["spec"];
+        let param_kind = object_field(spec, "paramKind").map(ParamKind::new);
+
+        let mut environment = environment(param_kind.is_some());
+        if R::HAS_PATCH_TYPES {
             environment = environment.with_patches();
         }
-        let variables = spec.get("variables").and_then(Value::as_array).into_iter().flatten();
-        for variable in variables {
+        for variable in list(spec, "/variables") {
             // An error in a policy's CEL variable is ignored here, and reported by the expressions that use
             // the variable.
             let _ = environment.define(text(variable, "/name"), text(variable, "/expression"));
         }
+
         Self {
             name: meta(policy, "name").to_owned(),
-            matcher: spec.get("matchConstraints").filter(|of| of.is_object()).map(RequestMatcher::new),
-            conditions: MatchConditions::new(&environment, spec.get("matchConditions")),
+            matcher: object_field(spec, "matchConstraints").map(RequestMatcher::new),
+            conditions: MatchConditions::new(&environment, spec),
             ignores_failures: text(spec, "/failurePolicy") == "Ignore",
-            param_kind: param,
-            rules: rules(spec, &environment),
+            param_kind,
+            rules: R::compile(spec, &environment),
             environment,
-            metrics,
+            metrics: metrics.clone(),
         }
     }
 
-    /// Returns the version in which the request matches the policy's `matchConstraints`, if any. An error
-    /// means that the policy is misconfigured.
-    async fn matches(&self, attrs: &AdmissionAttributes<'_>) -> Result<Option<MatchedApiVersion>, String> {
-        let matching =
-            self.matcher.as_ref().ok_or("policy contained no match constraints, a required field")?;
-        matching.matches(attrs, false).await.map_err(|error| error.to_string())
+    /// Returns the version in which the request matches the policy's `matchConstraints`, if any.
+    async fn matches(
+        &self,
+        attrs: &AdmissionAttributes<'_>,
+    ) -> Result<Option<MatchedApiVersion>, ConfigError> {
+        let Some(matcher) = &self.matcher else { return Err(ConfigError::NoMatchConstraints) };
+        Ok(matcher.matches(attrs).await?)
     }
 
     /// Returns the CEL inputs for each parameter object of a binding, or none if the binding does not match
@@ -160,19 +143,20 @@ impl<R> CompiledPolicy<R> {
         binding: &PolicyBinding,
         attrs: &AdmissionAttributes<'_>,
         matched: &MatchedApiVersion,
-    ) -> Result<Vec<CelInputs>, String> {
-        let text = |error: kube_api_schema::error::Error| error.to_string();
-        if let Some(matching) = &binding.matcher
-            && matching.matches(attrs, true).await.map_err(text)?.is_none()
+    ) -> Result<Vec<CelInputs>, ConfigError> {
+        if let Some(matcher) = &binding.matcher
+            && matcher.matches(attrs).await?.is_none()
         {
             return Ok(Vec::new());
         }
-        let params = params::collect(self.param_kind.as_ref(), binding.param_ref.as_ref(), attrs).await?;
-        let mut all = Vec::with_capacity(params.len());
-        for params in params {
-            all.push(CelInputs { params, ..CelInputs::new(attrs, matched).await.map_err(text)? });
+
+        let all_params = params::collect(self.param_kind.as_ref(), binding.param_ref.as_ref(), attrs).await?;
+        let mut all_inputs = Vec::with_capacity(all_params.len());
+        for params in all_params {
+            let inputs = CelInputs::new(attrs, matched).await?;
+            all_inputs.push(CelInputs { params, ..inputs });
         }
-        Ok(all)
+        Ok(all_inputs)
     }
 
     /// Evaluates the policy's `matchConditions`.
@@ -185,6 +169,7 @@ impl<R> CompiledPolicy<R> {
         if self.conditions.is_empty() {
             return Ok(true);
         }
+
         let started = Instant::now();
         let result =
             self.conditions.all_match(authorizer, attrs.review.user, &self.environment, inputs).await;
@@ -196,14 +181,24 @@ impl<R> CompiledPolicy<R> {
 
 impl PolicyBinding {
     fn new(binding: &Value) -> Self {
-        let spec = binding.get("spec").unwrap_or(&Value::Null);
-        let actions = spec.get("validationActions").and_then(Value::as_array).into_iter().flatten();
+        let spec = &binding["spec"];
         Self {
             name: meta(binding, "name").to_owned(),
             policy_name: text(spec, "/policyName").to_owned(),
-            matcher: spec.get("matchResources").filter(|of| of.is_object()).map(RequestMatcher::new),
-            param_ref: spec.get("paramRef").filter(|of| of.is_object()).map(ParamRef::new),
-            actions: actions.filter_map(|action| Some(action.as_str()?.to_owned())).collect(),
+            matcher: object_field(spec, "matchResources").map(RequestMatcher::for_binding),
+            param_ref: object_field(spec, "paramRef").map(ParamRef::new),
+            actions: string_list(spec, "/validationActions"),
         }
     }
+}
+
+/// Describes a configuration error of a binding, or of the policy itself if `binding` is `None`.
+fn config_error_message(binding: Option<&PolicyBinding>, error: &ConfigError) -> String {
+    let subject = if binding.is_some() { "binding" } else { "policy" };
+    format!("failed to configure {subject}: {error}")
+}
+
+/// Returns a field if it holds a JSON object.
+fn object_field<'v>(parent: &'v Value, key: &str) -> Option<&'v Value> {
+    parent.get(key).filter(|value| value.is_object())
 }

@@ -1,6 +1,9 @@
 //! The `MutatingAdmissionPolicy` admission plugin.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
+use http::StatusCode;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
@@ -9,16 +12,23 @@ use serde_json::{Value, json};
 use super::super::expression::{COST_BUDGET, CelInputs, evaluate_with_authorizer};
 use super::super::matched::prune_custom_resource;
 use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
-use super::super::{Admission, Review, operation_name};
+use super::super::source::{AdmissionSource, SourceFactory};
+use super::super::{Admission, Review};
+use super::error::MutationError;
 use super::mutation::CompiledPolicyMutations;
-use super::{BoundPolicy, CompiledPolicy, PolicyBinding, PolicySource};
+use super::{BoundPolicy, CompiledPolicy, MUTATING, PolicyBinding, compile_policies, config_error_message};
+use crate::catalog::view::WatchedObjects;
+use crate::policy::auth::Authorizer;
 
 const PLUGIN_NAME: &str = "MutatingAdmissionPolicy";
 
+type MutatingPolicy = CompiledPolicy<CompiledPolicyMutations>;
+
 #[derive(Debug)]
-pub(in crate::policy::admission) struct MutatingAdmissionPolicyPlugin(
-    pub(in crate::policy::admission) PolicySource<CompiledPolicyMutations>,
-);
+pub(in crate::policy::admission) struct MutatingAdmissionPolicyPlugin {
+    policies: AdmissionSource<BoundPolicy<CompiledPolicyMutations>>,
+    authorizer: Arc<dyn Authorizer>,
+}
 
 #[async_trait]
 impl Admission for MutatingAdmissionPolicyPlugin {
@@ -27,7 +37,7 @@ impl Admission for MutatingAdmissionPolicyPlugin {
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        !self.0.policies.for_request(review).is_empty()
+        !self.policies.for_request(review).is_empty()
     }
 
     async fn admit(
@@ -37,58 +47,60 @@ impl Admission for MutatingAdmissionPolicyPlugin {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let policies = self.0.policies.for_request(review);
+        let policies = self.policies.for_request(review);
         review.context.reinvocation.begin(PLUGIN_NAME, object);
+
         for BoundPolicy { policy, bindings } in policies.iter() {
-            let attrs = AdmissionAttributes {
-                review,
-                operation: operation_name(review.operation),
-                object: Some(object),
-                old,
-                lookup,
-            };
+            let attrs = AdmissionAttributes::for_write(review, Some(object), old, lookup);
             let matched = match policy.matches(&attrs).await {
                 Ok(Some(matched)) => matched,
                 Ok(None) => continue,
                 Err(error) => {
-                    handle_config_error(policy, None, &attrs, &error)?;
+                    apply_failure_policy(policy, None, review, &config_error_message(None, &error))?;
                     continue;
                 }
             };
+
             for binding in bindings {
-                *object =
-                    self.apply_binding(policy, binding, &matched, (review, object, old, lookup)).await?;
+                // Each binding sees the object as the previous one left it.
+                let attrs = AdmissionAttributes::for_write(review, Some(object), old, lookup);
+                *object = self.apply_binding(policy, binding, &matched, &attrs).await?;
             }
         }
+
         review.context.reinvocation.end(PLUGIN_NAME, object);
         Ok(())
     }
 }
 
-/// The attributes, current object, old object and object lookup of a request that is being mutated.
-type MutationContext<'w> = (&'w Review<'w>, &'w Value, Option<&'w Value>, &'w dyn Lookup);
-
 impl MutatingAdmissionPolicyPlugin {
+    /// Loads the policies, and keeps them up to date.
+    pub(in crate::policy::admission) async fn start(
+        sources: &mut SourceFactory<'_>,
+        authorizer: Arc<dyn Authorizer>,
+    ) -> Result<Self> {
+        let metrics = sources.metrics.clone();
+        let policies = sources
+            .start(PLUGIN_NAME, MUTATING, move |objects: &WatchedObjects| compile_policies(objects, &metrics))
+            .await?;
+        Ok(Self { policies, authorizer })
+    }
+
     /// Applies a policy through one binding, once per parameter object, and returns the mutated object.
     async fn apply_binding(
         &self,
-        policy: &CompiledPolicy<CompiledPolicyMutations>,
+        policy: &MutatingPolicy,
         binding: &PolicyBinding,
         matched: &MatchedApiVersion,
-        (review, object, old, lookup): MutationContext<'_>,
+        attrs: &AdmissionAttributes<'_>,
     ) -> Result<Value> {
-        let attrs = AdmissionAttributes {
-            review,
-            operation: operation_name(review.operation),
-            object: Some(object),
-            old,
-            lookup,
-        };
-        let mut object = object.clone();
-        let all_inputs = match policy.inputs_for_binding(binding, &attrs, matched).await {
+        let review = attrs.review;
+        let mut object = attrs.object.cloned().unwrap_or_default();
+        let all_inputs = match policy.inputs_for_binding(binding, attrs, matched).await {
             Ok(all_inputs) => all_inputs,
             Err(error) => {
-                handle_config_error(policy, Some(binding), &attrs, &error)?;
+                let message = config_error_message(Some(binding), &error);
+                apply_failure_policy(policy, Some(binding), review, &message)?;
                 return Ok(object);
             }
         };
@@ -101,96 +113,91 @@ impl MutatingAdmissionPolicyPlugin {
                 continue;
             }
 
-            let before = object.clone();
-            match self.apply_mutations(policy, &attrs, matched, inputs, object).await {
-                Ok(after) => object = after,
+            // The mutations work on a copy, so that an ignored failure leaves none of them applied.
+            let mutated = match self.apply_mutations(policy, attrs, matched, inputs, object.clone()).await {
+                Ok(mutated) => mutated,
                 Err(error) => {
-                    apply_failure_policy(policy, Some(binding), &attrs, &error)?;
-                    object = before;
+                    apply_failure_policy(policy, Some(binding), review, &error.to_string())?;
                     continue;
                 }
-            }
+            };
 
             // The mutation is recorded first, so that a policy is not reinvoked for its own change.
-            if object != before {
+            if mutated != object {
                 reinvocation.record_mutation();
             }
             if policy.rules.reinvoke_if_needed {
                 reinvocation.add_reinvocable(id);
             }
+            object = mutated;
         }
         Ok(object)
     }
 
+    /// Applies a policy's mutations in order, if its `matchConditions` hold.
     async fn apply_mutations(
         &self,
-        policy: &CompiledPolicy<CompiledPolicyMutations>,
+        policy: &MutatingPolicy,
         attrs: &AdmissionAttributes<'_>,
         matched: &MatchedApiVersion,
         mut inputs: CelInputs,
         mut object: Value,
-    ) -> Result<Value, String> {
-        let text = |error: Error| error.to_string();
+    ) -> Result<Value, MutationError> {
         if attrs.review.context.reinvocation.is_reinvocation() {
             // An apply configuration is merged by the schema, which lacks the unknown fields that webhooks added.
-            prune_custom_resource(attrs.review, &mut object).map_err(text)?;
+            prune_custom_resource(attrs.review, &mut object)?;
         }
 
-        inputs.object = matched.convert(attrs, Some(&object)).await.map_err(text)?;
-        let authorizer = &*self.0.authorizer;
-        let user = attrs.review.user;
+        inputs.object = matched.convert(attrs, Some(&object)).await?;
+        let authorizer = &*self.authorizer;
         if !policy.conditions_match(attrs, authorizer, &inputs).await? {
             return Ok(object);
         }
-        for mutation in &policy.rules.list {
+
+        for mutation in &policy.rules.mutations {
             let patch = evaluate_with_authorizer(
                 authorizer,
-                user,
+                attrs.review.user,
                 &policy.environment,
                 &inputs,
                 COST_BUDGET,
-                |run| mutation.patch(run),
+                |evaluator| mutation.patch(evaluator),
             )
             .await??;
+
             let patched = mutation.apply(&matched.schema(attrs), &inputs.object, &patch)?;
             if patched != inputs.object {
-                object = matched.convert_back(attrs, patched).await.map_err(text)?;
-                prune_custom_resource(attrs.review, &mut object).map_err(text)?;
-                inputs.object = matched.convert(attrs, Some(&object)).await.map_err(text)?;
+                // The next mutation sees the result after pruning and defaulting.
+                object = matched.convert_back(attrs, patched).await?;
+                prune_custom_resource(attrs.review, &mut object)?;
+                inputs.object = matched.convert(attrs, Some(&object)).await?;
             }
         }
         Ok(object)
     }
 }
 
-fn handle_config_error(
-    policy: &CompiledPolicy<CompiledPolicyMutations>,
-    binding: Option<&PolicyBinding>,
-    attrs: &AdmissionAttributes<'_>,
-    error: &str,
-) -> Result<()> {
-    let what = if binding.is_some() { "binding" } else { "policy" };
-    apply_failure_policy(policy, binding, attrs, &format!("failed to configure {what}: {error}"))
-}
-
 /// Rejects the request, unless the policy's `failurePolicy` is `Ignore`.
 fn apply_failure_policy(
-    policy: &CompiledPolicy<CompiledPolicyMutations>,
+    policy: &MutatingPolicy,
     binding: Option<&PolicyBinding>,
-    attrs: &AdmissionAttributes<'_>,
-    error: &str,
+    review: &Review<'_>,
+    reason: &str,
 ) -> Result<()> {
+    let name = &policy.name;
     if policy.ignores_failures {
+        // The reason is left out, because it may quote the object, which may be a Secret.
+        tracing::debug!(policy = %name, "skipping a failed mutating admission policy, as its failurePolicy says");
         return Ok(());
     }
-    let name = &policy.name;
+
     let message = match binding {
-        Some(binding) => format!("policy '{name}' with binding '{}' denied request: {error}", binding.name),
-        None => format!("policy {name:?} denied request: {error}"),
+        Some(binding) => format!("policy '{name}' with binding '{}' denied request: {reason}", binding.name),
+        None => format!("policy {name:?} denied request: {reason}"),
     };
-    let mut status = Error::forbidden(attrs.review.target(), &message).status();
+    let mut status = Error::forbidden(review.target(), &message).status();
     status["reason"] = "Invalid".into();
-    status["code"] = 422.into();
+    status["code"] = StatusCode::UNPROCESSABLE_ENTITY.as_u16().into();
     status["message"] = message.as_str().into();
     status["details"]["causes"] = json!([{"message": message}]);
     Err(Error::Refused(Box::new(status)))

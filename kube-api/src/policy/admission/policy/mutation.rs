@@ -1,87 +1,112 @@
 //! Compiles and applies the mutations of a MutatingAdmissionPolicy, as pure functions of the CEL inputs.
 
-use kube_api_cel::{Environment, Value as Cel};
-use kube_api_schema::object::text;
+use kube_api_cel::Environment;
+use kube_api_kinds::apply::overlay;
+use kube_api_schema::object::{list, text};
 use kube_api_schema::patch::{PatchError, json_patch};
 use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
 use super::super::expression::{CelEvalInterrupt, CelEvaluator, CompiledExpression, compile};
+use super::error::MutationError;
+use super::{MUTATING, PolicyRules};
+use crate::catalog::view::StaticGroupResource;
 
 /// A policy's mutations in order, and whether its `reinvocationPolicy` is `IfNeeded`.
 #[derive(Debug)]
-pub(in crate::policy::admission) struct CompiledPolicyMutations {
-    pub(super) list: Vec<CompiledMutation>,
+pub(super) struct CompiledPolicyMutations {
+    pub(super) mutations: Vec<CompiledMutation>,
     pub(super) reinvoke_if_needed: bool,
 }
 
-/// A compiled `JSONPatch` or `ApplyConfiguration` mutation.
 #[derive(Debug)]
 pub(super) struct CompiledMutation {
-    is_json_patch: bool,
-    expression: String,
-    program: CompiledExpression,
+    patch_type: PatchType,
+    expression: CompiledExpression,
 }
 
-impl CompiledPolicyMutations {
-    pub(super) fn new(spec: &Value, environment: &Environment) -> Self {
-        let mutation = |mutation: &Value| {
-            let is_json_patch = text(mutation, "/patchType") == "JSONPatch";
-            let field =
-                if is_json_patch { "/jsonPatch/expression" } else { "/applyConfiguration/expression" };
-            let expression = text(mutation, field).to_owned();
-            let program = compile(environment, &expression);
-            CompiledMutation { is_json_patch, expression, program }
-        };
-        let list = spec.get("mutations").and_then(Value::as_array).into_iter().flatten();
-        let reinvoke_if_needed = text(spec, "/reinvocationPolicy") == "IfNeeded";
-        Self { list: list.map(mutation).collect(), reinvoke_if_needed }
+#[derive(Debug, Clone, Copy)]
+enum PatchType {
+    JsonPatch,
+    ApplyConfiguration,
+}
+
+impl PolicyRules for CompiledPolicyMutations {
+    const RESOURCES: &'static [StaticGroupResource] = MUTATING;
+    const HAS_PATCH_TYPES: bool = true;
+
+    fn compile(spec: &Value, environment: &Environment) -> Self {
+        let mutations = list(spec, "/mutations").iter();
+        Self {
+            mutations: mutations.map(|mutation| CompiledMutation::new(mutation, environment)).collect(),
+            reinvoke_if_needed: text(spec, "/reinvocationPolicy") == "IfNeeded",
+        }
     }
 }
 
 impl CompiledMutation {
+    fn new(mutation: &Value, environment: &Environment) -> Self {
+        let (patch_type, pointer) = match text(mutation, "/patchType") {
+            "JSONPatch" => (PatchType::JsonPatch, "/jsonPatch/expression"),
+            _ => (PatchType::ApplyConfiguration, "/applyConfiguration/expression"),
+        };
+        Self { patch_type, expression: compile(environment, text(mutation, pointer)) }
+    }
+
     /// Evaluates the mutation's expression to a patch.
     pub(super) fn patch(
         &self,
-        evaluation: &mut CelEvaluator<'_>,
-    ) -> Result<Result<Value, String>, CelEvalInterrupt> {
-        let value = evaluation.evaluate(&self.expression, &self.program)?;
-        Ok(value
-            .map_err(String::from)
-            .and_then(|value: Cel<'_>| value.to_json().map_err(|error| format!("type mismatch: {error}"))))
+        evaluator: &mut CelEvaluator<'_>,
+    ) -> Result<Result<Value, MutationError>, CelEvalInterrupt> {
+        Ok(match evaluator.evaluate(&self.expression)? {
+            Ok(value) => {
+                value.to_json().map_err(|error| MutationError::NotJson { reason: error.to_string() })
+            }
+            Err(error) => Err(error.into()),
+        })
     }
 
     /// Applies the patch to an object. A JSON patch with a failing `test` operation leaves the object unchanged.
-    pub(super) fn apply(&self, schema: &SchemaRef, object: &Value, patch: &Value) -> Result<Value, String> {
+    pub(super) fn apply(
+        &self,
+        schema: &SchemaRef,
+        object: &Value,
+        patch: &Value,
+    ) -> Result<Value, MutationError> {
         // An expression that passed the type check can still give `null`, by way of `dyn`.
-        if !self.is_json_patch && !patch.is_object() {
-            return Err("unsupported return type from ApplyConfiguration expression".to_owned());
+        match self.patch_type {
+            PatchType::JsonPatch if !patch.is_array() => Err(MutationError::JsonPatchNotArray),
+            PatchType::JsonPatch => apply_json_patch(object, patch),
+            PatchType::ApplyConfiguration if !patch.is_object() => {
+                Err(MutationError::ApplyConfigurationNotObject)
+            }
+            PatchType::ApplyConfiguration => overlay(object, patch, schema)
+                .map_err(|error| MutationError::ApplyConfiguration { reason: error.to_string() }),
         }
-        if self.is_json_patch && !patch.is_array() {
-            return Err("type mismatch: JSONPatchType.expression should evaluate to array".to_owned());
-        }
+    }
+}
 
-        if !self.is_json_patch {
-            let patched = kube_api_kinds::apply::overlay(object, patch, schema);
-            return patched.map_err(|error| format!("error applying patch: {error}"));
-        }
-        let mut patched = object.clone();
-        match json_patch(&mut patched, patch.to_string().as_bytes()) {
-            Ok(()) => Ok(patched),
-            Err(PatchError::Unprocessable(_)) if fails_at_test(object, patch) => Ok(object.clone()),
-            Err(error) => Err(format!("JSON Patch: {error}")),
-        }
+fn apply_json_patch(object: &Value, patch: &Value) -> Result<Value, MutationError> {
+    let mut patched = object.clone();
+    match json_patch(&mut patched, patch.to_string().as_bytes()) {
+        Ok(()) => Ok(patched),
+        Err(PatchError::Unprocessable(_)) if fails_at_test(object, patch) => Ok(object.clone()),
+        Err(error) => Err(MutationError::JsonPatch(error)),
     }
 }
 
 /// Whether the first operation that fails is a `test`, which skips the patch instead of failing it.
 fn fails_at_test(object: &Value, patch: &Value) -> bool {
-    let mut patched = object.clone();
-    let mut operations = patch.as_array().into_iter().flatten();
+    let Some(operations) = patch.as_array() else { return false };
 
-    let failed =
-        operations.find(|operation| json_patch(&mut patched, format!("[{operation}]").as_bytes()).is_err());
-    failed.is_some_and(|operation| operation["op"] == "test")
+    let mut patched = object.clone();
+    for operation in operations {
+        let result = json_patch(&mut patched, format!("[{operation}]").as_bytes());
+        if result.is_err() {
+            return operation["op"] == "test";
+        }
+    }
+    false
 }
 
 #[cfg(test)]
@@ -93,9 +118,11 @@ mod tests {
 
     fn apply(patch_type: &str, patch: &Value) -> Result<Value, String> {
         let spec = json!({"mutations": [{"patchType": patch_type}]});
-        let mutations = CompiledPolicyMutations::new(&spec, &Environment::new().lenient());
+        let rules = CompiledPolicyMutations::compile(&spec, &Environment::new().lenient());
         let schema = builtin(kube_api_schema::Level::V1_35, "io.k8s.api.core.v1.ConfigMap").unwrap();
-        mutations.list[0].apply(&schema, &json!({"data": {"a": "1"}}), patch)
+        rules.mutations[0]
+            .apply(&schema, &json!({"data": {"a": "1"}}), patch)
+            .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -1,12 +1,14 @@
 //! Resolves the parameter objects that a binding passes to an admission policy.
 
 use kube_api_kinds::convert;
+use kube_api_kinds::kinds::Kind;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_values::selector::LabelSelector;
+use kube_api_values::selector::{LabelSelector, SelectorError};
 use serde_json::Value;
 
-use super::super::matching::AdmissionAttributes;
+use super::super::matching::{AdmissionAttributes, labels};
+use super::error::ConfigError;
+use super::object_field;
 
 /// A policy's `paramKind`.
 #[derive(Debug)]
@@ -20,7 +22,8 @@ pub(super) struct ParamKind {
 pub(super) struct ParamRef {
     name: String,
     namespace: String,
-    selector: Option<Result<LabelSelector, String>>,
+    /// An invalid selector is kept as its error, which fails only the requests that the binding matches.
+    selector: Option<Result<LabelSelector, SelectorError>>,
     /// Whether `parameterNotFoundAction` is `Deny`.
     deny_if_missing: bool,
 }
@@ -33,13 +36,34 @@ impl ParamKind {
 
 impl ParamRef {
     pub(super) fn new(value: &Value) -> Self {
-        let selector = value.get("selector").filter(|selector| selector.is_object());
         Self {
             name: text(value, "/name").to_owned(),
             namespace: text(value, "/namespace").to_owned(),
-            selector: selector
-                .map(|selector| LabelSelector::from_object(selector).map_err(|e| e.to_string())),
+            selector: object_field(value, "selector").map(LabelSelector::from_object),
             deny_if_missing: text(value, "/parameterNotFoundAction") == "Deny",
+        }
+    }
+
+    /// Returns the namespace to look for parameters in. For a namespaced kind, it defaults to the request's.
+    fn resolve_namespace<'a>(
+        &'a self,
+        kind: &Kind,
+        request_namespace: &'a str,
+    ) -> Result<&'a str, ConfigError> {
+        if !kind.is_namespaced() {
+            return if self.namespace.is_empty() {
+                Ok("")
+            } else {
+                Err(ConfigError::UnexpectedParamNamespace)
+            };
+        }
+
+        if !self.namespace.is_empty() {
+            Ok(&self.namespace)
+        } else if !request_namespace.is_empty() {
+            Ok(request_namespace)
+        } else {
+            Err(ConfigError::MissingParamNamespace)
         }
     }
 }
@@ -50,44 +74,36 @@ pub(super) async fn collect(
     param_kind: Option<&ParamKind>,
     param_ref: Option<&ParamRef>,
     attrs: &AdmissionAttributes<'_>,
-) -> Result<Vec<Value>, String> {
+) -> Result<Vec<Value>, ConfigError> {
     let (Some(param_kind), Some(param_ref)) = (param_kind, param_ref) else { return Ok(vec![Value::Null]) };
+
     let kinds = attrs.lookup.kinds();
     let kind = kinds.as_ref().and_then(|kinds| kinds.of_object(&param_kind.api_version, &param_kind.kind));
-    let kind = kind.ok_or_else(|| {
-        format!("paramKind kind `{}, Kind={}` not known", param_kind.api_version, param_kind.kind)
-    })?;
-    let namespace = match (kind.is_namespaced(), param_ref.namespace.as_str(), attrs.review.namespace) {
-        (false, "", _) => "",
-        (false, ..) => {
-            return Err("paramRef.namespace must not be provided for a cluster-scoped `paramKind`".to_owned());
-        }
-        (true, "", "") => {
-            return Err(
-                "cannot use namespaced paramRef in policy binding that matches cluster-scoped resources"
-                    .to_owned(),
-            );
-        }
-        (true, "", request_namespace) => request_namespace,
-        (true, given, _) => given,
+    let Some(kind) = kind else {
+        return Err(ConfigError::UnknownParamKind {
+            api_version: param_kind.api_version.clone(),
+            kind: param_kind.kind.clone(),
+        });
     };
-    let group = kind.group.as_ref();
-    let plural = kind.plural.as_ref();
+    let namespace = param_ref.resolve_namespace(kind, attrs.review.namespace)?;
+
     let found = match &param_ref.selector {
-        Some(selector) => {
-            let selector = selector.as_ref().map_err(Clone::clone)?;
-            let all = attrs.lookup.list(group, plural, namespace).await.map_err(|error| error.to_string())?;
-            let labels = |object: &Value| object.at("/metadata/labels").cloned().unwrap_or_default();
-            all.into_iter().filter(|object| selector.matches_object(&labels(object))).collect()
+        Some(Ok(selector)) => {
+            let mut objects = attrs.lookup.list(&kind.group, &kind.plural, namespace).await?;
+            objects.retain(|object| selector.matches_object(labels(object)));
+            objects
         }
+        Some(Err(error)) => return Err(ConfigError::ParamSelector(error.clone())),
         None => {
-            let found = attrs.lookup.get(group, plural, namespace, &param_ref.name).await;
-            Vec::from_iter(found.map_err(|error| error.to_string())?)
+            let object = attrs.lookup.get(&kind.group, &kind.plural, namespace, &param_ref.name).await?;
+            object.into_iter().collect()
         }
     };
     if found.is_empty() && param_ref.deny_if_missing {
-        return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned());
+        return Err(ConfigError::ParamsNotFound);
     }
+
+    // The objects are stored in the storage version, but the policy expects the version of its `paramKind`.
     let found = found.iter().map(|object| Value::clone(object)).collect();
-    convert::convert_stored(kind, found, attrs.lookup).await.map_err(|error| error.to_string())
+    Ok(convert::convert_stored(kind, found, attrs.lookup).await?)
 }

@@ -1,33 +1,46 @@
 //! The `ValidatingAdmissionPolicy` admission plugin.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use http::StatusCode;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::super::expression::{COST_BUDGET, CelInputs, ExpressionError, evaluate_with_authorizer};
+use super::super::expression::{COST_BUDGET, CelInputs, evaluate_with_authorizer};
 use super::super::matching::AdmissionAttributes;
-use super::super::{Admission, CONNECT, Review, operation_name};
+use super::super::source::{AdmissionSource, SourceFactory};
+use super::super::{Admission, Review};
+use super::error::ConfigError;
 use super::validation::{CompiledPolicyValidations, ValidationFailure};
-use super::{BoundPolicy, CompiledPolicy, PolicyBinding, PolicySource};
+use super::{BoundPolicy, CompiledPolicy, PolicyBinding, VALIDATING, compile_policies, config_error_message};
+use crate::catalog::view::WatchedObjects;
+use crate::policy::auth::Authorizer;
+
+const PLUGIN_NAME: &str = "ValidatingAdmissionPolicy";
+/// The audit annotation that lists the failures of all bindings with the `Audit` action.
+const FAILURE_ANNOTATION: &str = "validation.policy.admission.k8s.io/validation_failure";
+
+type ValidatingPolicy = CompiledPolicy<CompiledPolicyValidations>;
 
 #[derive(Debug)]
-pub(in crate::policy::admission) struct ValidatingAdmissionPolicyPlugin(
-    pub(in crate::policy::admission) PolicySource<CompiledPolicyValidations>,
-);
+pub(in crate::policy::admission) struct ValidatingAdmissionPolicyPlugin {
+    policies: AdmissionSource<BoundPolicy<CompiledPolicyValidations>>,
+    authorizer: Arc<dyn Authorizer>,
+}
 
 #[async_trait]
 impl Admission for ValidatingAdmissionPolicyPlugin {
     fn name(&self) -> &str {
-        "ValidatingAdmissionPolicy"
+        PLUGIN_NAME
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        !self.0.policies.for_request(review).is_empty()
+        !self.policies.for_request(review).is_empty()
     }
 
     async fn validate(
@@ -37,107 +50,124 @@ impl Admission for ValidatingAdmissionPolicyPlugin {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        self.validate_all(&AdmissionAttributes {
-            review,
-            operation: operation_name(review.operation),
-            object,
-            old,
-            lookup,
-        })
-        .await
+        self.validate_all(&AdmissionAttributes::for_write(review, object, old, lookup)).await
     }
 
     async fn connect(&self, review: &Review<'_>, options: &Value, lookup: &dyn Lookup) -> Result<()> {
-        let action = CONNECT;
-        let object = Some(options);
-        self.validate_all(&AdmissionAttributes { review, operation: action, object, old: None, lookup }).await
+        self.validate_all(&AdmissionAttributes::for_connect(review, options, lookup)).await
     }
 }
 
 impl ValidatingAdmissionPolicyPlugin {
+    /// Loads the policies, and keeps them up to date.
+    pub(in crate::policy::admission) async fn start(
+        sources: &mut SourceFactory<'_>,
+        authorizer: Arc<dyn Authorizer>,
+    ) -> Result<Self> {
+        let metrics = sources.metrics.clone();
+        let policies = sources
+            .start(PLUGIN_NAME, VALIDATING, move |objects: &WatchedObjects| {
+                compile_policies(objects, &metrics)
+            })
+            .await?;
+        Ok(Self { policies, authorizer })
+    }
+
     /// Evaluates every policy, so that all warnings and audit annotations are recorded, and returns the first
     /// denial.
     async fn validate_all(&self, attrs: &AdmissionAttributes<'_>) -> Result<()> {
         let mut result = Ok(());
-        for policy in self.0.policies.for_request(attrs.review).iter() {
-            result = result.and(self.validate_policy(policy, attrs).await);
+        for bound in self.policies.for_request(attrs.review).iter() {
+            let outcome = self.validate_policy(&bound.policy, &bound.bindings, attrs).await;
+            result = result.and(outcome);
         }
         result
     }
 
+    /// Evaluates a policy for each of its bindings and their parameters, and returns the first denial.
     async fn validate_policy(
         &self,
-        BoundPolicy { policy, bindings }: &BoundPolicy<CompiledPolicyValidations>,
+        policy: &ValidatingPolicy,
+        bindings: &[Arc<PolicyBinding>],
         attrs: &AdmissionAttributes<'_>,
     ) -> Result<()> {
+        let review = attrs.review;
         let matched = match policy.matches(attrs).await {
             Ok(Some(matched)) => matched,
             Ok(None) => return Ok(()),
-            Err(error) => return handle_config_error(policy, None, attrs, &error),
+            Err(error) => return handle_config_error(policy, None, review, &error),
         };
+
         let mut result = Ok(());
-        let mut annotations: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        let mut annotations = BTreeMap::new();
         for binding in bindings {
             let all_inputs = match policy.inputs_for_binding(binding, attrs, &matched).await {
                 Ok(all_inputs) => all_inputs,
                 Err(error) => {
-                    result = result.and(handle_config_error(policy, Some(binding), attrs, &error));
+                    result = result.and(handle_config_error(policy, Some(binding), review, &error));
                     continue;
                 }
             };
+
             for inputs in &all_inputs {
                 let started = Instant::now();
                 let failures = self.evaluate(policy, attrs, inputs, &mut annotations).await;
                 let elapsed = started.elapsed();
+
                 for failure in failures {
-                    result = result.and(apply_validation_actions(policy, binding, attrs, &failure, elapsed));
+                    let outcome = apply_validation_actions(policy, binding, review, &failure, elapsed);
+                    result = result.and(outcome);
                 }
             }
         }
+
+        // An annotation's key does not name the binding, so the values of all evaluations are joined.
         for (key, values) in annotations {
-            attrs.review.context.recorder.annotate(format!("{}/{key}", policy.name), values.join(", "));
+            review.context.recorder.annotate(format!("{}/{key}", policy.name), values.join(", "));
         }
         result
     }
 
+    /// Evaluates a policy once. Returns its failures, and adds the values of its audit annotations to `annotations`.
     async fn evaluate(
         &self,
-        policy: &CompiledPolicy<CompiledPolicyValidations>,
+        policy: &ValidatingPolicy,
         attrs: &AdmissionAttributes<'_>,
         inputs: &CelInputs,
         annotations: &mut BTreeMap<String, Vec<String>>,
     ) -> Vec<ValidationFailure> {
-        let strict = !policy.ignores_failures;
-        let failed = |error| vec![ValidationFailure::from_error(0, &error)];
-        let authorizer = &*self.0.authorizer;
-        let user = attrs.review.user;
+        let authorizer = &*self.authorizer;
         match policy.conditions_match(attrs, authorizer, inputs).await {
             Ok(true) => {}
             Ok(false) => return Vec::new(),
-            Err(error) => return failed(error),
+            Err(error) => return vec![ValidationFailure::from_error(0, &error)],
         }
+
+        let user = attrs.review.user;
         let environment = &policy.environment;
-        let rules = &policy.rules;
-        let failures = evaluate_with_authorizer(authorizer, user, environment, inputs, COST_BUDGET, |run| {
-            rules.failures(run)
-        })
-        .await;
-        let mut failures = failures.unwrap_or_else(failed);
-        let audit_annotations =
-            evaluate_with_authorizer(authorizer, user, environment, inputs, COST_BUDGET, |run| {
-                rules.annotations(run, strict)
+        let validated =
+            evaluate_with_authorizer(authorizer, user, environment, inputs, COST_BUDGET, |evaluator| {
+                policy.rules.failures(evaluator)
             })
             .await;
-        match audit_annotations.and_then(|audit_annotations| audit_annotations) {
-            Ok(audit_annotations) => {
-                for (key, value) in audit_annotations {
+        let mut failures = validated.unwrap_or_else(|error| vec![ValidationFailure::from_error(0, &error)]);
+
+        // The audit annotations have a budget of their own, and are evaluated even if a validation failed.
+        let annotated =
+            evaluate_with_authorizer(authorizer, user, environment, inputs, COST_BUDGET, |evaluator| {
+                policy.rules.annotations(evaluator, policy.ignores_failures)
+            })
+            .await;
+        match annotated {
+            Ok(Ok(evaluated)) => {
+                for (key, value) in evaluated {
                     let values = annotations.entry(key).or_default();
                     if !values.contains(&value) {
                         values.push(value);
                     }
                 }
             }
-            Err(error) => failures.extend(failed(error)),
+            Ok(Err(error)) | Err(error) => failures.push(ValidationFailure::from_error(0, &error)),
         }
         failures
     }
@@ -145,77 +175,96 @@ impl ValidatingAdmissionPolicyPlugin {
 
 /// Applies a binding's `validationActions` to a failed validation. `elapsed` is the evaluation time, for metrics.
 fn apply_validation_actions(
-    policy: &CompiledPolicy<CompiledPolicyValidations>,
+    policy: &ValidatingPolicy,
     binding: &PolicyBinding,
-    attrs: &AdmissionAttributes<'_>,
+    review: &Review<'_>,
     failure: &ValidationFailure,
     elapsed: Duration,
 ) -> Result<()> {
-    let count = |action: &str| {
-        let labels = [policy.name.as_str(), &binding.name, failure.error_type.unwrap_or("no_error"), action];
-        policy.metrics.checks.total.with_label_values(labels).inc();
-        policy.metrics.checks.durations.with_label_values(labels).observe(elapsed.as_secs_f64());
-    };
+    // `failurePolicy` covers only expressions that could not be evaluated, never those that are false.
     if failure.error_type.is_some() && policy.ignores_failures {
-        count("allow");
+        record_check(policy, binding, failure, "allow", elapsed);
         return Ok(());
     }
 
-    let recorder = &attrs.review.context.recorder;
+    let recorder = &review.context.recorder;
     let mut result = Ok(());
     for action in &binding.actions {
-        count(&action.to_lowercase());
+        record_check(policy, binding, failure, &action.to_lowercase(), elapsed);
         match action.as_str() {
-            "Deny" => result = Err(denial(policy, Some(binding), attrs, failure)),
+            "Deny" => result = Err(denial(policy, Some(binding), review, &failure.reason, &failure.message)),
             "Warn" => recorder.warn(format!(
                 "Validation failed for ValidatingAdmissionPolicy '{}' with binding '{}': {}",
                 policy.name, binding.name, failure.message
             )),
             _ => {
-                let value = json!({
-                    "message": failure.message, "policy": policy.name, "binding": binding.name,
-                    "expressionIndex": failure.index, "validationActions": binding.actions,
+                let item = json!({
+                    "message": failure.message,
+                    "policy": policy.name,
+                    "binding": binding.name,
+                    "expressionIndex": failure.index,
+                    "validationActions": binding.actions,
                 });
-                recorder.annotate_item("validation.policy.admission.k8s.io/validation_failure", value);
+                recorder.annotate_item(FAILURE_ANNOTATION, item);
             }
         }
     }
     result
 }
 
-fn handle_config_error(
-    policy: &CompiledPolicy<CompiledPolicyValidations>,
-    binding: Option<&PolicyBinding>,
-    attrs: &AdmissionAttributes<'_>,
-    error: &str,
-) -> Result<()> {
-    if policy.ignores_failures {
-        return Ok(());
-    }
-    let what = if binding.is_some() { "binding" } else { "policy" };
-    let error = ExpressionError::Invalid(format!("failed to configure {what}: {error}"));
-    Err(denial(policy, binding, attrs, &ValidationFailure::from_error(0, &error)))
+/// Records a failed validation and the action taken in the metrics.
+fn record_check(
+    policy: &ValidatingPolicy,
+    binding: &PolicyBinding,
+    failure: &ValidationFailure,
+    action: &str,
+    elapsed: Duration,
+) {
+    let labels = [policy.name.as_str(), &binding.name, failure.error_type.unwrap_or("no_error"), action];
+    policy.metrics.checks.total.with_label_values(labels).inc();
+    policy.metrics.checks.durations.with_label_values(labels).observe(elapsed.as_secs_f64());
 }
 
-fn denial(
-    policy: &CompiledPolicy<CompiledPolicyValidations>,
+/// Rejects the request, unless the policy's `failurePolicy` is `Ignore`.
+fn handle_config_error(
+    policy: &ValidatingPolicy,
     binding: Option<&PolicyBinding>,
-    attrs: &AdmissionAttributes<'_>,
-    failure: &ValidationFailure,
+    review: &Review<'_>,
+    error: &ConfigError,
+) -> Result<()> {
+    if policy.ignores_failures {
+        tracing::debug!(
+            policy = %policy.name,
+            "skipping a misconfigured validating admission policy, as its failurePolicy says"
+        );
+        return Ok(());
+    }
+    Err(denial(policy, binding, review, "Invalid", &config_error_message(binding, error)))
+}
+
+/// Builds the error for a denied request. `reason` is the `Status` reason, which determines the status code.
+fn denial(
+    policy: &ValidatingPolicy,
+    binding: Option<&PolicyBinding>,
+    review: &Review<'_>,
+    reason: &str,
+    detail: &str,
 ) -> Error {
-    let with = binding.map(|binding| format!(" with binding '{}'", binding.name)).unwrap_or_default();
-    let name = &policy.name;
-    let message = format!("ValidatingAdmissionPolicy '{name}'{with} denied request: {}", failure.message);
-    let (reason, code) = match failure.reason.as_str() {
-        "" | "Invalid" => ("Invalid", 422),
-        "Forbidden" => ("Forbidden", 403),
-        "Unauthorized" => ("Unauthorized", 401),
-        "RequestEntityTooLarge" => ("RequestEntityTooLarge", 413),
-        other => (other, 422),
+    let with_binding = binding.map_or_default(|binding| format!(" with binding '{}'", binding.name));
+    let message =
+        format!("ValidatingAdmissionPolicy '{}'{with_binding} denied request: {detail}", policy.name);
+
+    let reason = if reason.is_empty() { "Invalid" } else { reason };
+    let code = match reason {
+        "Forbidden" => StatusCode::FORBIDDEN,
+        "Unauthorized" => StatusCode::UNAUTHORIZED,
+        "RequestEntityTooLarge" => StatusCode::PAYLOAD_TOO_LARGE,
+        _ => StatusCode::UNPROCESSABLE_ENTITY,
     };
-    let mut status = Error::forbidden(attrs.review.target(), &message).status();
+
+    let mut status = Error::forbidden(review.target(), &message).status();
     status["reason"] = reason.into();
-    status["code"] = code.into();
+    status["code"] = code.as_u16().into();
     status["details"]["causes"] = json!([{"message": message}]);
     Error::Refused(Box::new(status))
 }

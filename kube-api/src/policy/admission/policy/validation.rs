@@ -1,12 +1,14 @@
 //! Compiles and evaluates the validations of a ValidatingAdmissionPolicy, as pure functions of the CEL inputs.
 
 use kube_api_cel::{Environment, Value as Cel};
-use kube_api_schema::object::text;
+use kube_api_schema::object::{list, text};
 use serde_json::Value;
 
 use super::super::expression::{
     CelEvalInterrupt, CelEvaluator, CompiledExpression, ExpressionError, compile,
 };
+use super::{PolicyRules, VALIDATING};
+use crate::catalog::view::StaticGroupResource;
 
 /// The maximum lengths of a `messageExpression` result and of an audit annotation value, in bytes.
 const MAX_MESSAGE_BYTES: usize = 5 * 1024;
@@ -14,25 +16,29 @@ const MAX_ANNOTATION_BYTES: usize = 10 * 1024;
 
 /// A policy's compiled `validations` and `auditAnnotations`.
 #[derive(Debug)]
-pub(in crate::policy::admission) struct CompiledPolicyValidations {
+pub(super) struct CompiledPolicyValidations {
     rules: Vec<ValidationRule>,
-    /// The key, source expression and compiled program of each audit annotation.
-    annotations: Vec<(String, String, CompiledExpression)>,
+    annotations: Vec<AuditAnnotation>,
 }
 
 #[derive(Debug)]
 struct ValidationRule {
-    expression: String,
-    program: CompiledExpression,
+    expression: CompiledExpression,
     message: String,
-    message_program: Option<(String, CompiledExpression)>,
+    message_expression: Option<CompiledExpression>,
     reason: String,
+}
+
+#[derive(Debug)]
+struct AuditAnnotation {
+    key: String,
+    value_expression: CompiledExpression,
 }
 
 /// A validation that evaluated to false or could not be evaluated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ValidationFailure {
-    /// The index of the validation in the policy.
+    /// The index of the validation in the policy, or 0 for an error that belongs to no single validation.
     pub(super) index: usize,
     pub(super) message: String,
     /// The `Status` reason. Empty means `Invalid`.
@@ -47,87 +53,75 @@ impl ValidationFailure {
         let error_type = match error {
             ExpressionError::Compile(_) => "compile_error",
             ExpressionError::OutOfBudget => "out_of_budget",
-            ExpressionError::Invalid(_) => "invalid_error",
+            ExpressionError::Evaluation { .. }
+            | ExpressionError::AnnotationType { .. }
+            | ExpressionError::Aggregate(_) => "invalid_error",
         };
         Self { index, message: error.to_string(), reason: String::new(), error_type: Some(error_type) }
     }
 }
 
-fn list<'v>(spec: &'v Value, key: &str) -> impl Iterator<Item = &'v Value> {
-    spec.get(key).and_then(Value::as_array).into_iter().flatten()
+impl PolicyRules for CompiledPolicyValidations {
+    const RESOURCES: &'static [StaticGroupResource] = VALIDATING;
+    const HAS_PATCH_TYPES: bool = false;
+
+    fn compile(spec: &Value, environment: &Environment) -> Self {
+        let rules = list(spec, "/validations").iter().map(|rule| ValidationRule::new(rule, environment));
+        let annotations = list(spec, "/auditAnnotations").iter().map(|annotation| AuditAnnotation {
+            key: text(annotation, "/key").to_owned(),
+            value_expression: compile(environment, text(annotation, "/valueExpression")),
+        });
+        Self { rules: rules.collect(), annotations: annotations.collect() }
+    }
 }
 
 impl CompiledPolicyValidations {
-    pub(super) fn new(spec: &Value, environment: &Environment) -> Self {
-        let rule = |rule: &Value| {
-            let expression = text(rule, "/expression").to_owned();
-            let message = text(rule, "/messageExpression");
-            ValidationRule {
-                program: compile(environment, &expression),
-                expression,
-                message: text(rule, "/message").trim().to_owned(),
-                message_program: (!message.is_empty())
-                    .then(|| (message.to_owned(), compile(environment, message))),
-                reason: text(rule, "/reason").to_owned(),
-            }
-        };
-        let annotation = |annotation: &Value| {
-            let expression = text(annotation, "/valueExpression").to_owned();
-            let program = compile(environment, &expression);
-            (text(annotation, "/key").to_owned(), expression, program)
-        };
-        Self {
-            rules: list(spec, "validations").map(rule).collect(),
-            annotations: list(spec, "auditAnnotations").map(annotation).collect(),
-        }
-    }
-
     /// Evaluates the validations, and returns those that are false or fail to evaluate.
     pub(super) fn failures(
         &self,
-        evaluation: &mut CelEvaluator<'_>,
+        evaluator: &mut CelEvaluator<'_>,
     ) -> Result<Vec<ValidationFailure>, CelEvalInterrupt> {
         let mut failures = Vec::new();
-        for (position, rule) in self.rules.iter().enumerate() {
-            failures.push(match evaluation.evaluate(&rule.expression, &rule.program)? {
-                Ok(Cel::Bool(true)) => continue,
+        for (index, rule) in self.rules.iter().enumerate() {
+            match evaluator.evaluate(&rule.expression)? {
+                Ok(Cel::Bool(true)) => {}
                 Ok(_) => {
-                    let message = rule.message(evaluation)?;
+                    let message = rule.message(evaluator)?;
                     let reason = rule.reason.clone();
-                    ValidationFailure { index: position, message, reason, error_type: None }
+                    failures.push(ValidationFailure { index, message, reason, error_type: None });
                 }
-                Err(error) => ValidationFailure::from_error(position, &error),
-            });
+                Err(error) => failures.push(ValidationFailure::from_error(index, &error)),
+            }
         }
         Ok(failures)
     }
 
-    /// Evaluates the audit annotations to keys and values. If `strict` is set, an expression that fails to
-    /// evaluate is an error.
+    /// Evaluates the audit annotations to keys and values. If `ignores_failures` is set, an expression that fails
+    /// to evaluate is skipped.
     pub(super) fn annotations(
         &self,
-        evaluation: &mut CelEvaluator<'_>,
-        strict: bool,
+        evaluator: &mut CelEvaluator<'_>,
+        ignores_failures: bool,
     ) -> Result<Result<Vec<(String, String)>, ExpressionError>, CelEvalInterrupt> {
         let mut values = Vec::new();
-        for (key, expression, program) in &self.annotations {
-            match evaluation.evaluate(expression, program)? {
+        for AuditAnnotation { key, value_expression } in &self.annotations {
+            match evaluator.evaluate(value_expression)? {
                 Ok(Cel::Null) => {}
-                Ok(Cel::Text(value)) if value.trim().is_empty() => {}
                 Ok(Cel::Text(value)) => {
-                    let value = value.trim().to_owned();
-                    let end = value.floor_char_boundary(MAX_ANNOTATION_BYTES);
-                    values.push((key.clone(), value[..end].to_owned()));
+                    let value = value.trim();
+                    if !value.is_empty() {
+                        let end = value.floor_char_boundary(MAX_ANNOTATION_BYTES);
+                        values.push((key.clone(), value[..end].to_owned()));
+                    }
                 }
                 Ok(other) => {
-                    let rule = "Return type must be either string or null.";
-                    let kind = other.type_name();
-                    return Ok(Err(ExpressionError::Invalid(format!(
-                        "valueExpression '{expression}' resulted in unsupported return type: {kind}. {rule}"
-                    ))));
+                    return Ok(Err(ExpressionError::AnnotationType {
+                        expression: value_expression.source.clone(),
+                        type_name: other.type_name().to_string(),
+                    }));
                 }
-                Err(error) if strict => return Ok(Err(error)),
-                Err(_) => {}
+                Err(_) if ignores_failures => {}
+                Err(error) => return Ok(Err(error)),
             }
         }
         Ok(Ok(values))
@@ -135,26 +129,42 @@ impl CompiledPolicyValidations {
 }
 
 impl ValidationRule {
+    fn new(rule: &Value, environment: &Environment) -> Self {
+        let message_expression = match text(rule, "/messageExpression") {
+            "" => None,
+            source => Some(compile(environment, source)),
+        };
+        Self {
+            expression: compile(environment, text(rule, "/expression")),
+            message: text(rule, "/message").trim().to_owned(),
+            message_expression,
+            reason: text(rule, "/reason").to_owned(),
+        }
+    }
+
     /// Returns the message for a failed validation: from `messageExpression`, else from `message`, else a default.
-    fn message(&self, evaluation: &mut CelEvaluator<'_>) -> Result<String, CelEvalInterrupt> {
-        if let Some((text, program)) = &self.message_program {
-            match evaluation.evaluate(text, program) {
+    fn message(&self, evaluator: &mut CelEvaluator<'_>) -> Result<String, CelEvalInterrupt> {
+        if let Some(expression) = &self.message_expression {
+            match evaluator.evaluate(expression) {
                 Ok(Ok(Cel::Text(message))) => {
                     let message = message.trim();
                     if !message.is_empty() && message.len() <= MAX_MESSAGE_BYTES && !message.contains('\n') {
                         return Ok(message.to_owned());
                     }
                 }
+                // The validation itself is false. An interrupt would turn that into an error, which a
+                // `failurePolicy` of `Ignore` would let pass.
                 Err(CelEvalInterrupt::OutOfBudget) => {
                     return Ok(format!("failed messageExpression: {}", ExpressionError::OutOfBudget));
                 }
-                Err(stop) => return Err(stop),
+                Err(interrupt) => return Err(interrupt),
                 Ok(_) => {}
             }
         }
+
         if !self.message.is_empty() {
             return Ok(self.message.clone());
         }
-        Ok(format!("failed expression: {}", self.expression.trim()))
+        Ok(format!("failed expression: {}", self.expression.source.trim()))
     }
 }

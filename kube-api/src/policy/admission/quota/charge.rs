@@ -3,13 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
-use kube_api_schema::object::{field_mut, meta, text};
+use kube_api_schema::object::{field_mut, list, map_mut, meta, text};
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Map, Value};
 
 use super::super::totals::{Amounts, amounts};
 use super::scope::{has_same_scopes, matches_scopes};
 use super::usage::{GroupResource, add_usage, applies_to_kind, usage};
+
+/// The quota resources for which every container must state an amount.
+const REQUIRED_RESOURCES: [&str; 6] =
+    ["cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
 
 /// The creation, update or deletion of an object, for quota accounting.
 #[derive(Debug, Clone, Copy)]
@@ -29,14 +33,21 @@ impl QuotaObjectChange<'_> {
         let (Some(old), Some(new)) = (self.old, self.new) else { return false };
         has_same_scopes(old, new) && usage(self.kind, old, self.now) == usage(self.kind, new, self.now)
     }
+
+    /// Returns the usage of the old or the new object, which is empty outside of the quota's scopes.
+    fn usage_in(&self, quota: &Value, object: Option<&Value>) -> Amounts {
+        match object {
+            Some(object) if matches_scopes(quota, self.kind, object) => usage(self.kind, object, self.now),
+            _ => Amounts::new(),
+        }
+    }
 }
 
 /// Returns the quota's resource names that apply to `kind` and have no usage in its status yet.
 pub(crate) fn resources_without_usage(quota: &Value, kind: GroupResource<'_>) -> Vec<String> {
-    let amounts_at = |pointer: &str| amounts(quota.at(pointer).unwrap_or(&Value::Null));
-    let hard = amounts_at("/status/hard");
-    let used = amounts_at("/status/used");
-    let limited = amounts_at("/spec/hard").into_keys().filter(|name| applies_to_kind(kind, name));
+    let hard = amounts_at(quota, "/status/hard");
+    let used = amounts_at(quota, "/status/used");
+    let limited = amounts_at(quota, "/spec/hard").into_keys().filter(|name| applies_to_kind(kind, name));
     limited.filter(|name| !hard.contains_key(name) || !used.contains_key(name)).collect()
 }
 
@@ -50,17 +61,19 @@ pub(crate) fn calculate_usage<'o>(
 ) {
     let mut sums: Amounts = names.iter().map(|name| (name.clone(), 0.into())).collect();
     for object in objects.filter(|object| matches_scopes(quota, kind, object)) {
-        for (name, amount) in usage(kind, object, now).into_iter().filter(|(name, _)| names.contains(name)) {
-            add_usage(&mut sums, name, amount);
+        for (name, amount) in usage(kind, object, now) {
+            if names.contains(&name) {
+                add_usage(&mut sums, name, amount);
+            }
         }
     }
+
+    // `charge` reads the limits from the status, so they are stored along with the usage.
     let limits = quota.at("/spec/hard").cloned().unwrap_or_default();
     for name in names {
-        let sum = sums.get(name).map(ToString::to_string).unwrap_or_default();
-        for (list, amount) in [("hard", limits[name].clone()), ("used", sum.into())] {
-            let status = field_mut(quota, "status").entry(list).or_insert(Value::Null);
-            kube_api_schema::object::map_mut(status).insert(name.clone(), amount);
-        }
+        let sum = sums.get(name).map_or_default(ToString::to_string);
+        status_list_mut(quota, "hard").insert(name.clone(), limits[name].clone());
+        status_list_mut(quota, "used").insert(name.clone(), sum.into());
     }
 }
 
@@ -68,62 +81,58 @@ pub(crate) fn calculate_usage<'o>(
 /// usage of the new object that depends on other objects.
 ///
 /// # Errors
-/// Fails with the denial message if the change exceeds the quota or violates its constraints.
+/// Fails with the denial message for the client if the change exceeds the quota or violates its constraints.
 pub(crate) fn charge(
     quota: &Value,
     change: &QuotaObjectChange<'_>,
     extra: &Amounts,
 ) -> Result<Option<Value>, String> {
     check_constraints(quota, change)?;
-    let QuotaObjectChange { kind, now, .. } = *change;
-    let amounts_at = |pointer: &str| amounts(quota.at(pointer).unwrap_or(&Value::Null));
-    let hard = amounts_at("/status/hard");
-    let used = amounts_at("/status/used");
-    let covered = |object: Option<&Value>| {
-        let object = object.filter(|object| matches_scopes(quota, kind, object));
-        object.map(|object| usage(kind, object, now)).unwrap_or_default()
-    };
-    let before = covered(change.old);
-    let mut after = covered(change.new);
+
+    let before = change.usage_in(quota, change.old);
+    let mut after = change.usage_in(quota, change.new);
     if !after.is_empty() {
         after.extend(extra.clone());
     }
-    let nanos = |list: &Amounts, name: &str| list.get(name).map_or(0, |amount| amount.nanos());
+
+    let hard = amounts_at(quota, "/status/hard");
     let names: Vec<&String> =
-        hard.keys().filter(|name| applies_to_kind(kind, name) || extra.contains_key(*name)).collect();
-    let delta_nanos = |name: &str| nanos(&after, name) - nanos(&before, name);
-    if names.iter().all(|name| delta_nanos(name) == 0) {
+        hard.keys().filter(|name| applies_to_kind(change.kind, name) || extra.contains_key(*name)).collect();
+    if names.iter().all(|name| nanos(&after, name) == nanos(&before, name)) {
         return Ok(None);
     }
-    let name = meta(quota, "name");
+
+    let used = amounts_at(quota, "/status/used");
     let mut sums = used.clone();
-    let mut exceeded = Vec::new();
+    let mut exceeded = Amounts::new();
     for name in names {
-        let difference =
-            after.get(name).or(before.get(name)).map(|amount| amount.with_nanos(delta_nanos(name)));
-        let Some(difference) = difference else { continue };
+        // The difference is written in the same format as the object's own quantity.
+        let Some(amount) = after.get(name).or(before.get(name)) else { continue };
+        let difference = amount.with_nanos(nanos(&after, name) - nanos(&before, name));
+
         add_usage(&mut sums, name.clone(), difference);
-        if let Some(sum) = sums.get_mut(name).filter(|sum| sum.nanos() < 0) {
+        if let Some(sum) = sums.get_mut(name)
+            && sum.nanos() < 0
+        {
             *sum = sum.zero();
         }
+
+        // Only growth is denied, so that a namespace that is over its quota can still shrink.
         if difference.nanos() > 0 && sums.get(name) > hard.get(name) {
-            exceeded.push((name, difference));
+            exceeded.insert(name.clone(), difference);
         }
     }
+
     if !exceeded.is_empty() {
-        let list = |amount: &dyn Fn(&str) -> String| {
-            exceeded.iter().map(|(name, _)| format!("{name}={}", amount(name))).collect::<Vec<_>>().join(",")
-        };
-        let format_amount =
-            |list: &Amounts, name: &str| list.get(name).map(ToString::to_string).unwrap_or_default();
-        let requested: Amounts = exceeded.iter().map(|(name, amount)| ((*name).clone(), *amount)).collect();
         return Err(format!(
-            "exceeded quota: {name}, requested: {}, used: {}, limited: {}",
-            list(&|name| format_amount(&requested, name)),
-            list(&|name| format_amount(&used, name)),
-            list(&|name| format_amount(&hard, name)),
+            "exceeded quota: {}, requested: {}, used: {}, limited: {}",
+            meta(quota, "name"),
+            format_amounts(exceeded.keys(), &exceeded),
+            format_amounts(exceeded.keys(), &used),
+            format_amounts(exceeded.keys(), &hard),
         ));
     }
+
     let mut quota = quota.clone();
     let sums: Map<String, Value> =
         sums.into_iter().map(|(name, sum)| (name, sum.to_string().into())).collect();
@@ -135,53 +144,87 @@ pub(crate) fn charge(
 /// created, is resized or changes its scope.
 ///
 /// # Errors
-/// Fails with a message that lists the missing resources and their containers.
+/// Fails with the denial message for the client, which lists the missing resources and their containers.
 pub(crate) fn check_constraints(quota: &Value, change: &QuotaObjectChange<'_>) -> Result<(), String> {
-    let needs_check = |new: &&Value| {
-        change.kind == ("", "pods")
-            && change.old.is_none_or(|old| needs_constraint_check(old, new))
-            && matches_scopes(quota, change.kind, new)
-    };
-    let Some(pod) = change.new.filter(needs_check) else { return Ok(()) };
-    let hard = quota.at("/status/hard").and_then(Value::as_object);
-    let names: Vec<&String> = hard.into_iter().flat_map(Map::keys).collect();
-    let deny = |missing| Err(format!("failed quota: {}: must specify {missing}", meta(quota, "name")));
-    missing_resources(pod, &names).map_or(Ok(()), deny)
+    let Some(pod) = change.new else { return Ok(()) };
+    let needs_check = change.kind == ("", "pods")
+        && change.old.is_none_or(|old| needs_constraint_check(old, pod))
+        && matches_scopes(quota, change.kind, pod)
+        && !has_pod_level_resources(pod);
+    if !needs_check {
+        return Ok(());
+    }
+
+    let missing = missing_resources(quota, pod);
+    if missing.is_empty() {
+        return Ok(());
+    }
+
+    let mut messages = Vec::new();
+    for (resource, containers) in missing {
+        let containers: Vec<&str> = containers.into_iter().collect();
+        messages.push(format!("{resource} for: {}", containers.join(",")));
+    }
+    Err(format!("failed quota: {}: must specify {}", meta(quota, "name"), messages.join("; ")))
 }
 
 /// Whether an update resizes a pod or changes its scope. Other updates are not checked, so that a pod older
 /// than the quota can still be labelled and deleted.
 fn needs_constraint_check(old: &Value, new: &Value) -> bool {
-    let terminates = |pod: &Value| pod["spec"]["activeDeadlineSeconds"].is_i64();
-    let resources = |pod| containers(pod).map(|container| &container["resources"]);
-    terminates(old) != terminates(new) || resources(old).ne(resources(new))
+    let old_resources = containers(old).map(|container| &container["resources"]);
+    let new_resources = containers(new).map(|container| &container["resources"]);
+    has_deadline(old) != has_deadline(new) || old_resources.ne(new_resources)
 }
 
-fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
-    ["containers", "initContainers"].into_iter().filter_map(|list| pod["spec"][list].as_array()).flatten()
+/// Whether a pod is in the `Terminating` scope.
+fn has_deadline(pod: &Value) -> bool {
+    pod["spec"]["activeDeadlineSeconds"].is_i64()
 }
 
-/// Describes the containers that lack a CPU or memory request or limit that the quota tracks.
-fn missing_resources(pod: &Value, names: &[&String]) -> Option<String> {
-    const REQUIRED_RESOURCES: [&str; 6] =
-        ["cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
-    let pod_level = pod.at("/spec/resources").and_then(Value::as_object);
-    if pod_level
-        .is_some_and(|lists| lists.values().any(|list| list.as_object().is_some_and(|list| !list.is_empty())))
-    {
-        return None;
-    }
+/// Whether a pod sets requests or limits for itself as a whole, so that its containers need none.
+fn has_pod_level_resources(pod: &Value) -> bool {
+    let Some(Value::Object(resources)) = pod.at("/spec/resources") else { return false };
+    resources.values().filter_map(Value::as_object).any(|amounts| !amounts.is_empty())
+}
+
+/// Returns the containers that lack a CPU or memory request or limit that the quota tracks, by quota resource.
+fn missing_resources<'v>(quota: &'v Value, pod: &'v Value) -> BTreeMap<&'v str, BTreeSet<&'v str>> {
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for container in containers(pod) {
-        for name in names.iter().map(|name| name.as_str()).filter(|name| REQUIRED_RESOURCES.contains(name)) {
-            let (field, resource) = name.split_once('.').unwrap_or(("requests", name));
+    let Some(Value::Object(hard)) = quota.at("/status/hard") else { return missing };
+
+    for name in hard.keys().map(String::as_str).filter(|name| REQUIRED_RESOURCES.contains(name)) {
+        // `cpu` and `memory` are short for `requests.cpu` and `requests.memory`.
+        let (field, resource) = name.split_once('.').unwrap_or(("requests", name));
+        for container in containers(pod) {
             if container["resources"][field].get(resource).is_none() {
                 missing.entry(name).or_default().insert(text(container, "/name"));
             }
         }
     }
-    let messages = missing.iter().map(|(name, containers)| {
-        format!("{name} for: {}", containers.iter().copied().collect::<Vec<_>>().join(","))
-    });
-    (!missing.is_empty()).then(|| messages.collect::<Vec<_>>().join("; "))
+    missing
+}
+
+fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
+    list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"))
+}
+
+fn amounts_at(quota: &Value, pointer: &str) -> Amounts {
+    amounts(quota.at(pointer).unwrap_or_default())
+}
+
+/// Returns `status.hard` or `status.used`, creating it if it is missing.
+fn status_list_mut<'q>(quota: &'q mut Value, field: &str) -> &'q mut Map<String, Value> {
+    map_mut(field_mut(quota, "status").entry(field).or_insert(Value::Null))
+}
+
+fn nanos(amounts: &Amounts, name: &str) -> i128 {
+    amounts.get(name).map_or(0, |amount| amount.nanos())
+}
+
+/// Formats the amounts of the resources `names`, such as `pods=2,requests.cpu=500m`.
+fn format_amounts<'n>(names: impl Iterator<Item = &'n String>, amounts: &Amounts) -> String {
+    let pairs: Vec<String> = names
+        .map(|name| format!("{name}={}", amounts.get(name).map_or_default(ToString::to_string)))
+        .collect();
+    pairs.join(",")
 }

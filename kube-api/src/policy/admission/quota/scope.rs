@@ -20,5 +20,6 @@ pub(super) fn has_same_scopes(old: &Value, new: &Value) -> bool {
 
 /// Whether an object matches all the scopes of a quota.
 pub(super) fn matches_scopes(quota: &Value, kind: GroupResource<'_>, object: &Value) -> bool {
-    kube_api_values::quota::is_about(&quota["spec"], kind.0, kind.1, object)
+    let (group, plural) = kind;
+    kube_api_values::quota::is_about(&quota["spec"], group, plural, object)
 }

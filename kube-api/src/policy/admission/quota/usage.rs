@@ -2,18 +2,18 @@
 
 use jiff::Timestamp;
 use kube_api_schema::object::text;
+use kube_api_values::quantity::Quantity;
 use kube_api_values::quota;
 use serde_json::Value;
 
 use super::super::totals::Amounts;
-use kube_api_values::quantity::Quantity;
 
 /// An API group and plural resource name.
 pub(super) type GroupResource<'n> = (&'n str, &'n str);
 
 /// Whether objects of a kind count toward quotas.
-pub(crate) fn is_counted((group, plural): GroupResource<'_>) -> bool {
-    !matches!((group, plural), ("", "events" | "bindings") | ("events.k8s.io", "events"))
+pub(crate) fn is_counted(kind: GroupResource<'_>) -> bool {
+    !matches!(kind, ("", "events" | "bindings") | ("events.k8s.io", "events"))
 }
 
 /// Whether the quota resource `name` applies to objects of `kind`.
@@ -23,14 +23,18 @@ pub(super) fn applies_to_kind(kind: GroupResource<'_>, name: &str) -> bool {
 
 /// Returns an object's quota usage. A pod that is stuck terminating past its grace period counts only toward
 /// the object count.
-pub(super) fn usage((group, plural): GroupResource<'_>, object: &Value, now: Timestamp) -> Amounts {
-    let grace =
-        object["metadata"]["deletionGracePeriodSeconds"].as_i64().filter(|_| (group, plural) == ("", "pods"));
-    let until = text(object, "/metadata/deletionTimestamp").parse::<Timestamp>().ok().zip(grace);
-    if until.is_some_and(|(until, grace)| now.as_second() > until.as_second().saturating_add(grace)) {
+pub(super) fn usage(kind: GroupResource<'_>, object: &Value, now: Timestamp) -> Amounts {
+    let (group, plural) = kind;
+    if kind == ("", "pods") && is_past_grace_period(object, now) {
         return Amounts::from([(quota::count(group, plural), 1.into())]);
     }
     quota::usage(group, plural, object)
+}
+
+fn is_past_grace_period(pod: &Value, now: Timestamp) -> bool {
+    let Some(grace_seconds) = pod["metadata"]["deletionGracePeriodSeconds"].as_i64() else { return false };
+    let Ok(deletion) = text(pod, "/metadata/deletionTimestamp").parse::<Timestamp>() else { return false };
+    now.as_second() > deletion.as_second().saturating_add(grace_seconds)
 }
 
 /// Adds a quantity to the total for a resource name. The total keeps the quantity format (binary or decimal)

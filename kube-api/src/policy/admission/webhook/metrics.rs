@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use http::StatusCode;
 use kube_api_schema::error::Error;
 use tokio::time::Instant;
 
-use super::AdmissionWebhook;
-use super::call::WebhookError;
+use super::error::WebhookError;
 use super::review::AdmissionResponse;
+use super::{AdmissionWebhook, WebhookType};
 use crate::policy::audit::Layer;
 
 /// The cap on the status code label. A webhook may return any number, so higher codes are recorded as this value.
@@ -15,66 +16,83 @@ const MAX_CODE_LABEL: u16 = 600;
 
 /// Times a call. One that is dropped, because the request has ended, counts as failed.
 pub(super) struct CallMeter<'w> {
-    webhook: Option<&'w AdmissionWebhook>,
+    webhook: &'w AdmissionWebhook,
     operation: &'static str,
     started: Instant,
+    outcome: CallOutcome,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum CallOutcome {
+    Allowed,
+    /// The webhook denied the request, with this status code.
+    Denied(u16),
+    Failed,
+    /// The server rejected the request without calling the webhook.
+    InternalError,
 }
 
 impl<'w> CallMeter<'w> {
     pub(super) fn start(webhook: &'w AdmissionWebhook, operation: &'static str) -> Self {
-        Self { webhook: Some(webhook), operation, started: Instant::now() }
+        Self { webhook, operation, started: Instant::now(), outcome: CallOutcome::Failed }
     }
 
+    /// Records the call with its result, by dropping the meter.
     pub(super) fn finish(mut self, result: &Result<AdmissionResponse, WebhookError>) {
-        self.record(result);
-    }
-
-    fn record(&mut self, result: &Result<AdmissionResponse, WebhookError>) {
-        if let Some(webhook) = self.webhook.take() {
-            webhook.record_metrics(self.operation, self.started.elapsed(), result);
-        }
+        self.outcome = match result {
+            Ok(_) => CallOutcome::Allowed,
+            Err(WebhookError::CallFailed(_)) => CallOutcome::Failed,
+            Err(WebhookError::Rejected(error @ Error::Refused(_))) => {
+                CallOutcome::Denied(error.code().as_u16())
+            }
+            Err(WebhookError::Rejected(_)) => CallOutcome::InternalError,
+        };
+        drop(self);
     }
 }
 
 impl Drop for CallMeter<'_> {
     fn drop(&mut self) {
-        self.record(&Err(WebhookError::CallFailed(String::new())));
+        self.webhook.record_metrics(self.operation, self.started.elapsed(), self.outcome);
     }
 }
 
 impl AdmissionWebhook {
-    /// Records the result of a call. A failure that is ignored does not count as a rejection.
-    fn record_metrics(
-        &self,
-        operation: &str,
-        elapsed: Duration,
-        result: &Result<AdmissionResponse, WebhookError>,
-    ) {
-        let layer =
-            if self.metric_type == "admit" { Layer::MutatingWebhook } else { Layer::ValidatingWebhook };
-        layer.record(elapsed);
-        let (error, code) = match result {
-            Ok(_) => (None, 200),
-            Err(WebhookError::CallFailed(_)) => (Some("calling_webhook_error"), 503),
-            Err(WebhookError::Rejected(error @ Error::Refused(_))) => {
-                (Some("no_error"), error.code().as_u16())
-            }
-            Err(WebhookError::Rejected(_)) => (Some("apiserver_internal_error"), 0),
+    fn record_metrics(&self, operation: &str, elapsed: Duration, outcome: CallOutcome) {
+        let layer = match self.webhook_type {
+            WebhookType::Mutating => Layer::MutatingWebhook,
+            WebhookType::Validating => Layer::ValidatingWebhook,
         };
-        let failed_open = self.ignores_failures && matches!(result, Err(WebhookError::CallFailed(_)));
+        layer.record(elapsed);
+
+        let code = match outcome {
+            CallOutcome::Allowed => StatusCode::OK.as_u16(),
+            CallOutcome::Denied(code) => code.min(MAX_CODE_LABEL),
+            CallOutcome::Failed => StatusCode::SERVICE_UNAVAILABLE.as_u16(),
+            CallOutcome::InternalError => 0,
+        };
+        let error_type = match outcome {
+            CallOutcome::Allowed => None,
+            // A failure that is ignored does not count as a rejection.
+            CallOutcome::Failed if self.ignores_failures => None,
+            CallOutcome::Failed => Some("calling_webhook_error"),
+            CallOutcome::Denied(_) => Some("no_error"),
+            CallOutcome::InternalError => Some("apiserver_internal_error"),
+        };
+
         let name = self.name.as_str();
-        let ty = self.metric_type;
-        let code = code.min(MAX_CODE_LABEL).to_string();
-        let error = error.filter(|_| !failed_open);
-        let rejected = if error.is_some() { "true" } else { "false" };
-        self.metrics
-            .webhooks
+        let type_label = self.webhook_type.metric_label();
+        let code = code.to_string();
+        let rejected = if error_type.is_some() { "true" } else { "false" };
+
+        let metrics = &self.metrics.webhooks;
+        metrics
             .durations
-            .with_label_values([name, ty, operation, rejected])
+            .with_label_values([name, type_label, operation, rejected])
             .observe(elapsed.as_secs_f64());
-        self.metrics.webhooks.requests.with_label_values([name, ty, operation, &code, rejected]).inc();
-        if let Some(error) = error {
-            self.metrics.webhooks.rejections.with_label_values([name, ty, operation, error, &code]).inc();
+        metrics.requests.with_label_values([name, type_label, operation, &code, rejected]).inc();
+        if let Some(error_type) = error_type {
+            metrics.rejections.with_label_values([name, type_label, operation, error_type, &code]).inc();
         }
     }
 }

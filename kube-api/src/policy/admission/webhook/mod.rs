@@ -1,32 +1,35 @@
 //! Mutating and validating admission webhooks.
 //!
-//! The [`AdmissionWebhooks`] are recompiled whenever a webhook configuration changes. The [`mutating`]
+//! Each [`AdmissionWebhook`] is recompiled whenever a webhook configuration changes. The [`mutating`]
 //! webhooks are called sequentially, in the order of their configurations' names, and the [`validating`] ones
 //! in parallel. Writes to webhook configurations and admission policies bypass all webhooks
 //! but those from manifests, so that a lockout can always be undone.
 
 mod call;
+mod error;
 mod metrics;
 mod mutating;
 mod review;
 mod validating;
 
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use kube_api_cel::Environment;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::object::{meta, text};
+use kube_api_schema::gates::BehaviorGate;
+use kube_api_schema::object::{list, meta, text};
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::AdmissionMetrics;
 use super::expression::{CelInputs, MatchConditions, environment};
 use super::matching::{AdmissionAttributes, MatchedApiVersion, RequestMatcher};
-use super::source::AdmissionSource;
+use super::source::{AdmissionSource, SourceFactory};
 use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 use crate::net::outbound::{OutboundClient, OutboundTarget};
 use crate::policy::auth::Authorizer;
+use error::ClientConfigError;
 
 pub(super) use mutating::MutatingAdmissionWebhookPlugin;
 pub(super) use validating::ValidatingAdmissionWebhookPlugin;
@@ -35,16 +38,48 @@ pub(super) const GROUP: &str = "admissionregistration.k8s.io";
 pub(super) const MUTATING: &[StaticGroupResource] = &[(GROUP, "mutatingwebhookconfigurations")];
 pub(super) const VALIDATING: &[StaticGroupResource] = &[(GROUP, "validatingwebhookconfigurations")];
 
+const DEFAULT_TIMEOUT_SECONDS: u64 = 10;
+const MAX_TIMEOUT_SECONDS: u64 = 30;
+
+/// The CEL environment of match conditions. A webhook has no `params`.
 static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| environment(false));
 
-/// The webhooks of all configurations of one kind.
-pub(super) type AdmissionWebhooks = Vec<AdmissionWebhook>;
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum WebhookType {
+    Mutating,
+    Validating,
+}
+
+impl WebhookType {
+    fn resources(self) -> &'static [StaticGroupResource] {
+        match self {
+            Self::Mutating => MUTATING,
+            Self::Validating => VALIDATING,
+        }
+    }
+
+    /// Returns the value of the `type` metric label.
+    fn metric_label(self) -> &'static str {
+        match self {
+            Self::Mutating => "admit",
+            Self::Validating => "validating",
+        }
+    }
+
+    fn audit_annotation_prefix(self) -> &'static str {
+        match self {
+            Self::Mutating => "mutation.webhook.admission.k8s.io/",
+            Self::Validating => "validating.webhook.admission.k8s.io/",
+        }
+    }
+}
 
 /// One compiled webhook from a mutating or validating webhook configuration.
 #[derive(Debug)]
-pub(super) struct AdmissionWebhook {
+struct AdmissionWebhook {
     configuration: String,
     name: String,
+    webhook_type: WebhookType,
     matcher: RequestMatcher,
     conditions: MatchConditions,
     /// Whether `failurePolicy` is `Ignore`, so that a request proceeds if the call fails.
@@ -56,53 +91,70 @@ pub(super) struct AdmissionWebhook {
     timeout: Duration,
     /// The `AdmissionReview` version sent to the webhook: `v1` or `v1beta1`.
     review_version: Option<&'static str>,
-    /// The `type` metric label: `admit` or `validating`.
-    metric_type: &'static str,
     metrics: AdmissionMetrics,
-    client: Result<OutboundClient, String>,
+    /// An unusable `clientConfig` is kept as its error, which fails each call under the `failurePolicy`.
+    client: Result<OutboundClient, ClientConfigError>,
 }
 
-/// Compiles the webhooks of all configurations of one kind.
-pub(super) fn compile_webhooks(
+/// Loads the webhooks of one type for `plugin`, and keeps them up to date.
+async fn start_source(
+    sources: &mut SourceFactory<'_>,
+    plugin: &'static str,
+    webhook_type: WebhookType,
+) -> Result<AdmissionSource<AdmissionWebhook>> {
+    let metrics = sources.metrics.clone();
+    let balances_calls = sources.reader.has_gate(BehaviorGate::WebhookRoundTripLoadBalancing);
+    sources
+        .start(plugin, webhook_type.resources(), move |objects: &WatchedObjects| {
+            compile_webhooks(objects, webhook_type, &metrics, balances_calls)
+        })
+        .await
+}
+
+/// Compiles the webhooks of all configurations of one type.
+fn compile_webhooks(
     objects: &WatchedObjects,
-    kind: StaticGroupResource,
+    webhook_type: WebhookType,
     metrics: &AdmissionMetrics,
     balances_calls: bool,
-) -> AdmissionWebhooks {
-    let ty = if kind == MUTATING[0] { "admit" } else { "validating" };
-    let configurations = objects.list(kind.0, kind.1);
-    let webhooks = configurations.flat_map(|configuration| {
-        let webhooks = configuration.get("webhooks").and_then(Value::as_array).into_iter().flatten();
-        webhooks
-            .map(|webhook| AdmissionWebhook::new(meta(configuration, "name"), webhook, ty, metrics.clone()))
-    });
-    let mut webhooks: AdmissionWebhooks = webhooks.collect();
-    for client in webhooks.iter_mut().filter_map(|webhook| webhook.client.as_mut().ok()) {
-        client.balances_calls = balances_calls;
+) -> Vec<AdmissionWebhook> {
+    let mut webhooks = Vec::new();
+    for (group, plural) in webhook_type.resources() {
+        for configuration in objects.list(group, plural) {
+            let name = meta(configuration, "name");
+            for spec in list(configuration, "/webhooks") {
+                let mut webhook = AdmissionWebhook::new(name, spec, webhook_type, metrics.clone());
+                if let Ok(client) = &mut webhook.client {
+                    client.balances_calls = balances_calls;
+                }
+                webhooks.push(webhook);
+            }
+        }
     }
     webhooks
 }
 
 impl AdmissionWebhook {
-    fn new(configuration: &str, webhook: &Value, ty: &'static str, metrics: AdmissionMetrics) -> Self {
-        let versions = webhook.get("admissionReviewVersions").and_then(Value::as_array);
-        let mut versions = versions.into_iter().flatten().filter_map(Value::as_str);
-        let seconds = webhook.get("timeoutSeconds").and_then(Value::as_u64).unwrap_or(10);
+    fn new(configuration: &str, spec: &Value, webhook_type: WebhookType, metrics: AdmissionMetrics) -> Self {
+        let timeout_seconds = spec["timeoutSeconds"].as_u64().unwrap_or(DEFAULT_TIMEOUT_SECONDS);
+        let client = match OutboundTarget::new(&spec["clientConfig"]) {
+            Ok(target) => Ok(OutboundClient::new(target)),
+            Err(error) => Err(ClientConfigError { reason: error.to_string() }),
+        };
+
         Self {
             configuration: configuration.to_owned(),
-            name: text(webhook, "/name").to_owned(),
-            matcher: RequestMatcher::new(webhook),
-            conditions: MatchConditions::new(&ENVIRONMENT, webhook.get("matchConditions")),
-            ignores_failures: text(webhook, "/failurePolicy") == "Ignore",
-            supports_dry_run: matches!(text(webhook, "/sideEffects"), "None" | "NoneOnDryRun"),
-            reinvoke_if_needed: text(webhook, "/reinvocationPolicy") == "IfNeeded",
-            timeout: Duration::from_secs(seconds.clamp(1, 30)),
-            review_version: versions
-                .find_map(|version| ["v1", "v1beta1"].into_iter().find(|supported| *supported == version)),
-            metric_type: ty,
+            name: text(spec, "/name").to_owned(),
+            webhook_type,
+            matcher: RequestMatcher::new(spec),
+            conditions: MatchConditions::new(&ENVIRONMENT, spec),
+            ignores_failures: text(spec, "/failurePolicy") == "Ignore",
+            supports_dry_run: matches!(text(spec, "/sideEffects"), "None" | "NoneOnDryRun"),
+            reinvoke_if_needed: text(spec, "/reinvocationPolicy") == "IfNeeded",
+            timeout: Duration::from_secs(timeout_seconds.clamp(1, MAX_TIMEOUT_SECONDS)),
+            review_version: preferred_review_version(spec),
             metrics,
-            client: OutboundTarget::new(webhook.get("clientConfig").unwrap_or(&Value::Null))
-                .map(OutboundClient::new),
+            client,
         }
     }
 
@@ -113,28 +165,40 @@ impl AdmissionWebhook {
         attrs: &AdmissionAttributes<'_>,
         authorizer: &dyn Authorizer,
     ) -> Result<Option<MatchedApiVersion>> {
-        let Some(matched) = self.matcher.matches(attrs, false).await? else { return Ok(None) };
+        let Some(matched) = self.matcher.matches(attrs).await? else { return Ok(None) };
         if self.conditions.is_empty() {
             return Ok(Some(matched));
         }
+
         let inputs = CelInputs::new(attrs, &matched).await?;
         let started = Instant::now();
         let result = self.conditions.all_match(authorizer, attrs.review.user, &ENVIRONMENT, &inputs).await;
-        let labels = [self.name.as_str(), "webhook", self.metric_type, attrs.operation.0];
+        let labels = [self.name.as_str(), "webhook", self.webhook_type.metric_label(), attrs.operation.0];
         self.metrics.record_match_conditions(labels, started.elapsed(), &result);
+
         match result {
-            Ok(result) => Ok(result.then_some(matched)),
-            Err(_) if self.ignores_failures => Ok(None),
+            Ok(true) => Ok(Some(matched)),
+            Ok(false) => Ok(None),
+            Err(_) if self.ignores_failures => {
+                // The error is left out, because it may quote the object, which may be a Secret.
+                tracing::debug!(
+                    webhook = self.name,
+                    "skipping an admission webhook whose match conditions failed"
+                );
+                Ok(None)
+            }
             Err(error) => Err(Error::forbidden(attrs.review.target(), error)),
         }
     }
 }
 
-/// The compiled webhooks and the authorizer, as used by both the mutating and the validating webhook plugin.
-#[derive(Debug)]
-pub(super) struct WebhookSource {
-    pub(super) hooks: AdmissionSource<AdmissionWebhook>,
-    pub(super) authorizer: Arc<dyn Authorizer>,
+/// Returns the first of a webhook's `admissionReviewVersions` that the server supports.
+fn preferred_review_version(spec: &Value) -> Option<&'static str> {
+    list(spec, "/admissionReviewVersions").iter().find_map(|version| match version.as_str() {
+        Some("v1") => Some("v1"),
+        Some("v1beta1") => Some("v1beta1"),
+        _ => None,
+    })
 }
 
 /// Whether the request writes admission configuration, which is exempt from the webhooks and policies in the API.

@@ -1,5 +1,7 @@
 //! The `MutatingAdmissionWebhook` plugin, which calls mutating webhooks sequentially.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::decode::decode_embedded_json;
@@ -8,17 +10,18 @@ use kube_api_schema::patch::{PatchError, json_patch};
 use serde_json::{Value, json};
 
 use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
-use super::super::{Admission, AdmissionContext, Review, operation_name};
-use super::call::WebhookError;
-use super::{AdmissionWebhook, WebhookSource};
+use super::super::source::{AdmissionSource, SourceFactory};
+use super::super::{Admission, AdmissionContext, Review};
+use super::{AdmissionWebhook, WebhookType, start_source};
+use crate::policy::auth::Authorizer;
 
-const AUDIT_ANNOTATION_PREFIX: &str = "mutation.webhook.admission.k8s.io/";
 const PLUGIN_NAME: &str = "MutatingAdmissionWebhook";
 
 #[derive(Debug)]
-pub(in crate::policy::admission) struct MutatingAdmissionWebhookPlugin(
-    pub(in crate::policy::admission) WebhookSource,
-);
+pub(in crate::policy::admission) struct MutatingAdmissionWebhookPlugin {
+    hooks: AdmissionSource<AdmissionWebhook>,
+    authorizer: Arc<dyn Authorizer>,
+}
 
 #[async_trait]
 impl Admission for MutatingAdmissionWebhookPlugin {
@@ -27,7 +30,7 @@ impl Admission for MutatingAdmissionWebhookPlugin {
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        !self.0.hooks.for_request(review).is_empty()
+        !self.hooks.for_request(review).is_empty()
     }
 
     async fn admit(
@@ -37,27 +40,26 @@ impl Admission for MutatingAdmissionWebhookPlugin {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let hooks = self.0.hooks.for_request(review);
+        let hooks = self.hooks.for_request(review);
         let reinvocation = &review.context.reinvocation;
         reinvocation.begin(PLUGIN_NAME, object);
 
         for (index, hook) in hooks.iter().enumerate() {
-            let attrs = AdmissionAttributes {
-                review,
-                operation: operation_name(review.operation),
-                object: Some(object),
-                old,
-                lookup,
-            };
-            let Some(matched) = hook.should_call(&attrs, &*self.0.authorizer).await? else { continue };
+            let attrs = AdmissionAttributes::for_write(review, Some(object), old, lookup);
+            let Some(matched) = hook.should_call(&attrs, &*self.authorizer).await? else { continue };
             let id = reinvocation_id(hook, hooks.iter().take(index));
             if !reinvocation.should_invoke(&id) {
                 continue;
             }
 
             let changed = call_and_patch(hook, &matched, &attrs, index).await?;
-            let key = format!("{AUDIT_ANNOTATION_PREFIX}round_{}_index_{index}", reinvocation.round());
-            let value = json!({"configuration": hook.configuration, "webhook": hook.name, "mutated": changed.is_some()});
+            let prefix = WebhookType::Mutating.audit_annotation_prefix();
+            let key = format!("{prefix}round_{}_index_{index}", reinvocation.round());
+            let value = json!({
+                "configuration": hook.configuration,
+                "webhook": hook.name,
+                "mutated": changed.is_some(),
+            });
             review.context.recorder.annotate(key, value.to_string());
 
             // The mutation is recorded first, so that a webhook is not reinvoked for its own change.
@@ -85,36 +87,31 @@ impl Admission for MutatingAdmissionWebhookPlugin {
         if object.is_some() {
             return Ok(());
         }
-        self.call_without_mutation(&AdmissionAttributes {
-            review,
-            operation: operation_name(review.operation),
-            object,
-            old,
-            lookup,
-        })
-        .await
+        self.call_without_mutation(&AdmissionAttributes::for_write(review, None, old, lookup)).await
     }
 
     async fn connect(&self, review: &Review<'_>, options: &Value, lookup: &dyn Lookup) -> Result<()> {
-        let action = super::super::CONNECT;
-        let object = Some(options);
-        self.call_without_mutation(&AdmissionAttributes {
-            review,
-            operation: action,
-            object,
-            old: None,
-            lookup,
-        })
-        .await
+        self.call_without_mutation(&AdmissionAttributes::for_connect(review, options, lookup)).await
     }
 }
 
 impl MutatingAdmissionWebhookPlugin {
+    /// Loads the webhooks, and keeps them up to date.
+    pub(in crate::policy::admission) async fn start(
+        sources: &mut SourceFactory<'_>,
+        authorizer: Arc<dyn Authorizer>,
+    ) -> Result<Self> {
+        let hooks = start_source(sources, PLUGIN_NAME, WebhookType::Mutating).await?;
+        Ok(Self { hooks, authorizer })
+    }
+
+    /// Calls the webhooks for a request that they may only allow or deny.
     async fn call_without_mutation(&self, attrs: &AdmissionAttributes<'_>) -> Result<()> {
-        for (index, hook) in self.0.hooks.for_request(attrs.review).iter().enumerate() {
-            if let Some(matched) = hook.should_call(attrs, &*self.0.authorizer).await?
-                && call_and_patch(hook, &matched, attrs, index).await?.is_some()
-            {
+        for (index, hook) in self.hooks.for_request(attrs.review).iter().enumerate() {
+            let Some(matched) = hook.should_call(attrs, &*self.authorizer).await? else { continue };
+
+            let changed = call_and_patch(hook, &matched, attrs, index).await?;
+            if changed.is_some() {
                 let name = &hook.name;
                 let reason = "attempted to modify the object, which is not supported for this operation";
                 return Err(Error::internal(format!("admission webhook {name:?} {reason}")));
@@ -143,18 +140,12 @@ async fn call_and_patch(
     index: usize,
 ) -> Result<Option<Value>> {
     let before = matched.convert(attrs, attrs.object).await?;
-    let response = match hook.call(attrs, matched, before.clone(), true).await {
-        Ok(response) => response,
-        Err(WebhookError::Rejected(error)) => return Err(error),
-        Err(WebhookError::CallFailed(failure)) if hook.ignores_failures => {
-            hook.record_fail_open(&attrs.review.context.recorder, &failure, AUDIT_ANNOTATION_PREFIX, index);
-            return Ok(None);
-        }
-        Err(WebhookError::CallFailed(failure)) => return Err(Error::internal(failure)),
-    };
+    let Some(response) = hook.call(attrs, matched, before.clone(), index).await? else { return Ok(None) };
     if response.patch.is_empty() {
         return Ok(None);
     }
+
+    // The call has succeeded, so a patch that does not apply fails the request under any `failurePolicy`.
     let mut after = before.clone();
     json_patch(&mut after, &response.patch).map_err(|error| match error {
         PatchError::TooDeep => {
@@ -169,14 +160,21 @@ async fn call_and_patch(
 
     // A patch that only adds unknown fields to a built-in kind is no reason to reinvoke other webhooks.
     let after = matched.convert_back(attrs, after).await?;
-    Ok((attrs.object != Some(&after)).then_some(after))
+    if attrs.object == Some(&after) { Ok(None) } else { Ok(Some(after)) }
 }
 
+/// Adds a webhook's patch to the audit event, unless it has no operations.
 fn annotate_patch(context: &AdmissionContext<'_>, hook: &AdmissionWebhook, index: usize, patch: &[u8]) {
-    let Ok(Value::Array(patch)) = decode_embedded_json(patch) else { return };
-    if !patch.is_empty() {
-        let value = json!({"configuration": hook.configuration, "webhook": hook.name,
-            "patch": patch, "patchType": "JSONPatch"});
-        context.recorder.annotate_patch(context.reinvocation.round(), index, value.to_string());
+    let Ok(Value::Array(operations)) = decode_embedded_json(patch) else { return };
+    if operations.is_empty() {
+        return;
     }
+
+    let value = json!({
+        "configuration": hook.configuration,
+        "webhook": hook.name,
+        "patch": operations,
+        "patchType": "JSONPatch",
+    });
+    context.recorder.annotate_patch(context.reinvocation.round(), index, value.to_string());
 }

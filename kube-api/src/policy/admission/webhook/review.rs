@@ -1,9 +1,19 @@
 //! Builds `AdmissionReview` requests and validates the webhook's responses.
 
+use std::ops::Range;
+
 use kube_api_schema::nesting;
+use kube_api_schema::object::{list, text};
 use kube_api_values::base64;
 use serde::Deserialize;
 use serde_json::{Value, json};
+
+use super::WebhookType;
+use super::error::ResponseError;
+
+/// The status codes that a denial may have. Any other is replaced with the default.
+const DENIAL_CODES: Range<u64> = 400..600;
+const DEFAULT_DENIAL_CODE: u64 = 400;
 
 /// The parsed `response` of an `AdmissionReview`.
 #[derive(Debug, Default)]
@@ -37,92 +47,113 @@ pub(super) fn build_request(
 pub(super) fn parse_response(
     version: &str,
     uid: &str,
-    mutating: bool,
+    webhook_type: WebhookType,
     body: &[u8],
-) -> Result<AdmissionResponse, String> {
-    let review = nesting::parse(body).map_err(|error| error.to_string())?;
-    let response = review.get("response").filter(|response| response.is_object());
-    let response = response.ok_or("webhook response was absent")?;
-    let text =
-        |value: &Value, key: &str| value.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-    if version == "v1" {
-        let found = text(response, "uid");
-        if found != uid {
-            return Err(format!("expected response.uid={uid:?}, got {found:?}"));
-        }
-        let group = text(&review, "apiVersion");
-        let kind = text(&review, "kind");
-        if group != "admission.k8s.io/v1" || kind != "AdmissionReview" {
-            let expected = "admission.k8s.io/v1, Kind=AdmissionReview";
-            return Err(format!("expected webhook response of {expected}, got {group}, Kind={kind}"));
-        }
+) -> Result<AdmissionResponse, ResponseError> {
+    let review = nesting::parse(body)?;
+    let response = &review["response"];
+    if !response.is_object() {
+        return Err(ResponseError::Absent);
     }
 
-    let patch = decode_patch(response, version == "v1", mutating)?;
+    // A `v1beta1` response need not repeat the UID and the kind, nor name its patch type.
+    let is_v1 = version == "v1";
+    if is_v1 {
+        check_uid_and_kind(&review, uid)?;
+        check_patch_fields(response, webhook_type)?;
+    }
+
+    // The patch of a denial is not decoded, so that a malformed one cannot turn the denial into a failed call.
+    let allowed = response["allowed"] == true;
+    let is_mutating = webhook_type == WebhookType::Mutating;
+    let patch = if is_mutating && allowed { decode_patch(&response["patch"])? } else { Vec::new() };
+
+    let patch_type = text(response, "/patchType");
+    let is_unsupported = is_v1 && !patch.is_empty() && patch_type != "JSONPatch";
 
     // Another mistyped field counts as absent. As a failed call, `failurePolicy` could discard a denial or a patch.
-    let map = response.get("auditAnnotations").and_then(Value::as_object).into_iter().flatten();
-    let warnings = response.get("warnings").and_then(Value::as_array).into_iter().flatten();
+    let warnings = list(response, "/warnings").iter().filter_map(Value::as_str);
     Ok(AdmissionResponse {
-        allowed: response.get("allowed").is_some_and(|allowed| *allowed == true),
+        allowed,
         status: response.get("status").filter(|status| status.is_object()).cloned(),
-        unsupported_patch_type: Some(text(response, "patchType"))
-            .filter(|kind| version == "v1" && !patch.is_empty() && kind != "JSONPatch"),
         patch,
-        warnings: warnings
-            .filter_map(Value::as_str)
-            .filter(|text| !text.is_empty())
-            .map(str::to_owned)
-            .collect(),
-        annotations: map.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect(),
+        unsupported_patch_type: if is_unsupported { Some(patch_type.to_owned()) } else { None },
+        warnings: warnings.filter(|warning| !warning.is_empty()).map(str::to_owned).collect(),
+        annotations: audit_annotations(response),
     })
 }
 
-fn decode_patch(response: &Value, strict: bool, mutating: bool) -> Result<Vec<u8>, String> {
-    // Go also reads bytes from an array of numbers, which is what webhooks built on kube-rs send.
-    let patch = &response["patch"];
-    let bytes = Vec::<u8>::deserialize(patch).ok();
-    let is_empty = patch.as_str().is_none_or(str::is_empty) && bytes.as_ref().is_none_or(Vec::is_empty);
+fn check_uid_and_kind(review: &Value, uid: &str) -> Result<(), ResponseError> {
+    let found = text(review, "/response/uid");
+    if found != uid {
+        return Err(ResponseError::WrongUid { expected: uid.to_owned(), found: found.to_owned() });
+    }
 
-    let kind = response.get("patchType").filter(|kind| !kind.is_null());
-    let problem = match (mutating, is_empty, kind) {
-        _ if !strict => None,
-        (false, false, _) => Some("validating webhook may not return response.patch"),
-        (false, true, Some(_)) => Some("validating webhook may not return response.patchType"),
-        (true, false, None) => Some("webhook returned response.patch but not response.patchType"),
-        (true, true, Some(_)) => Some("webhook returned response.patchType but not response.patch"),
-        _ => None,
+    let api_version = text(review, "/apiVersion");
+    let kind = text(review, "/kind");
+    if api_version != "admission.k8s.io/v1" || kind != "AdmissionReview" {
+        return Err(ResponseError::WrongKind { api_version: api_version.to_owned(), kind: kind.to_owned() });
+    }
+    Ok(())
+}
+
+/// Checks that `patch` and `patchType` occur only together, and only from a mutating webhook.
+fn check_patch_fields(response: &Value, webhook_type: WebhookType) -> Result<(), ResponseError> {
+    let has_patch = match &response["patch"] {
+        Value::String(encoded) => !encoded.is_empty(),
+        other => byte_array(other).is_some_and(|bytes| !bytes.is_empty()),
     };
-    if let Some(problem) = problem {
-        return Err(problem.to_owned());
-    }
+    let has_patch_type = !response["patchType"].is_null();
 
-    if !mutating || response["allowed"] != true {
-        return Ok(Vec::new());
+    match webhook_type {
+        WebhookType::Validating if has_patch => Err(ResponseError::NotMutating { field: "patch" }),
+        WebhookType::Validating if has_patch_type => Err(ResponseError::NotMutating { field: "patchType" }),
+        WebhookType::Mutating if has_patch && !has_patch_type => Err(ResponseError::MissingPatchType),
+        WebhookType::Mutating if has_patch_type && !has_patch => Err(ResponseError::MissingPatch),
+        _ => Ok(()),
     }
+}
 
+fn decode_patch(patch: &Value) -> Result<Vec<u8>, ResponseError> {
     match patch {
         Value::Null => Ok(Vec::new()),
-        Value::String(text) => base64::decode(text).map_err(|error| format!("response.patch: {error}")),
-        _ => bytes.ok_or_else(|| "response.patch is not a base64 string".to_owned()),
+        Value::String(encoded) => base64::decode(encoded).map_err(ResponseError::PatchEncoding),
+        other => byte_array(other).ok_or(ResponseError::PatchNotBytes),
     }
+}
+
+/// Returns the bytes if `value` is an array of them. Go also reads bytes from an array of numbers, which is what
+/// webhooks built on kube-rs send.
+fn byte_array(value: &Value) -> Option<Vec<u8>> {
+    Vec::<u8>::deserialize(value).ok()
+}
+
+/// Returns the `auditAnnotations` whose values are strings.
+fn audit_annotations(response: &Value) -> Vec<(String, String)> {
+    let Some(annotations) = response["auditAnnotations"].as_object() else { return Vec::new() };
+    annotations.iter().filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect()
 }
 
 /// Builds the `Status` for a denied request, with the webhook's name in the message.
 pub(super) fn denial_status(webhook: &str, status: Option<Value>) -> Value {
     let mut status = status.unwrap_or_else(|| json!({}));
-    let denied = format!("admission webhook {webhook:?} denied the request");
-    let given = |key: &str| status.get(key).and_then(Value::as_str).filter(|text| !text.is_empty());
-    let message = match given("message").or_else(|| given("reason")) {
-        Some(reason) => format!("{denied}: {reason}"),
-        None => format!("{denied} without explanation"),
+    let explanation = match text(&status, "/message") {
+        "" => text(&status, "/reason"),
+        message => message,
     };
-    let code = status.get("code").and_then(Value::as_u64).filter(|code| (400..600).contains(code));
+    let message = if explanation.is_empty() {
+        format!("admission webhook {webhook:?} denied the request without explanation")
+    } else {
+        format!("admission webhook {webhook:?} denied the request: {explanation}")
+    };
+
+    // Whatever the webhook sent, the client must get a well-formed failure.
+    let code = status["code"].as_u64().filter(|code| DENIAL_CODES.contains(code));
     status["kind"] = "Status".into();
     status["apiVersion"] = "v1".into();
     status["status"] = "Failure".into();
     status["message"] = message.into();
-    status["code"] = code.unwrap_or(400).into();
+    status["code"] = code.unwrap_or(DEFAULT_DENIAL_CODE).into();
     if !status.get("metadata").is_some_and(Value::is_object) {
         status["metadata"] = json!({});
     }
@@ -131,47 +162,57 @@ pub(super) fn denial_status(webhook: &str, status: Option<Value>) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use super::WebhookType::{Mutating, Validating};
     use super::*;
+
+    /// Returns whether a response allows the request, or the error message.
+    fn parse(webhook_type: WebhookType, response: Value) -> Result<bool, String> {
+        let review =
+            json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response});
+        parse_response("v1", "u", webhook_type, review.to_string().as_bytes())
+            .map(|answer| answer.allowed)
+            .map_err(|error| error.to_string())
+    }
 
     #[test]
     fn admission_webhook_response_is_validated() {
-        let parse = |mutating, response: Value| {
-            let review =
-                json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response});
-            parse_response("v1", "u", mutating, review.to_string().as_bytes()).map(|answer| answer.allowed)
-        };
         assert_eq!(
-            parse(true, json!({"uid": "u", "allowed": true, "patch": "W10=", "patchType": "JSONPatch"})),
+            parse(Mutating, json!({"uid": "u", "allowed": true, "patch": "W10=", "patchType": "JSONPatch"})),
             Ok(true)
         );
-        assert_eq!(parse(false, json!({"uid": "u"})), Ok(false));
-        assert_eq!(parse(true, json!({"uid": "u", "patch": "W10=", "patchType": "Merge"})), Ok(false));
+        assert_eq!(parse(Validating, json!({"uid": "u"})), Ok(false));
+        assert_eq!(parse(Mutating, json!({"uid": "u", "patch": "W10=", "patchType": "Merge"})), Ok(false));
         for denial in [
             json!({"uid": "u", "allowed": false, "status": "no"}),
             json!({"uid": "u", "allowed": "false"}),
             json!({"uid": "u", "warnings": "one"}),
             json!({"uid": "u", "allowed": false, "patch": "%", "patchType": "JSONPatch"}),
         ] {
-            assert_eq!(parse(true, denial), Ok(false));
+            assert_eq!(parse(Mutating, denial), Ok(false));
         }
         let not_a_list = json!({"uid": "u", "allowed": true, "patch": "e30=", "patchType": "JSONPatch"});
-        assert_eq!(parse(true, not_a_list), Ok(true), "it fails when applied, under any failure policy");
-        assert_eq!(parse(false, json!({"uid": "u", "allowed": true, "status": "ok"})), Ok(true));
-        for (mutating, response, reason) in [
-            (true, json!(null), "webhook response was absent"),
-            (true, json!({"uid": "x"}), "expected response.uid=\"u\", got \"x\""),
+        assert_eq!(parse(Mutating, not_a_list), Ok(true), "it fails when applied, under any failure policy");
+        assert_eq!(parse(Validating, json!({"uid": "u", "allowed": true, "status": "ok"})), Ok(true));
+        for (webhook_type, response, reason) in [
+            (Mutating, json!(null), "webhook response was absent"),
+            (Mutating, json!({"uid": "x"}), "expected response.uid=\"u\", got \"x\""),
             (
-                true,
+                Mutating,
                 json!({"uid": "u", "patch": "W10="}),
                 "webhook returned response.patch but not response.patchType",
             ),
-            (false, json!({"uid": "u", "patch": "W10="}), "validating webhook may not return response.patch"),
+            (
+                Validating,
+                json!({"uid": "u", "patch": "W10="}),
+                "validating webhook may not return response.patch",
+            ),
         ] {
-            assert_eq!(parse(mutating, response).unwrap_err(), reason);
+            assert_eq!(parse(webhook_type, response).unwrap_err(), reason);
         }
         assert!(
-            parse_response("v1", "u", true, br#"{"response": {"uid": "u"}}"#)
+            parse_response("v1", "u", Mutating, br#"{"response": {"uid": "u"}}"#)
                 .unwrap_err()
+                .to_string()
                 .starts_with("expected webhook response of")
         );
     }

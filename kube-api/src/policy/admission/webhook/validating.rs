@@ -1,31 +1,35 @@
 //! The `ValidatingAdmissionWebhook` plugin, which calls validating webhooks in parallel.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use futures::future::join_all;
 use kube_api_kinds::lookup::Lookup;
-use kube_api_schema::error::{Error, Result};
+use kube_api_schema::error::Result;
 use serde_json::Value;
 
 use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
-use super::super::{Admission, Review, operation_name};
-use super::call::WebhookError;
-use super::{AdmissionWebhook, WebhookSource};
+use super::super::source::{AdmissionSource, SourceFactory};
+use super::super::{Admission, Review};
+use super::{AdmissionWebhook, WebhookType, start_source};
+use crate::policy::auth::Authorizer;
 
-const AUDIT_ANNOTATION_PREFIX: &str = "validating.webhook.admission.k8s.io/";
+const PLUGIN_NAME: &str = "ValidatingAdmissionWebhook";
 
 #[derive(Debug)]
-pub(in crate::policy::admission) struct ValidatingAdmissionWebhookPlugin(
-    pub(in crate::policy::admission) WebhookSource,
-);
+pub(in crate::policy::admission) struct ValidatingAdmissionWebhookPlugin {
+    hooks: AdmissionSource<AdmissionWebhook>,
+    authorizer: Arc<dyn Authorizer>,
+}
 
 #[async_trait]
 impl Admission for ValidatingAdmissionWebhookPlugin {
     fn name(&self) -> &str {
-        "ValidatingAdmissionWebhook"
+        PLUGIN_NAME
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        !self.0.hooks.for_request(review).is_empty()
+        !self.hooks.for_request(review).is_empty()
     }
 
     async fn validate(
@@ -35,52 +39,47 @@ impl Admission for ValidatingAdmissionWebhookPlugin {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        self.call_all(&AdmissionAttributes {
-            review,
-            operation: operation_name(review.operation),
-            object,
-            old,
-            lookup,
-        })
-        .await
+        self.call_all(&AdmissionAttributes::for_write(review, object, old, lookup)).await
     }
 
     async fn connect(&self, review: &Review<'_>, options: &Value, lookup: &dyn Lookup) -> Result<()> {
-        let action = super::super::CONNECT;
-        let object = Some(options);
-        self.call_all(&AdmissionAttributes { review, operation: action, object, old: None, lookup }).await
+        self.call_all(&AdmissionAttributes::for_connect(review, options, lookup)).await
     }
 }
 
 impl ValidatingAdmissionWebhookPlugin {
+    /// Loads the webhooks, and keeps them up to date.
+    pub(in crate::policy::admission) async fn start(
+        sources: &mut SourceFactory<'_>,
+        authorizer: Arc<dyn Authorizer>,
+    ) -> Result<Self> {
+        let hooks = start_source(sources, PLUGIN_NAME, WebhookType::Validating).await?;
+        Ok(Self { hooks, authorizer })
+    }
+
+    /// Calls all matching webhooks, and returns the first error in the order of the webhooks.
     async fn call_all(&self, attrs: &AdmissionAttributes<'_>) -> Result<()> {
-        let hooks = self.0.hooks.for_request(attrs.review);
-        let mut matching = Vec::new();
+        let hooks = self.hooks.for_request(attrs.review);
+        let mut calls = Vec::new();
         for hook in hooks.iter() {
-            if let Some(matched) = hook.should_call(attrs, &*self.0.authorizer).await? {
-                matching.push((hook, matched));
+            if let Some(matched) = hook.should_call(attrs, &*self.authorizer).await? {
+                let index = calls.len();
+                calls.push(call_webhook(hook, matched, attrs, index));
             }
         }
-        let calls =
-            matching.iter().enumerate().map(|(at, (hook, matched))| call_webhook(hook, matched, attrs, at));
+
+        // A denial does not cancel the other calls, so that their warnings and audit annotations are recorded.
         join_all(calls).await.into_iter().collect()
     }
 }
 
 async fn call_webhook(
     hook: &AdmissionWebhook,
-    matched: &MatchedApiVersion,
+    matched: MatchedApiVersion,
     attrs: &AdmissionAttributes<'_>,
     index: usize,
 ) -> Result<()> {
     let object = matched.convert(attrs, attrs.object).await?;
-    match hook.call(attrs, matched, object, false).await {
-        Ok(_) => Ok(()),
-        Err(WebhookError::Rejected(error)) => Err(error),
-        Err(WebhookError::CallFailed(failure)) if hook.ignores_failures => {
-            hook.record_fail_open(&attrs.review.context.recorder, &failure, AUDIT_ANNOTATION_PREFIX, index);
-            Ok(())
-        }
-        Err(WebhookError::CallFailed(failure)) => Err(Error::internal(failure)),
-    }
+    hook.call(attrs, &matched, object, index).await?;
+    Ok(())
 }

@@ -5,26 +5,27 @@ pub(super) const MAX_HAND_SIZE: usize = 20;
 
 /// Deals a hand of distinct queue indices from a hash, in ascending order, and returns it with its length.
 /// Two flows share few queues, so a flow that fills its own queues leaves room for the other.
-pub(super) fn deal(mut hash: u64, queues: usize, hand: usize) -> ([usize; MAX_HAND_SIZE], usize) {
-    let count = hand.min(queues).min(MAX_HAND_SIZE);
-    let mut dealt = [usize::MAX; MAX_HAND_SIZE];
-    for at in 0..count {
-        let remaining = (queues - at) as u64;
+pub(super) fn deal(mut hash: u64, queues: usize, hand_size: usize) -> ([usize; MAX_HAND_SIZE], usize) {
+    let count = hand_size.min(queues).min(MAX_HAND_SIZE);
+    let mut hand = [usize::MAX; MAX_HAND_SIZE];
+    for dealt in 0..count {
+        let remaining = (queues - dealt) as u64;
         let mut card = usize::try_from(hash % remaining).unwrap_or_default();
         hash /= remaining;
+
         // `card` indexes the remaining cards, so skip over those already dealt.
         let mut position = 0;
-        while let Some(before) = dealt.get(position).filter(|before| **before <= card) {
-            debug_assert!(*before < queues);
+        while position < dealt && hand[position] <= card {
             card += 1;
             position += 1;
         }
-        dealt.copy_within(position..at, position + 1);
-        if let Some(slot) = dealt.get_mut(position) {
-            *slot = card;
-        }
+        debug_assert!(card < queues);
+
+        // The skipping above relies on a sorted hand.
+        hand.copy_within(position..dealt, position + 1);
+        hand[position] = card;
     }
-    (dealt, count)
+    (hand, count)
 }
 
 #[cfg(test)]

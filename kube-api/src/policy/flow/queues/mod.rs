@@ -80,11 +80,41 @@ pub(super) enum QueueDecision {
     Serve(ExecutingRequest),
     /// The request must wait in the queue with this index.
     Wait(usize),
-    /// The request is rejected, with the `reason` label for the metrics.
-    Refuse(&'static str),
+    Refuse(RejectReason),
+}
+
+/// The reason why a request gets no seats.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RejectReason {
+    /// No seats are free, and the priority level does not queue.
+    ConcurrencyLimit,
+    QueueFull,
+    TimeOut,
+}
+
+impl RejectReason {
+    pub(super) const ALL: [Self; 3] = [Self::ConcurrencyLimit, Self::QueueFull, Self::TimeOut];
+
+    /// Returns the value of the `reason` metric label.
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Self::ConcurrencyLimit => "concurrency-limit",
+            Self::QueueFull => "queue-full",
+            Self::TimeOut => "time-out",
+        }
+    }
 }
 
 impl<T> FairQueue<T> {
+    fn new() -> Self {
+        Self { waiting: VecDeque::new(), running: 0, virtual_start: 0.0 }
+    }
+
+    /// Returns the seats that the queued requests need.
+    fn waiting_seats(&self) -> u64 {
+        self.waiting.iter().map(|waiter| u64::from(waiter.seats)).sum()
+    }
+
     fn is_active(&self) -> bool {
         self.running > 0 || !self.waiting.is_empty()
     }
@@ -117,10 +147,10 @@ impl<T> QueueSet<T> {
         queues
     }
 
+    /// Adds the missing queues. None is ever removed, because requests refer to their queues by index.
     fn grow(&mut self) {
-        let queue = || FairQueue { waiting: VecDeque::new(), running: 0, virtual_start: 0.0 };
         if self.queues.len() < self.limits.queues {
-            self.queues.resize_with(self.limits.queues, queue);
+            self.queues.resize_with(self.limits.queues, FairQueue::new);
         }
     }
 
@@ -157,24 +187,30 @@ impl<T> QueueSet<T> {
         }
     }
 
+    /// Whether all seats are occupied.
+    fn is_saturated(&self) -> bool {
+        self.limits.seats.is_some_and(|limit| self.seats >= limit)
+    }
+
     /// Admits, queues or rejects a request that needs `seats` seats. `flow` is its flow hash.
     pub(super) fn arrive(&mut self, seats: u32, flow: u64, now: Instant) -> QueueDecision {
         self.advance(now);
         if self.limits.seats.is_none() || self.limits.queues == 0 {
-            return match self.fits(seats) {
-                true => QueueDecision::Serve(self.serve(None, seats)),
-                false => QueueDecision::Refuse("concurrency-limit"),
-            };
+            if !self.fits(seats) {
+                return QueueDecision::Refuse(RejectReason::ConcurrencyLimit);
+            }
+            return QueueDecision::Serve(self.serve(None, seats));
         }
+
+        // A request that is served at once still belongs to a queue, which is charged for its work.
         let queue = self.choose_queue(flow);
         if self.waiting == 0 && self.fits(seats) {
             return QueueDecision::Serve(self.serve(Some(queue), seats));
         }
+
         let length = self.queues.get(queue).map_or(0, |queue| queue.waiting.len());
-        if length >= self.limits.queue_length_limit
-            && self.limits.seats.is_some_and(|limit| self.seats >= limit)
-        {
-            return QueueDecision::Refuse("queue-full");
+        if length >= self.limits.queue_length_limit && self.is_saturated() {
+            return QueueDecision::Refuse(RejectReason::QueueFull);
         }
         QueueDecision::Wait(queue)
     }
@@ -185,18 +221,18 @@ impl<T> QueueSet<T> {
         let count = count.max(1);
         let turn = usize::try_from(self.arrivals % count as u64).unwrap_or_default();
         self.arrivals = self.arrivals.wrapping_add(1);
-        let dealt = (0..count).filter_map(|at| hand.get((turn + at) % count).copied());
-        let work = |queue: &usize| {
-            let waiting = self.queues.get(*queue).into_iter().flat_map(|queue| &queue.waiting);
-            waiting.map(|waiter| u64::from(waiter.seats)).sum::<u64>()
-        };
-        dealt.min_by_key(work).unwrap_or_default()
+
+        (0..count)
+            .filter_map(|offset| hand.get((turn + offset) % count).copied())
+            .min_by_key(|index| self.queues.get(*index).map_or(0, FairQueue::waiting_seats))
+            .unwrap_or_default()
     }
 
-    fn serve(&mut self, at: Option<usize>, seats: u32) -> ExecutingRequest {
+    /// Starts a request that has not waited, and charges the queue with this index for it.
+    fn serve(&mut self, index: Option<usize>, seats: u32) -> ExecutingRequest {
         self.running += 1;
         self.seats += seats;
-        if let Some(queue) = at.and_then(|at| self.queues.get_mut(at)) {
+        if let Some(queue) = index.and_then(|index| self.queues.get_mut(index)) {
             if !queue.is_active() {
                 queue.virtual_start = self.virtual_time;
                 self.active_queues += 1;
@@ -204,40 +240,41 @@ impl<T> QueueSet<T> {
             queue.running += 1;
             queue.virtual_start += f64::from(seats) * ESTIMATED_SERVICE_SECS;
         }
-        self.demand.set(self.seats + self.waiting_seats, self.now);
-        ExecutingRequest { queue: at, seats, started_at: self.now }
+
+        self.record_demand();
+        ExecutingRequest { queue: index, seats, started_at: self.now }
     }
 
     /// Adds a request to the queue that [`QueueSet::arrive`] chose, and returns an ID for cancelling it.
-    pub(super) fn enqueue(&mut self, at: usize, seats: u32, wake: T) -> u64 {
+    pub(super) fn enqueue(&mut self, index: usize, seats: u32, wake: T) -> u64 {
         let id = self.arrivals;
-        let Some(queue) = self.queues.get_mut(at) else { return id };
+        let Some(queue) = self.queues.get_mut(index) else { return id };
         if !queue.is_active() {
             queue.virtual_start = self.virtual_time;
             self.active_queues += 1;
         }
         queue.waiting.push_back(WaitingRequest { id, seats, arrival: self.virtual_time, wake });
         queue.clamp_virtual_start();
-        (self.waiting, self.waiting_seats) = (self.waiting + 1, self.waiting_seats + seats);
-        self.demand.set(self.seats + self.waiting_seats, self.now);
+
+        self.waiting += 1;
+        self.waiting_seats += seats;
+        self.record_demand();
         id
     }
 
     /// Removes a cancelled request, if it is still queued.
-    pub(super) fn cancel(&mut self, at: usize, id: u64, now: Instant) -> Option<T> {
+    pub(super) fn cancel(&mut self, index: usize, id: u64, now: Instant) -> Option<T> {
         self.advance(now);
-        let queue = self.queues.get_mut(at)?;
+        let queue = self.queues.get_mut(index)?;
         let position = queue.waiting.iter().position(|waiter| waiter.id == id)?;
         let waiter = queue.waiting.remove(position)?;
         queue.clamp_virtual_start();
-        self.active_queues -= u32::from(!queue.is_active());
+        if !queue.is_active() {
+            self.active_queues -= 1;
+        }
+
         self.record_dequeue(waiter.seats);
         Some(waiter.wake)
-    }
-
-    fn record_dequeue(&mut self, seats: u32) {
-        (self.waiting, self.waiting_seats) = (self.waiting - 1, self.waiting_seats - seats);
-        self.demand.set(self.seats + self.waiting_seats, self.now);
     }
 
     /// Releases the seats of a finished request. Call [`QueueSet::dispatch_next`] afterwards.
@@ -245,47 +282,74 @@ impl<T> QueueSet<T> {
         self.advance(now);
         self.running -= 1;
         self.seats -= ticket.seats;
-        if let Some(queue) = ticket.queue.and_then(|at| self.queues.get_mut(at)) {
+
+        if let Some(queue) = ticket.queue.and_then(|index| self.queues.get_mut(index)) {
             queue.running -= 1;
-            let took = now.saturating_duration_since(ticket.started_at).as_secs_f64();
-            queue.virtual_start += f64::from(ticket.seats) * (took - ESTIMATED_SERVICE_SECS);
+            // The queue was charged the estimate at the start, so it owes only the difference.
+            let service_secs = now.saturating_duration_since(ticket.started_at).as_secs_f64();
+            queue.virtual_start += f64::from(ticket.seats) * (service_secs - ESTIMATED_SERVICE_SECS);
             queue.clamp_virtual_start();
-            self.active_queues -= u32::from(!queue.is_active());
+            if !queue.is_active() {
+                self.active_queues -= 1;
+            }
         }
-        self.demand.set(self.seats + self.waiting_seats, self.now);
+        self.record_demand();
     }
 
     /// Dispatches the next queued request, if enough seats are free.
     pub(super) fn dispatch_next(&mut self) -> Option<(T, ExecutingRequest)> {
-        if self.waiting == 0 || self.limits.seats.is_some_and(|limit| self.seats >= limit) {
+        if self.waiting == 0 || self.is_saturated() {
             return None;
         }
-        let count = self.queues.len();
-        let mut best: Option<(f64, usize)> = None;
-        for at in (1..=count).map(|step| (self.last_served + step) % count) {
-            let Some(first) = self.queues.get(at).and_then(|queue| queue.waiting.front()) else { continue };
-            let virtual_finish = self.queues.get(at).map_or(0.0, |queue| queue.virtual_start)
-                + f64::from(first.seats) * ESTIMATED_SERVICE_SECS;
-            if best.is_none_or(|(earliest, _)| virtual_finish < earliest) {
-                best = Some((virtual_finish, at));
-            }
-        }
-        let (_, at) = best?;
-        let seats = self.queues.get(at)?.waiting.front()?.seats;
+
+        // No other request overtakes one that does not fit, or narrow requests would starve a wide one.
+        let index = self.next_queue()?;
+        let seats = self.queues.get(index)?.waiting.front()?.seats;
         if !self.fits(seats) {
             return None;
         }
-        let waiter = self.queues.get_mut(at)?.waiting.pop_front()?;
-        self.record_dequeue(waiter.seats);
-        self.last_served = at;
+
         // The queue was already active, so it keeps its virtual time.
-        let queue = self.queues.get_mut(at)?;
+        let queue = self.queues.get_mut(index)?;
+        let waiter = queue.waiting.pop_front()?;
         queue.running += 1;
         queue.virtual_start += f64::from(seats) * ESTIMATED_SERVICE_SECS;
         queue.clamp_virtual_start();
+
+        self.record_dequeue(seats);
+        self.last_served = index;
         self.running += 1;
         self.seats += seats;
+        self.record_demand();
+        Some((waiter.wake, ExecutingRequest { queue: Some(index), seats, started_at: self.now }))
+    }
+
+    /// Returns the index of the queue whose first request has the earliest virtual finish time.
+    fn next_queue(&self) -> Option<usize> {
+        let count = self.queues.len();
+        let mut best: Option<(f64, usize)> = None;
+
+        // The search starts after the queue that was served last, so that ties are broken round-robin.
+        for step in 1..=count {
+            let index = (self.last_served + step) % count;
+            let queue = &self.queues[index];
+            let Some(first) = queue.waiting.front() else { continue };
+
+            let virtual_finish = queue.virtual_start + f64::from(first.seats) * ESTIMATED_SERVICE_SECS;
+            if best.is_none_or(|(earliest, _)| virtual_finish < earliest) {
+                best = Some((virtual_finish, index));
+            }
+        }
+        best.map(|(_, index)| index)
+    }
+
+    fn record_dequeue(&mut self, seats: u32) {
+        self.waiting -= 1;
+        self.waiting_seats -= seats;
+        self.record_demand();
+    }
+
+    fn record_demand(&mut self) {
         self.demand.set(self.seats + self.waiting_seats, self.now);
-        Some((waiter.wake, ExecutingRequest { queue: Some(at), seats, started_at: self.now }))
     }
 }
