@@ -22,6 +22,27 @@ pub enum Format {
     Sqlite,
 }
 
+/// A directory holds data of another format than that of the engine that opens it.
+///
+/// This is the payload of an [`io::Error`], and tells such a directory from a corrupt one, whose error has the
+/// same kind.
+#[derive(Debug)]
+pub struct FormatMismatchError {
+    found: Format,
+    /// Whether the directory also holds data in the engine's own format.
+    has_own_data: bool,
+}
+
+impl std::fmt::Display for FormatMismatchError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (what, remedy) = self.found.description_and_remedy();
+        let beside = if self.has_own_data { " beside this store's own (move one of them away)" } else { "" };
+        write!(f, "the directory holds {what}{beside}, and was left as it is: {remedy}")
+    }
+}
+
+impl std::error::Error for FormatMismatchError {}
+
 /// Paths whose presence identifies a data directory's format. The second and third entries match when the
 /// directory is etcd's `member` directory itself.
 const MARKER_PATHS: [(&str, Format); 7] = [
@@ -56,15 +77,13 @@ impl Format {
     /// Rejects a directory that holds data of another format, since a store opened there would look empty. Blocks.
     ///
     /// # Errors
-    /// [`InvalidData`](io::ErrorKind::InvalidData) with the format found and a remedy, or the underlying I/O error.
+    /// [`InvalidData`](io::ErrorKind::InvalidData) with a [`FormatMismatchError`], or the underlying I/O error.
     pub fn check(self, dir: &Path) -> io::Result<()> {
         let found = Self::found_in(dir)?;
         let Some(other) = found.iter().find(|format| **format != self) else { return Ok(()) };
-        let beside =
-            if found.contains(&self) { " beside this store's own (move one of them away)" } else { "" };
-        let (what, remedy) = other.description_and_remedy();
-        let message = format!("the directory holds {what}{beside}, and was left as it is: {remedy}");
-        Err(io::Error::new(io::ErrorKind::InvalidData, message))
+
+        let mismatch = FormatMismatchError { found: *other, has_own_data: found.contains(&self) };
+        Err(io::Error::new(io::ErrorKind::InvalidData, mismatch))
     }
 
     fn description_and_remedy(self) -> (&'static str, &'static str) {

@@ -5,7 +5,7 @@ pub mod decoders;
 #[cfg(all(any(test, feature = "testing"), feature = "raft"))]
 pub mod simulation;
 
-pub use crate::engine::format::Format;
+pub use crate::engine::format::{Format, FormatMismatchError};
 #[cfg(feature = "server")]
 pub use crate::engine::measured::{DiskMetrics, InstrumentedEngine};
 #[cfg(any(test, feature = "testing"))]

@@ -1,10 +1,11 @@
 //! Explains a store that cannot be opened because its files are corrupt.
 
+use std::fmt::Display;
 use std::io;
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
-use kube_store::internal::Format;
+use kube_store::internal::FormatMismatchError;
 
 use crate::failure::ErrorKind;
 
@@ -20,30 +21,32 @@ pub const REJOIN_OR_RESTORE: &str = "check the disk. If other members have a quo
 pub fn explain(error: impl Into<Failure>, dir: &Path, remedy: &str) -> Failure {
     let error = error.into();
     let shown = dir.display();
-    let corrupt = |what: String| {
-        ErrorKind::DataLoss.because(format!("the store in {shown} is corrupt: {what}; {remedy}"))
-    };
     let io_error = match error.downcast_ref::<kube_store::Error>() {
         // Intact data of another member, or of another kind of store, has its remedy in the message.
         Some(kube_store::Error::ForeignData { owner }) => {
             return ErrorKind::WrongStore.because(format!("{shown}: it belongs to {owner}"));
         }
-        Some(kube_store::Error::Corrupt { what }) => return corrupt(what.clone()),
+        Some(kube_store::Error::Corrupt { what }) => return data_loss(dir, what, remedy),
         Some(kube_store::Error::Storage(source)) => Some(&**source),
         _ => error.downcast_ref::<io::Error>(),
     };
-    match io_error.map(|source| (source.kind(), source.to_string())) {
-        Some((io::ErrorKind::InvalidData, what)) if !is_format_mismatch(&what, dir) => corrupt(what),
-        Some((io::ErrorKind::InvalidData, what)) => ErrorKind::WrongStore.because(format!("{shown}: {what}")),
-        Some((_, what)) => ErrorKind::of(&*error).because(format!("{shown}: {what}")),
-        None => error,
+    let Some(io_error) = io_error else { return error };
+
+    if is_format_mismatch(io_error) {
+        ErrorKind::WrongStore.because(format!("{shown}: {io_error}"))
+    } else if io_error.kind() == io::ErrorKind::InvalidData {
+        data_loss(dir, io_error, remedy)
+    } else {
+        ErrorKind::of(&*error).because(format!("{shown}: {io_error}"))
     }
 }
 
-fn is_format_mismatch(message: &str, dir: &Path) -> bool {
-    [Format::Log, Format::RocksDb]
-        .iter()
-        .any(|format| format.check(dir).is_err_and(|error| error.to_string() == message))
+fn data_loss(dir: &Path, damage: impl Display, remedy: &str) -> Failure {
+    ErrorKind::DataLoss.because(format!("the store in {} is corrupt: {damage}; {remedy}", dir.display()))
+}
+
+fn is_format_mismatch(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|payload| payload.is::<FormatMismatchError>())
 }
 
 #[cfg(test)]
@@ -52,6 +55,19 @@ mod tests {
     use kube_store::{Config, EmbeddedStore};
 
     use super::*;
+
+    #[tokio::test]
+    async fn store_of_another_format_is_not_reported_as_corrupt() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("state.db"), "").unwrap();
+
+        let of_engine: Failure = LogEngine::open(dir.path()).map(drop).unwrap_err().into();
+        let of_store = EmbeddedStore::open(dir.path(), Config::default()).await.map(drop).unwrap_err().into();
+        for error in [of_engine, of_store] {
+            let explained = explain(error, dir.path(), "restore");
+            assert_eq!(ErrorKind::of(&*explained), ErrorKind::WrongStore, "{explained}");
+        }
+    }
 
     #[tokio::test]
     async fn corrupt_store_error_names_file_and_remedy() {
