@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use clap::{Parser, ValueEnum};
 use ipnet::IpNet;
+use kube_cluster_compose::Failure;
 use kube_ctrl::cloud::{CloudConfig, LocalBalancers, ServiceController};
 use kube_ctrl::leader::ElectionConfig;
 use kube_ctrl::{Config, ControllerManager};
+use tokio_util::sync::CancellationToken;
 
 use crate::flags::stock_defaults::StockDefaults;
 use crate::network::accounts::ServiceAccountClients;
@@ -49,24 +51,24 @@ enum CloudProviderKind {
 /// The entry point of `cloud-controller-manager`.
 pub fn main() -> ExitCode {
     let flags = stdio::parse_or_exit::<CloudControllerManagerFlags>();
-    roles::server_main(LogSetup::server(flags.log), |shutdown| async move {
-        let client = client::from_kubeconfig(&flags.kubeconfig).await?;
-        let config = Config { controllers: Vec::new(), ..Config::default() };
-        let accounts =
-            ServiceAccountClients::new(client.clone(), client::anonymous(&flags.kubeconfig).await?);
-        let manager = ControllerManager::new(client.clone(), config);
-        let manager = manager.acting_as(move |name| accounts.client(name));
-        let manager = match flags.cloud_provider {
-            CloudProviderKind::Local => manager.with_account("service-controller", move |informers| {
-                let balancers = LocalBalancers::new(informers.get(), flags.load_balancer_cidr);
-                ServiceController::new(informers, Arc::new(balancers), &CloudConfig::default())
-            }),
-        };
+    roles::server_main(LogSetup::server(flags.log), |shutdown| run(flags, shutdown))
+}
 
-        let lease = ElectionConfig::new("cloud-controller-manager", "");
-        roles::lead_with(client, flags.leader_elect.then_some(lease), shutdown, |token| async {
-            Ok(manager.run(token).await?)
-        })
-        .await
-    })
+async fn run(flags: CloudControllerManagerFlags, shutdown: CancellationToken) -> Result<(), Failure> {
+    let client = client::from_kubeconfig(&flags.kubeconfig).await?;
+    let accounts = ServiceAccountClients::new(client.clone(), client::anonymous(&flags.kubeconfig).await?);
+
+    // The built-in controllers run in kube-controller-manager, so only the cloud's are added here.
+    let config = Config { controllers: Vec::new(), ..Config::default() };
+    let manager = ControllerManager::new(client.clone(), config).acting_as(move |name| accounts.client(name));
+    let manager = match flags.cloud_provider {
+        CloudProviderKind::Local => manager.with_account("service-controller", move |informers| {
+            let balancers = LocalBalancers::new(informers.get(), flags.load_balancer_cidr);
+            ServiceController::new(informers, Arc::new(balancers), &CloudConfig::default())
+        }),
+    };
+
+    let lease =
+        if flags.leader_elect { Some(ElectionConfig::new("cloud-controller-manager", "")) } else { None };
+    roles::lead_with(client, lease, shutdown, |token| async { Ok(manager.run(token).await?) }).await
 }

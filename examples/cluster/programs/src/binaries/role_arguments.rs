@@ -17,9 +17,12 @@ use crate::flags::{serving_flags, stock_flags};
 use crate::network::health::zpages;
 use crate::system::home;
 
+/// The flags of one component that `cluster` accepts through `--COMPONENT-arg`.
 #[derive(Debug)]
 pub struct ComponentFlagSet {
+    /// The name of the component's binary.
     pub name: &'static str,
+    /// Builds the component's parser, which also accepts the given ignored flags.
     command: fn(&[IgnoredFlag]) -> Command,
     ignored: fn() -> Vec<IgnoredFlag>,
     /// Whether the operator may set this flag of the component.
@@ -90,7 +93,10 @@ pub const PROXY: ComponentFlagSet = ComponentFlagSet {
 
 /// Parses `IP` or `IP:PORT`.
 pub fn socket_address(text: &str, default_port: u16) -> Result<SocketAddr, AddrParseError> {
-    text.parse().map(|ip| SocketAddr::new(ip, default_port)).or_else(|_| text.parse())
+    match text.parse() {
+        Ok(ip) => Ok(SocketAddr::new(ip, default_port)),
+        Err(_) => text.parse(),
+    }
 }
 
 /// Returns the `NAME` in `--NAME=VALUE`.
@@ -100,63 +106,99 @@ pub fn name(argument: &str) -> &str {
 
 /// Whether one of `arguments` overrides the argument `default`.
 pub fn overrides(arguments: &[String], default: &str) -> bool {
-    let canonical_name = |argument| match name(argument) {
+    arguments.iter().any(|argument| canonical_name(argument) == canonical_name(default))
+}
+
+/// Returns the name of an argument's flag. Flags that exclude each other have the same name.
+fn canonical_name(argument: &str) -> &str {
+    match name(argument) {
         "authorization-config" => "authorization-mode",
         other => other,
-    };
-    arguments.iter().any(|argument| canonical_name(argument) == canonical_name(default))
+    }
+}
+
+/// A reason for which an operator's argument is rejected.
+#[derive(Debug, thiserror::Error)]
+pub enum ArgumentError {
+    /// The component has no such flag. `suggestion` is empty or names the closest one.
+    #[error("{component} takes no flag {flag:?} here{suggestion}")]
+    UnknownFlag { component: &'static str, flag: String, suggestion: String },
+    /// The flag exists, but is not the operator's to set.
+    #[error("`cluster` sets {flag} itself")]
+    ReservedFlag { flag: String },
+    /// The value is a path that cannot be made absolute.
+    #[error("{0}")]
+    InvalidPath(std::io::Error),
+    /// The component's parser rejects the value.
+    #[error("{}", cause(.0))]
+    InvalidValue(clap::Error),
 }
 
 impl ComponentFlagSet {
     /// Validates `NAME=VALUE` and returns it as a command-line argument. File paths are made absolute, so
     /// that they stay valid in static pods and after restarts.
-    pub fn argument(&self, text: &str) -> Result<String, String> {
-        let command = (self.command)(&(self.ignored)());
-        let flag = name(text);
+    pub fn argument(&self, text: &str) -> Result<String, ArgumentError> {
         if text.is_empty() {
             return Ok(String::new());
         }
+
+        let command = (self.command)(&(self.ignored)());
+        let flag = name(text);
         if !command.get_arguments().any(|arg| arg.get_long() == Some(flag)) {
-            return Err(format!("{} takes no flag {flag:?} here{}", self.name, nearest(&command, flag)));
+            let suggestion = nearest(&command, flag);
+            return Err(ArgumentError::UnknownFlag {
+                component: self.name,
+                flag: flag.to_owned(),
+                suggestion,
+            });
         }
         if !(self.is_settable)(flag) {
-            return Err(format!("`cluster` sets {flag} itself"));
+            return Err(ArgumentError::ReservedFlag { flag: flag.to_owned() });
         }
+
         let argument = match self.file(text) {
-            Some(file) => format!(
-                "--{flag}={}",
-                home::expand(file)
-                    .and_then(std::path::absolute)
-                    .map_err(|error| error.to_string())?
-                    .display()
-            ),
+            Some(file) => {
+                let file =
+                    home::expand(file).and_then(std::path::absolute).map_err(ArgumentError::InvalidPath)?;
+                format!("--{flag}={}", file.display())
+            }
             None => format!("--{}", text.trim_start_matches('-')),
         };
-        match command.try_get_matches_from([self.name, &argument]) {
-            Err(error) if error.kind() != ErrorKind::MissingRequiredArgument => Err(cause(&error)),
-            _ => Ok(argument),
+
+        // The argument is checked alone, so the flags that it requires may still follow.
+        if let Err(error) = command.try_get_matches_from([self.name, &argument])
+            && error.kind() != ErrorKind::MissingRequiredArgument
+        {
+            return Err(ArgumentError::InvalidValue(error));
         }
+        Ok(argument)
     }
 
     /// Returns the path in an argument whose value is a file.
     pub fn file<'a>(&self, argument: &'a str) -> Option<&'a Path> {
-        let command = (self.command)(&[]);
         let (_, value) = argument.split_once('=')?;
-        let arg = command.get_arguments().find(|arg| arg.get_long() == Some(name(argument)))?;
         // `-` is a standard stream, and `@name` an abstract socket.
-        let is_path = !matches!(value, "" | "-") && !value.starts_with('@');
-        (arg.get_value_names()?.first()? == "FILE" && is_path).then(|| Path::new(value))
+        if matches!(value, "" | "-") || value.starts_with('@') {
+            return None;
+        }
+
+        let command = (self.command)(&[]);
+        let arg = command.get_arguments().find(|arg| arg.get_long() == Some(name(argument)))?;
+        let value_name = arg.get_value_names()?.first()?;
+        if value_name == "FILE" { Some(Path::new(value)) } else { None }
     }
 
     /// Parses the arguments and warns about those that have no effect.
     pub fn read<F: FromArgMatches>(&self, arguments: &[String]) -> Result<F, Failure> {
         let ignored = (self.ignored)();
-        let given = arguments.iter().map(String::as_str).filter(|argument| !argument.is_empty());
         let command = (self.command)(&ignored);
-        let matches = command.clone().try_get_matches_from([self.name].into_iter().chain(given));
-        let matches = matches
+        let given = arguments.iter().map(String::as_str).filter(|argument| !argument.is_empty());
+        let matches = command
+            .clone()
+            .try_get_matches_from(std::iter::once(self.name).chain(given))
             .map_err(|error| format!("--{}-arg: {}", self.name, cause(&error)))
             .with_kind(failure::ErrorKind::InvalidConfig)?;
+
         zpages::record(self.name, &command, &matches);
         stock_flags::warn_ignored(&ignored, &matches);
         Ok(F::from_arg_matches(&matches)?)

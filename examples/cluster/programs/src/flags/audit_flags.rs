@@ -1,6 +1,6 @@
 //! The API server's `--audit-*` flags, as upstream defines them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
@@ -12,6 +12,18 @@ use kube_api::audit::{
 use kube_api::internal::VersionedLogDefaults;
 use kube_api_values::duration;
 use kube_cluster_compose::Failure;
+
+use super::files::in_file;
+
+/// The retention of rotated audit logs from Kubernetes 1.36 on, unless a flag sets it.
+const DEFAULT_MAX_AGE_DAYS: u32 = 366;
+const DEFAULT_MAX_BACKUPS: usize = 100;
+
+/// The throttle that `--audit-*-batch-throttle-enable` gives a backend that has none by default.
+const DEFAULT_THROTTLE_QPS: f64 = 10.0;
+const DEFAULT_THROTTLE_BURST: u32 = 15;
+
+const MEGABYTE: u64 = 1024 * 1024;
 
 /// An audit policy and the sink that receives its events.
 pub type AuditPolicyAndSink = (Policy, Arc<dyn AuditSink>);
@@ -102,11 +114,20 @@ macro_rules! delivery {
                 delivery.buffer_events = self.buffer.unwrap_or(delivery.buffer_events);
                 delivery.batch_events = self.batch.unwrap_or(delivery.batch_events);
                 delivery.batch_wait = self.wait.map_or(delivery.batch_wait, SignedDuration::unsigned_abs);
-                let Throttle { per_second, burst, .. } = delivery.throttle.unwrap_or(Throttle::new(10.0, 15));
-                let throttle = Throttle::new(self.qps.unwrap_or(per_second), self.burst.unwrap_or(burst));
-                delivery.throttle = self.throttle.unwrap_or(delivery.throttle.is_some()).then_some(throttle);
-                let truncation = Truncation::new(self.event_bytes, self.batch_bytes);
-                delivery.truncation = self.truncate.then_some(truncation);
+                delivery.throttle = self.throttle_or(delivery.throttle);
+                delivery.truncation =
+                    if self.truncate { Some(Truncation::new(self.event_bytes, self.batch_bytes)) } else { None };
+            }
+
+            /// Applies the throttle flags to the backend's default throttle.
+            fn throttle_or(&self, default: Option<Throttle>) -> Option<Throttle> {
+                let is_enabled = self.throttle.unwrap_or(default.is_some());
+                if !is_enabled {
+                    return None;
+                }
+
+                let default = default.unwrap_or(Throttle::new(DEFAULT_THROTTLE_QPS, DEFAULT_THROTTLE_BURST));
+                Some(Throttle::new(self.qps.unwrap_or(default.per_second), self.burst.unwrap_or(default.burst)))
             }
         }
     };
@@ -125,29 +146,30 @@ impl AuditFlags {
         self.open_with(&self.versioned_defaults())
     }
 
-    /// Returns what the flags mean from Kubernetes 1.36 on.
+    /// Returns the log defaults that apply from Kubernetes 1.36 on.
     pub(crate) fn versioned_defaults(&self) -> VersionedLogDefaults {
+        // A flag that is given applies in every version, so it turns the default off, which is what 0 means.
         let mut defaults = VersionedLogDefaults::default();
-        defaults.max_age_days = self.audit_log_maxage.map_or(366, |_| 0);
-        defaults.max_backups = self.audit_log_maxbackup.map_or(100, |_| 0);
+        defaults.max_age_days = if self.audit_log_maxage.is_some() { 0 } else { DEFAULT_MAX_AGE_DAYS };
+        defaults.max_backups = if self.audit_log_maxbackup.is_some() { 0 } else { DEFAULT_MAX_BACKUPS };
         defaults.never_rotates = self.audit_log_maxsize == 0;
         defaults
     }
 
+    /// Like [`open`](Self::open), with defaults whose Kubernetes version the caller can set later.
     pub(crate) fn open_with(
         &self,
         defaults: &VersionedLogDefaults,
     ) -> Result<Option<AuditPolicyAndSink>, Failure> {
         let Some(path) = &self.audit_policy_file else { return Ok(None) };
-        let policy_error =
-            |error: &dyn std::fmt::Display| format!("loading audit policy file: {}: {error}", path.display());
-        let text = kube_shared_base::text::read(path).map_err(|error| policy_error(&error))?;
-        let policy = Policy::from_yaml(&text).map_err(|error| policy_error(&error))?;
+        let policy = read_policy(path)
+            .map_err(|error| format!("loading audit policy file: {}: {error}", path.display()))?;
+
         let mut sinks: Vec<Arc<dyn AuditSink>> = Vec::new();
         if let Some(path) = &self.audit_log_path {
             let mut config = self.log_config(path);
             config.versioned = defaults.clone();
-            sinks.push(log(config).map_err(|error| format!("{}: {error}", path.display()))?);
+            sinks.push(log(config).map_err(|error| in_file(path, error))?);
         }
         if let Some(path) = &self.audit_webhook_config_file {
             let mut config = WebhookConfig::new(path);
@@ -155,21 +177,31 @@ impl AuditFlags {
             self.webhook.apply(&mut config.delivery);
             sinks.push(webhook(&config)?);
         }
-        Ok((!sinks.is_empty()).then(|| (policy, Arc::new(sinks) as Arc<dyn AuditSink>)))
+
+        if sinks.is_empty() {
+            return Ok(None);
+        }
+        let sink: Arc<dyn AuditSink> = Arc::new(sinks);
+        Ok(Some((policy, sink)))
     }
 
-    fn log_config(&self, path: &std::path::Path) -> LogConfig {
+    fn log_config(&self, path: &Path) -> LogConfig {
         let mut config = LogConfig::new(path);
         config.format = self.audit_log_format;
         config.max_age_days = self.audit_log_maxage.unwrap_or_default();
         config.max_backups = self.audit_log_maxbackup.unwrap_or_default();
         if self.audit_log_maxsize > 0 {
-            config.max_bytes = self.audit_log_maxsize.saturating_mul(1024 * 1024);
+            config.max_bytes = self.audit_log_maxsize.saturating_mul(MEGABYTE);
         }
         config.compress = self.audit_log_compress;
         self.log.apply(&mut config.delivery);
         config
     }
+}
+
+fn read_policy(path: &Path) -> Result<Policy, Failure> {
+    let text = kube_shared_base::text::read(path)?;
+    Ok(Policy::from_yaml(&text)?)
 }
 
 #[cfg(test)]

@@ -13,6 +13,8 @@ use kube_api::auth::{
 use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 
+use super::files::{in_file, read_text};
+
 /// Flags that configure the API server's authorizers.
 #[derive(Debug, Args)]
 pub struct AuthorizationFlags {
@@ -57,38 +59,46 @@ impl AuthorizationFlags {
     /// Returns the authorizers of `--authorization-mode`, in order.
     fn steps(&self) -> Result<Vec<AuthorizationStep>, Failure> {
         let modes = &self.authorization_mode;
-        if let Some((_, duplicate)) = modes.iter().enumerate().find(|(at, mode)| modes[..*at].contains(mode))
-        {
-            return Err(format!("authorization-mode {duplicate:?} is specified more than once").into());
+        for (index, mode) in modes.iter().enumerate() {
+            if modes[..index].contains(mode) {
+                return Err(format!("authorization-mode {mode:?} is specified more than once").into());
+            }
         }
+
+        // A file without its mode would be ignored silently.
         if self.authorization_webhook_config_file.is_some() && !modes.iter().any(|mode| mode == "Webhook") {
             return Err("cannot specify --authorization-webhook-config-file without mode Webhook".into());
         }
         if self.authorization_policy_file.is_some() && !modes.iter().any(|mode| mode == "ABAC") {
             return Err("cannot specify --authorization-policy-file without mode ABAC".into());
         }
-        let step = |mode: &String| match mode.as_str() {
+
+        modes.iter().map(|mode| self.authorizer(mode)).collect()
+    }
+
+    fn authorizer(&self, mode: &str) -> Result<AuthorizationStep, Failure> {
+        match mode {
             "ABAC" => self.abac_authorizer(),
             "Webhook" => self.webhook_authorizer(),
-            mode => Ok(mode.parse::<AuthorizationMode>()?.into()),
-        };
-        modes.iter().map(step).collect()
+            _ => Ok(mode.parse::<AuthorizationMode>()?.into()),
+        }
     }
 
     fn abac_authorizer(&self) -> Result<AuthorizationStep, Failure> {
-        let path = self.authorization_policy_file.as_ref();
-        let path = path.ok_or("authorization-mode ABAC's authorization policy file not passed")?;
-        let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-        let lines = kube_shared_base::text::read(path).map_err(|error| with_path(&error))?;
-        let policy: Arc<dyn Authorizer> =
-            Arc::new(AbacAuthorizer::from_lines(&lines).map_err(|error| with_path(&error))?);
-        Ok(policy.into())
+        let Some(path) = &self.authorization_policy_file else {
+            return Err("authorization-mode ABAC's authorization policy file not passed".into());
+        };
+
+        let abac = AbacAuthorizer::from_lines(&read_text(path)?).map_err(|error| in_file(path, error))?;
+        let abac: Arc<dyn Authorizer> = Arc::new(abac);
+        Ok(abac.into())
     }
 
     fn webhook_authorizer(&self) -> Result<AuthorizationStep, Failure> {
-        let kubeconfig = self.authorization_webhook_config_file.as_ref();
-        let kubeconfig =
-            kubeconfig.ok_or("authorization-mode Webhook's authorization config file not passed")?;
+        let Some(kubeconfig) = &self.authorization_webhook_config_file else {
+            return Err("authorization-mode Webhook's authorization config file not passed".into());
+        };
+
         let mut settings = WebhookSettings::default();
         settings.version = self.authorization_webhook_version;
         settings.authorized_time = self.authorization_webhook_cache_authorized_ttl.try_into()?;

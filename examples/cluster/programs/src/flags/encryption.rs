@@ -30,16 +30,21 @@ pub struct EncryptionFlags {
 impl EncryptionFlags {
     /// Converts these flags back to `NAME=VALUE` arguments.
     pub fn arguments(&self) -> impl Iterator<Item = String> + use<> {
-        let name = "encryption-provider-config";
-        let all = [
-            self.encryption_provider_config.as_ref().map(|file| format!("{name}={}", file.display())),
-            self.encryption_provider_config_automatic_reload
-                .map(|is_on| format!("{name}-automatic-reload={is_on}")),
-            self.encryption_provider_config_reload_interval
-                .map(|time| format!("{name}-reload-interval={}", duration::format(time))),
-            self.allow_undecryptable_objects.then(|| "allow-undecryptable-objects".to_owned()),
-        ];
-        all.into_iter().flatten()
+        let mut arguments = Vec::new();
+        if let Some(file) = &self.encryption_provider_config {
+            arguments.push(format!("encryption-provider-config={}", file.display()));
+        }
+        if let Some(is_on) = self.encryption_provider_config_automatic_reload {
+            arguments.push(format!("encryption-provider-config-automatic-reload={is_on}"));
+        }
+        if let Some(interval) = self.encryption_provider_config_reload_interval {
+            let interval = duration::format(interval);
+            arguments.push(format!("encryption-provider-config-reload-interval={interval}"));
+        }
+        if self.allow_undecryptable_objects {
+            arguments.push("allow-undecryptable-objects".to_owned());
+        }
+        arguments.into_iter()
     }
 
     /// Configures encryption at rest on the API server builder.
@@ -49,11 +54,13 @@ impl EncryptionFlags {
     pub async fn apply(&self, mut builder: Builder) -> Result<Builder, Failure> {
         builder.config_mut().require_decryptable = !self.allow_undecryptable_objects;
         let Some(path) = &self.encryption_provider_config else { return Ok(builder) };
-        let encryption = Encryption::open(path).await?;
-        Ok(builder.encryption(match self.encryption_provider_config_reload_interval {
-            Some(interval) => encryption.reloading_every(interval.unsigned_abs()),
-            None if self.encryption_provider_config_automatic_reload == Some(true) => encryption.reloading(),
-            None => encryption,
-        }))
+
+        let mut encryption = Encryption::open(path).await?;
+        if let Some(interval) = self.encryption_provider_config_reload_interval {
+            encryption = encryption.reloading_every(interval.unsigned_abs());
+        } else if self.encryption_provider_config_automatic_reload == Some(true) {
+            encryption = encryption.reloading();
+        }
+        Ok(builder.encryption(encryption))
     }
 }

@@ -13,6 +13,7 @@ pub(crate) mod component_gates;
 pub mod defaulted;
 pub mod encryption;
 pub mod etcd_flags;
+pub(crate) mod files;
 pub mod serving_flags;
 pub(crate) mod stock_defaults;
 pub mod stock_flags;

@@ -13,6 +13,7 @@ use kube_cluster_compose::Failure;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::flags::files::read_text;
 use crate::flags::tls_flags::TlsFlags;
 use crate::network::client;
 use crate::network::health::{DelegatedAuth, Endpoint, Health, warn_not_serving};
@@ -82,6 +83,7 @@ impl ServingFlags {
     pub async fn gate(&self) -> Result<DelegatedAuth, Failure> {
         let authz_client = match &self.authorization_kubeconfig {
             Some(path) => Some(client::from_kubeconfig(path).await?),
+            // Outside a pod there is no in-cluster configuration, which the warning below covers.
             None => client::connect(None, None).await.ok(),
         };
 
@@ -103,16 +105,15 @@ impl ServingFlags {
             None => authz_client.clone(),
         };
         let client_ca = match &self.client_ca_file {
-            Some(path) => Some(
-                kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()))?,
-            ),
+            Some(path) => Some(read_text(path)?),
             None => fetch_client_ca(&authn_client).await,
         };
-        let gate = DelegatedAuth::new(authn_client, authz_client);
-        Ok(match client_ca {
-            Some(client_ca) => gate.trusting(client_ca),
-            None => gate,
-        })
+
+        let mut gate = DelegatedAuth::new(authn_client, authz_client);
+        if let Some(client_ca) = client_ca {
+            gate = gate.trusting(client_ca);
+        }
+        Ok(gate)
     }
 
     /// Serves until `shutdown`. `port` is upstream's default. Unless `--secure-port` is set, a failure to
@@ -129,13 +130,15 @@ impl ServingFlags {
         };
         let is_port_explicit = self.secure_port.is_some();
         let limits = self.tls.limits();
+
         async move {
-            let served = health.serve_with_tls_limits(endpoint, &limits, shutdown).await;
-            if is_port_explicit {
-                return served;
+            match health.serve_with_tls_limits(endpoint, &limits, shutdown).await {
+                Err(error) if !is_port_explicit => {
+                    warn_not_serving(error);
+                    Ok(())
+                }
+                result => result,
             }
-            served.unwrap_or_else(warn_not_serving);
-            Ok(())
         }
     }
 }

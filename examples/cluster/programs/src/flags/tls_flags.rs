@@ -42,17 +42,28 @@ pub fn kubelet_limits(config: &kube_node::Config) -> TlsLimits {
     limits
 }
 
-/// Accepts any `TLS_` name, because upstream's lists also include cipher suites that are unsupported here.
-fn parse_cipher_suite(name: &str) -> Result<String, String> {
-    match name.is_empty() || name.starts_with("TLS_") {
-        true => Ok(name.to_owned()),
-        false => Err(format!("Cipher suite {name} not supported or doesn't exist")),
-    }
+/// An invalid value of a TLS flag.
+#[derive(Debug, thiserror::Error)]
+enum TlsFlagError {
+    #[error("Cipher suite {0} not supported or doesn't exist")]
+    UnknownCipherSuite(String),
+    #[error("curve preference {0} is not one of {known:?}", known = CURVES)]
+    UnknownCurve(String),
 }
 
-fn parse_curve(number: &str) -> Result<u16, String> {
-    let curve = number.parse().ok().filter(|curve| CURVES.contains(curve));
-    curve.ok_or_else(|| format!("curve preference {number} is not one of {CURVES:?}"))
+/// Accepts any `TLS_` name, because upstream's lists also include cipher suites that are unsupported here.
+fn parse_cipher_suite(name: &str) -> Result<String, TlsFlagError> {
+    if !name.is_empty() && !name.starts_with("TLS_") {
+        return Err(TlsFlagError::UnknownCipherSuite(name.to_owned()));
+    }
+    Ok(name.to_owned())
+}
+
+fn parse_curve(number: &str) -> Result<u16, TlsFlagError> {
+    match number.parse::<u16>() {
+        Ok(curve) if CURVES.contains(&curve) => Ok(curve),
+        _ => Err(TlsFlagError::UnknownCurve(number.to_owned())),
+    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The authentication flags of kube-apiserver.
 
-use std::path::{Path, PathBuf};
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,10 @@ use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 
 use crate::flags::authorizers;
+use crate::flags::files::{in_file, read_text};
+
+/// The allowed values of `--service-account-max-token-expiration`, in seconds.
+const MAX_TOKEN_EXPIRATION_SECONDS: RangeInclusive<u64> = 3600..=1 << 32;
 
 /// The flags for token authentication and anonymous access.
 #[derive(Debug, Args)]
@@ -98,14 +103,6 @@ struct OidcFlags {
     oidc_required_claim: Vec<String>,
 }
 
-fn read(path: &Path) -> Result<String, Failure> {
-    kube_shared_base::text::read(path).map_err(|error| in_file(path, &error))
-}
-
-fn in_file(path: &Path, error: &dyn std::fmt::Display) -> Failure {
-    format!("{}: {error}", path.display()).into()
-}
-
 impl UserFlags {
     /// Returns the issuer of new service account tokens.
     pub fn issuer(&self) -> String {
@@ -118,8 +115,10 @@ impl UserFlags {
 
     /// Returns the accepted token audiences, which default to the issuers.
     pub fn audiences(&self) -> Vec<String> {
-        let given = !self.api_audiences.is_empty();
-        if given { &self.api_audiences } else { &self.service_account_issuer }.clone()
+        if self.api_audiences.is_empty() {
+            return self.service_account_issuer.clone();
+        }
+        self.api_audiences.clone()
     }
 
     /// Builds the authentication config. Anonymous access is disabled if `steps` includes the `AlwaysAllow`
@@ -131,14 +130,17 @@ impl UserFlags {
         let mut authentication = Authentication::default();
         authentication.bootstrap_tokens = self.enable_bootstrap_token_auth;
         self.configure_service_accounts(&mut authentication)?;
+
         if self.anonymous_auth == Some(false) {
             authentication.anonymous = Anonymous::Nowhere;
         } else if authorizers::has(steps, AuthorizationMode::AlwaysAllow) {
+            // Otherwise anybody who can reach the port could do anything.
             tracing::warn!("anonymous authentication is disabled with the AlwaysAllow authorizer");
             authentication.anonymous = Anonymous::Nowhere;
         }
+
         if let Some(path) = &self.token_auth_file {
-            let tokens = StaticTokens::from_csv(&read(path)?).map_err(|error| in_file(path, &error))?;
+            let tokens = StaticTokens::from_csv(&read_text(path)?).map_err(|error| in_file(path, error))?;
             authentication.tokens.push(Arc::new(tokens));
         }
         if let Some(users) = self.oidc.authenticator(&self.service_account_issuer)? {
@@ -156,15 +158,18 @@ impl UserFlags {
     fn configure_service_accounts(&self, authentication: &mut Authentication) -> Result<(), Failure> {
         let accounts = &mut authentication.service_accounts;
         accounts.keys =
-            self.service_account_key_file.iter().map(|path| read(path)).collect::<Result<_, _>>()?;
+            self.service_account_key_file.iter().map(|path| read_text(path)).collect::<Result<_, _>>()?;
+        // The first issuer is configured separately, as the one that issues tokens.
         accounts.issuers = self.service_account_issuer.iter().skip(1).cloned().collect();
         accounts.jwks_uri.clone_from(&self.service_account_jwks_uri);
-        accounts.signing_endpoint =
-            self.service_account_signing_endpoint.clone().filter(|_| self.has_external_signer());
         accounts.extended = self.service_account_extend_token_expiration;
+        if self.has_external_signer() {
+            accounts.signing_endpoint.clone_from(&self.service_account_signing_endpoint);
+        }
+
         if let Some(max_expiration) = self.service_account_max_token_expiration {
             let max_expiration = Duration::try_from(max_expiration)?;
-            if !(3600..=1 << 32).contains(&max_expiration.as_secs()) {
+            if !MAX_TOKEN_EXPIRATION_SECONDS.contains(&max_expiration.as_secs()) {
                 return Err(
                     "the service-account-max-token-expiration must be between 1 hour and 2^32 seconds".into(),
                 );
@@ -190,11 +195,15 @@ impl UserFlags {
 
 impl OidcFlags {
     fn authenticator(&self, service_account_issuers: &[String]) -> Result<Option<OidcUsers>, Failure> {
-        let Some((url, client)) = self.oidc_issuer_url.as_ref().zip(self.oidc_client_id.as_ref()) else {
+        let (Some(url), Some(client_id)) = (&self.oidc_issuer_url, &self.oidc_client_id) else {
             return Ok(None);
         };
-        let mut provider = ClassicProvider::new(url, client);
-        provider.ca_pem = self.oidc_ca_file.as_deref().map(read).transpose()?.unwrap_or_default();
+
+        let mut provider = ClassicProvider::new(url, client_id);
+        provider.ca_pem = match &self.oidc_ca_file {
+            Some(path) => read_text(path)?,
+            None => String::new(),
+        };
         provider.username_claim.clone_from(&self.oidc_username_claim);
         provider.username_prefix.clone_from(&self.oidc_username_prefix);
         provider.groups_claim.clone_from(&self.oidc_groups_claim);

@@ -28,37 +28,60 @@ pub(crate) async fn serve<E: Engine>(
 ) -> Result<(), Failure> {
     // Peer connections must stay up until the last client request has been answered.
     let stop = CancellationToken::new();
-    let _stop = stop.clone().drop_guard();
-    let tls = settings.peer_tls()?.map(|files| tls::watch_client(files, stop.clone())).transpose()?;
-    let peers = listen(&settings, &stop)?;
+    let _stop_guard = stop.clone().drop_guard();
+    let tls = match settings.peer_tls()? {
+        Some(files) => Some(tls::watch_client(files, stop.clone())?),
+        None => None,
+    };
+    let peer_listeners = listen_for_peers(&settings, &stop)?;
+
+    let data_dir = settings.data_dir();
     let disk = Some(engine.metrics());
-    let member = GroupMember::open(engine, &settings.origin(), raft_config(&settings)?, tls).await;
-    if member.as_ref().is_err_and(|error| error.is::<MemberRemovedError>()) {
-        MemberRemovedError::mark(&settings.data_dir())?;
-    }
-    let member = member
-        .map_err(|error| corruption::explain(error, &settings.data_dir(), corruption::REJOIN_OR_RESTORE))?;
+    let member = match GroupMember::open(engine, &settings.origin(), raft_config(&settings)?, tls).await {
+        Ok(member) => member,
+        Err(error) => {
+            if error.is::<MemberRemovedError>() {
+                MemberRemovedError::mark(&data_dir)?;
+            }
+            return Err(corruption::explain(error, &data_dir, corruption::REJOIN_OR_RESTORE));
+        }
+    };
     let was_removed = member.removal_check();
-    let split_listener = |ListenerWithTls { listener, tls, file }| (BoundListener { listener, tls }, file);
-    let (peers, _files): (Vec<_>, Vec<_>) = peers.into_iter().map(split_listener).unzip();
+
+    // Dropping a socket file's guard removes the file, so the guards are kept while the member runs.
+    let mut peers = Vec::new();
+    let mut socket_files = Vec::new();
+    for ListenerWithTls { listener, tls, file } in peer_listeners {
+        peers.push(BoundListener { listener, tls });
+        socket_files.push(file);
+    }
+
     let config = ServerConfig { disk, ..server::server_config(&settings)? };
     member.run(config, peers, |server| server::serve_clients(server, clients, shutdown)).await?;
-    if was_removed() { MemberRemovedError::mark(&settings.data_dir()) } else { Ok(()) }
+
+    // The marker keeps a removed member from starting again with its old data.
+    if was_removed() {
+        MemberRemovedError::mark(&data_dir)?;
+    }
+    Ok(())
 }
 
-fn listen(settings: &EtcdSettings, stop: &CancellationToken) -> Result<Vec<ListenerWithTls>, Failure> {
+fn listen_for_peers(
+    settings: &EtcdSettings,
+    stop: &CancellationToken,
+) -> Result<Vec<ListenerWithTls>, Failure> {
     let urls = match settings.listen_peer_urls.as_slice() {
         [] => vec![DEFAULT_PEER_URL.to_owned()],
         urls => urls.to_vec(),
     };
-    let tls = |stop| {
-        let files = settings.peer_tls()?;
-        tls::watch_server(
-            files.ok_or("TLS key/cert (--peer-cert-file, --peer-key-file) must be provided for a peer url with HTTPS scheme")?,
-            stop,
-        )
-    };
-    listen::listen(settings, &urls, tls, stop)
+    listen::listen(settings, &urls, peer_tls_files, stop)
+}
+
+fn peer_tls_files(settings: &EtcdSettings) -> Result<tls::TlsFiles, Failure> {
+    let files = settings.peer_tls()?.ok_or(
+        "TLS key/cert (--peer-cert-file, --peer-key-file) must be provided for a peer url with HTTPS scheme",
+    )?;
+    Ok(files)
 }
 
 fn raft_config(settings: &EtcdSettings) -> Result<RaftConfig, Failure> {

@@ -36,25 +36,31 @@ impl Drop for SocketFile {
 }
 
 /// Binds all URLs up front, so that an address in use is reported immediately.
-pub(crate) fn listen(
+///
+/// `tls_files` is called only if a URL uses TLS, so it may fail if no certificate is configured.
+pub(super) fn listen(
     settings: &EtcdSettings,
     urls: &[String],
-    tls: impl Fn(CancellationToken) -> Result<tls::TlsConfigReceiver, Failure>,
+    tls_files: fn(&EtcdSettings) -> Result<tls::TlsFiles, Failure>,
     shutdown: &CancellationToken,
 ) -> Result<Vec<ListenerWithTls>, Failure> {
     let mut listeners = Vec::new();
-    let mut current = None;
+    let mut shared_tls = None;
     for url in urls {
         let address = flags::address(url)?;
         let (listener, file) = bind(address.bind_address, settings.socket_reuse_port)
             .map_err(|error| format!("{url}: {error}"))?;
-        if let Some(SocketFile(path)) = file.as_ref().filter(|_| settings.private_sockets) {
+        if settings.private_sockets
+            && let Some(SocketFile(path)) = &file
+        {
             fs::set_permissions(path, fs::Permissions::from_mode(0o600))?;
         }
-        if address.is_secure && current.is_none() {
-            current = Some(tls(shutdown.clone())?);
+
+        // All TLS listeners share one configuration, and so one task that reloads it.
+        if address.is_secure && shared_tls.is_none() {
+            shared_tls = Some(tls::watch_server(tls_files(settings)?, shutdown.clone())?);
         }
-        let tls = current.clone().filter(|_| address.is_secure);
+        let tls = if address.is_secure { shared_tls.clone() } else { None };
         listeners.push(ListenerWithTls { listener, tls, file });
     }
     Ok(listeners)

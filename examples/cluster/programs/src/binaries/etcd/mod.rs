@@ -36,14 +36,18 @@ pub fn kube_store() -> ExitCode {
 }
 
 fn run(defaults: EtcdSettings) -> ExitCode {
-    let args = || std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned());
-    if args().next().is_some_and(|first| first == "snapshot") {
+    // The subcommand is parsed by clap, whereas the server's flags follow the syntax of Go's `flag` package.
+    if std::env::args_os().nth(1).is_some_and(|first| first == "snapshot") {
         let command = stdio::parse_or_exit::<snapshot::SnapshotArgs>();
         return roles::main(|_| snapshot::run(command));
     }
+
+    // `std::env::args` and `std::env::vars` would panic on anything that is not UTF-8.
+    let args = std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned());
     let env = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    match flags::read(defaults, args(), env) {
+
+    match flags::read(defaults, args, env) {
         Ok(EtcdCliAction::Serve(parsed)) => serve(*parsed),
         Ok(EtcdCliAction::Help) => print_output(&flags::usage()),
         Ok(EtcdCliAction::Version) => print_output(&format!(
@@ -58,11 +62,14 @@ fn run(defaults: EtcdSettings) -> ExitCode {
 fn serve(parsed: ParsedSettings) -> ExitCode {
     let ParsedSettings { settings, notes } = parsed;
     if let Err(error) = settings.redirect_log() {
-        return report_flag_error(&FlagError::Value(error.to_string()));
+        return report_invalid_flags(&error);
     }
+
     let log = LogSetup::server(LogFlags { log_level: None, log_format: settings.log_format });
     roles::server_main(log.or_level(settings.log_level), |shutdown| {
-        notes.iter().for_each(|note| tracing::warn!("{note}"));
+        for note in &notes {
+            tracing::warn!("{note}");
+        }
         server::serve(settings, shutdown)
     })
 }
@@ -72,15 +79,16 @@ fn print_output(text: &str) -> ExitCode {
     stdio::exit_status().into()
 }
 
-fn report_flag_error(flag_error: &FlagError) -> ExitCode {
-    match flag_error {
-        FlagError::Usage(reason) => {
-            stdio::eprint_line(format!("{reason}\n{}", flags::usage()));
-            ExitCode::from(USAGE_EXIT_CODE)
-        }
-        FlagError::Value(reason) => {
-            stdio::eprint_line(format!("error: failed to verify flags: {reason}"));
-            ExitCode::FAILURE
-        }
+fn report_flag_error(error: &FlagError) -> ExitCode {
+    if !error.is_usage_error() {
+        return report_invalid_flags(error);
     }
+
+    stdio::eprint_line(format!("{error}\n{}", flags::usage()));
+    ExitCode::from(USAGE_EXIT_CODE)
+}
+
+fn report_invalid_flags(error: &dyn std::fmt::Display) -> ExitCode {
+    stdio::eprint_line(format!("error: failed to verify flags: {error}"));
+    ExitCode::FAILURE
 }

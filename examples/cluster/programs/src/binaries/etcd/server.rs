@@ -38,16 +38,11 @@ pub(crate) struct Listeners {
 /// Fails if the store or a listener fails.
 pub(crate) async fn serve(settings: EtcdSettings, shutdown: CancellationToken) -> Result<(), Failure> {
     settings.generate_certificates((ServerConfig::default().clock)())?;
-    let tls = |stop| {
-        let files = settings.client_tls()?.ok_or(
-            "TLS key/cert (--cert-file, --key-file) must be provided for a client url with HTTPS scheme",
-        )?;
-        tls::watch_server(files, stop)
-    };
     let listeners = Listeners {
-        clients: listen(&settings, &settings.listen_client_urls, tls, &shutdown)?,
-        metrics: listen(&settings, &settings.listen_metrics_urls, tls, &shutdown)?,
+        clients: listen(&settings, &settings.listen_client_urls, client_tls_files, &shutdown)?,
+        metrics: listen(&settings, &settings.listen_metrics_urls, client_tls_files, &shutdown)?,
     };
+
     match settings.engine {
         EngineKind::Embedded => serve_on(settings, LogEngine::open, listeners, shutdown).await,
         #[cfg(feature = "rocksdb")]
@@ -63,6 +58,13 @@ pub(crate) async fn serve(settings: EtcdSettings, shutdown: CancellationToken) -
             serve_clients(server, listeners, shutdown).await
         }
     }
+}
+
+fn client_tls_files(settings: &EtcdSettings) -> Result<tls::TlsFiles, Failure> {
+    let files = settings.client_tls()?.ok_or(
+        "TLS key/cert (--cert-file, --key-file) must be provided for a client url with HTTPS scheme",
+    )?;
+    Ok(files)
 }
 
 /// Opens the storage engine in the data directory and serves it as a cluster member or a standalone store.
@@ -82,14 +84,16 @@ async fn serve_on<E: Engine>(
         .into());
     }
     make_private(&dir)?;
-    let explain = |error: Failure| corruption::explain(error, &dir, corruption::REJOIN_OR_RESTORE);
+
     let opened = tokio::task::spawn_blocking({
         let dir = dir.clone();
         move || open(&dir)
     });
-    let mut engine = InstrumentedEngine::new(opened.await?.map_err(|error| explain(error.into()))?);
-    MemberRemovedError::check(&settings.data_dir())?;
-    let is_member = RaftStore::identity(&engine).map_err(|error| explain(error.into()))?.is_some();
+    let engine = opened.await?.map_err(|error| explain(error, &dir))?;
+    let mut engine = InstrumentedEngine::new(engine);
+    MemberRemovedError::check(&dir)?;
+
+    let is_member = RaftStore::identity(&engine).map_err(|error| explain(error, &dir))?.is_some();
     if is_member && settings.force_new_cluster {
         let removed = force_new_cluster(&mut engine, None)?.len();
         tracing::warn!(
@@ -97,28 +101,43 @@ async fn serve_on<E: Engine>(
             "forced a new cluster; start without --force-new-cluster before adding members"
         );
     }
+
+    // A data directory that belongs to a cluster member stays one, even if the peer flags are gone.
     if settings.is_clustered() || is_member {
         return group::serve(settings, engine, listeners, shutdown).await;
     }
+
     let disk = Some(engine.metrics());
     let store = EmbeddedStore::with_engine(engine, config(&settings)?).await;
-    let store = Arc::new(store.map_err(|error| explain(error.into()))?);
+    let store = Arc::new(store.map_err(|error| explain(error, &dir))?);
     let config = ServerConfig { disk, ..server_config(&settings)? };
+    let server = EtcdServer::with_config(store.clone(), config);
     tokio::select! {
-        served = serve_clients(EtcdServer::with_config(store.clone(), config), listeners, shutdown) => served,
-        error = store.failed() => Err(explain(error.into())),
+        served = serve_clients(server, listeners, shutdown) => served,
+        error = store.failed() => Err(explain(error, &dir)),
     }
+}
+
+/// Adds the data directory to an error of the store, and the remedy if the store is corrupt.
+fn explain(error: impl Into<Failure>, dir: &Path) -> Failure {
+    corruption::explain(error, dir, corruption::REJOIN_OR_RESTORE)
 }
 
 /// The interval between checkpoints of leases' remaining TTL, if enabled. Matches etcd.
 const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 
+/// Returns the configuration of the store.
 pub(crate) fn config(settings: &EtcdSettings) -> Result<Config, Failure> {
     let mut auto_compaction = settings.auto_compaction()?;
+
     // As in etcd, the size of the history is no reason to compact it, unless the cluster asks for that.
     let mut defaults = Config { max_history_bytes: u64::MAX, pack: false, ..Config::default() };
     if settings.has_cluster_limits() {
-        defaults = kube_cluster_compose::store::config(Some(settings.quota()).filter(|quota| *quota > 0));
+        let fixed_quota = match settings.quota() {
+            0 => None,
+            bytes => Some(bytes),
+        };
+        defaults = kube_cluster_compose::store::config(fixed_quota);
         if auto_compaction == AutoCompaction::Off {
             auto_compaction = AutoCompaction::Size;
         }
@@ -158,9 +177,13 @@ fn read_jwt_key(method: &str, file: &Path) -> Result<Vec<u8>, Failure> {
     key.map_err(|error| format!("{}: {error}", file.display()).into())
 }
 
+/// Returns the configuration of the etcd API server.
 pub(crate) fn server_config(settings: &EtcdSettings) -> Result<ServerConfig, Failure> {
     let idle = settings.grpc_keepalive_interval;
     let timeout = settings.grpc_keepalive_timeout;
+    let keepalive =
+        if idle.is_zero() || timeout.is_zero() { None } else { Some(Keepalive { idle, timeout }) };
+
     Ok(ServerConfig {
         member: Member {
             name: settings.name.clone(),
@@ -178,20 +201,23 @@ pub(crate) fn server_config(settings: &EtcdSettings) -> Result<ServerConfig, Fai
         slow: settings.warning_apply_duration,
         extensive_metrics: settings.extensive_metrics,
         json_gateway: settings.json_gateway,
-        keepalive: (!idle.is_zero() && !timeout.is_zero()).then_some(Keepalive { idle, timeout }),
+        keepalive,
         ..ServerConfig::default()
     })
 }
 
+/// Serves on all listeners until `shutdown`, or until one of them fails.
 pub(crate) async fn serve_clients(
     server: EtcdServer,
     listeners: Listeners,
     shutdown: CancellationToken,
 ) -> Result<(), Failure> {
     let mut serving = JoinSet::new();
-    let mut files = Vec::new();
+    // Dropping a socket file's guard removes the file, so the guards are kept until serving ends.
+    let mut socket_files = Vec::new();
+
     for ListenerWithTls { listener, tls, file } in listeners.clients {
-        files.extend(file);
+        socket_files.push(file);
         let server = server.clone();
         let shutdown = shutdown.clone();
         serving.spawn(async move {
@@ -202,9 +228,10 @@ pub(crate) async fn serve_clients(
         });
     }
     for ListenerWithTls { listener, tls, file } in listeners.metrics {
-        files.extend(file);
+        socket_files.push(file);
         serving.spawn(server.clone().serve_pages(listener, tls, shutdown.clone()));
     }
+
     while let Some(result) = serving.join_next().await {
         result??;
     }

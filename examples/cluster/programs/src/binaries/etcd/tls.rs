@@ -3,7 +3,7 @@
 mod policy;
 pub(super) mod self_signed;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -16,7 +16,8 @@ use rustls::{ClientConfig, ServerConfig};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-pub(super) use self::policy::TlsPolicy;
+pub(super) use self::policy::{TlsPolicy, TlsPolicyError};
+use crate::flags::files::{in_file, read_text};
 
 /// The interval at which the files are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,41 +44,55 @@ pub(super) struct TlsFiles {
     pub(super) allowed_names: Vec<String>,
     /// Allowed hostnames. If not empty, a client certificate must be valid for one of them.
     pub(super) allowed_hosts: Vec<String>,
-    pub(super) limits: TlsPolicy,
+    pub(super) policy: TlsPolicy,
 }
 
-pub(super) type CertKeyPaths = (PathBuf, PathBuf);
+/// The PEM files of a certificate chain and its private key.
+#[derive(Debug, Clone)]
+pub(super) struct CertKeyPaths {
+    pub(super) certificate: PathBuf,
+    pub(super) key: PathBuf,
+}
 
 impl TlsFiles {
     /// Builds the server configuration: the serving certificate and client verification.
     fn server(&self) -> Result<Arc<ServerConfig>, Failure> {
-        let provider = Arc::new(self.limits.provider());
+        let provider = Arc::new(self.policy.provider());
         let builder =
-            ServerConfig::builder_with_provider(provider).with_protocol_versions(&self.limits.versions())?;
+            ServerConfig::builder_with_provider(provider).with_protocol_versions(&self.policy.versions())?;
         let builder = match &self.trusted_ca {
             Some(_) => builder.with_client_cert_verifier(Arc::new(self.client_verifier()?)),
             None => builder.with_no_client_auth(),
         };
-        let (chain, key) = load(&self.server)?;
+
+        let key = load_key(&self.server.key)?;
+        let chain = load_certificates(&self.server.certificate)?;
         let mut config = builder.with_single_cert(chain, key)?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(Arc::new(config))
     }
 
     fn client_verifier(&self) -> Result<ClientVerifier, Failure> {
-        let crls = self.crl.as_deref().map(load_crls).transpose()?.unwrap_or_default();
+        let crls = match &self.crl {
+            Some(file) => load_crls(file)?,
+            None => Vec::new(),
+        };
         let hosts = self.allowed_hosts.iter().cloned().map(ServerName::try_from).collect::<Result<_, _>>()?;
+
         let verifier = ClientVerifier::new(self.verifier()?).with_revocation_lists(&crls)?;
         Ok(verifier.with_allowed_names(self.allowed_names.clone(), hosts))
     }
 
     /// Builds the client configuration: the client certificate and server verification.
     fn client(&self) -> Result<Arc<ClientConfig>, Failure> {
-        let provider = Arc::new(self.limits.provider());
+        let provider = Arc::new(self.policy.provider());
         let builder =
-            ClientConfig::builder_with_provider(provider).with_protocol_versions(&self.limits.versions())?;
-        let (chain, key) = load(&self.client)?;
+            ClientConfig::builder_with_provider(provider).with_protocol_versions(&self.policy.versions())?;
+
+        let key = load_key(&self.client.key)?;
+        let chain = load_certificates(&self.client.certificate)?;
         let verifier = if self.insecure_skip_verify { Verifier::insecure() } else { self.verifier()? };
+
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = builder.with_client_auth_cert(chain, key)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
@@ -86,58 +101,56 @@ impl TlsFiles {
 
     fn verifier(&self) -> Result<Verifier, Failure> {
         let file = self.trusted_ca.as_ref().ok_or("no trusted CA is configured")?;
-        Verifier::try_new(certificates(file)?).map_err(|e| file_error(file, &e))
+        Verifier::try_new(load_certificates(file)?).map_err(|error| in_file(file, error))
     }
 
-    /// Returns each file's modification time.
+    /// Returns each file's modification time, or `None` for a file that is missing or inaccessible.
     fn modification_times(&self) -> Vec<Option<SystemTime>> {
-        let (server_cert, key) = &self.server;
-        let (client_cert, client_key) = &self.client;
-        let optional = [self.trusted_ca.as_ref(), self.crl.as_ref()];
-        let files =
-            [server_cert, key, client_cert, client_key].into_iter().chain(optional.into_iter().flatten());
-        let time = |file: &PathBuf| std::fs::metadata(file).and_then(|data| data.modified()).ok();
-        files.map(time).collect()
+        let mut files =
+            vec![&self.server.certificate, &self.server.key, &self.client.certificate, &self.client.key];
+        if let Some(trusted_ca) = &self.trusted_ca {
+            files.push(trusted_ca);
+        }
+        if let Some(crl) = &self.crl {
+            files.push(crl);
+        }
+
+        files.into_iter().map(|file| file.metadata().and_then(|metadata| metadata.modified()).ok()).collect()
     }
 }
 
-/// Loads a certificate chain and its private key.
-fn load(
-    (chain, key): &CertKeyPaths,
-) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Failure> {
-    let pem = PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|e| file_error(key, &e))?;
-    Ok((certificates(chain)?, pem))
+fn load_key(file: &Path) -> Result<PrivateKeyDer<'static>, Failure> {
+    let pem = read_text(file)?;
+    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| in_file(file, error))
+}
+
+fn load_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
+    let pem = read_text(file)?;
+    let certificates = CertificateDer::pem_slice_iter(pem.as_bytes())
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|error| in_file(file, error))?;
+    if certificates.is_empty() {
+        return Err(in_file(file, "no certificate"));
+    }
+    Ok(certificates)
 }
 
 /// Loads the CRLs in a PEM file, or a single DER CRL, as etcd does. Other content is an error, because
 /// treating it as no CRL would admit revoked certificates.
-fn load_crls(file: &std::path::Path) -> Result<Vec<CertificateRevocationListDer<'static>>, Failure> {
-    let bytes = bounded::read(file, bounded::MAX_CONFIG_BYTES).map_err(|e| file_error(file, &e))?;
+fn load_crls(file: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, Failure> {
+    let bytes = bounded::read(file, bounded::MAX_CONFIG_BYTES).map_err(|error| in_file(file, error))?;
     if bytes.first() == Some(&DER_SEQUENCE) {
         return Ok(vec![bytes.into()]);
     }
 
-    let pem = text::decode(bytes).map_err(|e| file_error(file, &e))?;
-    let crls = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
-    let crls = crls.map_err(|e| file_error(file, &e))?;
+    let pem = text::decode(bytes).map_err(|error| in_file(file, error))?;
+    let crls = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes())
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|error| in_file(file, error))?;
     if crls.is_empty() {
-        return Err(file_error(file, &"no certificate revocation list"));
+        return Err(in_file(file, "no certificate revocation list"));
     }
     Ok(crls)
-}
-
-fn read(file: &std::path::Path) -> Result<Vec<u8>, Failure> {
-    text::read(file).map(String::into_bytes).map_err(|e| file_error(file, &e))
-}
-
-fn file_error(file: &std::path::Path, error: &dyn std::fmt::Display) -> Failure {
-    format!("{}: {error}", file.display()).into()
-}
-
-fn certificates(file: &std::path::Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
-    let all = CertificateDer::pem_slice_iter(&read(file)?).collect::<Result<Vec<_>, _>>();
-    let all = all.map_err(|e| file_error(file, &e))?;
-    if all.is_empty() { Err(file_error(file, &"no certificate")) } else { Ok(all) }
 }
 
 /// Loads the TLS server configuration and reloads it whenever a file changes.
@@ -163,27 +176,28 @@ fn watch<T: Send + Sync + 'static>(
     build: fn(&TlsFiles) -> Result<Arc<T>, Failure>,
     shutdown: CancellationToken,
 ) -> Result<TlsConfigReceiver<T>, Failure> {
+    // The times are read before the files, so that a change in between causes a reload.
     let mut last_mtimes = files.modification_times();
     let (sender, current) = watch::channel(build(&files)?);
+
     tokio::spawn(async move {
-        let poll = async {
-            loop {
-                tokio::time::sleep(POLL_INTERVAL).await;
-                let mtimes = files.modification_times();
-                if mtimes == last_mtimes {
-                    continue;
+        while shutdown.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
+            let mtimes = files.modification_times();
+            if mtimes == last_mtimes {
+                continue;
+            }
+            last_mtimes = mtimes;
+
+            match build(&files) {
+                Ok(config) => {
+                    tracing::info!("reloaded TLS certificates");
+                    sender.send_replace(config);
                 }
-                last_mtimes = mtimes;
-                match build(&files) {
-                    Ok(config) => {
-                        tracing::info!("reloaded TLS certificates");
-                        sender.send_replace(config);
-                    }
-                    Err(error) => tracing::warn!(%error, "failed to reload TLS certificates"),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to reload TLS certificates, so the previous ones stay in use");
                 }
             }
-        };
-        shutdown.run_until_cancelled(poll).await;
+        }
     });
     Ok(current)
 }

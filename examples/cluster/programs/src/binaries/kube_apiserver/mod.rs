@@ -59,7 +59,7 @@ async fn narrow_controller_manager_role(api: &ApiServer) -> Result<(), Failure> 
 pub fn main() -> ExitCode {
     let flags = match ApiServerFlags::read() {
         Ok(flags) => flags,
-        Err(error) => return crate::flags::stock_flags::ended(&error),
+        Err(error) => return crate::flags::stock_flags::report_error(&error),
     };
     roles::stock_main(flags.log_level(), |shutdown| run(flags, shutdown))
 }
@@ -70,6 +70,7 @@ async fn run(flags: ApiServerFlags, shutdown: CancellationToken) -> Result<(), F
     let (config, tls) = flags.serving()?;
     let builder = flags.aggregation(builder, &config)?;
     let (api, _cluster) = flags.simulation.start(builder, flags.kubelet_connector()?).await?;
+
     // A stock cluster has no such grant, and would keep it after a hand-back.
     if !flags.stock_defaults.is_enabled && authorizers::has(&authorization_steps, AuthorizationMode::Rbac) {
         // This runs in the background, so that startup is not delayed.
@@ -83,15 +84,12 @@ async fn run(flags: ApiServerFlags, shutdown: CancellationToken) -> Result<(), F
     if flags.options.builtin_metrics {
         tokio::spawn(serve_metrics(&api, shutdown.clone()).await);
     }
+
+    // The listener stops after the drain, so that requests are still served during the shutdown delay.
     let listener = TcpListener::bind((flags.listen_address(), flags.secure_port)).await?;
-    serve(
-        listener,
-        tls,
-        api.clone(),
-        config,
-        drain_on_shutdown(api.clone(), flags.shutdown_delay_duration, shutdown),
-    )
-    .await;
+    let drained = drain_on_shutdown(api.clone(), flags.shutdown_delay_duration, shutdown);
+    serve(listener, tls, api.clone(), config, drained).await;
+
     if let Some(sink) = audit {
         sink.flush().await;
     }

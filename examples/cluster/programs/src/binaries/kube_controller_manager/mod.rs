@@ -45,7 +45,7 @@ pub struct ControllerManagerOptions {
 pub fn main() -> ExitCode {
     let flags = match ControllerManagerFlags::read() {
         Ok(flags) => flags,
-        Err(error) => return crate::flags::stock_flags::ended(&error),
+        Err(error) => return crate::flags::stock_flags::report_error(&error),
     };
     roles::stock_main(flags.log_level(), |shutdown| run(flags, shutdown))
 }
@@ -53,24 +53,32 @@ pub fn main() -> ExitCode {
 async fn run(flags: ControllerManagerFlags, shutdown: CancellationToken) -> Result<(), Failure> {
     let config = flags.client_config().await?;
     let client = reach::client(config.clone())?;
+    let lease = flags.election.lease();
+
     let metrics = Metrics::default();
     let mut registry = Registry::default();
     metrics.register(&mut registry);
-    let lease = flags.election.lease();
+    let leader_gauge = if lease.is_some() { Some(master(&mut registry, NAME)) } else { None };
+
     let thread = thread::ControllerThread::start()?;
-    let leader = lease.as_ref().map(|_| master(&mut registry, NAME));
     let manager = flags.manager(&config, &thread.runtime)?.counting(metrics).decoding_on(Handle::current());
-    let ready = manager.ready();
-    let leading = Arc::new(AtomicBool::new(false));
-    let is_leader = Arc::clone(&leading);
+
     // A standby that is waiting for the leader lease counts as ready.
-    let ready = Check::new("controllers", move || !is_leader.load(Ordering::Relaxed) || *ready.borrow());
+    let is_leader = Arc::new(AtomicBool::new(false));
+    let ready = Check::new("controllers", {
+        let is_leader = Arc::clone(&is_leader);
+        let synced = manager.ready();
+        move || !is_leader.load(Ordering::Relaxed) || *synced.borrow()
+    });
     let gate = Some(flags.serving.gate().await?);
     let health = Health { ready: vec![ready], metrics: Arc::new(registry), config: None, gate };
     let serving = flags.serving.serve(health, PORT, shutdown.clone());
+
     let work = roles::lead_with(client, lease, shutdown, |token| async {
-        leading.store(true, Ordering::Relaxed);
-        leader.inspect(|leader| _ = leader.set(1));
+        is_leader.store(true, Ordering::Relaxed);
+        if let Some(gauge) = &leader_gauge {
+            gauge.set(1);
+        }
         Ok(thread.runtime.spawn(manager.run(token)).await??)
     });
     roles::beside(work, serving).await

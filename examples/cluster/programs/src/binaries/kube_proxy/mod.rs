@@ -25,7 +25,7 @@ pub use serving::HealthAndMetricsServers;
 pub fn main() -> ExitCode {
     let flags = match KubeProxyFlags::read() {
         Ok(flags) => flags,
-        Err(error) => return crate::flags::stock_flags::ended(&error),
+        Err(error) => return crate::flags::stock_flags::report_error(&error),
     };
     roles::stock_main(flags.log_level(), |shutdown| async move {
         let settings = flags.settings()?;
@@ -51,17 +51,17 @@ async fn run(flags: &KubeProxyFlags, settings: Settings, shutdown: CancellationT
     let client = client::connect(settings.kubeconfig.as_deref(), flags.master.as_deref()).await?;
     let config = node::complete_config(&settings, &client, &shutdown).await?;
     let dataplane = dataplane(&settings, &config)?;
+
     let health_addresses = node::health_addresses(&config);
-    let health_timeout = settings.sync_period * 2;
+    let all_addresses = vec!["0.0.0.0/0".parse()?, "::/0".parse()?];
     let proxy = Proxy::new(client, dataplane, config)
-        .with_excluded_networks(crate::system::host::networks_within(vec![
-            "0.0.0.0/0".parse()?,
-            "::/0".parse()?,
-        ]))
-        .with_health_checks(health_addresses, health_timeout);
+        .with_excluded_networks(crate::system::host::networks_within(all_addresses))
+        .with_health_checks(health_addresses, serving::health_timeout(&settings));
+
     let mut metrics = Registry::default();
     proxy.metrics().register(&mut metrics);
     let serving = HealthAndMetricsServers::new(&settings, proxy.status(), metrics);
+
     let mut status = proxy.status();
     tokio::spawn(async move {
         // The conntrack sysctls may not exist until the first rules are installed.
@@ -69,6 +69,7 @@ async fn run(flags: &KubeProxyFlags, settings: Settings, shutdown: CancellationT
             conntrack::set_sysctls(&settings, "/proc/sys/net/netfilter".as_ref());
         }
     });
+
     let work = proxy.run(shutdown.clone());
     tokio::select! {
         result = work => Ok(result?),

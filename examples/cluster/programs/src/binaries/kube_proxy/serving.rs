@@ -62,7 +62,7 @@ impl HealthAndMetricsServers {
         sub_registry.register("proxy_livez", "Cumulative proxy livez HTTP status", livez.clone());
         let state = HealthHandlerState {
             status,
-            health_timeout: settings.sync_period * 2,
+            health_timeout: health_timeout(settings),
             mode: if settings.is_userspace() { "userspace" } else { "nftables" },
             config: settings.to_configz(),
             registry,
@@ -79,63 +79,86 @@ impl HealthAndMetricsServers {
 
     /// Serves until `shutdown`. Returns only if a listener fails and `bindAddressHardFail` is set.
     pub async fn run(self, shutdown: CancellationToken) -> Failure {
-        let serve =
-            async |address, handler, pages| match listen(address, self.state.clone(), handler, pages).await {
-                Err(error) if !self.hard_fail => {
-                    tracing::error!(%error, "failed to serve kube-proxy's health or metrics");
-                    Ok(())
-                }
-                result => result,
-            };
-        let both = async {
-            tokio::try_join!(
-                serve(self.health, HealthHandlerState::handle_health, None),
-                serve(self.metrics, HealthHandlerState::handle_metrics, zpages::of_component("kube-proxy"))
-            )
-        };
+        let health = self.serve(self.health, HealthHandlerState::handle_health, None);
+        let metrics =
+            self.serve(self.metrics, HealthHandlerState::handle_metrics, zpages::of_component("kube-proxy"));
+        let both = async { tokio::try_join!(health, metrics) };
+
         match shutdown.run_until_cancelled(both).await {
             Some(Err(error)) => error,
             _ => std::future::pending().await,
         }
     }
+
+    /// Serves one port. A request that is not for one of the `pages` goes to `handler`.
+    async fn serve(
+        &self,
+        address: SocketAddr,
+        handler: fn(&HealthHandlerState, &str) -> TextResponse,
+        pages: Option<Arc<ZPages>>,
+    ) -> Result<(), Failure> {
+        let state = Arc::clone(&self.state);
+        let serving = plain::serve(address, move |request| {
+            if let Some(pages) = &pages
+                && let Some(page) = state.handle_page(pages, request)
+            {
+                return page;
+            }
+            respond(handler(&state, request.uri().path()))
+        });
+
+        match serving.await {
+            Err(error) if !self.hard_fail => {
+                tracing::error!(%error, "failed to serve kube-proxy's health or metrics; proxying continues");
+                Ok(())
+            }
+            result => result,
+        }
+    }
 }
 
-async fn listen(
-    address: SocketAddr,
-    state: Arc<HealthHandlerState>,
-    handler: fn(&HealthHandlerState, &str) -> TextResponse,
-    pages: Option<Arc<ZPages>>,
-) -> Result<(), Failure> {
-    plain::serve(address, move |request| {
-        let page = pages.as_deref().and_then(|pages| state.handle_page(pages, request));
-        page.unwrap_or_else(|| respond(handler(&state, request.uri().path())))
-    })
-    .await
+/// Returns how long changes may be pending before the proxy counts as unhealthy.
+pub(super) fn health_timeout(settings: &Settings) -> Duration {
+    settings.sync_period * 2
 }
 
 impl HealthHandlerState {
     fn handle_health(&self, path: &str) -> TextResponse {
         let status = self.status.borrow().clone();
-        let eligible = status.node_eligible.unwrap_or(true);
-        let (healthy, codes) = match path {
-            "/healthz" => (status.is_healthy(self.health_timeout) && eligible, &self.healthz),
-            "/livez" => (status.is_healthy(self.health_timeout), &self.livez),
+        let is_proxy_healthy = status.is_healthy(self.health_timeout);
+        let is_node_eligible = status.node_eligible.unwrap_or(true);
+        let (is_ok, counters) = match path {
+            "/healthz" => (is_proxy_healthy && is_node_eligible, &self.healthz),
+            "/livez" => (is_proxy_healthy, &self.livez),
             _ => return not_found(),
         };
-        let code = if healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-        codes.get_or_create(&[("code", if healthy { "200" } else { "503" })]).inc();
-        let now = Timestamp::now();
-        let ago = |at: tokio::time::Instant| now.saturating_sub(at.elapsed()).unwrap_or(now);
+
+        let (code, label) =
+            if is_ok { (StatusCode::OK, "200") } else { (StatusCode::SERVICE_UNAVAILABLE, "503") };
+        counters.get_or_create(&[("code", label)]).inc();
+
         // While healthy, `lastUpdated` is the request time, as upstream reports it for clients that compare
         // it with `currentTime`.
-        let updated = if healthy { now } else { status.last_sync.map_or(Timestamp::UNIX_EPOCH, ago) };
-        let family = json!({"lastUpdated": updated, "healthy": status.is_healthy(self.health_timeout)});
-        let mut text = json!({"lastUpdated": updated, "currentTime": now, "healthy": status.is_healthy(self.health_timeout),
-            "status": {"IPv4": family, "IPv6": family}});
+        let now = Timestamp::now();
+        let last_updated = if is_ok {
+            now
+        } else if let Some(last_sync) = status.last_sync {
+            now.saturating_sub(last_sync.elapsed()).unwrap_or(now)
+        } else {
+            Timestamp::UNIX_EPOCH
+        };
+
+        let family = json!({"lastUpdated": last_updated, "healthy": is_proxy_healthy});
+        let mut body = json!({
+            "lastUpdated": last_updated,
+            "currentTime": now,
+            "healthy": is_proxy_healthy,
+            "status": {"IPv4": family, "IPv6": family},
+        });
         if path == "/healthz" {
-            text["nodeEligible"] = json!(eligible);
+            body["nodeEligible"] = json!(is_node_eligible);
         }
-        (code, JSON, text.to_string())
+        (code, JSON, body.to_string())
     }
 
     /// Answers the requests to the metrics port that depend on the `Accept` header.

@@ -25,7 +25,7 @@ pub const PORT: u16 = 10259;
 pub fn main(plugins: Plugins) -> ExitCode {
     let flags = match SchedulerFlags::read() {
         Ok(flags) => flags,
-        Err(error) => return crate::flags::stock_flags::ended(&error),
+        Err(error) => return crate::flags::stock_flags::report_error(&error),
     };
     roles::stock_main(flags.log_level(), |shutdown| async move {
         let settings = flags.settings(plugins)?;
@@ -40,27 +40,34 @@ async fn run(flags: SchedulerFlags, settings: Settings, shutdown: CancellationTo
     let client = flags.client(&settings).await?;
     let gate = Some(flags.serving.gate().await?);
     let configz = settings.to_configz()?;
+    let lease = flags::lease(&settings.leader_election);
+
     let mut metrics = Registry::default();
     let mut config = settings.scheduler;
     config.metrics.register(&mut metrics);
+    let leader_gauge = if lease.is_some() { Some(master(&mut metrics, "kube-scheduler")) } else { None };
+
     for extender in settings.extenders {
         config.extenders.push(Extender::connect(extender).await?);
     }
-    let lease = flags::lease(&settings.leader_election);
-    let leader = lease.is_some().then(|| master(&mut metrics, "kube-scheduler"));
     let scheduler = Scheduler::new(client.clone(), config)?;
-    let synced = scheduler.ready();
-    let leading = Arc::new(AtomicBool::new(false));
-    let is_leader = Arc::clone(&leading);
+
     // A standby that is waiting for the leader lease counts as ready.
-    let synced =
-        Check::new("sched-handler-sync", move || !is_leader.load(Ordering::Relaxed) || *synced.borrow());
+    let is_leader = Arc::new(AtomicBool::new(false));
+    let ready = Check::new("sched-handler-sync", {
+        let is_leader = Arc::clone(&is_leader);
+        let synced = scheduler.ready();
+        move || !is_leader.load(Ordering::Relaxed) || *synced.borrow()
+    });
     let health =
-        Health { ready: vec![synced], metrics: Arc::new(metrics), config: Some(configz.into()), gate };
+        Health { ready: vec![ready], metrics: Arc::new(metrics), config: Some(configz.into()), gate };
     let serving = flags.serving.serve(health, PORT, shutdown.clone());
+
     let work = roles::lead_with(client, lease, shutdown, |token| async {
-        leading.store(true, Ordering::Relaxed);
-        leader.inspect(|leader| _ = leader.set(1));
+        is_leader.store(true, Ordering::Relaxed);
+        if let Some(gauge) = &leader_gauge {
+            gauge.set(1);
+        }
         scheduler.run(token).await;
         Ok(())
     });

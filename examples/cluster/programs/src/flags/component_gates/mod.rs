@@ -35,11 +35,12 @@ impl Component {
         }
     }
 
+    /// Returns the effect of disabling a gate in this component, if the table lists it.
     fn effect(self, gate: &str) -> Option<Effect> {
         GATES
             .iter()
             .find(|(name, components, _)| *name == gate && components.contains(&self))
-            .map(|row| row.2)
+            .map(|(_, _, effect)| *effect)
     }
 
     /// Parses `Name=bool` settings, and returns those that the component honors. Each of the others gets a warning.
@@ -49,8 +50,11 @@ impl Component {
         for warning in warnings {
             process_state::note(&warning);
         }
-        for (gate, _) in honored.iter().filter(|(_, is_on)| !**is_on) {
-            zpages::record_disabled_gate(self.name(), gate);
+
+        for (gate, is_on) in &honored {
+            if !is_on {
+                zpages::record_disabled_gate(self.name(), gate);
+            }
         }
         Ok(honored)
     }
@@ -58,40 +62,47 @@ impl Component {
     /// Splits the settings into the honored ones and warnings about the rest.
     fn partition(self, list: &[String]) -> Result<(BTreeMap<String, bool>, Vec<String>), Failure> {
         // As upstream, spaces around a name or a value do not count.
-        let settings = Vec::from_iter(list.iter().map(|setting| setting.replace(' ', "")));
-        let mut gates = stock_flags::parse_gates(&settings)?;
+        let settings: Vec<_> = list.iter().map(|setting| setting.replace(' ', "")).collect();
 
+        let mut honored = BTreeMap::new();
         let mut warnings = Vec::new();
-        gates.retain(|gate, is_on| {
-            let cause = match self.effect(gate) {
-                Some(Effect::Honored | Effect::Overrides(_)) => return true,
-                Some(Effect::StaysOn(_)) if *is_on => return false,
-                Some(Effect::Nothing(cause) | Effect::StaysOn(cause)) => cause,
-                None if FeatureGates::default().names().any(|name| name == gate) => {
-                    "set it on the API server"
+        for (gate, is_on) in stock_flags::parse_gates(&settings)? {
+            let cause = match self.effect(&gate) {
+                Some(Effect::Honored | Effect::Overrides(_)) => {
+                    honored.insert(gate, is_on);
+                    continue;
                 }
+                // The setting asks for what already happens.
+                Some(Effect::StaysOn(_)) if is_on => continue,
+                Some(Effect::Nothing(cause) | Effect::StaysOn(cause)) => cause,
+                None if is_api_server_gate(&gate) => "set it on the API server",
                 None => "it switches nothing here",
             };
             warnings.push(format!("the feature gate {gate} has no effect on {}: {cause}", self.name()));
-            false
-        });
-        Ok((gates, warnings))
+        }
+        Ok((honored, warnings))
     }
+}
+
+fn is_api_server_gate(gate: &str) -> bool {
+    FeatureGates::default().names().any(|name| name == gate)
 }
 
 /// Checks that at least one component honors a `Name=bool` setting.
 pub fn check_feature_gate(setting: &str) -> Result<(), Failure> {
     for (gate, is_on) in stock_flags::parse_gates(&[setting.replace(' ', "")])? {
-        let effects = Vec::from_iter(GATES.iter().filter(|row| row.0 == gate).map(|row| row.2));
-        let is_in_api_server = FeatureGates::default().names().chain([CBOR]).any(|name| name == gate);
+        let effects: Vec<_> =
+            GATES.iter().filter(|(name, _, _)| *name == gate).map(|(_, _, effect)| *effect).collect();
         let is_honored = effects.iter().any(|effect| match effect {
             Effect::Honored | Effect::Overrides(_) => true,
             Effect::StaysOn(_) => is_on,
             Effect::Nothing(_) => false,
         });
+        if is_honored || gate == CBOR || is_api_server_gate(&gate) {
+            continue;
+        }
 
         let cause = match effects.first() {
-            _ if is_in_api_server || is_honored => continue,
             Some(Effect::Nothing(cause) | Effect::StaysOn(cause)) => cause,
             _ => {
                 "it switches nothing here; GA features are always on, and APIs need only their runtime config"
@@ -104,25 +115,37 @@ pub fn check_feature_gate(setting: &str) -> Result<(), Failure> {
 
 /// Returns the `featureGates` of a configuration file as `Name=bool` settings.
 pub(crate) fn settings_in(document: &Value) -> Vec<String> {
-    let setting = |(gate, value): (&String, &Value)| match value.as_str() {
-        Some(text) => format!("{gate}={text}"),
-        None => format!("{gate}={value}"),
-    };
-    document["featureGates"].as_object().into_iter().flatten().map(setting).collect()
+    let Some(gates) = document["featureGates"].as_object() else { return Vec::new() };
+
+    let mut settings = Vec::new();
+    for (gate, value) in gates {
+        // The kubelet's `--feature-gates` adds its values to the document as strings.
+        match value.as_str() {
+            Some(text) => settings.push(format!("{gate}={text}")),
+            None => settings.push(format!("{gate}={value}")),
+        }
+    }
+    settings
 }
 
-/// Replaces the `featureGates` of a KubeletConfiguration by what they mean for its other fields.
+/// Removes the `featureGates` of a KubeletConfiguration, and overrides the fields of the features they disable.
 pub(crate) fn apply_to_kubelet(document: &mut Value) -> Result<(), Failure> {
     let gates = Component::Kubelet.gates(&settings_in(document))?;
     let Some(fields) = document.as_object_mut() else { return Ok(()) };
     fields.remove("featureGates");
-    for (gate, _) in gates.iter().filter(|(_, is_on)| !**is_on) {
-        let Some(Effect::Overrides(overrides)) = Component::Kubelet.effect(gate) else { continue };
+
+    for (gate, is_on) in gates {
+        if is_on {
+            continue;
+        }
+        let Some(Effect::Overrides(overrides)) = Component::Kubelet.effect(&gate) else { continue };
+
         for (field, value) in serde_json::from_str::<Map<String, Value>>(overrides)? {
-            match value {
-                Value::Null => fields.remove(&field),
-                value => fields.insert(field, value),
-            };
+            if value.is_null() {
+                fields.remove(&field);
+            } else {
+                fields.insert(field, value);
+            }
         }
     }
     Ok(())

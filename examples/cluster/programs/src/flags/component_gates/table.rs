@@ -24,6 +24,7 @@ const IN_API_SERVER: Effect = Nothing("set it on the API server, which then refu
 const ALWAYS: Effect = StaysOn("the feature is always on here");
 const VERSIONED: Effect = Nothing("the feature follows the cluster's emulated version");
 
+/// Each gate's name, the components that have it, and the effect of disabling it.
 #[rustfmt::skip]
 pub(super) const GATES: &[(&str, &[Component], Effect)] = &[
     ("ComponentFlagz", ALL, Honored),

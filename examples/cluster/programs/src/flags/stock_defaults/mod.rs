@@ -37,19 +37,27 @@ impl StockDefaults {
         }
 
         for (_, default) in table::rows(program) {
-            if let StockDefault::Field(path, text) = default
-                && let Some(field) = path.split('.').try_fold(&mut *document, child)
-                && (field.is_null() || *field == "")
-            {
+            let StockDefault::Field(path, text) = default else { continue };
+            let Some(field) = field_mut(document, path) else { continue };
+            if field.is_null() || *field == "" {
+                // Numbers and booleans in the table are valid JSON. Any other value is a string.
                 *field = text.parse().unwrap_or_else(|_| json!(text));
             }
         }
     }
 }
 
-/// Returns a field, which is created if absent. A parent of the wrong type stays, for validation to reject.
-fn child<'a>(parent: &'a mut Value, name: &str) -> Option<&'a mut Value> {
-    (parent.is_object() || parent.is_null()).then(|| &mut parent[name])
+/// Returns the field at a dotted path, and creates it if it is absent. Returns `None` if a parent is not an
+/// object, which is left for validation to reject.
+fn field_mut<'a>(document: &'a mut Value, path: &str) -> Option<&'a mut Value> {
+    let mut field = document;
+    for name in path.split('.') {
+        if !field.is_object() && !field.is_null() {
+            return None;
+        }
+        field = &mut field[name];
+    }
+    Some(field)
 }
 
 /// Adds the table's flag defaults and their help to a command that has `--stock-defaults`.

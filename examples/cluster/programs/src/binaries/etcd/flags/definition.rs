@@ -1,9 +1,37 @@
-//! The types of a row in the flag table.
+//! The types of a row in the flag table, and of a value given for it.
 
+use std::fmt;
+
+use super::error::ValueError;
 use super::settings::{EtcdSettings, TlsFlags};
 use super::value::FlagValueKind;
 
-pub(super) type FlagSetter<S> = fn(&mut S, &str) -> Result<(), String>;
+/// Parses a flag's value and stores it in the settings `S`.
+pub(super) type FlagSetter<S> = fn(&mut S, &str) -> Result<(), ValueError>;
+
+/// A flag with a value that has not been parsed yet.
+pub(super) struct RawFlag {
+    pub(super) definition: FlagDefinition,
+    pub(super) origin: FlagOrigin,
+    pub(super) value: String,
+}
+
+/// The place where a flag was given, with the name that it has there.
+#[derive(Debug)]
+pub(crate) enum FlagOrigin {
+    CommandLine(String),
+    Environment(String),
+    ConfigFile(String),
+}
+
+impl fmt::Display for FlagOrigin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CommandLine(name) => write!(f, "flag -{name}"),
+            Self::Environment(name) | Self::ConfigFile(name) => f.write_str(name),
+        }
+    }
+}
 
 /// The definition of a command-line flag.
 #[derive(Debug, Clone, Copy)]

@@ -1,6 +1,7 @@
 //! Parses etcd's flags, environment variables and configuration file into settings.
 
 mod definition;
+mod error;
 mod file;
 mod read;
 mod setters;
@@ -12,7 +13,8 @@ mod tls_table;
 mod tokens;
 mod value;
 
-pub(crate) use self::read::{FlagError, ParsedSettings, read, usage};
+pub(crate) use self::error::FlagError;
+pub(crate) use self::read::{ParsedSettings, read, usage};
 pub(crate) use self::settings::{EtcdSettings, StorageEngineKind};
 pub(crate) use self::tokens::JwtFlags;
 pub(crate) use self::value::{BindAddress, address};

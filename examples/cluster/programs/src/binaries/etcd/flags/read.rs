@@ -2,26 +2,16 @@
 //! rules: a config file overrides both other sources, and setting both a flag and its environment variable is
 //! an error.
 
-use std::fmt::Write;
-
-use super::definition::{FlagAction, FlagDefinition, TlsSide};
+use super::definition::{FlagAction, FlagDefinition, FlagOrigin, RawFlag, TlsSide};
+use super::error::{FlagError, ValueError};
+use super::file::ConfigFile;
 use super::settings::EtcdSettings;
-use super::{EtcdCliAction, file, table};
+use super::value::{FlagValueKind, parse_bool};
+use super::{EtcdCliAction, table};
 
 /// The prefix of etcd's environment variables.
 const ENV_PREFIX: &str = "ETCD_";
-
-/// An error in etcd's flags, environment variables or config file.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum FlagError {
-    /// The command line is malformed. Reported with the usage text, as Go's `flag` package does.
-    Usage(String),
-    /// A value is invalid.
-    Value(String),
-}
-
-/// Raw values, each with its flag and the name to use for it in error messages.
-type RawFlagValues = Vec<(FlagDefinition, String, String)>;
+const CONFIG_FILE_VARIABLE: &str = "ETCD_CONFIG_FILE";
 
 /// The parsed etcd settings, with the warnings that parsing produced.
 #[derive(Debug, Default, PartialEq)]
@@ -34,9 +24,10 @@ pub(crate) struct ParsedSettings {
 /// The parsed command line.
 #[derive(Default)]
 struct CommandLine {
-    values: RawFlagValues,
-    file: Option<String>,
-    command: Option<EtcdCliAction>,
+    flags: Vec<RawFlag>,
+    config_file: Option<String>,
+    /// The action of `--help` or `--version`, which replaces running the server.
+    action: Option<EtcdCliAction>,
 }
 
 /// Parses the arguments, the environment and the config file. `env` is the whole environment.
@@ -46,55 +37,58 @@ pub(crate) fn read(
     env: impl Iterator<Item = (String, String)>,
 ) -> Result<EtcdCliAction, FlagError> {
     let line = parse_command_line(args)?;
-    if let Some(command) = line.command {
-        return Ok(command);
+    if let Some(action) = line.action {
+        return Ok(action);
     }
+
     let mut env: Vec<_> = env.filter(|(name, _)| name.starts_with(ENV_PREFIX)).collect();
     env.sort();
-    let from_env =
-        env.iter().find(|(name, _)| name == &env_var_name("config-file")).map(|(_, value)| value.clone());
-    let mut read = ParsedSettings { settings: defaults, notes: Vec::new() };
-    if let Some(path) = line.file.or(from_env).filter(|path| !path.is_empty()) {
-        read.notes.push(format!(
-            "using the configuration file {path}: other flags and environment variables are ignored"
-        ));
-        for (flag, name, value) in file::read_values(&path, &mut read.notes).map_err(FlagError::Value)? {
-            read.set(flag, &name, &value).map_err(FlagError::Value)?;
+    let config_file_from_env =
+        env.iter().find(|(name, _)| name == CONFIG_FILE_VARIABLE).map(|(_, path)| path.clone());
+
+    let mut parsed = ParsedSettings { settings: defaults, notes: Vec::new() };
+    let flags = match line.config_file.or(config_file_from_env) {
+        Some(path) if !path.is_empty() => flags_from_file(path, &mut parsed.notes)?,
+        _ => {
+            let mut flags = line.flags;
+            let from_env = flags_from_env(&flags, env, &mut parsed.notes)?;
+            flags.extend(from_env);
+            flags
         }
-    } else {
-        for (flag, name, value) in
-            line.values.iter().chain(&flags_from_env(&line.values, env, &mut read.notes)?)
-        {
-            let to_error = if name.starts_with(ENV_PREFIX) { FlagError::Value } else { FlagError::Usage };
-            read.set(*flag, name, value).map_err(to_error)?;
+    };
+
+    for flag in flags {
+        if let Err(cause) = parsed.apply(flag.definition, &flag.value) {
+            return Err(invalid_value(flag, cause));
         }
     }
-    read.settings.validate().map_err(FlagError::Value)?;
-    Ok(EtcdCliAction::Serve(Box::new(read)))
+    parsed.settings.validate()?;
+    Ok(EtcdCliAction::Serve(Box::new(parsed)))
 }
 
 /// Parses the command line as Go's `flag` package does: one or two dashes, `--name=value` or `--name value`,
 /// and boolean flags without a value.
-fn parse_command_line(args: impl Iterator<Item = String>) -> Result<CommandLine, FlagError> {
+fn parse_command_line(mut args: impl Iterator<Item = String>) -> Result<CommandLine, FlagError> {
     let mut line = CommandLine::default();
-    let mut args = args;
     while let Some(arg) = args.next() {
-        let Some(word) =
-            arg.strip_prefix("--").or_else(|| arg.strip_prefix('-')).filter(|word| !word.is_empty())
-        else {
-            return Err(FlagError::Value(format!("'{arg}' is not a valid flag")));
+        let flag = match arg.strip_prefix("--").or_else(|| arg.strip_prefix('-')) {
+            Some(flag) if !flag.is_empty() => flag,
+            _ => return Err(FlagError::PositionalArgument(arg)),
         };
-        let (name, value) = match word.split_once('=') {
+        let (name, value) = match flag.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
-            None => (word, None),
+            None => (flag, None),
         };
+
         match name {
-            "h" | "help" => line.command = Some(EtcdCliAction::Help),
-            "version" => line.command = Some(EtcdCliAction::Version),
-            "config-file" => line.file = Some(require_value(name, value, &mut args)?),
-            _ => line.values.push(parse_flag(name, value, &mut args)?),
+            "h" | "help" => line.action = Some(EtcdCliAction::Help),
+            "version" => line.action = Some(EtcdCliAction::Version),
+            "config-file" => line.config_file = Some(require_value(name, value, &mut args)?),
+            _ => line.flags.push(parse_flag(name, value, &mut args)?),
         }
-        if line.command.is_some() {
+
+        // The arguments after `--help` or `--version` need not be valid.
+        if line.action.is_some() {
             break;
         }
     }
@@ -105,109 +99,126 @@ fn parse_flag(
     name: &str,
     value: Option<String>,
     args: &mut impl Iterator<Item = String>,
-) -> Result<(FlagDefinition, String, String), FlagError> {
-    let unknown = || FlagError::Usage(format!("flag provided but not defined: -{name}"));
-    let flag = table::find(name).ok_or_else(unknown)?;
-    let value = match (flag.kind, value) {
-        (super::value::FlagValueKind::Bool, None) => "true".into(),
+) -> Result<RawFlag, FlagError> {
+    let definition = table::find(name).ok_or_else(|| FlagError::UnknownFlag(name.to_owned()))?;
+    let value = match (definition.kind, value) {
+        (FlagValueKind::Bool, None) => "true".into(),
         (_, value) => require_value(name, value, args)?,
     };
-    Ok((flag, format!("flag -{name}"), value))
+    Ok(RawFlag { definition, origin: FlagOrigin::CommandLine(name.to_owned()), value })
 }
 
+/// Returns the value after `=`, or else consumes the next argument.
 fn require_value(
     name: &str,
     value: Option<String>,
     args: &mut impl Iterator<Item = String>,
 ) -> Result<String, FlagError> {
-    value.or_else(|| args.next()).ok_or_else(|| FlagError::Usage(format!("flag needs an argument: -{name}")))
+    match value {
+        Some(value) => Ok(value),
+        None => args.next().ok_or_else(|| FlagError::MissingArgument(name.to_owned())),
+    }
 }
 
-/// Returns the name of a flag's environment variable.
-pub(super) fn env_var_name(name: &str) -> String {
-    format!("{ENV_PREFIX}{}", name.to_uppercase().replace('-', "_"))
+/// Returns the flags in the config file. Reports unrecognized keys in `notes`.
+fn flags_from_file(path: String, notes: &mut Vec<String>) -> Result<Vec<RawFlag>, FlagError> {
+    notes.push(format!(
+        "using the configuration file {path}: other flags and environment variables are ignored"
+    ));
+
+    let file = ConfigFile::read(path)?;
+    for key in file.unknown_keys {
+        notes.push(format!("unrecognized key {key}"));
+    }
+    Ok(file.flags)
 }
 
 /// Returns the environment variables that correspond to flags. Reports unrecognized `ETCD_` variables in
 /// `notes`, and rejects a variable whose flag is also set.
 fn flags_from_env(
-    from_args: &RawFlagValues,
+    from_args: &[RawFlag],
     env: Vec<(String, String)>,
     notes: &mut Vec<String>,
-) -> Result<RawFlagValues, FlagError> {
-    let mut values = RawFlagValues::new();
+) -> Result<Vec<RawFlag>, FlagError> {
+    let mut flags = Vec::new();
     for (name, value) in env {
-        let flag = name.strip_prefix(ENV_PREFIX).map(|rest| rest.to_lowercase().replace('_', "-"));
-        match flag.and_then(|flag| table::find(&flag)) {
-            // An empty variable counts as unset, as in etcd.
-            Some(_) if value.is_empty() => {}
-            Some(flag) if from_args.iter().any(|(other, _, _)| other.name == flag.name) => {
-                return Err(FlagError::Value(format!(
-                    "conflicting environment variable {name:?} is shadowed by corresponding command-line flag \
-                     (either unset environment variable or disable flag)"
-                )));
+        let flag_name = name.trim_prefix(ENV_PREFIX).to_lowercase().replace('_', "-");
+        let Some(definition) = table::find(&flag_name) else {
+            if name != CONFIG_FILE_VARIABLE {
+                notes.push(format!("unrecognized environment variable {name}={value}"));
             }
-            Some(flag) => values.push((flag, name, value)),
-            None if name == env_var_name("config-file") => {}
-            None => notes.push(format!("unrecognized environment variable {name}={value}")),
+            continue;
+        };
+
+        // An empty variable counts as unset, as in etcd.
+        if value.is_empty() {
+            continue;
         }
+        if from_args.iter().any(|given| given.definition.name == definition.name) {
+            return Err(FlagError::ShadowedVariable(name));
+        }
+        flags.push(RawFlag { definition, origin: FlagOrigin::Environment(name), value });
     }
-    Ok(values)
+    Ok(flags)
+}
+
+fn invalid_value(flag: RawFlag, cause: ValueError) -> FlagError {
+    let RawFlag { definition, origin, value } = flag;
+    let is_invalid_boolean = definition.kind == FlagValueKind::Bool && matches!(cause, ValueError::Parse);
+    match origin {
+        // Go's `flag` package has a separate message for booleans.
+        FlagOrigin::CommandLine(name) if is_invalid_boolean => FlagError::InvalidBoolean { name, value },
+        origin => FlagError::InvalidValue { origin, value, cause },
+    }
 }
 
 impl ParsedSettings {
-    /// Applies a flag's value to the settings. `name` is the form in which it was given, for error messages.
-    fn set(&mut self, flag: FlagDefinition, name: &str, value: &str) -> Result<(), String> {
-        let invalid = |reason: String| match (flag.kind, reason.as_str(), name.strip_prefix("flag ")) {
-            (super::value::FlagValueKind::Bool, "parse error", Some(name)) => {
-                format!("invalid boolean value {value:?} for {name}: {reason}")
-            }
-            _ => format!("invalid value {value:?} for {name}: {reason}"),
-        };
-        flag.kind.check(value).map_err(invalid)?;
-        let is_default = |default_value: &str| {
-            value == default_value
-                || super::value::parse_bool(value)
-                    .is_ok_and(|on| default_value == if on { "true" } else { "false" })
-        };
+    /// Applies a flag's value to the settings.
+    fn apply(&mut self, flag: FlagDefinition, value: &str) -> Result<(), ValueError> {
+        // The type is checked first, so that a malformed value is an error for an ignored flag too.
+        flag.kind.check(value)?;
+
         match flag.action {
-            FlagAction::Set(set) => set(&mut self.settings, value).map_err(invalid),
-            FlagAction::SetTls(TlsSide::Clients, set) => {
-                set(&mut self.settings.client_tls, value).map_err(invalid)
-            }
-            FlagAction::SetTls(TlsSide::Peers, set) => {
-                set(&mut self.settings.peer_tls, value).map_err(invalid)
-            }
-            FlagAction::Ignore(default_value) => {
-                if !is_default(default_value) {
+            FlagAction::Set(set) => set(&mut self.settings, value),
+            FlagAction::SetTls(TlsSide::Clients, set) => set(&mut self.settings.client_tls, value),
+            FlagAction::SetTls(TlsSide::Peers, set) => set(&mut self.settings.peer_tls, value),
+            FlagAction::Ignore(default) => {
+                if !is_same_value(value, default) {
                     self.notes.push(format!("--{} has no effect: {}", flag.name, flag.help));
                 }
                 Ok(())
             }
-            FlagAction::Reject(only) if is_default(only) => Ok(()),
-            FlagAction::Reject(_) => Err(invalid(flag.help.to_lowercase().trim_end_matches('.').to_owned())),
+            FlagAction::Reject(allowed) if is_same_value(value, allowed) => Ok(()),
+            FlagAction::Reject(_) => Err(ValueError::Unsupported { help: flag.help }),
         }
     }
 }
 
+/// Whether `value` equals the value in the flag table, in any of Go's spellings of a boolean.
+fn is_same_value(value: &str, expected: &str) -> bool {
+    value == expected || parse_bool(value).is_ok_and(|is_on| expected.parse::<bool>() == Ok(is_on))
+}
+
 /// Returns the help text, which describes every flag.
 pub(crate) fn usage() -> String {
-    let mut text = String::from(USAGE);
-    let write_section = |text: &mut String, title: &str, include: fn(&FlagAction) -> bool| {
-        text.push_str(title);
-        for flag in table::all().filter(|flag| include(&flag.action)) {
-            // Writing to a `String` cannot fail.
-            let _ = writeln!(text, "  --{}{}\n        {}", flag.name, flag.kind.placeholder(), flag.help);
-        }
-    };
-    write_section(&mut text, "\nFlags:\n", |does| {
-        matches!(does, FlagAction::Set(_) | FlagAction::SetTls(..))
-    });
-    write_section(&mut text, "\nAccepted but ignored:\n", |does| matches!(does, FlagAction::Ignore(_)));
-    write_section(&mut text, "\nRejected, except for the value that changes nothing:\n", |does| {
-        matches!(does, FlagAction::Reject(_))
-    });
-    text
+    let mut supported = String::new();
+    let mut ignored = String::new();
+    let mut rejected = String::new();
+    for flag in table::all() {
+        let section = match flag.action {
+            FlagAction::Set(_) | FlagAction::SetTls(..) => &mut supported,
+            FlagAction::Ignore(_) => &mut ignored,
+            FlagAction::Reject(_) => &mut rejected,
+        };
+        section.push_str(&format!("  --{}{}\n        {}\n", flag.name, flag.kind.placeholder(), flag.help));
+    }
+
+    format!(
+        "{USAGE}\n\
+         Flags:\n{supported}\n\
+         Accepted but ignored:\n{ignored}\n\
+         Rejected, except for the value that changes nothing:\n{rejected}"
+    )
 }
 
 const USAGE: &str = "\

@@ -6,14 +6,27 @@ use std::time::{Duration, SystemTime};
 use kube_cluster_compose::Failure;
 use kube_store::AutoCompaction;
 
+use super::error::SettingsError;
 use super::tokens::JwtFlags;
 use super::value::{address, check_advertised, duration, host};
-use crate::binaries::etcd::tls::{TlsFiles, TlsPolicy, self_signed};
+use crate::binaries::etcd::tls::{CertKeyPaths, TlsFiles, TlsPolicy, self_signed};
 use crate::storage::etcd_member::InitialClusterConfig;
 
 /// The subdirectory names for the self-signed client and peer certificates.
 const CLIENT_CERT_SUBDIR: &str = "client";
 const PEER_CERT_SUBDIR: &str = "peer";
+
+pub(super) const DEFAULT_BCRYPT_COST: u32 = 10;
+/// 1.5 MiB, as in etcd.
+const DEFAULT_MAX_REQUEST_BYTES: usize = 1536 * 1024;
+const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
+const CONTROL_PLANE_QUOTA_BYTES: u64 = 8 << 30;
+
+/// The bounds that etcd puts on the election timeout.
+const MIN_HEARTBEATS_PER_ELECTION: u64 = 5;
+const MAX_ELECTION_TIMEOUT_MILLIS: u64 = 50_000;
+
+const SECONDS_PER_HOUR: u64 = 3600;
 
 /// The etcd server's settings. Fields are named after etcd's flags.
 #[derive(Debug, Clone, PartialEq)]
@@ -89,14 +102,14 @@ impl Default for EtcdSettings {
             tls: TlsPolicy::default(),
             self_signed_cert_years: 1,
             engine: StorageEngineKind::Embedded,
-            max_request_bytes: 3 << 19,
+            max_request_bytes: DEFAULT_MAX_REQUEST_BYTES,
             max_txn_ops: 128,
             quota_backend_bytes: 0,
             quota_reserve_bytes: 0,
             quota_reserve_prefixes: Vec::new(),
             auto_compaction_mode: CompactionMode::Periodic,
             auto_compaction_retention: "0".into(),
-            bcrypt_cost: 10,
+            bcrypt_cost: DEFAULT_BCRYPT_COST,
             auth_token_ttl: 300,
             json_web_tokens: None,
             snapshot_count: 5000,
@@ -147,12 +160,12 @@ impl TlsFlags {
     /// flag prefix: empty or `peer-`.
     fn files(
         &self,
-        prefix: &str,
-        limits: &TlsPolicy,
+        prefix: &'static str,
+        policy: &TlsPolicy,
         self_signed_dir: &Path,
-    ) -> Result<Option<TlsFiles>, String> {
-        let pair = match (&self.certificate, &self.key) {
-            (Some(certificate), Some(key)) => (certificate.clone(), key.clone()),
+    ) -> Result<Option<TlsFiles>, SettingsError> {
+        let server = match (self.certificate.clone(), self.key.clone()) {
+            (Some(certificate), Some(key)) => CertKeyPaths { certificate, key },
             (None, None) => {
                 self.check_unused(prefix)?;
                 if !self.needs_self_signed() {
@@ -160,43 +173,44 @@ impl TlsFlags {
                 }
                 self_signed::cert_key_paths(self_signed_dir)
             }
-            _ => return Err(format!("--{prefix}cert-file and --{prefix}key-file go together")),
+            _ => return Err(SettingsError::IncompleteServerKeyPair { prefix }),
         };
-        let client = match (&self.client_certificate, &self.client_key) {
-            (Some(certificate), Some(key)) => (certificate.clone(), key.clone()),
-            (None, None) => pair.clone(),
-            _ => return Err(format!("--{prefix}client-cert-file and --{prefix}client-key-file go together")),
+        let client = match (self.client_certificate.clone(), self.client_key.clone()) {
+            (Some(certificate), Some(key)) => CertKeyPaths { certificate, key },
+            (None, None) => server.clone(),
+            _ => return Err(SettingsError::IncompleteClientKeyPair { prefix }),
         };
-        let restricts =
+
+        // Without a CA no client certificate is requested, so none of these restrictions would be enforced.
+        let restricts_clients =
             self.client_cert_auth || !self.allowed_names.is_empty() || !self.allowed_hosts.is_empty();
-        if restricts && self.trusted_ca.is_none() {
-            return Err(format!("--{prefix}client-cert-auth needs --{prefix}trusted-ca-file"));
+        if restricts_clients && self.trusted_ca.is_none() {
+            return Err(SettingsError::MissingTrustedCa { prefix });
         }
         if !self.allowed_names.is_empty() && !self.allowed_hosts.is_empty() {
-            return Err(
-                "AllowedCNs and AllowedHostnames are mutually exclusive (cns=[...], hostnames=[...])".into(),
-            );
+            return Err(SettingsError::AllowedNamesAndHosts);
         }
+
         Ok(Some(TlsFiles {
-            server: pair,
+            server,
             client,
             trusted_ca: self.trusted_ca.clone(),
             insecure_skip_verify: self.needs_self_signed(),
             crl: self.crl.clone(),
             allowed_names: self.allowed_names.clone(),
             allowed_hosts: self.allowed_hosts.clone(),
-            limits: limits.clone(),
+            policy: policy.clone(),
         }))
     }
 
     /// Rejects TLS flags given without a certificate, so that the operator does not assume that client
     /// restrictions are enforced.
-    fn check_unused(&self, prefix: &str) -> Result<(), String> {
+    fn check_unused(&self, prefix: &'static str) -> Result<(), SettingsError> {
         let unused = Self { client_certificate: None, client_key: None, auto_tls: false, ..self.clone() };
-        if unused == Self::default() {
-            return Ok(());
+        if unused != Self::default() {
+            return Err(SettingsError::MissingCertificate { prefix });
         }
-        Err(format!("TLS flags need --{prefix}cert-file and --{prefix}key-file"))
+        Ok(())
     }
 }
 
@@ -232,58 +246,70 @@ pub(crate) enum CompactionMode {
 
 impl EtcdSettings {
     /// Rejects conflicting settings and values that the server cannot use.
-    pub(crate) fn validate(&self) -> Result<(), String> {
-        let heartbeat = self.heartbeat_interval;
-        let election = self.election_timeout;
-        if heartbeat == 0 {
-            return Err("--heartbeat-interval must be >0 (set to 0ms)".into());
-        }
-        if election == 0 {
-            return Err("--election-timeout must be >0 (set to 0ms)".into());
-        }
-        if 5 * heartbeat > election {
-            return Err(format!(
-                "--election-timeout[{election}ms] should be at least as 5 times as --heartbeat-interval[{heartbeat}ms]"
-            ));
-        }
-        if election > 50_000 {
-            return Err(format!(
-                "--election-timeout[{election}ms] is too long, and should be set less than 50000ms"
-            ));
-        }
-        let listen_urls =
-            self.listen_client_urls.iter().chain(&self.listen_peer_urls).chain(&self.listen_metrics_urls);
-        listen_urls.map(String::as_str).try_for_each(|url| address(url).map(drop))?;
-        for (flag, urls) in [
-            ("initial-advertise-peer-urls", &self.initial_advertise_peer_urls),
-            ("advertise-client-urls", &self.advertise_client_urls),
-        ] {
-            urls.iter().try_for_each(|url| check_advertised(flag, url))?;
-        }
+    pub(crate) fn validate(&self) -> Result<(), SettingsError> {
+        self.validate_raft_timing()?;
+        self.validate_urls()?;
+
         if self.watch_progress_notify_interval.is_zero() {
-            return Err("--experimental-watch-progress-notify-interval must be >0".into());
+            return Err(SettingsError::ZeroProgressInterval);
         }
         if self.max_request_bytes == 0 || self.max_txn_ops == 0 {
-            return Err("--max-request-bytes and --max-txn-ops must be >0".into());
+            return Err(SettingsError::ZeroRequestLimit);
         }
-        if self.self_signed_cert_years == 0
-            && (self.client_tls.needs_self_signed() || self.peer_tls.needs_self_signed())
-        {
-            return Err("selfSignedCertValidity is invalid,it should be greater than 0".into());
+        let needs_self_signed = self.client_tls.needs_self_signed() || self.peer_tls.needs_self_signed();
+        if needs_self_signed && self.self_signed_cert_years == 0 {
+            return Err(SettingsError::ZeroCertificateValidity);
         }
+
+        // The server derives these values again later. Deriving them here reports errors before it starts.
         self.auto_compaction()?;
         self.tls.check()?;
         self.client_tls()?;
         self.peer_tls()?;
-        self.origin().named().map(drop)
+        self.origin().named().map_err(|error| SettingsError::InitialCluster(error.into()))?;
+        Ok(())
+    }
+
+    fn validate_raft_timing(&self) -> Result<(), SettingsError> {
+        let heartbeat = self.heartbeat_interval;
+        let election = self.election_timeout;
+        if heartbeat == 0 {
+            return Err(SettingsError::ZeroHeartbeatInterval);
+        }
+        if election == 0 {
+            return Err(SettingsError::ZeroElectionTimeout);
+        }
+        if election < MIN_HEARTBEATS_PER_ELECTION * heartbeat {
+            return Err(SettingsError::ElectionTimeoutTooShort { election, heartbeat });
+        }
+        if election > MAX_ELECTION_TIMEOUT_MILLIS {
+            return Err(SettingsError::ElectionTimeoutTooLong { election });
+        }
+        Ok(())
+    }
+
+    fn validate_urls(&self) -> Result<(), SettingsError> {
+        let listen_urls =
+            self.listen_client_urls.iter().chain(&self.listen_peer_urls).chain(&self.listen_metrics_urls);
+        for url in listen_urls {
+            address(url)?;
+        }
+
+        for url in &self.initial_advertise_peer_urls {
+            check_advertised("initial-advertise-peer-urls", url)?;
+        }
+        for url in &self.advertise_client_urls {
+            check_advertised("advertise-client-urls", url)?;
+        }
+        Ok(())
     }
 
     /// Returns the data directory, which defaults to `<name>.etcd`.
     pub(crate) fn data_dir(&self) -> PathBuf {
-        match self.data_dir.as_os_str().is_empty() {
-            true => PathBuf::from(format!("{}.etcd", self.name)),
-            false => self.data_dir.clone(),
+        if self.data_dir.is_empty() {
+            return PathBuf::from(format!("{}.etcd", self.name));
         }
+        self.data_dir.clone()
     }
 
     /// Whether this server has peers configured, or could have peers added later.
@@ -322,9 +348,10 @@ impl EtcdSettings {
     pub(crate) fn quota(&self) -> u64 {
         match u64::try_from(self.quota_backend_bytes) {
             Ok(0) if self.has_cluster_limits() => 0,
-            Ok(0) if self.is_control_plane => 8 << 30,
-            Ok(0) => 2 << 30,
+            Ok(0) if self.is_control_plane => CONTROL_PLANE_QUOTA_BYTES,
+            Ok(0) => DEFAULT_QUOTA_BYTES,
             Ok(bytes) => bytes,
+            // A negative quota means no limit.
             Err(_) => u64::MAX,
         }
     }
@@ -336,47 +363,51 @@ impl EtcdSettings {
 
     /// Generates any missing self-signed certificates that `--auto-tls` or `--peer-auto-tls` requires.
     pub(crate) fn generate_certificates(&self, now: SystemTime) -> Result<(), Failure> {
-        for (side, flags, urls) in [
-            (CLIENT_CERT_SUBDIR, &self.client_tls, &self.listen_client_urls),
-            (PEER_CERT_SUBDIR, &self.peer_tls, &self.listen_peer_urls),
-        ] {
-            if flags.needs_self_signed() {
-                let hosts = urls.iter().filter_map(|url| host(url)).collect();
-                self_signed::generate(&self.self_signed_dir(side), hosts, self.self_signed_cert_years, now)?;
-            } else if flags.auto_tls {
-                tracing::warn!("ignoring {side} auto TLS since certs given");
-            }
+        self.generate_certificate(CLIENT_CERT_SUBDIR, &self.client_tls, &self.listen_client_urls, now)?;
+        self.generate_certificate(PEER_CERT_SUBDIR, &self.peer_tls, &self.listen_peer_urls, now)
+    }
+
+    fn generate_certificate(
+        &self,
+        side: &str,
+        flags: &TlsFlags,
+        urls: &[String],
+        now: SystemTime,
+    ) -> Result<(), Failure> {
+        if flags.needs_self_signed() {
+            let hosts = urls.iter().filter_map(|url| host(url)).collect();
+            self_signed::generate(&self.self_signed_dir(side), hosts, self.self_signed_cert_years, now)?;
+        } else if flags.auto_tls {
+            tracing::warn!("ignoring {side} auto TLS since certs given");
         }
         Ok(())
     }
 
     /// Returns the TLS files for client traffic, if TLS is configured.
-    pub(crate) fn client_tls(&self) -> Result<Option<TlsFiles>, String> {
+    pub(crate) fn client_tls(&self) -> Result<Option<TlsFiles>, SettingsError> {
         self.client_tls.files("", &self.tls, &self.self_signed_dir(CLIENT_CERT_SUBDIR))
     }
 
     /// Returns the TLS files for peer traffic, if TLS is configured.
-    pub(crate) fn peer_tls(&self) -> Result<Option<TlsFiles>, String> {
+    pub(crate) fn peer_tls(&self) -> Result<Option<TlsFiles>, SettingsError> {
         self.peer_tls.files("peer-", &self.tls, &self.self_signed_dir(PEER_CERT_SUBDIR))
     }
 
     /// Returns the auto compaction policy parsed from the mode and retention flags.
-    pub(crate) fn auto_compaction(&self) -> Result<AutoCompaction, String> {
-        let text = self.auto_compaction_retention.as_str();
-        let parse_error = |why: String| format!("error parsing CompactionRetention: {why}");
-        let invalid_duration = || parse_error(format!("time: invalid duration {text:?}"));
-        let compaction = match (self.auto_compaction_mode, text.parse::<u64>()) {
-            (_, Ok(0)) => AutoCompaction::Off,
-            (CompactionMode::Revision, Ok(revisions)) => AutoCompaction::Revisions(revisions),
-            (CompactionMode::Revision, Err(error)) => return Err(parse_error(error.to_string())),
-            (CompactionMode::Periodic, Ok(hours)) => AutoCompaction::Age(Duration::from_secs(
-                hours.checked_mul(3600).ok_or_else(invalid_duration)?,
-            )),
-            (CompactionMode::Periodic, Err(_)) => {
-                AutoCompaction::Age(duration(text).ok_or_else(invalid_duration)?)
-            }
-        };
-        Ok(if compaction == AutoCompaction::Age(Duration::ZERO) { AutoCompaction::Off } else { compaction })
+    pub(crate) fn auto_compaction(&self) -> Result<AutoCompaction, SettingsError> {
+        let retention = self.auto_compaction_retention.as_str();
+        match self.auto_compaction_mode {
+            CompactionMode::Revision => match retention.parse() {
+                Ok(0) => Ok(AutoCompaction::Off),
+                Ok(revisions) => Ok(AutoCompaction::Revisions(revisions)),
+                Err(error) => Err(SettingsError::InvalidRetentionCount(error)),
+            },
+            CompactionMode::Periodic => match parse_retention_period(retention) {
+                Some(period) if period.is_zero() => Ok(AutoCompaction::Off),
+                Some(period) => Ok(AutoCompaction::Age(period)),
+                None => Err(SettingsError::InvalidRetentionPeriod(retention.to_owned())),
+            },
+        }
     }
 
     /// Redirects the log to the single destination in `--log-outputs`. The default is stderr.
@@ -392,5 +423,13 @@ impl EtcdSettings {
             }
             _ => Err("--log-outputs: only one output is supported".into()),
         }
+    }
+}
+
+/// Parses a retention period, which is a number of hours or a Go duration.
+fn parse_retention_period(text: &str) -> Option<Duration> {
+    match text.parse::<u64>() {
+        Ok(hours) => hours.checked_mul(SECONDS_PER_HOUR).map(Duration::from_secs),
+        Err(_) => duration(text),
     }
 }

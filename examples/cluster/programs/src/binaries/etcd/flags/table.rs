@@ -5,8 +5,8 @@
 
 use super::definition::{FlagDefinition, ignored, rejected, sets};
 use super::setters::{
-    bcrypt_cost, cluster_state, compaction_mode, engine, is_extensive, level, log_format, outputs, path, set,
-    string_list, text,
+    add_metrics_urls, bcrypt_cost, check_logger, cluster_state, compaction_mode, engine, is_extensive, level,
+    log_format, outputs, path, set, set_debug, string_list, text,
 };
 use super::tls_table;
 use super::tokens::parse_auth_token;
@@ -79,20 +79,9 @@ const FLAGS: &[FlagDefinition] = &[
         "listen-metrics-urls",
         FlagValueKind::Text,
         "URLs that serve only /metrics, /health, /livez, /readyz and /version; all other URLs serve them too.",
-        |settings, text| {
-            settings.listen_metrics_urls.extend(urls(text)?);
-            Ok(())
-        },
+        add_metrics_urls,
     ),
-    sets(
-        "listen-client-http-urls",
-        FlagValueKind::Text,
-        "Same as --listen-metrics-urls.",
-        |settings, text| {
-            settings.listen_metrics_urls.extend(urls(text)?);
-            Ok(())
-        },
-    ),
+    sets("listen-client-http-urls", FlagValueKind::Text, "Same as --listen-metrics-urls.", add_metrics_urls),
     sets(
         "initial-advertise-peer-urls",
         FlagValueKind::Text,
@@ -221,19 +210,19 @@ const FLAGS: &[FlagDefinition] = &[
     ),
     ignored("socket-reuse-address", FlagValueKind::Bool, "true", "SO_REUSEADDR is always set."),
     sets("tls-min-version", FlagValueKind::Text, "TLS1.2 or TLS1.3 [TLS1.2].", |settings, text| {
-        settings.tls.set_min_version(text)
+        Ok(settings.tls.set_min_version(text)?)
     }),
     sets(
         "tls-max-version",
         FlagValueKind::Text,
         "The maximum TLS version: TLS1.2 or TLS1.3 [TLS1.3].",
-        |settings, text| settings.tls.set_max_version(text),
+        |settings, text| Ok(settings.tls.set_max_version(text)?),
     ),
     sets(
         "cipher-suites",
         FlagValueKind::Text,
         "Cipher suites of TLS 1.2, by Go's names [all].",
-        |settings, text| settings.tls.set_suites(&list(text)),
+        |settings, text| Ok(settings.tls.set_suites(&list(text))?),
     ),
     sets(
         "metrics",
@@ -247,25 +236,14 @@ const FLAGS: &[FlagDefinition] = &[
         "debug, info, warn, error, panic or fatal [RUST_LOG, or info].",
         set!(log_level = level),
     ),
-    sets("debug", FlagValueKind::Bool, "Same as --log-level debug.", |settings, text| {
-        settings.log_level = if parse_bool(text)? { Some("debug") } else { settings.log_level };
-        Ok(())
-    }),
+    sets("debug", FlagValueKind::Bool, "Same as --log-level debug.", set_debug),
     sets(
         "log-outputs",
         FlagValueKind::Text,
         "The log output: stderr, stdout or a file [stderr].",
         set!(log_outputs = outputs),
     ),
-    sets(
-        "logger",
-        FlagValueKind::Text,
-        "zap or capnslog; both use the same log format.",
-        |_, text| match text {
-            "zap" | "capnslog" => Ok(()),
-            _ => Err(format!("unknown logger option {text:?}")),
-        },
-    ),
+    sets("logger", FlagValueKind::Text, "zap or capnslog; both use the same log format.", check_logger),
     ignored("log-package-levels", FlagValueKind::Text, "", "Use RUST_LOG for per-module levels."),
     rejected("enable-log-rotation", FlagValueKind::Bool, "false", NO_ROTATION),
     ignored("log-rotation-config-json", FlagValueKind::Text, "", NO_ROTATION),
@@ -406,6 +384,8 @@ pub(super) fn all() -> impl Iterator<Item = FlagDefinition> {
 
 /// Looks up a flag by name. Also accepts names without the `experimental-` prefix, which etcd 3.6 dropped.
 pub(super) fn find(name: &str) -> Option<FlagDefinition> {
-    let experimental = |flag: &FlagDefinition| flag.name.strip_prefix("experimental-") == Some(name);
-    all().find(|flag| flag.name == name).or_else(|| all().find(experimental))
+    if let Some(flag) = all().find(|flag| flag.name == name) {
+        return Some(flag);
+    }
+    all().find(|flag| flag.name.strip_prefix("experimental-") == Some(name))
 }

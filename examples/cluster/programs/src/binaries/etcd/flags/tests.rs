@@ -3,10 +3,20 @@ use std::time::Duration;
 
 use kube_store::AutoCompaction;
 
-use super::read::env_var_name;
 use super::settings::{CompactionMode, EtcdSettings, InitialClusterState};
 use super::tokens::JwtFlags;
 use super::*;
+
+/// The message of an error, and whether the usage text follows it.
+#[derive(Debug, PartialEq)]
+enum Report {
+    Usage(String),
+    Value(String),
+}
+
+fn env_var_name(flag: &str) -> String {
+    format!("ETCD_{}", flag.to_uppercase().replace('-', "_"))
+}
 
 fn run(args: &[&str], env: &[(&str, &str)]) -> Result<EtcdCliAction, FlagError> {
     let args = args.iter().map(|arg| (*arg).to_owned());
@@ -25,9 +35,10 @@ fn settings(args: &[&str]) -> EtcdSettings {
     parse_ok(args, &[]).settings
 }
 
-fn parse_err(args: &[&str], env: &[(&str, &str)]) -> FlagError {
+fn parse_err(args: &[&str], env: &[(&str, &str)]) -> Report {
     match run(args, env) {
-        Err(error) => error,
+        Err(error) if error.is_usage_error() => Report::Usage(error.to_string()),
+        Err(error) => Report::Value(error.to_string()),
         other => panic!("{args:?} {env:?}: {other:?}"),
     }
 }
@@ -173,7 +184,9 @@ fn tls_flags_apply_to_both_client_and_peer() {
         };
         let mut expected = EtcdSettings::default();
         let side = if prefix.is_empty() { &mut expected.client_tls } else { &mut expected.peer_tls };
-        TLS_CASES.iter().for_each(|(_, _, _, change)| change(side));
+        for (_, _, _, change) in TLS_CASES {
+            change(side);
+        }
         let args: Vec<_> =
             TLS_CASES.iter().map(|(name, _, value, _)| format!("--{}={value}", flag(name))).collect();
         assert_eq!(settings(&args.iter().map(String::as_str).collect::<Vec<_>>()), expected);
@@ -256,7 +269,7 @@ fn ignored_flags_warn_and_unsupported_flags_are_rejected() {
         "--auth-token=",
         "--host-whitelist=a",
     ] {
-        assert!(matches!(parse_err(&[given], &[]), FlagError::Usage(_)), "{given}");
+        assert!(matches!(parse_err(&[given], &[]), Report::Usage(_)), "{given}");
     }
 }
 
@@ -281,7 +294,7 @@ fn malformed_flags_fail_with_go_flag_errors() {
             "invalid value \"foo\" for flag -listen-client-urls: URL scheme must be http, https, unix, or unixs: foo",
         ),
     ] {
-        assert_eq!(parse_err(args, &[]), FlagError::Usage(expected.into()), "{args:?}");
+        assert_eq!(parse_err(args, &[]), Report::Usage(expected.into()), "{args:?}");
     }
 }
 
@@ -335,7 +348,7 @@ fn invalid_flag_values_fail_with_etcd_messages() {
             "--client-cert-auth needs --trusted-ca-file",
         ),
     ] {
-        assert_eq!(parse_err(args, &[]), FlagError::Value(expected.into()), "{args:?}");
+        assert_eq!(parse_err(args, &[]), Report::Value(expected.into()), "{args:?}");
     }
     for invalid in ["default=http://b:1", "default", "default=http://localhost:2380,default=http://b:1"] {
         assert!(run(&["--initial-cluster", invalid], &[]).is_err(), "{invalid}");
@@ -348,10 +361,10 @@ fn unknown_env_var_warns_and_conflict_with_flag_fails() {
     assert_eq!(read.notes, ["unrecognized environment variable ETCD_FOO=1"]);
     assert_eq!(read.settings, EtcdSettings::default());
     let expected = "invalid value \"abc\" for ETCD_SNAPSHOT_COUNT: parse error";
-    assert_eq!(parse_err(&[], &[("ETCD_SNAPSHOT_COUNT", "abc")]), FlagError::Value(expected.into()));
+    assert_eq!(parse_err(&[], &[("ETCD_SNAPSHOT_COUNT", "abc")]), Report::Value(expected.into()));
     let expected = "conflicting environment variable \"ETCD_NAME\" is shadowed by corresponding command-line flag \
                   (either unset environment variable or disable flag)";
-    assert_eq!(parse_err(&["--name=a"], &[("ETCD_NAME", "b")]), FlagError::Value(expected.into()));
+    assert_eq!(parse_err(&["--name=a"], &[("ETCD_NAME", "b")]), Report::Value(expected.into()));
 }
 
 #[test]
@@ -370,7 +383,7 @@ fn config_file_overrides_flags_and_env_vars() {
     assert!(by_flag.notes.iter().any(|note| note == "unrecognized key what"), "{:?}", by_flag.notes);
     for invalid in ["- a", "a: {", "client-transport-security: 1", "name: {a: 1}", "snapshot-count: x"] {
         std::fs::write(file.path(), invalid).unwrap();
-        assert!(matches!(parse_err(&["--config-file", path], &[]), FlagError::Value(_)), "{invalid}");
+        assert!(matches!(parse_err(&["--config-file", path], &[]), Report::Value(_)), "{invalid}");
     }
 }
 
@@ -411,8 +424,8 @@ fn peer_flags_enable_clustered_mode() {
 
 #[test]
 fn help_and_version_flags_take_precedence() {
-    assert_eq!(run(&["--name=a", "--help", "--foo"], &[]), Ok(EtcdCliAction::Help));
-    assert_eq!(run(&["-version"], &[]), Ok(EtcdCliAction::Version));
+    assert_eq!(run(&["--name=a", "--help", "--foo"], &[]).unwrap(), EtcdCliAction::Help);
+    assert_eq!(run(&["-version"], &[]).unwrap(), EtcdCliAction::Version);
     let usage = usage();
     assert!(super::table::all().all(|flag| usage.contains(&format!("  --{}", flag.name))));
 }

@@ -91,23 +91,27 @@ const TLS: &[TlsFlag] = &[
 ];
 
 impl TlsFlag {
+    /// Returns the client or peer variant of this flag, if etcd has it.
     fn for_side(&self, side: TlsSide) -> Option<FlagDefinition> {
-        let [clients, peers] = self.names;
-        let name = if side == TlsSide::Clients { clients } else { peers };
-        let Self { kind, help, set, .. } = *self;
-        (!name.is_empty()).then_some(FlagDefinition {
-            name,
-            kind,
-            help,
-            action: FlagAction::SetTls(side, set),
-        })
+        let [client_name, peer_name] = self.names;
+        let name = match side {
+            TlsSide::Clients => client_name,
+            TlsSide::Peers => peer_name,
+        };
+        if name.is_empty() {
+            return None;
+        }
+
+        let action = FlagAction::SetTls(side, self.set);
+        Some(FlagDefinition { name, kind: self.kind, help: self.help, action })
     }
 }
 
 /// Returns the clients' flags, and then the peers'.
 pub(super) fn all() -> impl Iterator<Item = FlagDefinition> {
-    let of_side = |side| TLS.iter().filter_map(move |flag| flag.for_side(side));
-    [TlsSide::Clients, TlsSide::Peers].into_iter().flat_map(of_side)
+    let clients = TLS.iter().filter_map(|flag| flag.for_side(TlsSide::Clients));
+    let peers = TLS.iter().filter_map(|flag| flag.for_side(TlsSide::Peers));
+    clients.chain(peers)
 }
 
 /// Looks up a client or peer TLS flag by its config file key.

@@ -4,6 +4,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::error::{UrlError, ValueError};
+use crate::flags::stock_flags;
+
 /// The type of a flag's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FlagValueKind {
@@ -29,7 +32,7 @@ impl FlagValueKind {
     }
 
     /// Rejects text that does not parse as this type.
-    pub(super) fn check(self, text: &str) -> Result<(), String> {
+    pub(super) fn check(self, text: &str) -> Result<(), ValueError> {
         match self {
             Self::Bool => parse_bool(text).map(drop),
             Self::Number => number::<i64>(text).map(drop),
@@ -39,32 +42,19 @@ impl FlagValueKind {
     }
 }
 
-/// Go's error message for most invalid flag values.
-const PARSE_ERROR: &str = "parse error";
-
-/// Parses a boolean like Go's `strconv.ParseBool`.
-pub(super) fn parse_bool(text: &str) -> Result<bool, String> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(PARSE_ERROR.into()),
-    }
+/// Parses a boolean flag.
+pub(super) fn parse_bool(text: &str) -> Result<bool, ValueError> {
+    stock_flags::parse_go_bool(text).ok_or(ValueError::Parse)
 }
 
-/// Parses an integer.
-pub(super) fn number<N: std::str::FromStr>(text: &str) -> Result<N, String> {
-    text.parse().map_err(|_| PARSE_ERROR.into())
+/// Parses an integer flag.
+pub(super) fn number<N: std::str::FromStr>(text: &str) -> Result<N, ValueError> {
+    text.parse().map_err(|_| ValueError::Parse)
 }
 
-/// Parses one of a fixed set of keywords.
-pub(super) fn word<W: Copy>(text: &str, words: &[(&str, W)]) -> Result<W, String> {
-    let found = words.iter().find(|(word, _)| *word == text).map(|(_, value)| *value);
-    found.ok_or_else(|| "invalid value".into())
-}
-
-/// Parses a duration flag, failing with Go's error message.
-pub(super) fn duration_flag(text: &str) -> Result<Duration, String> {
-    duration(text).ok_or_else(|| PARSE_ERROR.into())
+/// Parses a duration flag.
+pub(super) fn duration_flag(text: &str) -> Result<Duration, ValueError> {
+    duration(text).ok_or(ValueError::Parse)
 }
 
 /// Parses a non-negative Go duration, such as `1h30m`, `1.5s` or `0`.
@@ -78,48 +68,51 @@ pub(super) fn list(text: &str) -> Vec<String> {
 }
 
 /// Parses a comma-separated list of URLs, which must have no path.
-pub(super) fn urls(text: &str) -> Result<Vec<String>, String> {
+pub(super) fn urls(text: &str) -> Result<Vec<String>, UrlError> {
     let urls = list(text);
-    urls.iter().try_for_each(|url| check_url(url))?;
+    for url in &urls {
+        check_url(url)?;
+    }
     Ok(urls)
 }
 
-fn check_url(url: &str) -> Result<(), String> {
-    let rest = match url.split_once("://") {
-        Some(("http" | "https", rest)) => rest,
+fn check_url(url: &str) -> Result<(), UrlError> {
+    let authority = match url.split_once("://") {
+        Some(("http" | "https", rest)) => rest.trim_suffix('/'),
+        // The rest of a Unix socket URL is a file name.
         Some(("unix" | "unixs", _)) => return Ok(()),
-        _ => return Err(format!("URL scheme must be http, https, unix, or unixs: {url}")),
+        _ => return Err(UrlError::UnknownScheme(url.to_owned())),
     };
-    let host = rest.trim_suffix('/');
-    if host.contains('/') {
-        return Err(format!("URL must not contain a path: {url}"));
+
+    if authority.contains('/') {
+        return Err(UrlError::HasPath(url.to_owned()));
     }
-    if has_port(host) {
-        Ok(())
-    } else {
-        Err(format!("URL address does not have the form \"host:port\": {url}"))
+    if !has_port(authority) {
+        return Err(UrlError::MissingPort(url.to_owned()));
     }
+    Ok(())
 }
 
-fn has_port(host: &str) -> bool {
-    host.rsplit_once(':').is_some_and(|(host, port)| !host.contains('/') && port.parse::<u16>().is_ok())
+fn has_port(authority: &str) -> bool {
+    authority.rsplit_once(':').is_some_and(|(host, port)| !host.contains('/') && port.parse::<u16>().is_ok())
 }
 
 /// Returns the host of a URL, if it has one.
 pub(super) fn host(url: &str) -> Option<String> {
     let (_, rest) = url.split_once("://")?;
     let (host, _) = rest.trim_end_matches('/').rsplit_once(':')?;
-    Some(host.trim_start_matches('[').trim_end_matches(']').to_owned()).filter(|host| !host.is_empty())
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    if host.is_empty() { None } else { Some(host.to_owned()) }
 }
 
 /// Rejects an advertised URL without a port. etcd requires a port even in a Unix socket URL, where it is only
 /// part of the file name.
-pub(super) fn check_advertised(flag: &str, url: &str) -> Result<(), String> {
-    let host = url.split_once("://").map_or(url, |(_, rest)| rest.trim_end_matches('/'));
-    if has_port(host) {
-        return Ok(());
+pub(super) fn check_advertised(flag: &'static str, url: &str) -> Result<(), UrlError> {
+    let authority = url.split_once("://").map_or(url, |(_, rest)| rest.trim_end_matches('/'));
+    if !has_port(authority) {
+        return Err(UrlError::MissingAdvertisedPort { flag, url: url.to_owned() });
     }
-    Err(format!("--{flag} {url:?} must be \"host:port\" (missing port in address)"))
+    Ok(())
 }
 
 /// A parsed listen URL.
@@ -137,17 +130,18 @@ pub(crate) enum BindAddress {
     Unix(PathBuf),
 }
 
-/// Parses a listen URL.
-pub(crate) fn address(url: &str) -> Result<ListenUrl, String> {
+/// Parses a listen URL. Its host must be an IP address or `localhost`.
+pub(crate) fn address(url: &str) -> Result<ListenUrl, UrlError> {
     check_url(url)?;
+
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     let is_secure = matches!(scheme, "https" | "unixs");
     let bind_address = match scheme {
-        "unix" | "unixs" if rest.is_empty() => return Err(format!("a file is missing in {url}")),
+        "unix" | "unixs" if rest.is_empty() => return Err(UrlError::MissingSocketPath(url.to_owned())),
         "unix" | "unixs" => BindAddress::Unix(rest.into()),
         _ => {
             let address = rest.trim_end_matches('/').replace("localhost:", "127.0.0.1:");
-            let address = address.parse().map_err(|_| format!("expected IP in URL for binding ({url})"))?;
+            let address = address.parse().map_err(|_| UrlError::NotAnIpAddress(url.to_owned()))?;
             BindAddress::Tcp(address)
         }
     };
@@ -177,7 +171,7 @@ mod tests {
             ("http://127.0.0.1:1/a", "URL must not contain a path: http://127.0.0.1:1/a"),
             ("http://example.com:1", "expected IP in URL for binding (http://example.com:1)"),
         ] {
-            assert_eq!(address(url).unwrap_err(), expected);
+            assert_eq!(address(url).unwrap_err().to_string(), expected);
         }
     }
 
@@ -199,7 +193,7 @@ mod tests {
             assert_eq!(check_advertised("a", url), Ok(()), "{url}");
         }
         let expected = "--a \"unix:///a:1\" must be \"host:port\" (missing port in address)";
-        assert_eq!(check_advertised("a", "unix:///a:1").unwrap_err(), expected);
+        assert_eq!(check_advertised("a", "unix:///a:1").unwrap_err().to_string(), expected);
         assert!(check_advertised("a", "unix://a").is_err());
     }
 }

@@ -16,66 +16,81 @@ pub(crate) struct TlsPolicy {
 /// Name fragments of insecure cipher suites that Go knows. They are accepted in the flag but never negotiated.
 const INSECURE_SUITE_PATTERNS: [&str; 2] = ["_CBC_", "TLS_RSA_"];
 
+/// An invalid choice of TLS versions or cipher suites. The messages are etcd's.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TlsPolicyError {
+    #[error("unexpected TLS version {0:?} (must be one of: TLS1.2, TLS1.3)")]
+    UnknownVersion(String),
+    #[error("unexpected TLS cipher suite {0:?}")]
+    UnknownCipherSuite(String),
+    #[error("min version ({min}) is greater than max version ({max})")]
+    EmptyVersionRange { min: &'static str, max: &'static str },
+    #[error("cipher suites cannot be configured when only TLS1.3 is enabled")]
+    CipherSuitesWithoutTls12,
+}
+
 impl TlsPolicy {
     /// Sets the minimum TLS version by name.
-    pub(crate) fn set_min_version(&mut self, name: &str) -> Result<(), String> {
-        self.min_version = version(name)?;
+    pub(crate) fn set_min_version(&mut self, name: &str) -> Result<(), TlsPolicyError> {
+        self.min_version = parse_version(name)?;
         Ok(())
     }
 
     /// Sets the maximum TLS version by name.
-    pub(crate) fn set_max_version(&mut self, name: &str) -> Result<(), String> {
-        self.max_version = version(name)?;
+    pub(crate) fn set_max_version(&mut self, name: &str) -> Result<(), TlsPolicyError> {
+        self.max_version = parse_version(name)?;
         Ok(())
     }
 
     /// Sets the allowed cipher suites by their Go names.
-    pub(crate) fn set_suites(&mut self, names: &[String]) -> Result<(), String> {
+    pub(crate) fn set_suites(&mut self, names: &[String]) -> Result<(), TlsPolicyError> {
         let provider = kube_shared_transport::crypto_provider();
         let names: Vec<String> = names.iter().map(|name| iana_name(name)).collect();
         for name in &names {
             let is_insecure = INSECURE_SUITE_PATTERNS.iter().any(|part| name.contains(part));
-            if !is_insecure && !provider.cipher_suites.iter().any(|suite| go_name(suite) == *name) {
-                return Err(format!("unexpected TLS cipher suite {name:?}"));
+            let is_supported = provider.cipher_suites.iter().any(|suite| go_name(suite) == *name);
+            if !is_insecure && !is_supported {
+                return Err(TlsPolicyError::UnknownCipherSuite(name.clone()));
             }
         }
+
         self.suites = names;
         Ok(())
     }
 
-    /// Rejects conflicting versions and suites, with etcd's error messages.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    /// Rejects conflicting versions and suites.
+    pub(crate) fn check(&self) -> Result<(), TlsPolicyError> {
         if let (Some(min), Some(max)) = (self.min_version, self.max_version)
             && u16::from(min) > u16::from(max)
         {
-            let min = version_name(min);
-            let max = version_name(max);
-            return Err(format!("min version ({min}) is greater than max version ({max})"));
+            return Err(TlsPolicyError::EmptyVersionRange { min: version_name(min), max: version_name(max) });
         }
         if self.min_version == Some(ProtocolVersion::TLSv1_3) && !self.suites.is_empty() {
-            return Err("cipher suites cannot be configured when only TLS1.3 is enabled".into());
+            return Err(TlsPolicyError::CipherSuitesWithoutTls12);
         }
         Ok(())
     }
 
+    /// Returns the allowed TLS versions, newest first.
     pub(super) fn versions(&self) -> Vec<&'static SupportedProtocolVersion> {
-        let within = |version: &&SupportedProtocolVersion| {
-            let version = u16::from(version.version);
-            self.min_version.is_none_or(|min| u16::from(min) <= version)
-                && self.max_version.is_none_or(|max| version <= u16::from(max))
-        };
-        [&TLS13, &TLS12].into_iter().filter(within).collect()
+        [&TLS13, &TLS12].into_iter().filter(|supported| self.allows_version(supported.version)).collect()
     }
 
+    /// Returns a crypto provider that offers only the allowed cipher suites.
     pub(super) fn provider(&self) -> CryptoProvider {
         let mut provider = kube_shared_transport::crypto_provider();
-        if !self.suites.is_empty() {
-            let is_chosen = |suite: &rustls::SupportedCipherSuite| {
-                suite.tls13().is_some() || self.suites.contains(&go_name(suite))
-            };
-            provider.cipher_suites.retain(is_chosen);
-        }
+        provider.cipher_suites.retain(|suite| self.allows_suite(suite));
         provider
+    }
+
+    fn allows_version(&self, version: ProtocolVersion) -> bool {
+        let version = u16::from(version);
+        self.min_version.is_none_or(|min| u16::from(min) <= version)
+            && self.max_version.is_none_or(|max| version <= u16::from(max))
+    }
+
+    fn allows_suite(&self, suite: &rustls::SupportedCipherSuite) -> bool {
+        self.suites.is_empty() || suite.tls13().is_some() || self.suites.contains(&go_name(suite))
     }
 }
 
@@ -95,12 +110,12 @@ fn version_name(version: ProtocolVersion) -> &'static str {
     if version == ProtocolVersion::TLSv1_3 { "TLS1.3" } else { "TLS1.2" }
 }
 
-fn version(name: &str) -> Result<Option<ProtocolVersion>, String> {
+fn parse_version(name: &str) -> Result<Option<ProtocolVersion>, TlsPolicyError> {
     match name {
         "" => Ok(None),
         "TLS1.2" => Ok(Some(ProtocolVersion::TLSv1_2)),
         "TLS1.3" => Ok(Some(ProtocolVersion::TLSv1_3)),
-        _ => Err(format!("unexpected TLS version {name:?} (must be one of: TLS1.2, TLS1.3)")),
+        _ => Err(TlsPolicyError::UnknownVersion(name.to_owned())),
     }
 }
 

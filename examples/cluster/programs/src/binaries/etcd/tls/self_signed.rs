@@ -20,16 +20,17 @@ const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Returns the paths of the certificate and key in `dir`.
 pub(crate) fn cert_key_paths(dir: &Path) -> CertKeyPaths {
-    (dir.join("cert.pem"), dir.join("key.pem"))
+    CertKeyPaths { certificate: dir.join("cert.pem"), key: dir.join("key.pem") }
 }
 
 /// Generates a certificate for `hosts`, valid from `now`. As in etcd, an existing certificate in `dir` is
 /// kept even if it has expired.
 pub(crate) fn generate(dir: &Path, hosts: Vec<String>, years: u32, now: SystemTime) -> Result<(), Failure> {
-    let (certificate, key) = cert_key_paths(dir);
+    let CertKeyPaths { certificate, key } = cert_key_paths(dir);
     if certificate.exists() && key.exists() {
         return Ok(());
     }
+
     let until = now.checked_add(YEAR.saturating_mul(years));
     let mut params = CertificateParams::new(hosts)?;
     params.not_before = now.into();
@@ -39,14 +40,18 @@ pub(crate) fn generate(dir: &Path, hosts: Vec<String>, years: u32, now: SystemTi
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+
     let key_pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let generated = params.self_signed(&key_pair)?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     fs::write(&certificate, generated.pem())?;
-    // Creates a fresh key file, so that it was never readable by other users.
+
+    // The key gets a fresh file, so that it was never readable by other users. Usually there is no old file,
+    // and one that cannot be removed makes `create_new` fail.
     let _ = fs::remove_file(&key);
     let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&key)?;
     file.write_all(key_pair.serialize_pem().as_bytes())?;
+
     tracing::warn!(certificate = %certificate.display(), "automatically generated certificates");
     Ok(())
 }
@@ -68,7 +73,7 @@ mod tests {
         let dir = dir.path().join("fixtures/client");
         let now = SystemTime::UNIX_EPOCH + 30 * YEAR;
         generate(&dir, vec!["127.0.0.1".into(), "localhost".into()], 2, now).unwrap();
-        let (certificate, key) = cert_key_paths(&dir);
+        let CertKeyPaths { certificate, key } = cert_key_paths(&dir);
         let generated = fs::read(&certificate).unwrap();
         let der = CertificateDer::from_pem_slice(&generated).unwrap();
         let (_, parsed) = X509Certificate::from_der(&der).unwrap();
