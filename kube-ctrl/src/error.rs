@@ -115,10 +115,8 @@ fn unavailable_message(error: &kube::Error) -> &str {
 }
 
 fn is_namespace_terminating(status: &Status) -> bool {
-    let by_cause = |details: &kube::core::response::StatusDetails| {
-        details.causes.iter().any(|cause| cause.reason == "NamespaceTerminating")
-    };
-    status.details.as_ref().is_some_and(by_cause)
+    let Some(details) = &status.details else { return false };
+    details.causes.iter().any(|cause| cause.reason == "NamespaceTerminating")
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@
 //! use kube_ctrl::cloud::{Instance, MemoryCloud};
 //! use kube_ctrl::testing::{CloudHarness, cloud_checks};
 //!
-//! let (cloud, mut instance) = (Arc::new(MemoryCloud::default()), Instance::default());
+//! let cloud = Arc::new(MemoryCloud::default());
+//! let mut instance = Instance::default();
 //! instance.provider_id = "memory://1".into();
 //! cloud.start("node-1", instance);
 //! cloud_checks().run(&CloudHarness::new(cloud, "node-1")).await;

@@ -39,17 +39,15 @@ impl Default for AutoscalingConfig {
 
 impl AutoscalingConfig {
     pub(super) fn validate(&self) -> Result<()> {
-        let checks = [
-            (!self.sync_period.is_zero(), "the sync period of autoscalers is zero"),
-            (self.tolerance >= 0.0, "the tolerance of autoscalers must not be negative"),
-            (
-                self.downscale_stabilization <= MAX_SCALING_WINDOW.unsigned_abs(),
-                "the downscale stabilization of autoscalers must be an hour at most",
-            ),
-        ];
-        checks
-            .iter()
-            .find(|(is_valid, _)| !is_valid)
-            .map_or(Ok(()), |(_, message)| Err(Error::Config(message)))
+        if self.sync_period.is_zero() {
+            return Err(Error::Config("the sync period of autoscalers is zero"));
+        }
+        if self.tolerance < 0.0 || self.tolerance.is_nan() {
+            return Err(Error::Config("the tolerance of autoscalers must not be negative"));
+        }
+        if self.downscale_stabilization > MAX_SCALING_WINDOW.unsigned_abs() {
+            return Err(Error::Config("the downscale stabilization of autoscalers must be an hour at most"));
+        }
+        Ok(())
     }
 }

@@ -7,6 +7,9 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::Range;
 
+/// The most bits by which a node's prefix may be longer than the cluster's, which allows 65,536 subnets.
+const MAX_SUBNET_BITS: u8 = 16;
+
 /// An IPv4 or IPv6 CIDR, divided into equal subnets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pool {
@@ -29,9 +32,9 @@ impl Pool {
     pub(crate) fn parse(cidr: &str, node_prefix_len: u8) -> Result<Self> {
         let cluster_cidr: IpNet =
             cidr.parse().map_err(|_| Error::Config("the cluster CIDR cannot be parsed"))?;
-        if !(cluster_cidr.prefix_len()..=cluster_cidr.max_prefix_len().min(cluster_cidr.prefix_len() + 16))
-            .contains(&node_prefix_len)
-        {
+        let shortest = cluster_cidr.prefix_len();
+        let longest = cluster_cidr.max_prefix_len().min(shortest + MAX_SUBNET_BITS);
+        if !(shortest..=longest).contains(&node_prefix_len) {
             return Err(Error::Config(
                 "the node CIDR mask must be 0 to 16 bits longer than the cluster CIDR mask",
             ));
@@ -41,13 +44,17 @@ impl Pool {
 
     /// Parses comma-separated cluster CIDRs, of which each IP family may have one.
     pub(super) fn parse_list(cidrs: &str, ipv4_prefix_len: u8, ipv6_prefix_len: u8) -> Result<Vec<Self>> {
-        let prefix_len_for = |cidr: &str| if cidr.contains(':') { ipv6_prefix_len } else { ipv4_prefix_len };
-        let pools = cidrs.split(',').map(|cidr| Self::parse(cidr.trim(), prefix_len_for(cidr)));
-        let pools: Vec<Self> = pools.collect::<Result<_>>()?;
+        let mut pools = Vec::new();
+        for cidr in cidrs.split(',') {
+            let prefix_len = if cidr.contains(':') { ipv6_prefix_len } else { ipv4_prefix_len };
+            pools.push(Self::parse(cidr.trim(), prefix_len)?);
+        }
+
         let families: BTreeSet<_> = pools.iter().map(|pool| pool.cluster_cidr.addr().is_ipv6()).collect();
-        (families.len() == pools.len())
-            .then_some(pools)
-            .ok_or(Error::Config("two cluster CIDRs have the same IP family"))
+        if families.len() != pools.len() {
+            return Err(Error::Config("two cluster CIDRs have the same IP family"));
+        }
+        Ok(pools)
     }
 
     /// Returns the subnet with this index.
@@ -68,15 +75,20 @@ impl Pool {
 
     /// Returns the indexes of the subnets that overlap a CIDR of any size.
     pub(crate) fn overlapping(&self, cidr: &IpNet) -> Range<u32> {
-        let index = |address| {
-            let offset = to_bits(address) - to_bits(self.cluster_cidr.addr());
-            offset.checked_shr(self.host_bits()).unwrap_or(0) as u32
-        };
-        match () {
-            () if cidr.contains(&self.cluster_cidr) => 0..self.size(),
-            () if self.cluster_cidr.contains(cidr) => index(cidr.network())..index(cidr.broadcast()) + 1,
-            () => 0..0,
+        // Two CIDRs overlap only if one contains the other.
+        if cidr.contains(&self.cluster_cidr) {
+            0..self.size()
+        } else if self.cluster_cidr.contains(cidr) {
+            self.index_of(cidr.network())..self.index_of(cidr.broadcast()) + 1
+        } else {
+            0..0
         }
+    }
+
+    /// Returns the index of the subnet that contains an address of the cluster CIDR.
+    fn index_of(&self, address: IpAddr) -> u32 {
+        let offset = to_bits(address) - to_bits(self.cluster_cidr.addr());
+        offset.checked_shr(self.host_bits()).unwrap_or(0) as u32
     }
 
     fn host_bits(&self) -> u32 {

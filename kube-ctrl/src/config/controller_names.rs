@@ -5,125 +5,142 @@ pub(crate) const SELINUX_WARNING: &str = "selinux-warning-controller";
 /// The controllers that `*` does not enable.
 pub(crate) const DISABLED_BY_DEFAULT: [&str; 1] = [SELINUX_WARNING];
 
-/// Upstream's service account and work queue names for one controller.
+/// Upstream's names for one controller.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct UpstreamControllerNames {
+    name: &'static str,
+    /// The legacy name that `--controllers` also accepts.
+    alias: Option<&'static str>,
     /// The controller's service account in `kube-system`. Empty for the token controller, which uses the
     /// controller manager's own credentials.
     pub(crate) account: &'static str,
-    /// The name of the controller's work queue in metrics; space-separated if there are several.
-    pub(crate) queues: &'static str,
+    /// The names of the controller's work queues in metrics.
+    pub(crate) queues: &'static [&'static str],
 }
 
-/// One row per controller: its name, its legacy alias for `--controllers`, its service account and its work
-/// queue names.
-const UPSTREAM_NAMES: &[(&str, &str, &str, &str)] = &[
-    ("bootstrap-signer-controller", "bootstrapsigner", "bootstrap-signer", "bootstrap_signer_queue"),
-    ("certificatesigningrequest-approving-controller", "csrapproving", CERTIFICATES, "certificate"),
-    ("certificatesigningrequest-cleaner-controller", "csrcleaner", CERTIFICATES, "certificate"),
-    ("certificatesigningrequest-signing-controller", "csrsigning", CERTIFICATES, "certificate"),
-    ("clusterrole-aggregation-controller", "clusterrole-aggregation", SAME, "ClusterRoleAggregator"),
-    ("cronjob-controller", "cronjob", SAME, "cronjob"),
-    ("daemonset-controller", "daemonset", "daemon-set-controller", "daemonset"),
-    ("deployment-controller", "deployment", SAME, "deployment"),
-    ("device-taint-eviction-controller", "", SAME, "device-taint-eviction-controller"),
-    ("disruption-controller", "disruption", SAME, "disruption"),
-    ("endpoints-controller", "endpoint", "endpoint-controller", "endpoint"),
-    ("endpointslice-controller", "endpointslice", SAME, "endpoint_slice"),
-    (
-        "endpointslice-mirroring-controller",
-        "endpointslicemirroring",
-        "endpointslicemirroring-controller",
-        "endpoint_slice_mirroring",
-    ),
-    ("ephemeral-volume-controller", "ephemeral-volume", SAME, "ephemeral_volume"),
-    ("garbage-collector-controller", "garbagecollector", "generic-garbage-collector", COLLECTOR),
-    (
-        "horizontal-pod-autoscaler-controller",
-        "horizontalpodautoscaling",
-        AUTOSCALER,
-        "horizontalpodautoscaler",
-    ),
-    ("job-controller", "job", SAME, "job"),
-    (
-        "kube-apiserver-serving-clustertrustbundle-publisher-controller",
-        "",
-        "kube-apiserver-serving-clustertrustbundle-publisher",
-        "ca_cert_publisher_cabundles",
-    ),
-    ("legacy-serviceaccount-token-cleaner-controller", LEGACY, LEGACY, "legacy_serviceaccount_token_cleaner"),
-    ("namespace-controller", "namespace", SAME, "namespace"),
-    ("node-ipam-controller", "nodeipam", NODES, "cidrallocator_node"),
-    ("node-lifecycle-controller", "nodelifecycle", NODES, "node_lifecycle_controller"),
-    ("persistentvolume-attach-detach-controller", "attachdetach", "attachdetach-controller", "pvcs"),
-    ("persistentvolume-binder-controller", "persistentvolume-binder", BINDER, "claims volumes"),
-    (
-        "persistentvolume-expander-controller",
-        "persistentvolume-expander",
-        "expand-controller",
-        "volume_expand",
-    ),
-    ("persistentvolume-protection-controller", "pv-protection", "pv-protection-controller", "pvprotection"),
-    (
-        "persistentvolumeclaim-protection-controller",
-        "pvc-protection",
-        "pvc-protection-controller",
-        "pvcprotection",
-    ),
-    ("pod-garbage-collector-controller", "podgc", "pod-garbage-collector", "orphaned_pods_nodes"),
-    ("podcertificaterequest-cleaner-controller", "", "podcertificaterequestcleaner", "podcertificaterequest"),
-    ("replicaset-controller", "replicaset", SAME, "replicaset"),
-    (
-        "replicationcontroller-controller",
-        "replicationcontroller",
-        "replication-controller",
-        "replicationmanager",
-    ),
-    ("resourceclaim-controller", "resource-claim-controller", "resource-claim-controller", "resource_claim"),
-    ("resourcequota-controller", "resourcequota", SAME, "resourcequota_primary"),
-    ("root-ca-certificate-publisher-controller", ROOT_CA, ROOT_CA, "root_ca_cert_publisher"),
-    (SELINUX_WARNING, "", SAME, "selinux_warning"),
-    ("service-cidr-controller", "", "service-cidrs-controller", "ipaddresses"),
-    ("serviceaccount-controller", "serviceaccount", "service-account-controller", "serviceaccount"),
-    ("serviceaccount-token-controller", "serviceaccount-token", "", "serviceaccount_tokens_service"),
-    ("statefulset-controller", "statefulset", SAME, "statefulset"),
-    ("storage-version-migrator-controller", "", SAME, "storage-version-migrator-controller"),
-    ("taint-eviction-controller", "", NODES, "noexec_taint_pod"),
-    ("token-cleaner-controller", "tokencleaner", "token-cleaner", "token_cleaner"),
-    ("ttl-after-finished-controller", "ttl-after-finished", SAME, "ttl_jobs_to_delete"),
-    ("ttl-controller", "ttl", SAME, "ttlcontroller"),
-    ("validatingadmissionpolicy-status-controller", "", SAME, "validatingadmissionpolicy-status"),
-    ("volumeattributesclass-protection-controller", "", SAME, "vacprotection"),
-];
+/// Describes a controller that has no alias, and whose service account has the controller's name.
+const fn controller(name: &'static str, queues: &'static [&'static str]) -> UpstreamControllerNames {
+    UpstreamControllerNames { name, alias: None, account: name, queues }
+}
 
-/// Marks a service account that has the same name as its controller.
-const SAME: &str = "=";
-const AUTOSCALER: &str = "horizontal-pod-autoscaler";
-const BINDER: &str = "persistent-volume-binder";
-const CERTIFICATES: &str = "certificate-controller";
-const COLLECTOR: &str = "garbage_collector_attempt_to_delete";
-const LEGACY: &str = "legacy-service-account-token-cleaner";
-const NODES: &str = "node-controller";
-const ROOT_CA: &str = "root-ca-cert-publisher";
+impl UpstreamControllerNames {
+    const fn alias(self, alias: &'static str) -> Self {
+        Self { alias: Some(alias), ..self }
+    }
+
+    const fn account(self, account: &'static str) -> Self {
+        Self { account, ..self }
+    }
+}
+
+const UPSTREAM_NAMES: &[UpstreamControllerNames] = &[
+    controller("bootstrap-signer-controller", &["bootstrap_signer_queue"])
+        .alias("bootstrapsigner")
+        .account("bootstrap-signer"),
+    controller("certificatesigningrequest-approving-controller", &["certificate"])
+        .alias("csrapproving")
+        .account("certificate-controller"),
+    controller("certificatesigningrequest-cleaner-controller", &["certificate"])
+        .alias("csrcleaner")
+        .account("certificate-controller"),
+    controller("certificatesigningrequest-signing-controller", &["certificate"])
+        .alias("csrsigning")
+        .account("certificate-controller"),
+    controller("clusterrole-aggregation-controller", &["ClusterRoleAggregator"])
+        .alias("clusterrole-aggregation"),
+    controller("cronjob-controller", &["cronjob"]).alias("cronjob"),
+    controller("daemonset-controller", &["daemonset"]).alias("daemonset").account("daemon-set-controller"),
+    controller("deployment-controller", &["deployment"]).alias("deployment"),
+    controller("device-taint-eviction-controller", &["device-taint-eviction-controller"]),
+    controller("disruption-controller", &["disruption"]).alias("disruption"),
+    controller("endpoints-controller", &["endpoint"]).alias("endpoint").account("endpoint-controller"),
+    controller("endpointslice-controller", &["endpoint_slice"]).alias("endpointslice"),
+    controller("endpointslice-mirroring-controller", &["endpoint_slice_mirroring"])
+        .alias("endpointslicemirroring")
+        .account("endpointslicemirroring-controller"),
+    controller("ephemeral-volume-controller", &["ephemeral_volume"]).alias("ephemeral-volume"),
+    controller("garbage-collector-controller", &["garbage_collector_attempt_to_delete"])
+        .alias("garbagecollector")
+        .account("generic-garbage-collector"),
+    controller("horizontal-pod-autoscaler-controller", &["horizontalpodautoscaler"])
+        .alias("horizontalpodautoscaling")
+        .account("horizontal-pod-autoscaler"),
+    controller("job-controller", &["job"]).alias("job"),
+    controller(
+        "kube-apiserver-serving-clustertrustbundle-publisher-controller",
+        &["ca_cert_publisher_cabundles"],
+    )
+    .account("kube-apiserver-serving-clustertrustbundle-publisher"),
+    controller("legacy-serviceaccount-token-cleaner-controller", &["legacy_serviceaccount_token_cleaner"])
+        .alias("legacy-service-account-token-cleaner")
+        .account("legacy-service-account-token-cleaner"),
+    controller("namespace-controller", &["namespace"]).alias("namespace"),
+    controller("node-ipam-controller", &["cidrallocator_node"]).alias("nodeipam").account("node-controller"),
+    controller("node-lifecycle-controller", &["node_lifecycle_controller"])
+        .alias("nodelifecycle")
+        .account("node-controller"),
+    controller("persistentvolume-attach-detach-controller", &["pvcs"])
+        .alias("attachdetach")
+        .account("attachdetach-controller"),
+    controller("persistentvolume-binder-controller", &["claims", "volumes"])
+        .alias("persistentvolume-binder")
+        .account("persistent-volume-binder"),
+    controller("persistentvolume-expander-controller", &["volume_expand"])
+        .alias("persistentvolume-expander")
+        .account("expand-controller"),
+    controller("persistentvolume-protection-controller", &["pvprotection"])
+        .alias("pv-protection")
+        .account("pv-protection-controller"),
+    controller("persistentvolumeclaim-protection-controller", &["pvcprotection"])
+        .alias("pvc-protection")
+        .account("pvc-protection-controller"),
+    controller("pod-garbage-collector-controller", &["orphaned_pods_nodes"])
+        .alias("podgc")
+        .account("pod-garbage-collector"),
+    controller("podcertificaterequest-cleaner-controller", &["podcertificaterequest"])
+        .account("podcertificaterequestcleaner"),
+    controller("replicaset-controller", &["replicaset"]).alias("replicaset"),
+    controller("replicationcontroller-controller", &["replicationmanager"])
+        .alias("replicationcontroller")
+        .account("replication-controller"),
+    controller("resourceclaim-controller", &["resource_claim"])
+        .alias("resource-claim-controller")
+        .account("resource-claim-controller"),
+    controller("resourcequota-controller", &["resourcequota_primary"]).alias("resourcequota"),
+    controller("root-ca-certificate-publisher-controller", &["root_ca_cert_publisher"])
+        .alias("root-ca-cert-publisher")
+        .account("root-ca-cert-publisher"),
+    controller(SELINUX_WARNING, &["selinux_warning"]),
+    controller("service-cidr-controller", &["ipaddresses"]).account("service-cidrs-controller"),
+    controller("serviceaccount-controller", &["serviceaccount"])
+        .alias("serviceaccount")
+        .account("service-account-controller"),
+    controller("serviceaccount-token-controller", &["serviceaccount_tokens_service"])
+        .alias("serviceaccount-token")
+        .account(""),
+    controller("statefulset-controller", &["statefulset"]).alias("statefulset"),
+    controller("storage-version-migrator-controller", &["storage-version-migrator-controller"]),
+    controller("taint-eviction-controller", &["noexec_taint_pod"]).account("node-controller"),
+    controller("token-cleaner-controller", &["token_cleaner"]).alias("tokencleaner").account("token-cleaner"),
+    controller("ttl-after-finished-controller", &["ttl_jobs_to_delete"]).alias("ttl-after-finished"),
+    controller("ttl-controller", &["ttlcontroller"]).alias("ttl"),
+    controller("validatingadmissionpolicy-status-controller", &["validatingadmissionpolicy-status"]),
+    controller("volumeattributesclass-protection-controller", &["vacprotection"]),
+];
 
 /// Returns the names of all built-in controllers.
 pub(crate) fn all() -> impl Iterator<Item = &'static str> {
-    UPSTREAM_NAMES.iter().map(|(name, ..)| *name)
+    UPSTREAM_NAMES.iter().map(|names| names.name)
 }
 
 /// Looks up a controller's service account and work queue names.
 pub(crate) fn names(controller: &str) -> UpstreamControllerNames {
-    let Some((name, _, account, queues)) = UPSTREAM_NAMES.iter().find(|(name, ..)| *name == controller)
-    else {
-        return UpstreamControllerNames::default();
-    };
-    UpstreamControllerNames { account: if *account == SAME { name } else { account }, queues }
+    UPSTREAM_NAMES.iter().find(|names| names.name == controller).copied().unwrap_or_default()
 }
 
 /// Resolves a legacy `--controllers` alias to the controller's canonical name.
 pub(super) fn resolve_alias(alias: &str) -> Option<&'static str> {
-    let found = UPSTREAM_NAMES.iter().find(|(_, legacy, ..)| *legacy == alias && !alias.is_empty());
-    found.map(|(name, ..)| *name)
+    UPSTREAM_NAMES.iter().find(|names| names.alias == Some(alias)).map(|names| names.name)
 }
 
 #[cfg(test)]

@@ -119,11 +119,13 @@ impl Config {
     /// # Errors
     /// [`Error::Config`] if a setting is invalid.
     pub fn validate(&self) -> Result<()> {
-        let is_controller =
-            |name: &str| controller_names::all().any(|known| known == name) || resolve_alias(name).is_some();
-        let is_valid = |name: &String| name == "*" || is_controller(name.trim_start_matches('-'));
-        if !self.controllers.iter().all(is_valid) {
-            return Err(Error::Config("unknown controller name"));
+        for entry in &self.controllers {
+            let name = entry.trim_start_matches('-');
+            let is_known =
+                controller_names::all().any(|known| known == name) || resolve_alias(name).is_some();
+            if entry != "*" && !is_known {
+                return Err(Error::Config("unknown controller name"));
+            }
         }
         if self.queue_capacity == 0 {
             return Err(Error::Config("the work queue capacity is zero"));
@@ -131,7 +133,9 @@ impl Config {
         if self.node_monitor_period.is_zero() {
             return Err(Error::Config("the node monitor period is zero"));
         }
-        if ![self.max_endpoints_per_slice, self.max_mirrored_endpoints].iter().all(|n| (1..=1000).contains(n))
+        let slice_sizes = 1..=1000;
+        if !slice_sizes.contains(&self.max_endpoints_per_slice)
+            || !slice_sizes.contains(&self.max_mirrored_endpoints)
         {
             return Err(Error::Config("the maximum number of endpoints per EndpointSlice must be 1 to 1000"));
         }

@@ -17,15 +17,18 @@ pub struct RecyclerTemplates {
 
 impl RecyclerTemplates {
     pub(crate) fn validate(&self) -> Result<()> {
-        let mounts = |pod: &Pod| {
-            let spec = pod.spec.as_ref()?;
-            let volume = spec.volumes.as_ref()?.first()?;
-            let mut mounts = spec.containers.iter().flat_map(|it| it.volume_mounts.iter().flatten());
-            mounts.find(|mount| mount.name == volume.name).map(drop)
-        };
-        match self.host_path.iter().chain(&self.nfs).all(|pod| mounts(pod).is_some()) {
-            true => Ok(()),
-            false => Err(Error::Config("no container of the recycler pod template mounts its first volume")),
+        if !self.host_path.as_ref().is_none_or(mounts_first_volume)
+            || !self.nfs.as_ref().is_none_or(mounts_first_volume)
+        {
+            return Err(Error::Config("no container of the recycler pod template mounts its first volume"));
         }
+        Ok(())
     }
+}
+
+fn mounts_first_volume(pod: &Pod) -> bool {
+    let Some(spec) = &pod.spec else { return false };
+    let Some([volume, ..]) = spec.volumes.as_deref() else { return false };
+    let mut mounts = spec.containers.iter().flat_map(|container| container.volume_mounts.iter().flatten());
+    mounts.any(|mount| mount.name == volume.name)
 }

@@ -37,7 +37,7 @@ pub(super) struct ControllerContext {
     pub(super) is_custom: bool,
     /// The metric names of the next work queues. The last name is reused for any further queues; if there is
     /// none, the controller's name is used.
-    pub(super) queue_names: Vec<&'static str>,
+    pub(super) queue_names: &'static [&'static str],
     pub(super) metrics: Metrics,
     pub(super) queues: Vec<Arc<Queue>>,
     pub(super) panics: watch::Sender<String>,
@@ -68,11 +68,16 @@ impl ControllerContext {
         let wiring = Wiring::new(informers.clone(), queue.clone());
         let shutdown = self.shutdown.clone();
         controller.wire(&wiring);
+
+        // One task requeues keys both after an overflow of the queue and after a jump of the wall clock.
         let refilling = wiring.refill();
         let timers = queue.clone();
-        let background = async move { tokio::join!(refilling, timers.follow(clock)).0 };
+        let background = async move {
+            tokio::join!(refilling, timers.follow(clock));
+        };
         let critical = informers.critical_tasks();
         critical.spawn(&self.tasks, shutdown.run_until_cancelled_owned(background));
+
         let (recorder, writer) = Recorder::new(informers.client(), clock);
         critical.spawn(&self.tasks, writer.run(self.shutdown.clone()));
         let executor = Executor::new(informers.clone(), recorder, name);
@@ -118,15 +123,11 @@ impl ControllerContext {
     }
 
     fn queue(&mut self, controller: &'static str) -> Arc<Queue> {
-        let name = match self.queue_names.as_slice() {
-            [] => controller,
-            [last] => last,
-            [.., first] => {
-                let first = *first;
-                self.queue_names.pop();
-                first
-            }
-        };
+        let name = self.queue_names.first().copied().unwrap_or(controller);
+        if self.queue_names.len() > 1 {
+            self.queue_names = &self.queue_names[1..];
+        }
+
         let queue =
             Arc::new(Queue::with_metrics(self.config.queue_capacity, self.metrics.queue_metrics(name)));
         queue.register_metrics(name, &self.metrics);
@@ -165,17 +166,16 @@ impl PendingController {
             .iter()
             .filter(|kind| !["alpha", "beta"].iter().any(|word| kind.version.contains(word)))
             .filter(|kind| !recent_kinds::KINDS.contains(&kind.kind.as_str()))
+            .map(|kind| format!("{} {}", kind.api_version, kind.kind))
             .collect();
         if !stable.is_empty() {
-            let kinds =
-                Vec::from_iter(stable.iter().map(|kind| format!("{} {}", kind.api_version, kind.kind)))
-                    .join(", ");
             tracing::warn!(
                 controller = self.name,
-                kinds,
+                kinds = stable.join(", "),
                 "API server does not serve required kinds, delaying controller start"
             );
         }
+
         let tracker = tasks.clone();
         let shutdown = shutdown.clone();
         tasks.spawn(async move {

@@ -84,17 +84,13 @@ enum ControllerOrigin {
 impl ControllerManager {
     /// Creates a manager that uses `client` to reach the API server.
     pub fn new(client: Client, config: Config) -> Self {
-        let signers = BTreeMap::new();
-        let client_factory = None;
-        let metrics = Metrics::default();
-        let ready = watch::channel(false).0;
         Self {
             client,
             config,
-            signers,
-            client_factory,
-            metrics,
-            ready,
+            signers: BTreeMap::new(),
+            client_factory: None,
+            metrics: Metrics::default(),
+            ready: watch::Sender::new(false),
             panics: watch::Sender::default(),
             failure_log: None,
             custom_controllers: Vec::new(),
@@ -214,7 +210,7 @@ impl ControllerManager {
             client_factory: self.client_factory,
             account: String::new(),
             is_custom: false,
-            queue_names: Vec::new(),
+            queue_names: &[],
             metrics: self.metrics,
             queues: Vec::new(),
             panics: self.panics,
@@ -227,14 +223,19 @@ impl ControllerManager {
         {
             let names = controller_names::names(descriptor.name);
             context.account = names.account.to_owned();
-            context.queue_names = names.queues.rsplit(' ').collect();
+            context.queue_names = names.queues;
             (descriptor.start)(&mut context)?;
         }
-        context.queue_names = Vec::new();
+
+        // The queue of a custom controller has the controller's name.
+        context.queue_names = &[];
         for register in self.custom_controllers {
             register(&mut context)?;
         }
+
+        // This covers only the informers that have been requested, so it follows all controllers.
         context.informers.register_metrics(&context.metrics);
+
         let queues = context.queues.clone();
         let critical = context.informers.critical_tasks();
         let running = async {
@@ -249,7 +250,10 @@ impl ControllerManager {
         };
 
         shutdown.cancel();
-        queues.iter().for_each(|queue| queue.close());
+        // An idle worker waits on its queue, not on the token.
+        for queue in &queues {
+            queue.close();
+        }
         tasks.close();
         tasks.wait().await;
         result

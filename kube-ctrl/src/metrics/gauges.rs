@@ -49,12 +49,14 @@ impl GaugeSources {
         let sources: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
         let samples: Vec<MetricSample> = sources.iter().flat_map(|source| source.measure()).collect();
         for (name, help) in GAUGES {
-            let mut values = samples.iter().filter(|tally| tally.metric == name).peekable();
-            if values.peek().is_some() {
-                let mut family = gauge_encoder(encoder, name, help)?;
-                values.try_for_each(|tally| {
-                    ConstGauge::new(tally.amount).encode(family.encode_family(&tally.labels)?)
-                })?;
+            let mut values = samples.iter().filter(|sample| sample.metric == name).peekable();
+            if values.peek().is_none() {
+                continue;
+            }
+
+            let mut family = gauge_encoder(encoder, name, help)?;
+            for sample in values {
+                ConstGauge::new(sample.amount).encode(family.encode_family(&sample.labels)?)?;
             }
         }
         Ok(())

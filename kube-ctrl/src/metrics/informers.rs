@@ -27,13 +27,18 @@ impl InformerMetrics {
         let help = "The resource version that an informer's cache has reached";
         let mut family = gauge_encoder(encoder, "informer_store_resource_version", help)?;
         for (kind, informer) in &self.0 {
-            encode_value(&mut family, labels(kind), informer.read().0 as f64)?;
+            let (revision, _) = informer.read();
+            encode_value(&mut family, labels(kind), revision as f64)?;
         }
+
         let name = "informer_processing_latency_seconds";
         let help = "Time that an informer's event handlers take";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
-        for (kind, informer) in self.0.iter().filter(|(_, informer)| informer.read().1.count() > 0) {
-            informer.read().1.encode(family.encode_family(&labels(kind))?)?;
+        for (kind, informer) in &self.0 {
+            let (_, latency) = informer.read();
+            if latency.count() > 0 {
+                latency.encode(family.encode_family(&labels(kind))?)?;
+            }
         }
         Ok(())
     }

@@ -130,10 +130,11 @@ impl Metrics {
 
 impl Collector for ScrapeCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        self.0.0.queues.encode(&mut encoder)?;
-        self.0.0.gauge_sources.encode(&mut encoder)?;
-        self.0.0.informers.lock().encode(&mut encoder)?;
-        match &*self.0.0.object_counts.lock() {
+        let Metrics(state) = &self.0;
+        state.queues.encode(&mut encoder)?;
+        state.gauge_sources.encode(&mut encoder)?;
+        state.informers.lock().encode(&mut encoder)?;
+        match &*state.object_counts.lock() {
             Some(counts) => counts.encode(&mut encoder),
             None => Ok(()),
         }

@@ -104,25 +104,31 @@ impl WorkQueueMetricFamilies {
         self.queues.lock().push((name, in_flight));
     }
 
-    /// Returns the total and the longest duration of the reconciles in progress, in seconds, by queue name.
-    fn in_progress_seconds(&self) -> BTreeMap<&'static str, (f64, f64)> {
-        let mut found = BTreeMap::<_, (f64, f64)>::new();
-        for (name, in_flight) in &*self.queues.lock() {
-            let times = in_flight.0();
-            let (all, longest) = found.entry(*name).or_default();
-            *all += times.iter().sum::<Duration>().as_secs_f64();
-            *longest = times.iter().map(Duration::as_secs_f64).fold(*longest, f64::max);
+    /// Returns the durations of the reconciles in progress by queue name, which several queues may share.
+    fn in_progress(&self) -> BTreeMap<&'static str, Vec<Duration>> {
+        let mut by_name: BTreeMap<_, Vec<Duration>> = BTreeMap::new();
+        for (name, InFlightDurations(read)) in &*self.queues.lock() {
+            by_name.entry(*name).or_default().extend(read());
         }
-        found
+        by_name
     }
 
     pub(super) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let found = self.in_progress_seconds();
-        let mut all =
-            gauge_encoder(encoder, UNFINISHED_WORK_METRIC, "How many seconds of work is in progress")?;
-        found.iter().try_for_each(|(name, (sum, _))| encode_value(&mut all, [("name", name)], *sum))?;
+        let in_progress = self.in_progress();
+
+        let help = "How many seconds of work is in progress";
+        let mut family = gauge_encoder(encoder, UNFINISHED_WORK_METRIC, help)?;
+        for (name, durations) in &in_progress {
+            let total: Duration = durations.iter().sum();
+            encode_value(&mut family, [("name", name)], total.as_secs_f64())?;
+        }
+
         let help = "How many seconds has the longest running processor for workqueue been running";
-        let mut longest = gauge_encoder(encoder, LONGEST_RUNNING_METRIC, help)?;
-        found.iter().try_for_each(|(name, (_, max))| encode_value(&mut longest, [("name", name)], *max))
+        let mut family = gauge_encoder(encoder, LONGEST_RUNNING_METRIC, help)?;
+        for (name, durations) in &in_progress {
+            let longest = durations.iter().max().copied().unwrap_or_default();
+            encode_value(&mut family, [("name", name)], longest.as_secs_f64())?;
+        }
+        Ok(())
     }
 }

@@ -37,150 +37,135 @@ impl MetricSample {
     }
 }
 
-/// The Prometheus type of a metric, with the buckets if it is a histogram.
+struct MetricDefinition {
+    name: &'static str,
+    help: &'static str,
+    kind: MetricKind,
+}
+
+/// The Prometheus type of a metric.
 #[derive(Clone, Copy)]
 enum MetricKind {
     /// A counter, whose name gets the suffix `_total`.
     Counter,
     /// A counter whose upstream name has no `_total` suffix. It is encoded as a gauge to keep that name.
     UnsuffixedCounter,
-    /// A histogram with exponential buckets: the first bound, the growth factor and the bucket count.
-    ExponentialHistogram(f64, f64, u16),
-    ExplicitHistogram(&'static [f64]),
+    Histogram(Buckets),
 }
 
-impl MetricConstructor<Histogram> for MetricKind {
+/// The upper bounds of a histogram's buckets.
+#[derive(Clone, Copy, Debug)]
+enum Buckets {
+    Exponential { start: f64, factor: f64, count: u16 },
+    Explicit(&'static [f64]),
+}
+
+impl MetricConstructor<Histogram> for Buckets {
     fn new_metric(&self) -> Histogram {
-        match self {
-            Self::ExponentialHistogram(first, factor, count) => {
-                Histogram::new(exponential_buckets(*first, *factor, *count))
+        match *self {
+            Self::Exponential { start, factor, count } => {
+                Histogram::new(exponential_buckets(start, factor, count))
             }
-            Self::ExplicitHistogram(buckets) => Histogram::new(buckets.iter().copied()),
-            Self::Counter | Self::UnsuffixedCounter => Histogram::new([]),
+            Self::Explicit(bounds) => Histogram::new(bounds.iter().copied()),
         }
     }
 }
 
-const SYNC_BUCKETS: MetricKind = MetricKind::ExponentialHistogram(0.001, 2.0, 15);
-const EVICTION_BUCKETS: MetricKind =
-    MetricKind::ExplicitHistogram(&[0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 30.0, 60.0, 120.0, 180.0, 240.0]);
+const fn counter(name: &'static str, help: &'static str) -> MetricDefinition {
+    MetricDefinition { name, help, kind: MetricKind::Counter }
+}
 
-/// The name, type and help text of each controller metric.
-const METRIC_DEFINITIONS: &[(&str, MetricKind, &str)] = &[
-    ("controller_runtime_reconcile_panics", MetricKind::Counter, "The number of reconciles that panicked"),
-    ("job_controller_job_syncs", MetricKind::Counter, "The number of job syncs"),
-    (
+const fn unsuffixed_counter(name: &'static str, help: &'static str) -> MetricDefinition {
+    MetricDefinition { name, help, kind: MetricKind::UnsuffixedCounter }
+}
+
+const fn histogram(name: &'static str, buckets: Buckets, help: &'static str) -> MetricDefinition {
+    MetricDefinition { name, help, kind: MetricKind::Histogram(buckets) }
+}
+
+const SYNC_BUCKETS: Buckets = Buckets::Exponential { start: 0.001, factor: 2.0, count: 15 };
+const EVICTION_BUCKETS: Buckets =
+    Buckets::Explicit(&[0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 30.0, 60.0, 120.0, 180.0, 240.0]);
+
+const METRIC_DEFINITIONS: &[MetricDefinition] = &[
+    counter("controller_runtime_reconcile_panics", "The number of reconciles that panicked"),
+    counter("job_controller_job_syncs", "The number of job syncs"),
+    histogram(
         "job_controller_job_sync_duration_seconds",
-        MetricKind::ExponentialHistogram(0.004, 2.0, 15),
+        Buckets::Exponential { start: 0.004, factor: 2.0, count: 15 },
         "The time it took to sync a job",
     ),
-    ("job_controller_jobs_finished", MetricKind::Counter, "The number of finished jobs"),
-    (
-        "job_controller_job_pods_finished",
-        MetricKind::Counter,
-        "The number of finished Pods that are fully tracked",
-    ),
-    (
-        "job_controller_job_pods_creation",
-        MetricKind::Counter,
-        "The number of Pods created by the Job controller",
-    ),
-    (
+    counter("job_controller_jobs_finished", "The number of finished jobs"),
+    counter("job_controller_job_pods_finished", "The number of finished Pods that are fully tracked"),
+    counter("job_controller_job_pods_creation", "The number of Pods created by the Job controller"),
+    histogram(
         "cronjob_controller_job_creation_skew_duration_seconds",
-        MetricKind::ExponentialHistogram(1.0, 2.0, 10),
+        Buckets::Exponential { start: 1.0, factor: 2.0, count: 10 },
         "Time between when a cronjob is scheduled to be run, and when the corresponding job is created",
     ),
-    (
+    histogram(
         "ttl_after_finished_controller_job_deletion_duration_seconds",
-        MetricKind::ExponentialHistogram(0.1, 2.0, 14),
+        Buckets::Exponential { start: 0.1, factor: 2.0, count: 14 },
         "The time it took to delete the job since it became eligible for deletion",
     ),
-    (
-        "pod_gc_collector_force_delete_pods",
-        MetricKind::Counter,
-        "Number of pods that are being forcefully deleted",
-    ),
-    (
-        "taint_eviction_controller_pod_deletions",
-        MetricKind::Counter,
-        "Total number of Pods deleted for taints",
-    ),
-    (
+    counter("pod_gc_collector_force_delete_pods", "Number of pods that are being forcefully deleted"),
+    counter("taint_eviction_controller_pod_deletions", "Total number of Pods deleted for taints"),
+    histogram(
         "taint_eviction_controller_pod_deletion_duration_seconds",
         EVICTION_BUCKETS,
         "Time between when a taint's effect is due for a Pod and its deletion",
     ),
-    (
+    histogram(
         "node_collector_update_node_health_duration_seconds",
-        MetricKind::ExponentialHistogram(0.001, 4.0, 8),
+        Buckets::Exponential { start: 0.001, factor: 4.0, count: 8 },
         "Duration in seconds to update the health of a single node",
     ),
-    ("endpoint_slice_controller_changes", MetricKind::UnsuffixedCounter, "Number of EndpointSlice changes"),
-    ("endpoint_slice_controller_syncs", MetricKind::UnsuffixedCounter, "Number of EndpointSlice syncs"),
-    (
-        "endpoint_slice_mirroring_controller_changes",
-        MetricKind::UnsuffixedCounter,
-        "Number of EndpointSlice changes",
-    ),
-    (
+    unsuffixed_counter("endpoint_slice_controller_changes", "Number of EndpointSlice changes"),
+    unsuffixed_counter("endpoint_slice_controller_syncs", "Number of EndpointSlice syncs"),
+    unsuffixed_counter("endpoint_slice_mirroring_controller_changes", "Number of EndpointSlice changes"),
+    histogram(
         "endpoint_slice_mirroring_controller_endpoints_sync_duration",
         SYNC_BUCKETS,
         "Duration of a sync in seconds",
     ),
-    (
-        "garbagecollector_controller_resources_sync_error",
-        MetricKind::Counter,
-        "Number of resources sync errors",
+    counter("garbagecollector_controller_resources_sync_error", "Number of resources sync errors"),
+    counter("root_ca_cert_publisher_sync", "Number of namespace syncs"),
+    histogram(
+        "root_ca_cert_publisher_sync_duration_seconds",
+        SYNC_BUCKETS,
+        "Duration of namespace syncs in seconds",
     ),
-    ("root_ca_cert_publisher_sync", MetricKind::Counter, "Number of namespace syncs"),
-    ("root_ca_cert_publisher_sync_duration_seconds", SYNC_BUCKETS, "Duration of namespace syncs in seconds"),
-    ("resourceclaim_controller_creates", MetricKind::Counter, "Number of ResourceClaims creation requests"),
-    (
-        "ephemeral_volume_controller_create",
-        MetricKind::Counter,
-        "Number of PersistentVolumeClaim creation requests",
-    ),
-    (
+    counter("resourceclaim_controller_creates", "Number of ResourceClaims creation requests"),
+    counter("ephemeral_volume_controller_create", "Number of PersistentVolumeClaim creation requests"),
+    counter(
         "ephemeral_volume_controller_create_failures",
-        MetricKind::Counter,
         "Number of PersistentVolumeClaim creation requests that failed",
     ),
-    (
+    counter(
         "node_ipam_controller_cidrset_cidrs_allocations",
-        MetricKind::Counter,
         "Counter measuring total number of CIDR allocations",
     ),
-    (
-        "node_ipam_controller_cidrset_cidrs_releases",
-        MetricKind::Counter,
-        "Counter measuring total number of CIDR releases",
-    ),
-    (
+    counter("node_ipam_controller_cidrset_cidrs_releases", "Counter measuring total number of CIDR releases"),
+    histogram(
         "node_ipam_controller_cidrset_allocation_tries_per_request",
-        MetricKind::ExponentialHistogram(1.0, 5.0, 5),
+        Buckets::Exponential { start: 1.0, factor: 5.0, count: 5 },
         "Number of already allocated CIDRs that were skipped to find a free one",
     ),
-    (
+    unsuffixed_counter(
         "attach_detach_controller_attachdetach_controller_forced_detaches",
-        MetricKind::UnsuffixedCounter,
         "Number of times the A/D Controller performed a forced detach",
     ),
-    (
+    counter(
         "horizontal_pod_autoscaler_controller_reconciliations",
-        MetricKind::Counter,
         "Number of reconciliations of HPA controller",
     ),
-    (
+    histogram(
         "horizontal_pod_autoscaler_controller_reconciliation_duration_seconds",
         SYNC_BUCKETS,
         "The time(seconds) that the HPA controller takes to reconcile once",
     ),
-    (
-        "horizontal_pod_autoscaler_controller_metric_computation",
-        MetricKind::Counter,
-        "Number of metric computations",
-    ),
-    (
+    counter("horizontal_pod_autoscaler_controller_metric_computation", "Number of metric computations"),
+    histogram(
         "horizontal_pod_autoscaler_controller_metric_computation_duration_seconds",
         SYNC_BUCKETS,
         "The time(seconds) that the HPA controller takes to calculate one metric",
@@ -192,12 +177,16 @@ const METRIC_DEFINITIONS: &[(&str, MetricKind, &str)] = &[
 enum MetricFamily {
     Counter(Family<MetricLabels, Counter>),
     UnsuffixedCounter(Family<MetricLabels, Gauge<f64, AtomicU64>>),
-    Histogram(Family<MetricLabels, Histogram, MetricKind>),
+    Histogram(Family<MetricLabels, Histogram, Buckets>),
 }
 
-impl std::fmt::Debug for MetricKind {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Shape")
+impl MetricFamily {
+    fn new(kind: MetricKind) -> Self {
+        match kind {
+            MetricKind::Counter => Self::Counter(Family::default()),
+            MetricKind::UnsuffixedCounter => Self::UnsuffixedCounter(Family::default()),
+            MetricKind::Histogram(buckets) => Self::Histogram(Family::new_with_constructor(buckets)),
+        }
     }
 }
 
@@ -207,36 +196,35 @@ pub(super) struct ControllerMetrics(Mutex<BTreeMap<&'static str, MetricFamily>>)
 
 impl Default for ControllerMetrics {
     fn default() -> Self {
-        let metric = |kind: MetricKind| match kind {
-            MetricKind::Counter => MetricFamily::Counter(Family::default()),
-            MetricKind::UnsuffixedCounter => MetricFamily::UnsuffixedCounter(Family::default()),
-            _ => MetricFamily::Histogram(Family::new_with_constructor(kind)),
-        };
-        Self(Mutex::new(METRIC_DEFINITIONS.iter().map(|(name, kind, _)| (*name, metric(*kind))).collect()))
+        let families = METRIC_DEFINITIONS.iter().map(|metric| (metric.name, MetricFamily::new(metric.kind)));
+        Self(Mutex::new(families.collect()))
     }
 }
 
 impl ControllerMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
-        let metrics = self.0.lock();
-        for (name, _, help) in METRIC_DEFINITIONS {
-            match metrics.get(name) {
-                Some(MetricFamily::Counter(family)) => registry.register(*name, *help, family.clone()),
+        let families = self.0.lock();
+        for &MetricDefinition { name, help, .. } in METRIC_DEFINITIONS {
+            match families.get(name) {
+                Some(MetricFamily::Counter(family)) => registry.register(name, help, family.clone()),
                 Some(MetricFamily::UnsuffixedCounter(family)) => {
-                    registry.register(*name, *help, family.clone())
+                    registry.register(name, help, family.clone())
                 }
-                Some(MetricFamily::Histogram(family)) => registry.register(*name, *help, family.clone()),
+                Some(MetricFamily::Histogram(family)) => registry.register(name, help, family.clone()),
                 None => {}
             }
         }
     }
 
-    pub(super) fn record(&self, MetricSample { metric, labels, amount }: MetricSample) {
+    pub(super) fn record(&self, sample: MetricSample) {
+        let MetricSample { metric, labels, amount } = sample;
         match self.0.lock().get(metric) {
             Some(MetricFamily::Counter(family)) => {
-                _ = family.get_or_create(&labels).inc_by(amount.max(0.0) as u64)
+                family.get_or_create(&labels).inc_by(amount.max(0.0) as u64);
             }
-            Some(MetricFamily::UnsuffixedCounter(family)) => _ = family.get_or_create(&labels).inc_by(amount),
+            Some(MetricFamily::UnsuffixedCounter(family)) => {
+                family.get_or_create(&labels).inc_by(amount);
+            }
             Some(MetricFamily::Histogram(family)) => family.get_or_create(&labels).observe(amount),
             None => {}
         }

@@ -3,7 +3,7 @@
 use crate::objects::label_index::{self, BY_SELECTOR};
 use crate::objects::pods::{self, Pod};
 use crate::runner::{Change, Informer, Key, TypedResource};
-use k8s_openapi::api::core::v1::{Service, ServicePort};
+use k8s_openapi::api::core::v1::{ObjectReference, Service, ServicePort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::ObjectMeta;
 use std::collections::BTreeMap;
@@ -21,9 +21,9 @@ pub(crate) fn write_interval(endpoints: usize, limit: usize) -> Duration {
 
 /// Registers the informer indexes that this module needs.
 pub(crate) fn add_indexes(services: &Informer<Service>, pods: &Informer<Pod>) {
-    services.index(BY_SELECTOR, |service| {
-        let keys = |labels| label_index::selector_keys(&service.metadata, Some(labels));
-        selector(service).map(keys).unwrap_or_default()
+    services.index(BY_SELECTOR, |service| match selector(service) {
+        Some(labels) => label_index::selector_keys(&service.metadata, Some(labels)),
+        None => Vec::new(),
     });
     label_index::index_labels(pods);
 }
@@ -101,11 +101,25 @@ fn named_port(pod: &Pod, name: &str, protocol: &str) -> Option<i32> {
     let spec = pod.spec.as_ref()?;
     let sidecars =
         spec.init_containers.iter().flatten().filter(|c| c.restart_policy.as_deref() == Some("Always"));
-    let ports = spec.containers.iter().chain(sidecars).flat_map(|container| container.ports.iter().flatten());
-    let is_match = |port: &&k8s_openapi::api::core::v1::ContainerPort| {
-        port.name.as_deref() == Some(name) && port.protocol.as_deref().unwrap_or("TCP") == protocol
-    };
-    ports.into_iter().find(is_match).map(|port| port.container_port)
+    spec.containers
+        .iter()
+        .chain(sidecars)
+        .flat_map(|container| container.ports.as_deref().unwrap_or_default())
+        .find(|port| {
+            port.name.as_deref() == Some(name) && port.protocol.as_deref().unwrap_or("TCP") == protocol
+        })
+        .map(|port| port.container_port)
+}
+
+/// Builds the `targetRef` of a pod's endpoint.
+pub(crate) fn pod_reference(pod: &Pod) -> ObjectReference {
+    ObjectReference {
+        kind: Some("Pod".into()),
+        namespace: pod.metadata.namespace.clone(),
+        name: pod.metadata.name.clone(),
+        uid: pod.metadata.uid.clone(),
+        ..ObjectReference::default()
+    }
 }
 
 /// Returns the Services affected by a pod change, or none if no field relevant to endpoints changed.
@@ -114,7 +128,7 @@ pub(crate) fn affected_services(services: &Informer<Service>, change: &Change<Po
         return Vec::new();
     }
     if let (Some(old), Some(new)) = (&change.old, &change.new)
-        && endpoint_fields(old) == endpoint_fields(new)
+        && has_same_endpoint(old, new)
     {
         return Vec::new();
     }
@@ -136,13 +150,23 @@ pub(crate) fn services_selecting<K: TypedResource>(
     keys
 }
 
-/// Returns the pod fields that affect its endpoints, for change detection.
-fn endpoint_fields(pod: &Pod) -> impl PartialEq + '_ {
-    let spec = pod.spec.as_ref();
-    let hostname = spec.and_then(|spec| spec.hostname.as_deref());
-    let subdomain = spec.and_then(|spec| spec.subdomain.as_deref());
-    let state = (pods::is_ready(pod), pods::is_terminating(pod), pods::is_terminal(pod));
-    (&pod.metadata.uid, &pod.metadata.labels, pod_ips(pod), pods::node_name(pod), hostname, subdomain, state)
+/// Whether two versions of a pod agree in all fields that affect its endpoints.
+fn has_same_endpoint(old: &Pod, new: &Pod) -> bool {
+    old.metadata.uid == new.metadata.uid
+        && old.metadata.labels == new.metadata.labels
+        && pods::is_ready(old) == pods::is_ready(new)
+        && pods::is_terminating(old) == pods::is_terminating(new)
+        && pods::is_terminal(old) == pods::is_terminal(new)
+        && pods::node_name(old) == pods::node_name(new)
+        && hostname_and_subdomain(old) == hostname_and_subdomain(new)
+        && pod_ips(old) == pod_ips(new)
+}
+
+fn hostname_and_subdomain(pod: &Pod) -> (Option<&str>, Option<&str>) {
+    match &pod.spec {
+        Some(spec) => (spec.hostname.as_deref(), spec.subdomain.as_deref()),
+        None => (None, None),
+    }
 }
 
 #[cfg(test)]

@@ -11,15 +11,28 @@ use serde_json::json;
 use std::sync::Arc;
 
 const TTL_ANNOTATION: &str = "node.alpha.kubernetes.io/ttl";
-/// TTL boundaries as (minimum nodes, maximum nodes, TTL in seconds). The ranges overlap, so that adding and
-/// removing one node does not flip the TTL.
-const TTL_BOUNDARIES: [(usize, usize, u32); 5] =
-    [(0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, usize::MAX, 300)];
+
+/// The TTL for a range of cluster sizes.
+struct TtlBoundary {
+    min_nodes: usize,
+    max_nodes: usize,
+    seconds: u32,
+}
+
+/// The ranges overlap, so that adding and removing one node does not flip the TTL.
+const TTL_BOUNDARIES: [TtlBoundary; 5] = [
+    TtlBoundary { min_nodes: 0, max_nodes: 100, seconds: 0 },
+    TtlBoundary { min_nodes: 90, max_nodes: 500, seconds: 15 },
+    TtlBoundary { min_nodes: 450, max_nodes: 1000, seconds: 30 },
+    TtlBoundary { min_nodes: 900, max_nodes: 2000, seconds: 60 },
+    TtlBoundary { min_nodes: 1800, max_nodes: usize::MAX, seconds: 300 },
+];
 
 /// The controller `ttl-controller`.
 #[derive(Debug)]
 pub(crate) struct TtlController {
     nodes: Informer<Node>,
+    /// The index of the current entry in [`TTL_BOUNDARIES`].
     step: Mutex<usize>,
 }
 
@@ -32,10 +45,10 @@ impl TtlController {
 
 /// Returns the index in [`TTL_BOUNDARIES`] for a cluster of `nodes` nodes, starting from the previous index.
 fn next_boundary(mut step: usize, nodes: usize) -> usize {
-    while TTL_BOUNDARIES.get(step).is_some_and(|(_, max_nodes, _)| nodes > *max_nodes) {
+    while TTL_BOUNDARIES.get(step).is_some_and(|boundary| nodes > boundary.max_nodes) {
         step += 1;
     }
-    while TTL_BOUNDARIES.get(step).is_some_and(|(min_nodes, ..)| nodes < *min_nodes) {
+    while TTL_BOUNDARIES.get(step).is_some_and(|boundary| nodes < boundary.min_nodes) {
         step -= 1;
     }
     step
@@ -57,7 +70,7 @@ impl Reconcile for TtlController {
         let Some(node) = self.nodes.get(key) else { return Ok(None) };
         let mut step = self.step.lock();
         *step = next_boundary(*step, self.nodes.count());
-        Ok(TTL_BOUNDARIES.get(*step).map(|(.., seconds)| (node, *seconds)))
+        Ok(TTL_BOUNDARIES.get(*step).map(|boundary| (node, boundary.seconds)))
     }
 
     fn plan(&self, (node, seconds): &Self::View, _: Timestamp) -> Plan {

@@ -39,7 +39,7 @@ pub(crate) fn with_labels<K: Cached>(
     namespace: &str,
     labels: Option<&Labels>,
 ) -> Vec<Arc<K>> {
-    let keys = Vec::from_iter(label_keys(namespace, labels));
+    let keys: Vec<_> = label_keys(namespace, labels).collect();
     if keys.is_empty() { objects.in_namespace(namespace) } else { objects.by_rarest(BY_LABEL, &keys) }
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn selecting<K: Cached>(owners: &Informer<K>, target: &ObjectMeta) ->
     for group in 1..=MAX_GROUP {
         // A matching selector of n labels is under n of these keys, so the n - 1 most common ones, such as
         // `app.kubernetes.io/component=server`, need not be read.
-        let mut keys = Vec::from_iter(label_keys(&group_scope(namespace, group), target.labels.as_ref()));
+        let mut keys: Vec<_> = label_keys(&group_scope(namespace, group), target.labels.as_ref()).collect();
         keys.sort_by_cached_key(|key| std::cmp::Reverse(owners.count_by_index(BY_SELECTOR, key)));
         found.extend(keys.iter().skip(group - 1).flat_map(|key| owners.by_index(BY_SELECTOR, key)));
     }

@@ -24,16 +24,14 @@ pub(crate) fn is_ready(node: &Node) -> bool {
 
 /// Returns upstream's zone key, which joins a node's region and zone. Empty if the node has neither.
 pub(crate) fn zone_key(node: &Node) -> String {
-    let [region, zone] = region_and_zone(node);
-    if region.is_empty() && zone.is_empty() { String::new() } else { format!("{region}:\0:{zone}") }
-}
-
-/// Returns a node's region and zone. Zones with the same name in different regions are distinct.
-pub(crate) fn region_and_zone(node: &Node) -> [&str; 2] {
     let label = |name| node.metadata.labels.as_ref()?.get(name).map(String::as_str);
-    let region = label("failure-domain.beta.kubernetes.io/region").or_else(|| label(REGION_LABEL));
-    let zone = label("failure-domain.beta.kubernetes.io/zone").or_else(|| label(ZONE_LABEL));
-    [region, zone].map(Option::unwrap_or_default)
+    let region =
+        label("failure-domain.beta.kubernetes.io/region").or_else(|| label(REGION_LABEL)).unwrap_or_default();
+    let zone =
+        label("failure-domain.beta.kubernetes.io/zone").or_else(|| label(ZONE_LABEL)).unwrap_or_default();
+
+    // Zones with the same name in different regions are distinct.
+    if region.is_empty() && zone.is_empty() { String::new() } else { format!("{region}:\0:{zone}") }
 }
 
 pub(crate) fn taints(node: &Node) -> &[Taint] {

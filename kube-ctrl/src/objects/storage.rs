@@ -43,14 +43,15 @@ pub(crate) fn class_of(volume: &PersistentVolume) -> &str {
 
 /// Returns the default StorageClass. If several are marked as default, the newest wins.
 pub(crate) fn default_class<'a>(classes: impl Iterator<Item = &'a StorageClass>) -> Option<&'a StorageClass> {
-    let marked = |class: &&StorageClass| {
-        DEFAULT_CLASS_ANNOTATIONS.iter().any(|mark| annotation(&class.metadata, mark) == Some("true"))
-    };
-    let age = |class: &&StorageClass| {
-        let meta = &class.metadata;
-        (std::cmp::Reverse(meta.creation_timestamp.as_ref().map(|time| time.0)), meta.name.clone())
-    };
-    classes.filter(marked).min_by_key(age)
+    classes.filter(|class| is_marked_default(class)).min_by_key(|class| {
+        let created = class.metadata.creation_timestamp.as_ref().map(|time| time.0);
+        // Creation times are whole seconds, so the name breaks ties.
+        (std::cmp::Reverse(created), class.metadata.name.clone())
+    })
+}
+
+fn is_marked_default(class: &StorageClass) -> bool {
+    DEFAULT_CLASS_ANNOTATIONS.iter().any(|name| annotation(&class.metadata, name) == Some("true"))
 }
 
 /// Returns the `storage` quantity of a resource list.

@@ -71,22 +71,22 @@ fn group_versions(group: &APIGroup) -> Vec<String> {
 /// # Errors
 /// Fails if the API groups cannot be listed. The failure of a single group is reported in `DiscoveryResult::failures`.
 pub(crate) async fn discover(client: &Client) -> Result<DiscoveryResult> {
-    let core =
-        async { ("v1".to_owned(), client.list_core_api_resources("v1").await.map(|list| list.resources)) };
     let groups = client.list_api_groups().await?.groups;
     let versions: Vec<String> =
         groups.iter().flat_map(group_versions).filter(|version| version.contains('/')).collect();
-    let rest = versions.into_iter().map(|version| async move {
-        let list = client.list_api_group_resources(&version).await.map(|list| list.resources);
-        (version, list)
-    });
-    let (core, rest) = futures::join!(core, join_all(rest));
+    let requests = versions.iter().map(|version| client.list_api_group_resources(version));
+    let (core, others) = futures::join!(client.list_core_api_resources("v1"), join_all(requests));
+
+    let mut lists = vec![("v1".to_owned(), core)];
+    lists.extend(versions.into_iter().zip(others));
+
     let mut found = Vec::new();
     let mut failures = Vec::new();
-    for (version, list) in [core].into_iter().chain(rest) {
+    for (version, list) in lists {
         match list {
-            Ok(resources) => {
-                let top_level = resources.into_iter().filter(|resource| !resource.name.contains('/'));
+            Ok(list) => {
+                // Subresources are listed as `pods/status`.
+                let top_level = list.resources.into_iter().filter(|resource| !resource.name.contains('/'));
                 found.extend(top_level.map(|resource| to_discovered(&version, resource)));
             }
             Err(error) => failures.push(format!("{version}: {}", kube_shared_base::error_chain(&error))),

@@ -22,13 +22,19 @@ pub(crate) struct DiscoveryCache(Mutex<Option<CachedDiscovery>>);
 
 #[derive(Clone, Debug)]
 struct CachedDiscovery {
-    etags: [HeaderValue; 2],
-    groups: [Arc<Vec<GroupDiscovery>>; 2],
+    /// The document at `/api`.
+    core: DiscoveryDocument,
+    /// The document at `/apis`.
+    named: DiscoveryDocument,
     discovery: Arc<DiscoveryResult>,
 }
 
-/// An aggregated discovery document: its `ETag` and its API groups.
-type DiscoveryDocument = (HeaderValue, Arc<Vec<GroupDiscovery>>);
+/// An aggregated discovery document.
+#[derive(Clone, Debug)]
+struct DiscoveryDocument {
+    etag: HeaderValue,
+    groups: Arc<Vec<GroupDiscovery>>,
+}
 
 #[derive(Deserialize)]
 struct GroupDiscoveryList {
@@ -82,21 +88,27 @@ impl DiscoveryCache {
     /// `DiscoveryResult::failures`.
     pub(crate) async fn read(&self, client: &Client) -> Result<Arc<DiscoveryResult>> {
         let cached = self.0.lock().clone();
-        let cached_document =
-            |at: usize| cached.as_ref().map(|cached| (cached.etags[at].clone(), cached.groups[at].clone()));
+        let cached_core = cached.as_ref().map(|cached| cached.core.clone());
+        let cached_named = cached.as_ref().map(|cached| cached.named.clone());
         let documents = futures::try_join!(
-            fetch_document(client, "/api", cached_document(0)),
-            fetch_document(client, "/apis", cached_document(1))
+            fetch_document(client, "/api", cached_core),
+            fetch_document(client, "/apis", cached_named)
         )?;
-        let (Some(core), Some(others)) = documents else { return discover(client).await.map(Arc::new) };
-        let tags = [core.0, others.0];
-        let groups = [core.1, others.1];
-        if let Some(cached) = cached.filter(|cached| cached.etags == tags) {
+        let (Some(core), Some(named)) = documents else {
+            tracing::debug!("aggregated discovery is not available, falling back to legacy discovery");
+            return discover(client).await.map(Arc::new);
+        };
+
+        if let Some(cached) = cached
+            && cached.core.etag == core.etag
+            && cached.named.etag == named.etag
+        {
             return Ok(cached.discovery);
         }
-        let all = Arc::new(collect_resources(groups.iter().flat_map(|groups| groups.iter())));
-        *self.0.lock() = Some(CachedDiscovery { etags: tags, groups, discovery: all.clone() });
-        Ok(all)
+
+        let discovery = Arc::new(collect_resources(core.groups.iter().chain(named.groups.iter())));
+        *self.0.lock() = Some(CachedDiscovery { core, named, discovery: discovery.clone() });
+        Ok(discovery)
     }
 }
 
@@ -108,22 +120,25 @@ async fn fetch_document(
     cached: Option<DiscoveryDocument>,
 ) -> Result<Option<DiscoveryDocument>, kube::Error> {
     let mut request = Request::get(path).header(ACCEPT, ACCEPT_AGGREGATED);
-    if let Some((tag, _)) = &cached {
-        request = request.header(IF_NONE_MATCH, tag);
+    if let Some(cached) = &cached {
+        request = request.header(IF_NONE_MATCH, &cached.etag);
     }
     let response = client.send(request.body(Body::empty()).map_err(kube::Error::HttpError)?).await?;
     if response.status() == StatusCode::NOT_MODIFIED {
         return Ok(cached);
     }
-    let is_aggregated = response.headers().get(CONTENT_TYPE);
-    let tag = response.headers().get(ETAG).cloned();
-    let is_aggregated =
-        is_aggregated.and_then(|ty| ty.to_str().ok()).is_some_and(|ty| ty.contains("APIGroupDiscoveryList"));
-    let Some(tag) = tag.filter(|_| is_aggregated && response.status().is_success()) else { return Ok(None) };
+
+    let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let is_aggregated = content_type.is_some_and(|text| text.contains("APIGroupDiscoveryList"));
+    if !is_aggregated || !response.status().is_success() {
+        return Ok(None);
+    }
+    let Some(etag) = response.headers().get(ETAG).cloned() else { return Ok(None) };
+
     let bytes = response.into_body().collect_bytes().await?;
     let list: GroupDiscoveryList =
         kube_api_values::json::from_slice(&bytes).map_err(kube::Error::SerdeError)?;
-    Ok(Some((tag, Arc::new(list.items))))
+    Ok(Some(DiscoveryDocument { etag, groups: Arc::new(list.items) }))
 }
 
 fn collect_resources<'a>(groups: impl Iterator<Item = &'a GroupDiscovery>) -> DiscoveryResult {

@@ -49,7 +49,11 @@ impl<R: Reconcile> DynController for DynControllerAdapter<R> {
     }
 
     fn observe<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Box<dyn DynObservedState + 'a>>>> {
-        Box::pin(async move { Ok(self.0.observe(key).await?.map(|view| Box::new((&*self.0, view)) as _)) })
+        Box::pin(async move {
+            let controller = self.0.as_ref();
+            let view = controller.observe(key).await?;
+            Ok(view.map(|view| Box::new(ObservedState { controller, view }) as _))
+        })
     }
 
     fn measure(&self) -> Vec<MetricSample> {
@@ -57,20 +61,25 @@ impl<R: Reconcile> DynController for DynControllerAdapter<R> {
     }
 }
 
-impl<R: Reconcile> DynObservedState for (&R, R::View) {
+struct ObservedState<'a, R: Reconcile> {
+    controller: &'a R,
+    view: R::View,
+}
+
+impl<R: Reconcile> DynObservedState for ObservedState<'_, R> {
     fn plan(&self, now: Timestamp) -> Plan {
-        self.0.plan(&self.1, now)
+        self.controller.plan(&self.view, now)
     }
 
     fn report(&self, outcome: &Result<()>, now: Timestamp) -> Plan {
-        self.0.report(&self.1, outcome, now)
+        self.controller.report(&self.view, outcome, now)
     }
 
     fn cooldown(&self) -> Duration {
-        self.0.cooldown(&self.1)
+        self.controller.cooldown(&self.view)
     }
 
     fn count(&self, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
-        self.0.count(&self.1, summary)
+        self.controller.count(&self.view, summary)
     }
 }

@@ -116,11 +116,15 @@ impl Executor {
                 Action::InOrder(actions) => self.run(actions).await,
                 Action::SlowStart(actions) => self.slow_start(actions).await,
                 Action::Together(actions) => self.run_concurrently(actions).await,
-                Action::Announced(step, announce) => self.execute(*step).await.inspect_err(|error| {
-                    if !matches!(error, Error::Conflict(_) | Error::Terminating(_)) {
+                Action::Announced(action, announce) => {
+                    let outcome = self.execute(*action).await;
+                    if let Err(error) = &outcome
+                        && !matches!(error, Error::Conflict(_) | Error::Terminating(_))
+                    {
                         self.record_outcome(Some(*announce), Err(error));
                     }
-                }),
+                    outcome
+                }
             }
         }
         .boxed()
@@ -282,23 +286,36 @@ impl Executor {
         }
         let code = response.status().as_u16();
         let text = response.into_body().collect_bytes().await?;
-        let plain = |_| Status::failure(String::from_utf8_lossy(&text).trim(), "").with_code(code);
-        Err(kube::Error::Api(serde_json::from_slice(&text).unwrap_or_else(plain).boxed()).into())
+        // A body that is not a `Status` becomes the message of one.
+        let status = serde_json::from_slice::<Status>(&text)
+            .unwrap_or_else(|_| Status::failure(String::from_utf8_lossy(&text).trim(), "").with_code(code));
+        Err(kube::Error::Api(status.boxed()).into())
     }
 
+    /// Records the event for an action's outcome, which on success is the name of the object.
     fn record_outcome(&self, announce: Option<SuccessFailureEvents>, outcome: Result<String, &Error>) {
         let Some(SuccessFailureEvents { about, done, failed }) = announce else { return };
-        let note = |about: ObjectReference, severity, (reason, text): (&'static str, &str), rest: String| {
-            EventToRecord { about, severity, reason, message: format!("{text}{rest}") }
+        let event = match outcome {
+            Ok(name) => {
+                let Some((reason, prefix)) = done else { return };
+                EventToRecord {
+                    about,
+                    severity: Severity::Normal,
+                    reason,
+                    message: format!("{prefix}{name}"),
+                }
+            }
+            Err(error) => {
+                let (reason, prefix) = failed;
+                EventToRecord {
+                    about,
+                    severity: Severity::Warning,
+                    reason,
+                    message: format!("{prefix}{error}"),
+                }
+            }
         };
-        let note = match outcome {
-            Ok(name) => match done {
-                Some(done) => note(about, Severity::Normal, done, name),
-                None => return,
-            },
-            Err(error) => note(about, Severity::Warning, (failed.0, &failed.1), error.to_string()),
-        };
-        self.record(note);
+        self.record(event);
     }
 }
 
@@ -311,8 +328,12 @@ fn path(target: &Target) -> Request {
 
 /// Whether a delete response shows that the object is still terminating, because of a grace period or finalizers.
 fn is_still_terminating(response: &str) -> bool {
-    let marked = response.contains("deletionTimestamp").then(|| lean::ownership(response));
-    let Some(Ok(PartialObjectMeta { metadata: meta, .. })) = marked else { return false };
+    // The search saves decoding the response for an object that was removed at once.
+    if !response.contains("deletionTimestamp") {
+        return false;
+    }
+
+    let Ok(PartialObjectMeta { metadata: meta, .. }) = lean::ownership(response) else { return false };
     let graceful = meta.deletion_grace_period_seconds.is_some_and(|seconds| seconds > 0);
     let finalizers = meta.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty());
     meta.deletion_timestamp.is_some() && (graceful || finalizers)

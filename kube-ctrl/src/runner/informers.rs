@@ -47,8 +47,8 @@ struct InformerFactoryState {
     critical_tasks: CriticalTasks,
     seed: u64,
     decoders: Option<Handle>,
-    directory: Arc<DiscoveryCache>,
-    level: Arc<ServerVersionCache>,
+    discovery: Arc<DiscoveryCache>,
+    server_version: Arc<ServerVersionCache>,
     /// The kinds that are cached as full objects; `None` means all kinds.
     full_kinds: Option<HashSet<TypeId>>,
 }
@@ -127,10 +127,14 @@ impl<K: TypedResource> DynInformer for Informer<K> {
         }
 
         let object = self.get(&target.key)?;
-        let uid_matches = target.uid.is_empty() || object.meta().uid.as_deref() == Some(&target.uid);
+        if !target.uid.is_empty() && object.meta().uid.as_ref() != Some(&target.uid) {
+            return None;
+        }
+
         // Convert the object through JSON text, since instantiating a `Value` serializer for every kind is
-        // expensive to compile.
-        uid_matches.then(|| serde_json::from_slice(&to_json(&*object).ok()?).ok()).flatten()
+        // expensive to compile. A failure counts as a cache miss.
+        let json = to_json(object.as_ref()).ok()?;
+        serde_json::from_slice(&json).ok()
     }
 
     fn as_metadata_cache(&self) -> Arc<dyn MetadataCache> {
@@ -213,14 +217,14 @@ impl Informers {
 
     /// Returns the API discovery result. The `Arc` stays the same while the served resources do not change.
     pub(crate) async fn resources(&self) -> Result<Arc<DiscoveryResult>> {
-        let directory = self.shared.lock().directory.clone();
-        directory.read(&self.client).await
+        let discovery = self.shared.lock().discovery.clone();
+        discovery.read(&self.client).await
     }
 
     /// Whether the API server behaves as Kubernetes 1.`minor` or later.
     pub(crate) async fn is_at_least(&self, minor: u32) -> Result<bool> {
-        let level = self.shared.lock().level.clone();
-        Ok(level.minor(&self.client).await? >= minor)
+        let version = self.shared.lock().server_version.clone();
+        Ok(version.minor(&self.client).await? >= minor)
     }
 
     /// Returns the shared informer for a kind, creating it on first use.
@@ -248,13 +252,15 @@ impl Informers {
     /// Returns the metrics of the informers that exist now, one per kind.
     fn metrics(&self) -> InformerMetrics {
         let state = self.shared.lock();
-        let mut all =
-            Vec::from_iter(state.erased.values().filter_map(|informers| informers.first().cloned()));
+        let mut all: Vec<_> =
+            state.erased.values().filter_map(|informers| informers.first().cloned()).collect();
         all.sort_by_cached_key(|informer| informer.path());
-        let source = |informer: Arc<dyn DynInformer>| {
-            (informer.kind(), Box::new(informer) as Box<dyn InformerMetricsSource>)
-        };
-        InformerMetrics(all.into_iter().map(source).collect())
+
+        let mut metrics = InformerMetrics::default();
+        for informer in all {
+            metrics.0.push((informer.kind(), Box::new(informer)));
+        }
+        metrics
     }
 
     /// Exposes the metrics and object counts of the informers that have been requested, without starting others.
@@ -333,19 +339,17 @@ impl Informers {
     }
 
     fn required(&self) -> Vec<Arc<dyn DynInformer>> {
-        let late = self.optional.lock();
-        self.requested
-            .lock()
-            .values()
-            .filter(|informer| !late.contains(&informer.kind_id()))
-            .cloned()
-            .collect()
+        let optional = self.optional.lock();
+        let requested = self.requested.lock();
+        requested.values().filter(|informer| !optional.contains(&informer.kind_id())).cloned().collect()
     }
 
     /// Drops the handlers of every informer.
     pub(crate) fn remove_handlers(&self) {
         let informers: Vec<_> = self.shared.lock().erased.values().flatten().cloned().collect();
-        informers.iter().for_each(|informer| informer.remove_handlers());
+        for informer in &informers {
+            informer.remove_handlers();
+        }
     }
 
     /// Stores the response to a write in the informers of its kind, if any.
@@ -358,24 +362,31 @@ impl Informers {
 
     /// Applies a successful delete to the informers of its kind. `terminating` is the object if it still exists.
     pub(crate) fn absorb_delete(&self, target: &Target, terminating: Option<&str>) {
-        match terminating {
-            Some(object) => self.absorb(target, object),
-            None => self.erased(target).iter().for_each(|informer| informer.absorb_deleted(target)),
+        if let Some(object) = terminating {
+            self.absorb(target, object);
+            return;
+        }
+        for informer in self.erased(target) {
+            informer.absorb_deleted(target);
         }
     }
 
-    /// Returns the cached object, unless the cache strips fields that this handle's controller needs. The caches of
-    /// other controllers are not used, because their types may have only some of the kind's fields.
+    /// Returns the cached object, unless the cache strips fields that this handle's controller needs.
     pub(crate) fn cached_json(&self, target: &Target) -> Option<Value> {
-        let is_enough = |cache: &&Arc<dyn DynInformer>| {
-            let kind = cache.kind_id();
-            let is_requested = self.requested.lock().contains_key(&kind);
-            let needs_full = self.full_objects || lean::drops_data(kind);
-            is_requested
-                && kind != TypeId::of::<Pod>()
-                && (!needs_full || self.shared.lock().caches_full_objects(kind))
-        };
-        self.erased(target).iter().filter(is_enough).find_map(|cache| cache.cached_json(target))
+        self.erased(target)
+            .iter()
+            .filter(|cache| self.can_write_back(cache.kind_id()))
+            .find_map(|cache| cache.cached_json(target))
+    }
+
+    /// Whether the objects that are cached as this type have all fields that an update must send.
+    fn can_write_back(&self, kind: TypeId) -> bool {
+        // The types of other controllers may have only some of the kind's fields, as the trimmed pod does.
+        if !self.requested.lock().contains_key(&kind) || kind == TypeId::of::<Pod>() {
+            return false;
+        }
+        let needs_full = self.full_objects || lean::drops_data(kind);
+        !needs_full || self.shared.lock().caches_full_objects(kind)
     }
 
     fn erased(&self, target: &Target) -> Vec<Arc<dyn DynInformer>> {

@@ -14,36 +14,67 @@ use std::any::{Any, TypeId};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-/// Builds a JSON field filter that drops the fields listed before the semicolon, and applies nested filters
-/// to the fields listed after it.
-macro_rules! without {
-    ($($lost:literal)* ; $($name:literal: $sieve:expr),*) => { Within(&[$(($lost, Nothing),)* $(($name, $sieve),)*]) };
-}
-
 /// `managedFields` is often larger than the rest of the object. The API server preserves it when an update
 /// omits it.
-const METADATA: JsonProjection = without!("managedFields";);
-const ANY: JsonProjection = without!(; "metadata": METADATA);
-const OWNERSHIP: JsonProjection = without!("apiVersion" "kind";
-    "metadata": without!("annotations" "creationTimestamp" "generateName" "labels" "managedFields";));
-const WITHOUT_DATA: JsonProjection =
-    without!("binaryData" "data"; "metadata": without!("annotations" "labels" "managedFields";));
+const METADATA: JsonProjection = Within(&[("managedFields", Nothing)]);
+const ANY: JsonProjection = Within(&[("metadata", METADATA)]);
+
+/// Keeps the metadata that the garbage collector reads.
+const OWNERSHIP: JsonProjection = Within(&[
+    ("apiVersion", Nothing),
+    ("kind", Nothing),
+    (
+        "metadata",
+        Within(&[
+            ("annotations", Nothing),
+            ("creationTimestamp", Nothing),
+            ("generateName", Nothing),
+            ("labels", Nothing),
+            ("managedFields", Nothing),
+        ]),
+    ),
+]);
+
+/// Drops the content of a ConfigMap or Secret.
+const WITHOUT_DATA: JsonProjection = Within(&[
+    ("binaryData", Nothing),
+    ("data", Nothing),
+    ("metadata", Within(&[("annotations", Nothing), ("labels", Nothing), ("managedFields", Nothing)])),
+]);
 /// The namespaces of the ConfigMaps and Secrets for bootstrap tokens and for the tracking of legacy tokens.
 const SYSTEM_NAMESPACES: [&str; 2] = ["kube-system", "kube-public"];
+
 /// The pod annotations that controllers read are Kubernetes' own, and hold a number or a UID.
 const MAX_POD_ANNOTATION_LEN: usize = 256;
-const POD: JsonProjection = without!(; "metadata": METADATA, "spec": SPEC, "status": STATUS);
-const STEADY_POD: JsonProjection = without!(; "metadata": METADATA, "spec": SPEC, "status": without!("containerStatuses";
-    "conditions": Mentioning(&["\"Ready\"", "DisruptionTarget", "PodResizePending"]), "initContainerStatuses": CONTAINER_STATUS));
+const POD: JsonProjection = Within(&[("metadata", METADATA), ("spec", SPEC), ("status", STATUS)]);
+/// The projection of a pod that [`is_steady`].
+const STEADY_POD: JsonProjection =
+    Within(&[("metadata", METADATA), ("spec", SPEC), ("status", STEADY_STATUS)]);
+
 /// Keeps the volumes that controllers read: referenced PVCs and Secrets must not be deleted, and CSI volumes
 /// are counted.
-const SPEC: JsonProjection = without!(;
-    "containers": CONTAINER, "initContainers": CONTAINER, "volumes": Mentioning(&["secret", "Secret", "Claim", "csi"]));
+const SPEC: JsonProjection = Within(&[
+    ("containers", CONTAINER),
+    ("initContainers", CONTAINER),
+    ("volumes", Mentioning(&["secret", "Secret", "Claim", "csi"])),
+]);
 const CONTAINER: JsonProjection =
-    without!(; "env": Mentioning(&["secretKeyRef"]), "envFrom": Mentioning(&["secretRef"]));
+    Within(&[("env", Mentioning(&["secretKeyRef"])), ("envFrom", Mentioning(&["secretRef"]))]);
+
 const STATUS: JsonProjection =
-    without!(; "containerStatuses": CONTAINER_STATUS, "initContainerStatuses": CONTAINER_STATUS);
-const CONTAINER_STATUS: JsonProjection = without!("containerID" "image" "imageID" "user" "volumeMounts";);
+    Within(&[("containerStatuses", CONTAINER_STATUS), ("initContainerStatuses", CONTAINER_STATUS)]);
+const STEADY_STATUS: JsonProjection = Within(&[
+    ("containerStatuses", Nothing),
+    ("conditions", Mentioning(&["\"Ready\"", "DisruptionTarget", "PodResizePending"])),
+    ("initContainerStatuses", CONTAINER_STATUS),
+]);
+const CONTAINER_STATUS: JsonProjection = Within(&[
+    ("containerID", Nothing),
+    ("image", Nothing),
+    ("imageID", Nothing),
+    ("user", Nothing),
+    ("volumeMounts", Nothing),
+]);
 
 /// The default tolerations that admission adds to nearly every pod. Cached pods share this one copy.
 static DEFAULT_TOLERATIONS: LazyLock<[Toleration; 2]> = LazyLock::new(|| {
@@ -66,14 +97,18 @@ pub(super) fn read_full<K: TypedResource>(text: &str) -> Result<K, ReadError> {
 /// Decodes an object without `managedFields`, a pod without the fields that only the kubelet needs, and a
 /// ConfigMap or Secret without data that no controller reads.
 pub(super) fn read<K: TypedResource>(text: &str) -> Result<K, ReadError> {
-    let projection = match TypeId::of::<K>() == TypeId::of::<Pod>() {
-        true if is_steady(text) => STEADY_POD,
-        true => POD,
-        false if drops_data(TypeId::of::<K>()) && !is_data_read(text) => WITHOUT_DATA,
-        false => ANY,
+    let kind = TypeId::of::<K>();
+    let projection = if kind == TypeId::of::<Pod>() {
+        if is_steady(text) { STEADY_POD } else { POD }
+    } else if drops_data(kind) && !is_data_read(text) {
+        WITHOUT_DATA
+    } else {
+        ANY
     };
     let mut object: K = projection.decode(text)?;
     unknown_fields::preserve(&mut object, text);
+
+    // Decoding leaves spare capacity in lists, which the cache would hold for as long as the object.
     let meta = object.meta_mut();
     shrink(&mut meta.owner_references);
     shrink(&mut meta.finalizers);
@@ -132,15 +167,24 @@ fn shrink<T>(list: &mut Option<Vec<T>>) {
 /// Whether a pod is not terminating and no container has waited, exited or restarted, so that controllers
 /// need neither its container statuses nor most conditions. Returns false when in doubt.
 fn is_steady(pod: &str) -> bool {
-    let after = |needle: &'static str| {
-        memmem::find_iter(pod.as_bytes(), needle)
-            .map(move |at| pod.get(at + needle.len()..).unwrap_or_default())
-    };
-    ["deletionTimestamp", "terminated", "waiting", "Failed"].iter().all(|needle| after(needle).next().is_none())
-        && after("restartCount\":").all(|count| count.starts_with('0'))
-        // Keep the container statuses of a resized pod, since ResourceQuota usage counts the resources that
-        // its containers still hold.
-        && after("\"generation\":").next().is_none_or(|number| number.starts_with("1,"))
+    for word in ["deletionTimestamp", "terminated", "waiting", "Failed"] {
+        if text_after(pod, word).next().is_some() {
+            return false;
+        }
+    }
+    if text_after(pod, "restartCount\":").any(|count| !count.starts_with('0')) {
+        return false;
+    }
+
+    // Keep the container statuses of a resized pod, since ResourceQuota usage counts the resources that
+    // its containers still hold.
+    text_after(pod, "\"generation\":").next().is_none_or(|number| number.starts_with("1,"))
+}
+
+/// Returns the rest of `text` after each occurrence of `needle`.
+fn text_after<'a>(text: &'a str, needle: &'static str) -> impl Iterator<Item = &'a str> {
+    memmem::find_iter(text.as_bytes(), needle)
+        .map(move |at| text.get(at + needle.len()..).unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -99,12 +99,21 @@ impl<K: Cached> MetadataCache for Informer<K> {
                 change.new.as_ref().map(|new| new.meta()),
             );
         });
-        self.on_unreadable(move |object, is_gone| match is_gone {
-            true => undecodable_handler(Some(&object.metadata), None),
-            false => undecodable_handler(None, Some(&object.metadata)),
+        self.on_unreadable(move |object, is_gone| {
+            if is_gone {
+                undecodable_handler(Some(&object.metadata), None);
+            } else {
+                undecodable_handler(None, Some(&object.metadata));
+            }
         });
-        self.list().iter().for_each(|object| handler(None, Some(object.meta())));
-        self.unreadable().iter().for_each(|object| handler(None, Some(&object.metadata)));
+
+        // Handlers see only later changes, and a shared informer may already have objects.
+        for object in self.list() {
+            handler(None, Some(object.meta()));
+        }
+        for object in self.unreadable() {
+            handler(None, Some(&object.metadata));
+        }
     }
 
     fn is_settled(&self) -> bool {

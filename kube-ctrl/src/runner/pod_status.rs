@@ -16,8 +16,14 @@ pub(crate) fn patch_pod_status(
     if let Some(new_condition) = &new_condition {
         let same =
             condition(pod, &new_condition.type_).filter(|existing| existing.status == new_condition.status);
-        status["conditions"] = json!([{"type": new_condition.type_, "status": new_condition.status, "reason": new_condition.reason,
-            "message": new_condition.message, "lastTransitionTime": same.unwrap_or(new_condition).last_transition_time}]);
+        // An absent reason or message is sent as `null`, which removes the old one.
+        status["conditions"] = json!([{
+            "type": new_condition.type_,
+            "status": new_condition.status,
+            "reason": new_condition.reason,
+            "message": new_condition.message,
+            "lastTransitionTime": same.unwrap_or(new_condition).last_transition_time,
+        }]);
         if new_condition.type_ == "DisruptionTarget" {
             status["conditions"][0]["observedGeneration"] = pod.metadata.generation.into();
         }

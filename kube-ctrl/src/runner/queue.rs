@@ -187,6 +187,7 @@ impl Queue {
             match wait {
                 None => self.wake.notified().await,
                 Some(at) => {
+                    // A timeout only means that a key is due, which the next pass finds.
                     let _ = tokio::time::timeout_at(at, self.wake.notified()).await;
                 }
             }
@@ -296,8 +297,7 @@ impl WorkQueueState {
 
     /// Removes and returns a key that was withheld from the workers after processing, and whose cooldown has ended.
     fn pop_cooled_down(&mut self, now: Instant) -> Option<Key> {
-        self.cooling_down.first().filter(|(at, _)| *at <= now)?;
-        self.cooling_down.pop_first().map(|(_, key)| key)
+        pop_expired(&mut self.cooling_down, now)
     }
 
     /// Schedules a key to be added at `at`. Returns false if too many keys are delayed.
@@ -319,10 +319,18 @@ impl WorkQueueState {
 
     /// Removes and returns a key whose delay has elapsed.
     fn pop_due(&mut self, now: Instant) -> Option<Key> {
-        self.delayed.first().filter(|(at, _)| *at <= now)?;
-        let (_, key) = self.delayed.pop_first()?;
+        let key = pop_expired(&mut self.delayed, now)?;
         self.ready_at.remove(&key);
         self.delayed_occupancy.release(&key);
         Some(key)
     }
+}
+
+/// Removes and returns the key with the earliest deadline, if that has passed.
+fn pop_expired(deadlines: &mut BTreeSet<(Instant, Key)>, now: Instant) -> Option<Key> {
+    let (deadline, _) = deadlines.first()?;
+    if *deadline > now {
+        return None;
+    }
+    deadlines.pop_first().map(|(_, key)| key)
 }

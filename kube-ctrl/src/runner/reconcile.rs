@@ -130,7 +130,7 @@ pub trait Reconcile: Send + Sync + 'static {
 
     /// Returns the samples to record for one reconciliation, under the names in [`metrics`](crate::metrics). They are
     /// recorded once the actions of `report` are done.
-    fn count(&self, _view: &Self::View, _look: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+    fn count(&self, _view: &Self::View, _summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
         Vec::new()
     }
 
@@ -204,9 +204,12 @@ impl Wiring {
         self.add_key_source(move || {
             let mapper = mapper.clone();
             // Treat every cached object as newly added, as after a restart.
-            let keys = move |object| mapper(&Change { old: None, new: Some(object) }).1;
-            let batches: Box<dyn Iterator<Item = Vec<Key>> + Send> =
-                Box::new(objects.list().into_iter().map(keys));
+            let batches = objects.list().into_iter().map(move |object| {
+                let (_delay, keys) = mapper(&Change { old: None, new: Some(object) });
+                keys
+            });
+            // Erasing the type first lets all kinds share one instance of `flatten`.
+            let batches: Box<dyn Iterator<Item = Vec<Key>> + Send> = Box::new(batches);
             Box::new(batches.flatten())
         });
 
@@ -240,7 +243,7 @@ impl Wiring {
         self.queue.primary.get_or_init(|| ApiResource::erase::<K>(&()));
         self.watch_with_delay(move |change: &Change<K>| {
             let key = change.latest().map(|object| Key::of(object.as_ref()));
-            (delay(change), Vec::from_iter(key))
+            (delay(change), key.into_iter().collect())
         })
     }
 

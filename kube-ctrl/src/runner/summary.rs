@@ -39,17 +39,21 @@ pub struct ActionCounts {
 impl ActionCounts {
     /// Counts the writes in `actions`, including nested actions.
     pub(crate) fn from_actions(actions: &[Action]) -> Self {
-        let mut steps = Self::default();
-        actions.iter().for_each(|action| steps.add(action));
-        steps
+        let mut counts = Self::default();
+        for action in actions {
+            counts.add(action);
+        }
+        counts
     }
 
     fn add(&mut self, action: &Action) {
         match action {
             Action::Create(..) | Action::Ensure(_) => self.created += 1,
             Action::Delete(_) | Action::DeleteCollection(_) => self.deleted += 1,
-            Action::SlowStart(all) | Action::InOrder(all) | Action::Together(all) => {
-                all.iter().for_each(|action| self.add(action));
+            Action::SlowStart(nested) | Action::InOrder(nested) | Action::Together(nested) => {
+                for action in nested {
+                    self.add(action);
+                }
             }
             Action::Announced(step, _) => self.add(step),
             Action::Event(_) => {}
@@ -66,10 +70,15 @@ impl ReconcileSummary<'_> {
 
     /// Returns one sample per operation (create, update, delete) with its count, or none if the plan failed.
     pub(crate) fn operation_samples(&self, metric: &'static str) -> Vec<MetricSample> {
+        if self.outcome.is_err() {
+            return Vec::new();
+        }
+
         let ActionCounts { created, changed, deleted } = self.steps;
-        let all = [("create", created), ("update", changed), ("delete", deleted)];
-        let done = all.into_iter().filter(|(_, count)| *count > 0 && self.outcome.is_ok());
-        done.map(|(operation, count)| MetricSample::of(metric, [("operation", operation)], count as f64))
+        [("create", created), ("update", changed), ("delete", deleted)]
+            .into_iter()
+            .filter(|(_, count)| *count > 0)
+            .map(|(operation, count)| MetricSample::of(metric, [("operation", operation)], count as f64))
             .collect()
     }
 }

@@ -95,11 +95,14 @@ pub(crate) fn preserve_in_template(template: &mut PodTemplateSpec, spec: &str) {
     if decoded.len() == spec.len() && sum(&decoded) == sum(spec) {
         return;
     }
-    let [original, decoded] = [spec, &decoded].map(|t| serde_json::from_str(t).unwrap_or_default());
+
+    let original: Value = serde_json::from_str(spec).unwrap_or_default();
+    let decoded: Value = serde_json::from_str(&decoded).unwrap_or_default();
     let mut unknown_fields = Vec::new();
     collect_unknown_fields(&original, &decoded, &mut Vec::new(), &mut unknown_fields);
     if !unknown_fields.is_empty() {
-        unknown_fields.sort_by_cached_key(|one| json!(one).to_string());
+        // Templates are compared and hashed with the annotation, so it must not depend on the order of fields.
+        unknown_fields.sort_by_cached_key(|field| json!(field).to_string());
         let annotations = template.metadata.get_or_insert_default().annotations.get_or_insert_default();
         annotations.insert(ANNOTATION.to_owned(), json!(unknown_fields).to_string());
     }
@@ -143,11 +146,20 @@ pub(super) fn restore_in_json(group: &str, text: Vec<u8>) -> serde_json::Result<
 fn restore(object: &mut Value) {
     let annotations = object.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut);
     let Some(annotation) = annotations.and_then(|annotations| annotations.remove(ANNOTATION)) else {
-        return object.as_object_mut().into_iter().flat_map(|fields| fields.values_mut()).for_each(restore);
+        // A workload has the annotation on its nested pod template.
+        if let Some(fields) = object.as_object_mut() {
+            for value in fields.values_mut() {
+                restore(value);
+            }
+        }
+        return;
     };
+
+    // The map of annotations may exist only because of this one.
     if let Some(metadata) = object["metadata"].as_object_mut() {
         metadata.retain(|name, value| name != "annotations" || *value != json!({}));
     }
+
     let unknown_fields: Vec<UnknownField> =
         annotation.as_str().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
     for (path, name, value) in unknown_fields {

@@ -122,7 +122,9 @@ impl Worker {
         let samples = view.count(&summary);
         let reported = executor.run(report.actions).await;
         if reported.is_ok() {
-            samples.into_iter().for_each(|sample| self.metrics.record(sample));
+            for sample in samples {
+                self.metrics.record(sample);
+            }
         }
 
         let requeue = [plan.requeue, report.requeue].into_iter().flatten().min();

@@ -31,22 +31,45 @@ pub(super) fn enqueue_change(
     queue: &Queue,
 ) {
     // The object may have been deleted and recreated under the same name during a watch gap.
-    let is_same_object = old.zip(new).is_some_and(|(old, new)| old.uid == new.uid);
-    if let Some(new) = new
-        && let Some(key) = key_to_process(old.filter(|_| is_same_object), new)
-        && (new.deletion_timestamp.is_some()
-            || !owners(new).iter().all(|owner| graph.is_owner_known_alive(owner, new)))
+    if let (Some(old), Some(new)) = (old, new)
+        && old.uid == new.uid
     {
+        enqueue_object(graph, Some(old), new, queue);
+        if owners(old) != owners(new) {
+            enqueue_blocked_owners(graph, old, queue);
+        }
+        return;
+    }
+
+    if let Some(created) = new {
+        enqueue_object(graph, None, created, queue);
+    }
+    if let Some(deleted) = old {
+        enqueue_blocked_owners(graph, deleted, queue);
+        if let Some(uid) = &deleted.uid
+            && graph.may_have_dependents(uid)
+        {
+            queue.add(Key::new(namespace(deleted), format!("{DEPENDENTS_OF}{uid}")));
+        }
+    }
+}
+
+/// Enqueues a new or updated object, unless it is not being deleted and all its owners are known to exist.
+fn enqueue_object(graph: &DependencyGraph, old: Option<&ObjectMeta>, new: &ObjectMeta, queue: &Queue) {
+    let Some(key) = key_to_process(old, new) else { return };
+    let is_deleting = new.deletion_timestamp.is_some();
+    if is_deleting || !owners(new).iter().all(|owner| graph.is_owner_known_alive(owner, new)) {
         queue.add(key);
     }
-    let Some(old) = old.filter(|old| !is_same_object || new.map(owners) != Some(owners(old))) else { return };
-    let blocked = owners(old).iter().filter(|owner| owner.block_owner_deletion == Some(true));
-    for owner in blocked.filter(|owner| !graph.is_owner_known_alive(owner, old)) {
-        let namespace = if graph.is_known_cluster_scoped(owner) { "" } else { namespace(old) };
-        queue.add(Key::new(namespace, &owner.uid));
-    }
-    if let Some(uid) = old.uid.as_deref().filter(|uid| !is_same_object && graph.may_have_dependents(uid)) {
-        queue.add(Key::new(namespace(old), format!("{DEPENDENTS_OF}{uid}")));
+}
+
+/// Enqueues the owners whose foreground deletion may have been waiting for this dependent.
+fn enqueue_blocked_owners(graph: &DependencyGraph, dependent: &ObjectMeta, queue: &Queue) {
+    for owner in owners(dependent) {
+        if owner.block_owner_deletion == Some(true) && !graph.is_owner_known_alive(owner, dependent) {
+            let namespace = if graph.is_known_cluster_scoped(owner) { "" } else { namespace(dependent) };
+            queue.add(Key::new(namespace, &owner.uid));
+        }
     }
 }
 

@@ -66,11 +66,10 @@ impl fmt::Debug for DependencyGraph {
 impl DependencyGraph {
     /// Returns the object with this UID.
     pub(super) fn find(&self, uid: &str) -> Option<GraphNode> {
-        let node = |monitor: &ResourceMonitor| {
+        self.monitors.read().iter().find_map(|monitor| {
             let object = monitor.objects.by_uid(uid).into_iter().next()?;
             Some(GraphNode { resource: monitor.resource.clone(), object })
-        };
-        self.monitors.read().iter().find_map(node)
+        })
     }
 
     /// Returns all objects that have an ownerReference to this UID.
@@ -111,26 +110,21 @@ impl DependencyGraph {
     /// Returns the monitored resource for an API version and kind.
     pub(super) fn resource(&self, api_version: &str, kind: &str) -> Option<Arc<DiscoveredResource>> {
         let group = api_version.split_once('/').map_or("", |(group, _)| group);
-        let monitored = self.monitors.read();
-        let same = |monitored: &&ResourceMonitor| {
-            monitored.resource.resource.kind == kind && monitored.resource.resource.group == group
-        };
-        monitored.iter().find(same).map(|monitored| monitored.resource.clone())
+        let monitors = self.monitors.read();
+        let mut resources = monitors.iter().map(|monitor| &monitor.resource);
+        resources.find(|found| found.resource.kind == kind && found.resource.group == group).cloned()
     }
 
     /// Fails while a resource's cache is unsynced and still within `SYNC_TIMEOUT`.
     pub(super) fn check_synced(&self) -> Result<()> {
-        let monitored = self.monitors.read();
-        // A resource that was removed before its first list counts as synced.
-        let missing =
-            monitored.iter().find(|w| !w.objects.is_settled() && w.started_at.elapsed() < SYNC_TIMEOUT);
-        match missing {
-            Some(monitored) => Err(Error::Pending(format!(
-                "informer cache for {} is not synced",
-                monitored.resource.group_resource()
-            ))),
-            None => Ok(()),
+        for monitor in self.monitors.read().iter() {
+            // A resource that was removed before its first list counts as synced.
+            if !monitor.objects.is_settled() && monitor.started_at.elapsed() < SYNC_TIMEOUT {
+                let resource = monitor.resource.group_resource();
+                return Err(Error::Pending(format!("informer cache for {resource} is not synced")));
+            }
         }
+        Ok(())
     }
 
     /// Runs discovery, starts monitors for new resources, and stops those of removed resources.
@@ -142,36 +136,33 @@ impl DependencyGraph {
         shutdown: &CancellationToken,
     ) -> Result<()> {
         let found = informers.resources().await?;
-        if self
-            .last_discovery
-            .lock()
-            .replace(found.clone())
-            .is_some_and(|previous| Arc::ptr_eq(&previous, &found))
-        {
+        let previous = self.last_discovery.lock().replace(found.clone());
+        // The discovery cache returns the same `Arc` for as long as nothing changes.
+        if previous.is_some_and(|previous| Arc::ptr_eq(&previous, &found)) {
             return Ok(());
         }
-        let complete = found.failures.is_empty();
-        let collectable = |resource: &DiscoveredResource| {
-            resource.supports(&["delete", "list", "watch"]) && resource.resource.plural != "events"
-        };
-        let desired: Vec<&DiscoveredResource> =
-            found.resources.iter().filter(|found| collectable(found)).collect();
+
+        let desired: Vec<_> = found.resources.iter().filter(|resource| is_collectable(resource)).collect();
         let served: HashSet<_> = desired.iter().map(|resource| resource.identity()).collect();
         let mut monitors = self.monitors.write();
+
         // Keep watching all resources after a partial discovery failure, since the failed API group may still
         // exist.
-        monitors.retain(|monitor| {
-            let keep = !complete || served.contains(&monitor.resource.identity());
-            if !keep {
-                monitor.stop.cancel();
+        if found.failures.is_empty() {
+            for removed in monitors.extract_if(.., |monitor| !served.contains(&monitor.resource.identity())) {
+                tracing::debug!(
+                    resource = removed.resource.group_resource(),
+                    "garbage collector stops monitoring a resource that is not served"
+                );
+                removed.stop.cancel();
             }
-            keep
-        });
+        }
+
         let monitored: HashSet<_> = monitors.iter().map(|monitor| monitor.resource.identity()).collect();
         let new: Vec<_> =
             desired.into_iter().filter(|resource| !monitored.contains(&resource.identity())).collect();
         for resource in new {
-            monitors.push(self.start_monitor(resource.clone(), informers, queue, (tasks, shutdown)));
+            monitors.push(self.start_monitor(resource.clone(), informers, queue, tasks, shutdown));
         }
         Ok(())
     }
@@ -181,29 +172,29 @@ impl DependencyGraph {
         resource: DiscoveredResource,
         informers: &Informers,
         queue: &Arc<Queue>,
-        (tasks, shutdown): (&TaskTracker, &CancellationToken),
+        tasks: &TaskTracker,
+        shutdown: &CancellationToken,
     ) -> ResourceMonitor {
         let stop = shutdown.child_token();
-        let queue = queue.clone();
         let shared = informers.metadata_cache(&resource.resource);
-        let new_flag = Arc::<AtomicBool>::default();
-        let register = |_| {
-            self.shared_handlers.lock().entry(resource.group_resource()).or_insert(new_flag.clone()).clone()
-        };
-        let has_owners = shared.as_ref().map_or(new_flag.clone(), register);
+        let is_shared = shared.is_some();
         let objects = shared.unwrap_or_else(|| {
             let informer = Informer::<PartialObjectMeta>::default();
             informers.watch_owners(&resource.resource, &informer, tasks, &stop);
             Arc::new(informer)
         });
         objects.index_owners();
-        if Arc::ptr_eq(&has_owners, &new_flag) {
-            let graph = Arc::downgrade(self);
-            objects.add_metadata_handler(Arc::new(move |old, new| {
-                new_flag.fetch_or(new.is_some_and(|new| !owners(new).is_empty()), Ordering::SeqCst);
-                graph.upgrade().inspect(|graph| enqueue_change(graph, old, new, &queue));
-            }));
+
+        // A shared informer outlives its monitor, so it may still have the handler of an earlier one.
+        let registered = self.shared_handlers.lock().get(&resource.group_resource()).cloned();
+        let has_owners = match registered {
+            Some(has_owners) if is_shared => has_owners,
+            _ => self.add_handler(objects.as_ref(), queue.clone()),
+        };
+        if is_shared {
+            self.shared_handlers.lock().insert(resource.group_resource(), has_owners.clone());
         }
+
         ResourceMonitor {
             resource: Arc::new(resource),
             objects,
@@ -212,4 +203,23 @@ impl DependencyGraph {
             stop,
         }
     }
+
+    /// Enqueues the changes of a cache from now on. Returns a flag that is set once any of its objects has an owner.
+    fn add_handler(self: &Arc<Self>, objects: &dyn MetadataCache, queue: Arc<Queue>) -> Arc<AtomicBool> {
+        let has_owners = Arc::<AtomicBool>::default();
+        let flag = has_owners.clone();
+        // The graph holds the cache, which holds the handler, so a strong reference would be a cycle.
+        let graph = Arc::downgrade(self);
+        objects.add_metadata_handler(Arc::new(move |old, new| {
+            flag.fetch_or(new.is_some_and(|new| !owners(new).is_empty()), Ordering::SeqCst);
+            if let Some(graph) = graph.upgrade() {
+                enqueue_change(&graph, old, new, &queue);
+            }
+        }));
+        has_owners
+    }
+}
+
+fn is_collectable(resource: &DiscoveredResource) -> bool {
+    resource.supports(&["delete", "list", "watch"]) && resource.resource.plural != "events"
 }

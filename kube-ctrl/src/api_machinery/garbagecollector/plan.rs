@@ -18,11 +18,13 @@ pub(super) fn plan(view: &GarbageCollectorReconcileInput) -> Plan {
 
 /// Ends the foreground deletion of an owner that no dependent blocks.
 pub(super) fn finish_foreground_deletion(view: &GarbageCollectorReconcileInput) -> Plan {
-    let finish = |item: &GcClassification| match item {
-        GcClassification::Unblocked(owner) => Some(remove_finalizer(owner, FOREGROUND_FINALIZER)),
-        _ => None,
-    };
-    Plan::of(view.0.iter().filter_map(finish).collect())
+    let mut actions = Vec::new();
+    for item in &view.0 {
+        if let GcClassification::Unblocked(owner) = item {
+            actions.push(remove_finalizer(owner, FOREGROUND_FINALIZER));
+        }
+    }
+    Plan::of(actions)
 }
 
 fn item_action(item: &GcClassification) -> Option<Action> {
@@ -79,19 +81,23 @@ fn attempt_to_delete(
         let solid: HashSet<&String> = solid.map(|(owner, _)| &owner.uid).collect();
         return retain_owner_references(object, |owner| solid.contains(&owner.uid));
     }
+
     if any(OwnerState::WaitingForDependents) && !dependents.is_empty() {
-        let delete = delete(object, PropagationPolicy::Foreground);
         // A dependent in foreground deletion may indicate an ownership cycle. Clear this object's
         // `blockOwnerDeletion` to avoid a deadlock.
-        return match dependents.iter().any(GraphNode::is_deleting_dependents) {
-            true => Action::InOrder(vec![unblock_owner_references(object), delete_after_patch(object)]),
-            false => delete,
-        };
+        if dependents.iter().any(GraphNode::is_deleting_dependents) {
+            return Action::InOrder(vec![unblock_owner_references(object), delete_after_patch(object)]);
+        }
+        return delete(object, PropagationPolicy::Foreground);
     }
-    let policy = match object {
-        node if node.has_finalizer(ORPHAN_FINALIZER) => PropagationPolicy::Orphan,
-        node if node.has_finalizer(FOREGROUND_FINALIZER) => PropagationPolicy::Foreground,
-        _ => PropagationPolicy::Background,
+
+    // No owner waits for this object's dependents, so its own finalizers choose the policy.
+    let policy = if object.has_finalizer(ORPHAN_FINALIZER) {
+        PropagationPolicy::Orphan
+    } else if object.has_finalizer(FOREGROUND_FINALIZER) {
+        PropagationPolicy::Foreground
+    } else {
+        PropagationPolicy::Background
     };
     delete(object, policy)
 }
@@ -125,11 +131,12 @@ fn retain_owner_references(node: &GraphNode, keep: impl Fn(&OwnerReference) -> b
 }
 
 fn unblock_owner_references(node: &GraphNode) -> Action {
-    let non_blocking = |owner: &OwnerReference| OwnerReference {
-        block_owner_deletion: owner.block_owner_deletion.and(Some(false)),
-        ..owner.clone()
-    };
-    let owners: Vec<OwnerReference> = node.owners().iter().map(non_blocking).collect();
+    let mut owners = node.owners().to_vec();
+    for owner in &mut owners {
+        if owner.block_owner_deletion == Some(true) {
+            owner.block_owner_deletion = Some(false);
+        }
+    }
     patch(node, json!({"ownerReferences": owners}))
 }
 

@@ -1,7 +1,7 @@
 //! Classifies an object, or the dependents of a deleted owner, by the action that the garbage collector must take.
 
 use super::graph::DependencyGraph;
-use super::node::{FOREGROUND_FINALIZER, GraphNode, ORPHAN_FINALIZER};
+use super::node::{FOREGROUND_FINALIZER, GraphNode, ORPHAN_FINALIZER, has_finalizer};
 use crate::error::{Error, Result};
 use crate::runner::{Informers, metadata};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -61,7 +61,10 @@ pub(super) async fn observe(
             None => Vec::new(),
         },
     };
-    Ok(Some(GarbageCollectorReconcileInput(items)).filter(|view| !view.0.is_empty()))
+    if items.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(GarbageCollectorReconcileInput(items)))
 }
 
 async fn classify_object(
@@ -79,7 +82,9 @@ async fn classify_object(
     let is_blocked = dependents.iter().any(|dependent| blocks_owner_deletion(dependent, object.uid()));
 
     let mut items = classify_dependents(graph, informers, dependents).await?;
-    items.extend((!is_blocked).then_some(GcClassification::Unblocked(object)));
+    if !is_blocked {
+        items.push(GcClassification::Unblocked(object));
+    }
     Ok(items)
 }
 
@@ -95,17 +100,19 @@ async fn classify_dependents(
     let mut failure = None;
     for object in objects.into_iter().filter(|object| !object.is_deleting()) {
         match classify_references(graph, informers, object, &mut owner_states).await {
+            Ok(found) => items.extend(found),
+            // The owner's kind is not in discovery, but may appear later.
             Err(Error::Pending(_)) => items.push(GcClassification::Unresolved),
-            Err(error) if !error.is_transient() => {
+            Err(error) if error.is_transient() => return Err(error),
+            Err(error) => {
                 failure = Some(error);
                 items.push(GcClassification::Unresolved);
             }
-            found => items.extend(found?),
         }
     }
 
     if let Some(error) = failure {
-        tracing::warn!(%error, "garbage collector cannot look up an owner");
+        tracing::warn!(%error, "garbage collector cannot look up an owner, and keeps its dependents until a retry");
     }
     Ok(items)
 }
@@ -132,16 +139,15 @@ async fn classify_references(
         }
     }
 
-    let invalid = owners
-        .iter()
-        .filter(|(_, state)| matches!(state, OwnerState::OtherNamespace | OwnerState::Unresolvable));
-    let mut items: Vec<_> = invalid
-        .map(|(owner, _)| GcClassification::InvalidOwnerNamespace(object.clone(), owner.clone()))
-        .collect();
-    let states = || owners.iter().map(|(_, state)| *state);
-    if states().any(|state| state != OwnerState::Solid)
-        && states().all(|state| state != OwnerState::Unresolvable)
-    {
+    let mut items = Vec::new();
+    for (owner, state) in &owners {
+        if matches!(state, OwnerState::OtherNamespace | OwnerState::Unresolvable) {
+            items.push(GcClassification::InvalidOwnerNamespace(object.clone(), owner.clone()));
+        }
+    }
+
+    let has_lost_owner = owners.iter().any(|(_, state)| *state != OwnerState::Solid);
+    if has_lost_owner && owners.iter().all(|(_, state)| *state != OwnerState::Unresolvable) {
         items.push(GcClassification::OwnerGone {
             dependents: graph.dependents(object.uid()),
             object,
@@ -212,16 +218,15 @@ async fn fetch_owner_state(
         (true, namespace) => Some(namespace),
         (false, _) => None,
     };
-    Ok(match metadata::get(&informers.client(), &resource.resource, namespace, &owner.name).await? {
-        Some(found) if found.metadata.uid.as_deref() == Some(owner.uid.as_str()) => {
-            let foreground =
-                found.metadata.finalizers.iter().flatten().any(|name| name == FOREGROUND_FINALIZER);
-            if found.metadata.deletion_timestamp.is_some() && foreground {
-                OwnerState::WaitingForDependents
-            } else {
-                OwnerState::Solid
-            }
-        }
-        _ => OwnerState::Dangling,
-    })
+
+    let found = metadata::get(&informers.client(), &resource.resource, namespace, &owner.name).await?;
+    // An object with the owner's name but another UID is not the owner.
+    let Some(found) = found.filter(|found| found.metadata.uid.as_ref() == Some(&owner.uid)) else {
+        return Ok(OwnerState::Dangling);
+    };
+    if found.metadata.deletion_timestamp.is_some() && has_finalizer(&found.metadata, FOREGROUND_FINALIZER) {
+        Ok(OwnerState::WaitingForDependents)
+    } else {
+        Ok(OwnerState::Solid)
+    }
 }

@@ -20,6 +20,8 @@ use tokio::time::Instant;
 
 /// The size of the first list page, which is used to check whether deletion of a resource's objects has begun.
 const FIRST_PAGE_SIZE: u32 = 16;
+/// The size of all further list pages.
+const PAGE_SIZE: u32 = 500;
 
 /// The `namespace-controller`, which deletes all content of a terminating namespace, pods first, and then
 /// removes the `kubernetes` finalizer. As upstream, it starts 5 s after it has seen the namespace terminating.
@@ -91,7 +93,9 @@ impl NamespaceController {
             items.extend(page.items.iter().map(|object| RemainingObject::new(&object.metadata)));
 
             let more = page.metadata.remaining_item_count.and_then(|more| usize::try_from(more).ok());
-            if let Some(more) = more.filter(|_| is_pods && items.iter().all(|item| item.deleting))
+            if is_pods
+                && let Some(more) = more
+                && items.iter().all(|item| item.deleting)
                 && let Some(cached) =
                     terminating_pods(&self.pods.in_namespace(namespace), items.len().saturating_add(more))
             {
@@ -99,17 +103,13 @@ impl NamespaceController {
                 break;
             }
 
-            match page.metadata.continue_.filter(|token| !token.is_empty()) {
-                Some(_)
-                    if resource.supports(&["deletecollection"])
-                        && items.iter().all(|item| !item.deleting) =>
-                {
-                    unlisted = more.unwrap_or(0);
-                    break;
-                }
-                Some(token) => params = ListParams::default().limit(500).continue_token(&token),
-                None => break,
+            let Some(token) = page.metadata.continue_.filter(|token| !token.is_empty()) else { break };
+            // One `deletecollection` request will delete all objects, so the rest need not be listed.
+            if resource.supports(&["deletecollection"]) && items.iter().all(|item| !item.deleting) {
+                unlisted = more.unwrap_or(0);
+                break;
             }
+            params = ListParams::default().limit(PAGE_SIZE).continue_token(&token);
         }
         Ok(RemainingResourceObjects { resource, items, unlisted })
     }
@@ -145,45 +145,51 @@ impl Reconcile for NamespaceController {
         // Enqueue a terminating namespace only when its last pod is gone, since the remaining content is
         // deleted after the pods.
         wiring.watch::<Pod>(move |change| {
-            let gone = change.old.as_ref().filter(|_| change.new.is_none());
-            let namespace = gone.and_then(|pod| pod.metadata.namespace.clone()).map(Key::cluster);
-            let is_drained = |key: &Key| {
-                pods.is_empty_in(&key.name)
-                    && namespaces
-                        .get(key)
-                        .is_some_and(|namespace| namespace.metadata.deletion_timestamp.is_some())
-            };
-            namespace.filter(is_drained).into_iter().collect()
+            let (Some(deleted), None) = (&change.old, &change.new) else { return Vec::new() };
+            let Some(name) = &deleted.metadata.namespace else { return Vec::new() };
+            if !pods.is_empty_in(name) {
+                return Vec::new();
+            }
+
+            let key = Key::cluster(name);
+            match namespaces.get(&key) {
+                Some(namespace) if namespace.metadata.deletion_timestamp.is_some() => vec![key],
+                _ => Vec::new(),
+            }
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<NamespaceReconcileInput>> {
-        let is_terminating = |namespace: &Arc<Namespace>| {
-            namespace.metadata.deletion_timestamp.is_some() && !is_finalized(namespace)
+        let namespace = match self.namespaces.get(key) {
+            Some(found) if found.metadata.deletion_timestamp.is_some() && !is_finalized(&found) => found,
+            _ => {
+                self.grace_periods.remove(key);
+                return Ok(None);
+            }
         };
-        let Some(namespace) = self.namespaces.get(key).filter(is_terminating) else {
-            self.grace_periods.remove(key);
-            return Ok(None);
-        };
+
+        let uid = namespace.metadata.uid.as_deref();
+        let grace_period = self.grace_periods.remaining(key, uid, Instant::now());
         let mut view = NamespaceReconcileInput {
-            grace_period: self.grace_periods.remaining(
-                key,
-                namespace.metadata.uid.as_deref(),
-                Instant::now(),
-            ),
             namespace,
+            grace_period,
             contents: Vec::new(),
             discovery_failures: Vec::new(),
             list_failures: Vec::new(),
         };
-        if !view.grace_period.is_zero() {
+        if !grace_period.is_zero() {
             return Ok(Some(view));
         }
+
         let discovery = self.informers.resources().await?;
-        let deletable =
-            |resource: &&DiscoveredResource| resource.namespaced && resource.supports(&["delete", "list"]);
-        let resources = discovery.resources.iter().filter(deletable).cloned();
+        let resources = discovery
+            .resources
+            .iter()
+            .filter(|resource| resource.namespaced && resource.supports(&["delete", "list"]))
+            .cloned();
         let lists = join_all(resources.map(|resource| self.list_remaining(&key.name, resource))).await;
+
+        // Failures go into the namespace's conditions, and do not keep the other resources from being deleted.
         view.discovery_failures.clone_from(&discovery.failures);
         for list in lists {
             match list {

@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::admissionregistration::v1::{
     ExpressionWarning, ValidatingAdmissionPolicy, ValidatingAdmissionPolicySpec,
 };
-use kube::api::ApiResource;
+use kube::core::GroupVersionKind;
 use kube_api_cel::{Environment, Type};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -58,27 +58,24 @@ impl PolicyStatusController {
         if named.is_empty() {
             return Ok(Vec::new());
         }
+
         let discovery = self.informers.resources().await?;
-        let mut kinds: Vec<ApiResource> = Vec::new();
-        for (group, version, plural) in named {
-            let is_match = |found: &&ApiResource| found.group == group && found.plural == plural;
-            let found = discovery.resources.iter().map(|found| &found.resource).find(is_match);
-            kinds.extend(found.map(|found| ApiResource { version, ..found.clone() }));
+        let mut kinds = Vec::new();
+        for NamedResource { group, version, plural } in named {
+            // Discovery has one version of each resource, so the policy's version is not compared.
+            let mut served = discovery.resources.iter().map(|found| &found.resource);
+            if let Some(found) = served.find(|found| found.group == group && found.plural == plural) {
+                kinds.push(GroupVersionKind { group, version, kind: found.kind.clone() });
+            }
         }
         kinds.sort_by(|a, b| (&a.group, &a.version, &a.kind).cmp(&(&b.group, &b.version, &b.kind)));
+
         let mut matched = Vec::new();
         for kind in kinds.iter().take(MAX_KINDS_TO_CHECK) {
-            let object_type =
-                schema::fetch_type(&self.informers.client(), &kind.group, &kind.version, &kind.kind).await?;
-            let group_version = if kind.group.is_empty() {
-                kind.version.clone()
-            } else {
-                format!("{}/{}", kind.group, kind.version)
-            };
-            matched.extend(object_type.map(|object_type| MatchedKind {
-                name: format!("{group_version}, Kind={}", kind.kind),
-                object_type,
-            }));
+            if let Some(object_type) = schema::fetch_type(&self.informers.client(), kind).await? {
+                let name = format!("{}, Kind={}", kind.api_version(), kind.kind);
+                matched.push(MatchedKind { name, object_type });
+            }
         }
         Ok(matched)
     }
@@ -88,30 +85,39 @@ impl PolicyStatusController {
         let Some(params) = &spec.param_kind else { return Ok(None) };
         let api_version = params.api_version.as_deref().unwrap_or_default();
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-        schema::fetch_type(
-            &self.informers.client(),
-            group,
-            version,
-            params.kind.as_deref().unwrap_or_default(),
-        )
-        .await
+        let kind = GroupVersionKind::gvk(group, version, params.kind.as_deref().unwrap_or_default());
+        schema::fetch_type(&self.informers.client(), &kind).await
     }
 }
 
-/// Returns the group, version and plural of each resource in a policy's rules, skipping wildcards and subresources.
-fn matched_resources(spec: &ValidatingAdmissionPolicySpec) -> BTreeSet<(String, String, String)> {
-    let rules = spec.match_constraints.iter().flat_map(|matches| matches.resource_rules.iter().flatten());
-    let all = |list: &Option<Vec<String>>| {
-        let list = list.clone().unwrap_or_default();
-        if list.iter().any(|name| name.contains('*')) { Vec::new() } else { list }
-    };
+/// A resource as a policy's rules name it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct NamedResource {
+    group: String,
+    version: String,
+    plural: String,
+}
+
+/// Returns the resources in a policy's rules, skipping wildcards and subresources.
+fn matched_resources(spec: &ValidatingAdmissionPolicySpec) -> BTreeSet<NamedResource> {
+    let rules = spec.match_constraints.as_ref().and_then(|matches| matches.resource_rules.as_deref());
     let mut found = BTreeSet::new();
-    for rule in rules {
-        let is_concrete = |name: &&String| !name.contains(['*', '/']);
-        for group in all(&rule.api_groups) {
-            for version in all(&rule.api_versions) {
-                let plurals = rule.resources.iter().flatten().filter(is_concrete);
-                found.extend(plurals.map(|plural| (group.clone(), version.clone(), plural.clone())));
+    for rule in rules.unwrap_or_default() {
+        let groups = rule.api_groups.as_deref().unwrap_or_default();
+        let versions = rule.api_versions.as_deref().unwrap_or_default();
+        if groups.iter().chain(versions).any(|name| name.contains('*')) {
+            continue;
+        }
+
+        for plural in rule.resources.iter().flatten().filter(|name| !name.contains(['*', '/'])) {
+            for group in groups {
+                for version in versions {
+                    found.insert(NamedResource {
+                        group: group.clone(),
+                        version: version.clone(),
+                        plural: plural.clone(),
+                    });
+                }
             }
         }
     }
@@ -152,22 +158,33 @@ fn type_check(
             (matched_kind.name.as_str(), cel_environment(spec, &matched_kind.object_type, params))
         })
         .collect();
-    let warning_for = |field_ref: String, expression: &str| {
-        let errors = environments.iter().filter_map(|(name, environment)| {
-            environment.compile(expression).err().map(|error| format!("{name}: {error}\n"))
-        });
-        let errors: Vec<String> = errors.collect();
-        (!errors.is_empty()).then(|| ExpressionWarning { field_ref, warning: errors.join("\n") })
-    };
+
     let mut warnings = Vec::new();
     for (index, validation) in spec.validations.iter().flatten().enumerate() {
-        let field_path = format!("spec.validations[{index}]");
-        warnings.extend(warning_for(format!("{field_path}.expression"), &validation.expression));
-        let message = validation.message_expression.as_deref().filter(|text| !text.is_empty());
-        warnings
-            .extend(message.and_then(|text| warning_for(format!("{field_path}.messageExpression"), text)));
+        if let Some(warning) = expression_warning(&environments, &validation.expression) {
+            let field_ref = format!("spec.validations[{index}].expression");
+            warnings.push(ExpressionWarning { field_ref, warning });
+        }
+        if let Some(expression) = &validation.message_expression
+            && !expression.is_empty()
+            && let Some(warning) = expression_warning(&environments, expression)
+        {
+            let field_ref = format!("spec.validations[{index}].messageExpression");
+            warnings.push(ExpressionWarning { field_ref, warning });
+        }
     }
     warnings
+}
+
+/// Compiles an expression in the environment of each named kind. Returns the text of the warning if any fails.
+fn expression_warning(environments: &[(&str, Environment)], expression: &str) -> Option<String> {
+    let mut errors = Vec::new();
+    for (name, environment) in environments {
+        if let Err(error) = environment.compile(expression) {
+            errors.push(format!("{name}: {error}\n"));
+        }
+    }
+    if errors.is_empty() { None } else { Some(errors.join("\n")) }
 }
 
 impl Reconcile for PolicyStatusController {
@@ -182,11 +199,12 @@ impl Reconcile for PolicyStatusController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<PolicyStatusReconcileInput>> {
-        let observed = |policy: &Arc<ValidatingAdmissionPolicy>| {
-            let observed = policy.status.as_ref().and_then(|status| status.observed_generation);
-            observed.unwrap_or(0) >= policy.metadata.generation.unwrap_or(0)
-        };
-        let Some(policy) = self.policies.get(key).filter(|policy| !observed(policy)) else { return Ok(None) };
+        let Some(policy) = self.policies.get(key) else { return Ok(None) };
+        let observed = policy.status.as_ref().and_then(|status| status.observed_generation);
+        if observed.unwrap_or(0) >= policy.metadata.generation.unwrap_or(0) {
+            return Ok(None);
+        }
+
         let Some(spec) = &policy.spec else { return Ok(None) };
         let matched = self.matched_kinds(spec).await?;
         let params = self.params_type(spec).await?;

@@ -28,7 +28,8 @@ fn document() -> Value {
 
 #[test]
 fn policy_expressions_are_type_checked_against_schema() {
-    let object_type = type_from_document(&document(), ["apps", "v1", "Deployment"]).unwrap();
+    let kind = kube::core::GroupVersionKind::gvk("apps", "v1", "Deployment");
+    let object_type = type_from_document(&document(), &kind).unwrap();
     let subjects = [MatchedKind { name: "apps/v1, Kind=Deployment".into(), object_type }];
     let check = |expression: &str, message: Option<&str>| {
         let spec = spec(json!([{"expression": expression, "messageExpression": message}]));

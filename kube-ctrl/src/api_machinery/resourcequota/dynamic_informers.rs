@@ -1,6 +1,6 @@
 //! Informers for resources without a typed informer, each started when a quota first refers to the resource.
 
-use super::{DEVICE_CLASSES, RESOURCE_CLAIMS, affected_quotas};
+use super::{DEVICE_CLASSES, GroupResource, RESOURCE_CLAIMS, affected_quotas};
 use crate::error::{Error, Result};
 use crate::runner::discovery::DiscoveredResource;
 use crate::runner::{Informer, Informers, Key, Queue};
@@ -65,21 +65,22 @@ impl DynamicInformers {
     /// serve the resource or fails to list it.
     pub(super) async fn get(
         &self,
-        kind: (&str, &str),
+        resource: GroupResource<'_>,
         quotas: &Informer<ResourceQuota>,
     ) -> Result<Option<Informer<DynamicObject>>> {
-        let name = (kind.0.to_owned(), kind.1.to_owned());
+        let name = (resource.group.to_owned(), resource.plural.to_owned());
         let known = self.by_resource.lock().get(&name).cloned();
         let StartedInformer { informer, started_at } = match known {
             Some(informer) => informer,
             None => {
-                let countable = |known: &&DiscoveredResource| {
-                    (known.resource.group.as_str(), known.resource.plural.as_str()) == kind
-                        && (known.namespaced || kind == DEVICE_CLASSES)
-                        && known.supports(&["list", "watch"])
-                };
-                let all = self.informers.resources().await?;
-                let Some(found) = all.resources.iter().find(countable) else { return Ok(None) };
+                let discovery = self.informers.resources().await?;
+                let found = discovery.resources.iter().find(|found| {
+                    GroupResource::of(&found.resource) == resource
+                        && (found.namespaced || resource == DEVICE_CLASSES)
+                        && found.supports(&["list", "watch"])
+                });
+                let Some(found) = found else { return Ok(None) };
+
                 // Another worker may have started the informer in the meantime.
                 self.by_resource
                     .lock()
@@ -88,36 +89,48 @@ impl DynamicInformers {
                     .clone()
             }
         };
+        if informer.is_synced() {
+            return Ok(Some(informer));
+        }
 
         // Claims add to the usage of extended resources, which would be too low without them.
-        let is_optional = ![RESOURCE_CLAIMS, DEVICE_CLASSES].contains(&kind);
-        match informer.is_synced() {
-            true => Ok(Some(informer)),
-            false if is_optional && started_at.elapsed() > SYNC_TIMEOUT => Ok(None),
-            false => Err(Error::Pending(format!("informer cache for {} is not synced", kind.1))),
+        let is_optional = ![RESOURCE_CLAIMS, DEVICE_CLASSES].contains(&resource);
+        if is_optional && started_at.elapsed() > SYNC_TIMEOUT {
+            tracing::debug!(
+                group = resource.group,
+                resource = resource.plural,
+                "informer cache is not synced, so the quota keeps its previous usage of the resource"
+            );
+            return Ok(None);
         }
+        Err(Error::Pending(format!("informer cache for {} is not synced", resource.plural)))
     }
 
     fn watch(&self, discovered: &DiscoveredResource, quotas: Informer<ResourceQuota>) -> StartedInformer {
         let informer = Informer::<DynamicObject>::default();
-        let group = discovered.resource.group.clone();
-        let plural = discovered.resource.plural.clone();
-        let path = DynamicObject::url_path(&discovered.resource, None);
-        let source = Source::new(self.informers.client(), path, seed_for(&plural));
+        let resource = discovered.resource.clone();
+        let path = DynamicObject::url_path(&resource, None);
+        let source = Source::new(self.informers.client(), path, seed_for(&resource.plural));
+
         // The quota usage of a ResourceClaim depends on its spec and that of its DeviceClasses. Other resources
         // are only counted, so their metadata is enough.
-        let needs_spec = [RESOURCE_CLAIMS, DEVICE_CLASSES].contains(&(group.as_str(), plural.as_str()));
+        let needs_spec = [RESOURCE_CLAIMS, DEVICE_CLASSES].contains(&GroupResource::of(&resource));
         let source = if needs_spec { source } else { source.metadata_only() };
+
         if let Some(queue) = self.queue.lock().clone() {
             self.recount_after_late_sync(informer.clone(), quotas.clone(), queue.clone());
             informer.on_change(move |change| {
-                let keys = match (group.as_str(), plural.as_str()) {
+                let keys = match GroupResource::of(&resource) {
+                    // A DeviceClass is cluster-scoped, so it may affect any quota.
                     DEVICE_CLASSES => quotas.list().iter().map(|quota| Key::of(quota.as_ref())).collect(),
-                    kind => affected_quotas(&quotas, &queue, kind, change),
+                    other => affected_quotas(&quotas, &queue, other, change),
                 };
-                keys.into_iter().for_each(|key| queue.add(key));
+                for key in keys {
+                    queue.add(key);
+                }
             });
         }
+
         let read: fn(&str) -> _ =
             if needs_spec { |text| WITHOUT_MANAGED_FIELDS.decode(text) } else { |text| COUNTED.decode(text) };
         let following = informer.clone();
@@ -138,7 +151,10 @@ impl DynamicInformers {
         self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(async move {
             informer.synced().await;
             if started_at.elapsed() > SYNC_TIMEOUT {
-                quotas.list().iter().for_each(|quota| queue.add(Key::of(quota.as_ref())));
+                // Quotas may have been counted without this resource in the meantime.
+                for quota in quotas.list() {
+                    queue.add(Key::of(quota.as_ref()));
+                }
             }
         }));
     }

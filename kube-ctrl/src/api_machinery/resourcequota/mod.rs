@@ -36,10 +36,37 @@ const ADMISSION_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of entries in the per-object usage cache.
 const USAGE_CACHE_CAPACITY: usize = 100_000;
 
-/// The result of `kind_of` for a name that no object is charged for.
-const UNCHARGEABLE: (&str, &str) = ("", "");
-const DEVICE_CLASSES: (&str, &str) = ("resource.k8s.io", "deviceclasses");
-const RESOURCE_CLAIMS: (&str, &str) = ("resource.k8s.io", "resourceclaims");
+/// The result of [`GroupResource::charged_for`] for a name that no object is charged for.
+const UNCHARGEABLE: GroupResource<'_> = GroupResource { group: "", plural: "" };
+const PODS: GroupResource<'_> = GroupResource { group: "", plural: "pods" };
+const SERVICES: GroupResource<'_> = GroupResource { group: "", plural: "services" };
+const VOLUME_CLAIMS: GroupResource<'_> = GroupResource { group: "", plural: "persistentvolumeclaims" };
+const DEVICE_CLASSES: GroupResource<'_> = GroupResource { group: "resource.k8s.io", plural: "deviceclasses" };
+const RESOURCE_CLAIMS: GroupResource<'_> =
+    GroupResource { group: "resource.k8s.io", plural: "resourceclaims" };
+
+/// An API resource, in any version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct GroupResource<'a> {
+    group: &'a str,
+    plural: &'a str,
+}
+
+impl<'a> GroupResource<'a> {
+    fn of(resource: &'a kube::api::ApiResource) -> Self {
+        Self { group: &resource.group, plural: &resource.plural }
+    }
+
+    /// Returns the resource whose objects are charged for a name in `spec.hard`.
+    fn charged_for(name: &'a str) -> Self {
+        let (group, plural) = kind_of(name);
+        Self { group, plural }
+    }
+
+    fn usage(self, object: &impl Serialize) -> Amounts {
+        usage(self.group, self.plural, &to_json(object))
+    }
+}
 
 /// The controller `resourcequota-controller`.
 #[derive(Debug)]
@@ -83,16 +110,19 @@ impl ResourceQuotaController {
     }
 
     /// Returns the quota usage of one object, cached per resourceVersion.
-    fn usage<K: Resource + Serialize>(&self, (group, plural): (&str, &str), object: &K) -> Arc<Amounts> {
+    fn usage<K: Resource + Serialize>(&self, resource: GroupResource<'_>, object: &K) -> Arc<Amounts> {
         let meta = object.meta();
         let uid = meta.uid.clone().unwrap_or_default();
         let version = meta.resource_version.clone().unwrap_or_default();
-        if let Some((_, cached)) = self.usage_cache.lock().get(&uid).filter(|(cached, _)| *cached == version)
+        if let Some((cached_version, amounts)) = self.usage_cache.lock().get(&uid)
+            && *cached_version == version
         {
-            return cached.clone();
+            return amounts.clone();
         }
-        let amounts = Arc::new(usage(group, plural, &to_json(object)));
+
+        let amounts = Arc::new(resource.usage(object));
         let mut cache = self.usage_cache.lock();
+        // Nothing else removes the entries of deleted objects.
         if cache.len() >= USAGE_CACHE_CAPACITY {
             cache.clear();
         }
@@ -101,12 +131,17 @@ impl ResourceQuotaController {
     }
 
     /// Sums the usage of the objects that match the quota's scopes.
-    fn sum<K: Resource + Serialize>(&self, kind: (&str, &str), objects: &[Arc<K>], spec: &Value) -> Amounts {
+    fn sum<K: Resource + Serialize>(
+        &self,
+        resource: GroupResource<'_>,
+        objects: &[Arc<K>],
+        spec: &Value,
+    ) -> Amounts {
         let has_scopes = !spec["scopes"].is_null() || !spec["scopeSelector"].is_null();
         let mut sum = Amounts::new();
         for object in objects {
-            if !has_scopes || is_about(spec, kind.0, kind.1, &to_json(object.as_ref())) {
-                add(&mut sum, &self.usage(kind, object.as_ref()));
+            if !has_scopes || is_about(spec, resource.group, resource.plural, &to_json(object.as_ref())) {
+                add(&mut sum, &self.usage(resource, object.as_ref()));
             }
         }
         sum
@@ -114,29 +149,37 @@ impl ResourceQuotaController {
 
     /// Returns the total usage of a resource in a namespace, or `None` if the API server does not serve
     /// the resource.
-    async fn total(&self, kind: (&str, &str), namespace: &str, spec: &Value) -> Result<Option<Amounts>> {
-        Ok(Some(match kind {
-            ("", "pods") => {
-                let now = self.clock.now();
-                let (over, live): (Vec<_>, Vec<_>) = self
-                    .pods
-                    .in_namespace(namespace)
-                    .into_iter()
-                    .partition(|pod| is_past_grace_period(pod, now));
-                let mut sum = self.sum(kind, &live, spec);
-                let mut counted = self.sum(kind, &over, spec);
-                counted.retain(|name, _| *name == count("", "pods"));
-                add(&mut sum, &counted);
-                sum
-            }
+    async fn total(
+        &self,
+        resource: GroupResource<'_>,
+        namespace: &str,
+        spec: &Value,
+    ) -> Result<Option<Amounts>> {
+        let total = match resource {
             DEVICE_CLASSES | UNCHARGEABLE => return Ok(None),
-            ("", "services") => self.sum(kind, &self.services.in_namespace(namespace), spec),
-            ("", "persistentvolumeclaims") => self.sum(kind, &self.claims.in_namespace(namespace), spec),
-            _ => match self.dynamic_informers.get(kind, &self.quotas).await? {
-                Some(objects) => self.sum(kind, &objects.in_namespace(namespace), spec),
+            PODS => self.pod_total(namespace, spec),
+            SERVICES => self.sum(resource, &self.services.in_namespace(namespace), spec),
+            VOLUME_CLAIMS => self.sum(resource, &self.claims.in_namespace(namespace), spec),
+            _ => match self.dynamic_informers.get(resource, &self.quotas).await? {
+                Some(objects) => self.sum(resource, &objects.in_namespace(namespace), spec),
                 None => return Ok(None),
             },
-        }))
+        };
+        Ok(Some(total))
+    }
+
+    fn pod_total(&self, namespace: &str, spec: &Value) -> Amounts {
+        let now = self.clock.now();
+        let pods = self.pods.in_namespace(namespace);
+        let (overdue, live): (Vec<_>, Vec<_>) =
+            pods.into_iter().partition(|pod| is_past_grace_period(pod, now));
+        let mut total = self.sum(PODS, &live, spec);
+
+        // A pod past its grace period is charged only as a stored object, in `count/pods`.
+        let mut stored = self.sum(PODS, &overdue, spec);
+        stored.retain(|name, _| *name == count(PODS.group, PODS.plural));
+        add(&mut total, &stored);
+        total
     }
 
     /// Returns what the ResourceClaims in a namespace use of the extended resources among `names`.
@@ -154,8 +197,9 @@ impl ResourceQuotaController {
             return Ok(Amounts::new());
         }
         let claims = self.objects(RESOURCE_CLAIMS, namespace).await?;
-        let claims =
-            claims.iter().filter(|claim| is_about(spec, RESOURCE_CLAIMS.0, RESOURCE_CLAIMS.1, claim));
+        let claims = claims
+            .iter()
+            .filter(|claim| is_about(spec, RESOURCE_CLAIMS.group, RESOURCE_CLAIMS.plural, claim));
         let mut used =
             classes.usage(claims, |name| Some(to_json(self.pods.get(&Key::new(namespace, name))?.as_ref())));
         used.retain(|name, _| names.contains(name));
@@ -163,8 +207,8 @@ impl ResourceQuotaController {
     }
 
     /// Returns the objects of a resource that has no typed informer; none if the API server does not serve it.
-    async fn objects(&self, kind: (&str, &str), namespace: &str) -> Result<Vec<Value>> {
-        let informer = self.dynamic_informers.get(kind, &self.quotas).await?;
+    async fn objects(&self, resource: GroupResource<'_>, namespace: &str) -> Result<Vec<Value>> {
+        let informer = self.dynamic_informers.get(resource, &self.quotas).await?;
         let objects = informer.map(|informer| informer.in_namespace(namespace)).unwrap_or_default();
         Ok(objects.iter().map(|object| to_json(object.as_ref())).collect())
     }
@@ -176,9 +220,9 @@ fn to_json<K: Serialize>(object: &K) -> Value {
 
 /// Whether a terminating pod has outlived its deletion grace period. Its kubelet may never confirm the deletion.
 fn is_past_grace_period(pod: &Pod, now: Timestamp) -> bool {
-    let grace = pod.metadata.deletion_grace_period_seconds.map(SignedDuration::from_secs);
-    let deleted = pod.metadata.deletion_timestamp.as_ref().zip(grace);
-    deleted.is_some_and(|(at, grace)| at.0.checked_add(grace).is_ok_and(|end| now > end))
+    let Some(deleted_at) = &pod.metadata.deletion_timestamp else { return false };
+    let Some(seconds) = pod.metadata.deletion_grace_period_seconds else { return false };
+    deleted_at.0.checked_add(SignedDuration::from_secs(seconds)).is_ok_and(|end| now > end)
 }
 
 /// Returns the quotas to recalculate because an object's usage has changed. For a new object, enqueues them
@@ -186,7 +230,7 @@ fn is_past_grace_period(pod: &Pod, now: Timestamp) -> bool {
 fn affected_quotas<K: Resource + Serialize>(
     quotas: &Informer<ResourceQuota>,
     queue: &Queue,
-    (group, plural): (&str, &str),
+    resource: GroupResource<'_>,
     change: &Change<K>,
 ) -> Vec<Key> {
     let namespace = change.latest().and_then(|object| object.meta().namespace.clone()).unwrap_or_default();
@@ -194,14 +238,21 @@ fn affected_quotas<K: Resource + Serialize>(
     if quotas.is_empty() {
         return Vec::new();
     }
-    let of = |object: &Option<Arc<K>>| object.as_ref().map(|o| usage(group, plural, &to_json(o.as_ref())));
-    let old = of(&change.old);
-    let new = of(&change.new);
-    let keys = quotas.iter().map(|quota| Key::of(quota.as_ref())).filter(|_| old != new);
+
+    let old = change.old.as_deref().map(|object| resource.usage(object));
+    let new = change.new.as_deref().map(|object| resource.usage(object));
+    if old == new {
+        return Vec::new();
+    }
+
+    let keys = quotas.iter().map(|quota| Key::of(quota.as_ref()));
     if old.is_some() {
         return keys.collect();
     }
-    keys.for_each(|key| queue.add_after(key, ADMISSION_DELAY));
+    // Quota admission has already charged the new object.
+    for key in keys {
+        queue.add_after(key, ADMISSION_DELAY);
+    }
     Vec::new()
 }
 
@@ -216,22 +267,27 @@ impl Reconcile for ResourceQuotaController {
         wiring.watch_with_delay::<ResourceQuota>(|change| {
             // The caches may still lack objects that quota admission has charged. Recalculating without them
             // would free their quota again.
-            let is_status =
-                change.old.as_ref().zip(change.new.as_ref()).is_some_and(|(old, new)| old.spec == new.spec);
+            let delay = match (&change.old, &change.new) {
+                (Some(old), Some(new)) if old.spec == new.spec => ADMISSION_DELAY,
+                _ => Duration::ZERO,
+            };
             let keys = change.latest().map(|quota| Key::of(quota.as_ref())).into_iter().collect();
-            (if is_status { ADMISSION_DELAY } else { Duration::ZERO }, keys)
+            (delay, keys)
         });
         self.dynamic_informers.wire(wiring.queue());
+
         let quotas = self.quotas.clone();
         let queue = wiring.queue();
-        wiring.watch::<Pod>(move |change| affected_quotas(&quotas, &queue, ("", "pods"), change));
+        wiring.watch::<Pod>(move |change| affected_quotas(&quotas, &queue, PODS, change));
+
         let quotas = self.quotas.clone();
         let queue = wiring.queue();
-        wiring.watch::<Service>(move |change| affected_quotas(&quotas, &queue, ("", "services"), change));
+        wiring.watch::<Service>(move |change| affected_quotas(&quotas, &queue, SERVICES, change));
+
         let quotas = self.quotas.clone();
         let queue = wiring.queue();
         wiring.watch::<PersistentVolumeClaim>(move |change| {
-            affected_quotas(&quotas, &queue, ("", "persistentvolumeclaims"), change)
+            affected_quotas(&quotas, &queue, VOLUME_CLAIMS, change)
         });
     }
 
@@ -239,14 +295,17 @@ impl Reconcile for ResourceQuotaController {
         let Some(quota) = self.quotas.get(key) else { return Ok(None) };
         let spec = quota.spec.as_ref().map_or_else(|| json!({}), to_json);
         let names: Vec<String> = hard(&quota).into_keys().collect();
+
+        // Several names may charge the same objects, which are summed only once.
+        let resources: BTreeSet<_> = names.iter().map(|name| GroupResource::charged_for(name)).collect();
         let mut used = Amounts::new();
-        for kind in names.iter().map(|name| kind_of(name)).collect::<BTreeSet<_>>() {
-            let Some(total) = self.total(kind, &key.namespace, &spec).await? else { continue };
-            let of_kind = names.iter().filter(|name| kind_of(name) == kind);
-            used.extend(
-                of_kind.map(|name| (name.clone(), total.get(name).copied().unwrap_or(Amount::from(0)))),
-            );
+        for resource in resources {
+            let Some(total) = self.total(resource, &key.namespace, &spec).await? else { continue };
+            for name in names.iter().filter(|name| GroupResource::charged_for(name) == resource) {
+                used.insert(name.clone(), total.get(name).copied().unwrap_or(Amount::from(0)));
+            }
         }
+
         add(&mut used, &self.claimed_extended_resources(&key.namespace, &spec, &names).await?);
         Ok(Some(ResourceQuotaReconcileInput { quota, used }))
     }
@@ -265,10 +324,9 @@ fn resource_lists_equal(
     current: Option<&BTreeMap<String, Quantity>>,
     desired: &BTreeMap<String, Quantity>,
 ) -> bool {
-    let read = |list: &BTreeMap<String, Quantity>| -> Vec<(String, Option<Amount>)> {
-        list.iter().map(|(name, amount)| (name.clone(), amount.0.parse().ok())).collect()
-    };
-    current.is_some_and(|current| read(current) == read(desired))
+    let Some(current) = current else { return false };
+    let parse = |quantity: &Quantity| quantity.0.parse::<Amount>().ok();
+    current.keys().eq(desired.keys()) && current.values().map(parse).eq(desired.values().map(parse))
 }
 
 /// Measures how compactly a list is formatted. The API server frees quota by subtraction, which can leave

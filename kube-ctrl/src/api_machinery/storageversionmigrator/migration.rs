@@ -34,15 +34,19 @@ impl StorageVersionMigration {
 
     /// Wraps the StorageVersionMigration for an update request, in the API version in which it was read.
     pub(super) fn into_served(self) -> Object {
-        match self.types == Some(TypeMeta::resource::<StorageVersionMigrationV1beta1>()) {
-            true => StorageVersionMigrationV1beta1(self).into(),
-            false => Self { types: Some(TypeMeta::resource::<Self>()), ..self }.into(),
+        if self.types == Some(TypeMeta::resource::<StorageVersionMigrationV1beta1>()) {
+            StorageVersionMigrationV1beta1(self).into()
+        } else {
+            Self { types: Some(TypeMeta::resource::<Self>()), ..self }.into()
         }
     }
 
     /// Returns the resource to migrate, as `plural.group`.
     pub(super) fn group_resource(&self) -> String {
-        ["resource", "group"].map(|part| self.spec["resource"][part].as_str().unwrap_or_default()).join(".")
+        let resource = &self.spec["resource"];
+        let plural = resource["resource"].as_str().unwrap_or_default();
+        let group = resource["group"].as_str().unwrap_or_default();
+        format!("{plural}.{group}")
     }
 }
 

@@ -68,24 +68,23 @@ impl Migrator {
 
     fn list_migrations(&self) -> Vec<Arc<StorageVersionMigration>> {
         let stable = self.migrations.list();
-        let beta = |beta: &Arc<StorageVersionMigrationV1beta1>| {
-            Arc::new(StorageVersionMigration {
-                types: Some(TypeMeta::resource::<StorageVersionMigrationV1beta1>()),
-                ..beta.0.clone()
-            })
-        };
-        if stable.is_empty() { self.betas.list().iter().map(beta).collect() } else { stable }
+        if !stable.is_empty() {
+            return stable;
+        }
+
+        let mut migrations = Vec::new();
+        for beta in self.betas.list() {
+            // The status must be written in the API version that the server has.
+            let types = Some(TypeMeta::resource::<StorageVersionMigrationV1beta1>());
+            migrations.push(Arc::new(StorageVersionMigration { types, ..beta.0.clone() }));
+        }
+        migrations
     }
 
     async fn fetch_crd(
         &self,
         migration: &StorageVersionMigration,
-        target: &MigratedResourceState,
     ) -> Result<Option<Box<CustomResourceDefinition>>> {
-        if !matches!(target, MigratedResourceState::Objects(_, page) if page.metadata.continue_.as_ref().is_none_or(String::is_empty))
-        {
-            return Ok(None);
-        }
         // The controller's RBAC role allows `list` on CRDs, but not `get`.
         let named = ListParams::default().fields(&format!("metadata.name={}", migration.group_resource()));
         Ok(Api::all(self.informers.client()).list(&named).await?.items.pop().map(Box::new))
@@ -99,13 +98,12 @@ impl Migrator {
         else {
             return Ok(MigratedResourceState::NotServed);
         };
-        Ok(match discovered.supports(&REQUIRED_VERBS) {
-            true => MigratedResourceState::Objects(
-                discovered.resource.clone(),
-                Box::new(self.list_page(migration, &discovered.resource).await?),
-            ),
-            false => MigratedResourceState::ReadOnly(discovered.resource.clone()),
-        })
+        if !discovered.supports(&REQUIRED_VERBS) {
+            return Ok(MigratedResourceState::ReadOnly(discovered.resource.clone()));
+        }
+
+        let page = self.list_page(migration, &discovered.resource).await?;
+        Ok(MigratedResourceState::Objects(discovered.resource.clone(), Box::new(page)))
     }
 
     async fn list_page(
@@ -151,21 +149,24 @@ impl Reconcile for Migrator {
     async fn observe(&self, key: &Key) -> Result<Option<MigrationReconcileInput>> {
         let mut unfinished = self.list_migrations();
         unfinished.retain(|migration| {
-            !migration.has_condition(plan::SUCCEEDED.0) && !migration.has_condition(plan::FAILED.0)
+            !migration.has_condition(plan::SUCCEEDED.type_) && !migration.has_condition(plan::FAILED.type_)
         });
         self.continue_tokens
             .lock()
             .retain(|uid, _| unfinished.iter().any(|migration| migration.metadata.uid == *uid));
+
         let Some(migration) = unfinished.into_iter().find(|candidate| Key::of(candidate.as_ref()) == *key)
         else {
             return Ok(None);
         };
         let target = self.resolve_target(&migration).await?;
-        Ok(Some(MigrationReconcileInput {
-            crd: self.fetch_crd(&migration, &target).await?,
-            target,
-            migration,
-        }))
+        let crd = match &target {
+            MigratedResourceState::Objects(_, page) if plan::is_last_page(page) => {
+                self.fetch_crd(&migration).await?
+            }
+            _ => None,
+        };
+        Ok(Some(MigrationReconcileInput { migration, target, crd }))
     }
 
     fn plan(&self, view: &MigrationReconcileInput, now: Timestamp) -> Plan {

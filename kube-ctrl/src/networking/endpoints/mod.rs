@@ -61,11 +61,12 @@ impl Reconcile for EndpointsController {
         // A Service may have been deleted while no controller was running. Endpoints that appear later are left
         // alone, since a restore creates them before their Service.
         let has_started = self.has_started.clone();
-        wiring.watch::<Endpoints>(move |change| {
-            let deleted = change.old.as_ref().filter(|_| change.new.is_none());
-            let initial =
-                change.new.as_ref().filter(|it| plan::is_managed(it) && !has_started.load(Ordering::Relaxed));
-            deleted.or(initial).map(|endpoints| Key::of(endpoints.as_ref())).into_iter().collect()
+        wiring.watch::<Endpoints>(move |change| match (&change.old, &change.new) {
+            (Some(deleted), None) => vec![Key::of(deleted.as_ref())],
+            (_, Some(existing)) if plan::is_managed(existing) && !has_started.load(Ordering::Relaxed) => {
+                vec![Key::of(existing.as_ref())]
+            }
+            _ => Vec::new(),
         });
 
         let endpoints = self.endpoints.clone();

@@ -7,7 +7,7 @@ use crate::objects::pods::{self, Pod};
 use crate::runner::{Action, Delete, Key, Plan, SuccessFailureEvents, Target, reference};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
-    EndpointAddress, EndpointPort, EndpointSubset, Endpoints, ObjectReference, Service, ServicePort,
+    EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Service, ServicePort,
 };
 use kube::api::ObjectMeta;
 use std::collections::{BTreeMap, HashMap};
@@ -21,17 +21,24 @@ const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 pub(super) const MAX_ADDRESSES: usize = 1000;
 
 pub(super) fn plan(view: &EndpointsReconcileInput) -> Plan {
-    let (service, pods, current) = match view {
+    match view {
         EndpointsReconcileInput::Orphaned(endpoints) => {
-            return Plan::of(vec![Action::from(Delete::of(Target::of(endpoints.as_ref())))]);
+            Plan::of(vec![Action::from(Delete::of(Target::of(endpoints.as_ref())))])
         }
-        EndpointsReconcileInput::Service(service, pods, current) => (service, pods, current),
-    };
+        EndpointsReconcileInput::Service(service, pods, current) => {
+            plan_write(service, pods, current.as_deref())
+        }
+    }
+}
+
+/// Creates or updates a Service's Endpoints, unless they are up to date.
+fn plan_write(service: &Service, pods: &[Arc<Pod>], current: Option<&Endpoints>) -> Plan {
     let mut subsets = subsets(service, pods);
     let truncated = truncate(&mut subsets);
     subsets.retain(|subset| subset.addresses.is_some() || subset.not_ready_addresses.is_some());
+
     let mut endpoints = match current {
-        Some(current) => current.as_ref().clone(),
+        Some(current) => current.clone(),
         None => Endpoints { metadata: new_metadata(service), subsets: None },
     };
     endpoints.metadata.labels = Some(labels(service));
@@ -51,13 +58,14 @@ pub(super) fn plan(view: &EndpointsReconcileInput) -> Plan {
     trigger_time::annotate(&mut endpoints.metadata, triggered);
 
     let about = reference(&endpoints);
-    let (write, reason, operation) = match current {
-        None => {
-            (Action::Create(endpoints.into(), None), "FailedToCreateEndpoint", "create endpoint for service")
-        }
-        Some(_) => (Action::Update(endpoints.into()), "FailedToUpdateEndpoint", "update endpoint"),
+    let key = Key::of(service);
+    let (write, failed) = if current.is_some() {
+        let prefix = format!("Failed to update endpoint {key}: ");
+        (Action::Update(endpoints.into()), ("FailedToUpdateEndpoint", prefix.into()))
+    } else {
+        let prefix = format!("Failed to create endpoint for service {key}: ");
+        (Action::Create(endpoints.into(), None), ("FailedToCreateEndpoint", prefix.into()))
     };
-    let failed = (reason, format!("Failed to {operation} {}: ", Key::of(service.as_ref())).into());
     Plan::of(vec![Action::Announced(write.into(), SuccessFailureEvents { about, done: None, failed }.into())])
 }
 
@@ -131,38 +139,52 @@ fn subsets(service: &Service, selected: &[Arc<Pod>]) -> Vec<EndpointSubset> {
         by_port.push((None, selected.iter().collect()));
     }
 
-    let mut subsets: Vec<(EndpointSubset, Vec<EndpointPort>)> = Vec::new();
+    // Ports that have the same addresses share a subset.
+    let mut subsets: Vec<EndpointSubset> = Vec::new();
     for (port, pods) in by_port {
-        let addresses = addresses(service, &pods);
-        match subsets.iter_mut().find(|(existing, _)| *existing == addresses) {
-            Some((_, ports)) => ports.extend(port),
-            None => subsets.push((addresses, Vec::from_iter(port))),
+        let new = addresses(service, &pods);
+        let existing = subsets.iter_mut().find(|subset| {
+            subset.addresses == new.addresses && subset.not_ready_addresses == new.not_ready_addresses
+        });
+        let subset = match existing {
+            Some(subset) => subset,
+            None => subsets.push_mut(new),
+        };
+        if let Some(port) = port {
+            subset.ports.get_or_insert_default().push(port);
         }
     }
-    let with_ports = |(subset, ports): (_, Vec<_>)| EndpointSubset {
-        ports: (!ports.is_empty()).then_some(ports),
-        ..subset
-    };
-    subsets.into_iter().map(with_ports).collect()
+    subsets
 }
 
 /// Returns a subset with the pods' addresses and no ports.
 fn addresses(service: &Service, selected: &[&Arc<Pod>]) -> EndpointSubset {
-    let publish = backends::publishes_not_ready(service);
-    let list = |ready: bool| {
-        let published = selected.iter().filter(|pod| publish || !pods::is_terminating(pod));
-        let matching = published.filter(|pod| (publish || pods::is_ready(pod)) == ready);
-        let mut list: Vec<_> = matching.filter_map(|pod| address(service, pod)).collect();
-        sort(&mut list);
-        (!list.is_empty()).then_some(list)
-    };
-    EndpointSubset { addresses: list(true), not_ready_addresses: list(false), ports: None }
+    let publishes_not_ready = backends::publishes_not_ready(service);
+    let mut ready = Vec::new();
+    let mut not_ready = Vec::new();
+    for pod in selected {
+        if !publishes_not_ready && pods::is_terminating(pod) {
+            continue;
+        }
+        let Some(address) = address(service, pod) else { continue };
+        if publishes_not_ready || pods::is_ready(pod) {
+            ready.push(address);
+        } else {
+            not_ready.push(address);
+        }
+    }
+    EndpointSubset { addresses: sorted(ready), not_ready_addresses: sorted(not_ready), ports: None }
 }
 
-fn sort(addresses: &mut [EndpointAddress]) {
+/// Sorts addresses by IP and pod UID. Returns `None` if there are none.
+fn sorted(mut addresses: Vec<EndpointAddress>) -> Option<Vec<EndpointAddress>> {
+    if addresses.is_empty() {
+        return None;
+    }
     addresses.sort_by_cached_key(|address| {
         (address.ip.parse::<IpAddr>().ok(), address.target_ref.as_ref().and_then(|target| target.uid.clone()))
     });
+    Some(addresses)
 }
 
 fn address(service: &Service, pod: &Pod) -> Option<EndpointAddress> {
@@ -173,13 +195,7 @@ fn address(service: &Service, pod: &Pod) -> Option<EndpointAddress> {
         ip: ip.to_string(),
         hostname: backends::hostname(service, pod),
         node_name: Some(pods::node_name(pod).to_owned()).filter(|node| !node.is_empty()),
-        target_ref: Some(ObjectReference {
-            kind: Some("Pod".into()),
-            namespace: pod.metadata.namespace.clone(),
-            name: pod.metadata.name.clone(),
-            uid: pod.metadata.uid.clone(),
-            ..ObjectReference::default()
-        }),
+        target_ref: Some(backends::pod_reference(pod)),
     })
 }
 

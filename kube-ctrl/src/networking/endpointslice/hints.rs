@@ -5,7 +5,7 @@
 
 use super::EndpointSliceReconcileInput;
 use crate::objects::nodes::{ZONE_LABEL, is_ready};
-use crate::runner::{EventToRecord, Severity, reference};
+use crate::runner::EventToRecord;
 use k8s_openapi::api::core::v1::{Node, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointHints, ForNode, ForZone};
 use kube_api_values::quantity::Quantity;
@@ -20,6 +20,28 @@ const CONTROL_PLANE_LABELS: [&str; 2] =
 /// The fraction by which an endpoint's load may exceed its even share.
 const OVERLOAD_THRESHOLD: f64 = 0.2;
 
+/// The reason why endpoints cannot be allocated to zones. The text goes into an Event on the Service.
+#[derive(Debug, thiserror::Error)]
+enum AllocationError {
+    #[error("Insufficient Node information: allocatable CPU or zone not specified on one or more nodes")]
+    InsufficientNodeInformation,
+    #[error("One or more endpoints do not have a zone specified")]
+    EndpointWithoutZone,
+    #[error("Insufficient number of endpoints ({endpoints} endpoints, {zones} zones)")]
+    TooFewEndpoints { endpoints: usize, zones: usize },
+    #[error(
+        "Unable to allocate minimum required endpoints to each zone without exceeding overload threshold \
+         ({endpoints} endpoints, {zones} zones)"
+    )]
+    Overloaded { endpoints: usize, zones: usize },
+}
+
+/// The move of one endpoint's hint from its own zone to another.
+struct Reassignment {
+    from: String,
+    to: String,
+}
+
 /// Whether a Service's topology mode is `Auto`, which allocates endpoints to zones in proportion to their CPU.
 pub(super) fn is_topology_mode_auto(service: &Service) -> bool {
     let annotations = service.metadata.annotations.as_ref();
@@ -33,128 +55,154 @@ pub(super) fn add_hints(
     view: &EndpointSliceReconcileInput,
     address_type: &str,
     had_hints: bool,
-    endpoints: Vec<&mut Endpoint>,
+    mut endpoints: Vec<&mut Endpoint>,
 ) -> Option<EventToRecord> {
-    let is_ready_endpoint = |endpoint: &&mut Endpoint| {
+    let service = view.service.as_ref();
+    endpoints.retain(|endpoint| {
         endpoint.conditions.as_ref().is_some_and(|conditions| conditions.ready == Some(true))
-    };
-    let mut ready: Vec<&mut Endpoint> = endpoints.into_iter().filter(is_ready_endpoint).collect();
-    if is_topology_mode_auto(&view.service) {
-        let (severity, reason, message) = match allocate_to_zones(&view.nodes, &mut ready) {
-            Ok(()) if had_hints => return None,
+    });
+
+    // The annotation takes precedence over `trafficDistribution`.
+    if is_topology_mode_auto(service) {
+        return match allocate_to_zones(&view.nodes, &mut endpoints) {
+            Ok(()) if had_hints => None,
             Ok(()) => {
-                let message = "Topology Aware Hints has been enabled".to_owned();
-                (Severity::Normal, "TopologyAwareHintsEnabled", message)
+                let message = format!("Topology Aware Hints has been enabled, addressType: {address_type}");
+                Some(EventToRecord::normal(service, "TopologyAwareHintsEnabled", message))
             }
-            Err(why) => (Severity::Warning, "TopologyAwareHintsDisabled", why),
+            Err(error) => {
+                let message = format!("{error}, addressType: {address_type}");
+                Some(EventToRecord::warning(service, "TopologyAwareHintsDisabled", message))
+            }
         };
-        let message = format!("{message}, addressType: {address_type}");
-        return Some(EventToRecord { about: reference(view.service.as_ref()), severity, reason, message });
-    }
-    let distribution = view.service.spec.as_ref().and_then(|spec| spec.traffic_distribution.as_deref());
-    if let Some("PreferClose" | "PreferSameZone" | "PreferSameNode") = distribution {
-        ready
-            .into_iter()
-            .for_each(|endpoint| set_local_hints(endpoint, distribution == Some("PreferSameNode")));
     }
 
-    (had_hints && view.was_topology_mode_auto).then(|| EventToRecord {
-        about: reference(view.service.as_ref()),
-        severity: Severity::Warning,
-        reason: "TopologyAwareHintsDisabled",
-        message: format!("Topology Aware Hints has been disabled, addressType: {address_type}"),
-    })
+    let distribution = service.spec.as_ref().and_then(|spec| spec.traffic_distribution.as_deref());
+    if let Some(distribution @ ("PreferClose" | "PreferSameZone" | "PreferSameNode")) = distribution {
+        for endpoint in endpoints {
+            endpoint.hints = local_hints(endpoint, distribution);
+        }
+    }
+
+    if had_hints && view.was_topology_mode_auto {
+        let message = format!("Topology Aware Hints has been disabled, addressType: {address_type}");
+        return Some(EventToRecord::warning(service, "TopologyAwareHintsDisabled", message));
+    }
+    None
 }
 
-fn set_local_hints(endpoint: &mut Endpoint, on_node: bool) {
+/// Returns the hints for an endpoint's own zone and, with `PreferSameNode`, for its own node.
+fn local_hints(endpoint: &Endpoint, distribution: &str) -> Option<EndpointHints> {
     let for_zones = endpoint.zone.clone().map(|name| vec![ForZone { name }]);
-    let for_nodes = endpoint.node_name.clone().filter(|_| on_node).map(|name| vec![ForNode { name }]);
-    let any = for_zones.is_some() || for_nodes.is_some();
-    endpoint.hints = any.then_some(EndpointHints { for_nodes, for_zones });
+    let for_nodes = if distribution == "PreferSameNode" {
+        endpoint.node_name.clone().map(|name| vec![ForNode { name }])
+    } else {
+        None
+    };
+
+    if for_zones.is_none() && for_nodes.is_none() {
+        return None;
+    }
+    Some(EndpointHints { for_nodes, for_zones })
 }
 
 /// Hints each endpoint to its own zone, then moves hints from zones with a surplus to zones with a deficit.
-fn allocate_to_zones(nodes: &[Arc<Node>], endpoints: &mut [&mut Endpoint]) -> Result<(), String> {
-    let ratios = cpu_ratios(nodes)
-        .ok_or("Insufficient Node information: allocatable CPU or zone not specified on one or more nodes")?;
-    let mut surplus = desired_per_zone(&ratios, endpoints.len())?;
-    surplus.values_mut().for_each(|desired| *desired = -*desired);
+fn allocate_to_zones(nodes: &[Arc<Node>], endpoints: &mut [&mut Endpoint]) -> Result<(), AllocationError> {
+    let ratios = cpu_ratios(nodes).ok_or(AllocationError::InsufficientNodeInformation)?;
+    let desired = desired_per_zone(&ratios, endpoints.len())?;
+
+    // A zone's surplus is the number of its endpoints minus the number that it should have.
+    let mut surplus: BTreeMap<String, f64> =
+        desired.into_iter().map(|(zone, count)| (zone, -count)).collect();
     for endpoint in endpoints.iter() {
-        let zone = endpoint.zone.clone().ok_or("One or more endpoints do not have a zone specified")?;
+        let zone = endpoint.zone.clone().ok_or(AllocationError::EndpointWithoutZone)?;
         *surplus.entry(zone).or_default() += 1.0;
     }
-    let mut moves = redistribute(surplus);
+
+    let mut reassignments = redistribute(surplus);
     for endpoint in endpoints {
         let zone = endpoint.zone.clone().unwrap_or_default();
-        let at = moves.iter().position(|(from, _)| *from == zone);
-        let name = at.map_or(zone, |at| moves.swap_remove(at).1);
+        let name = match reassignments.iter().position(|reassignment| reassignment.from == zone) {
+            Some(index) => reassignments.swap_remove(index).to,
+            None => zone,
+        };
         endpoint.hints = Some(EndpointHints { for_zones: Some(vec![ForZone { name }]), for_nodes: None });
     }
     Ok(())
 }
 
-/// Returns the reassignments that balance the zones, as one `(from, to)` zone pair per endpoint.
-fn redistribute(mut surplus: BTreeMap<String, f64>) -> Vec<(String, String)> {
-    let mut moves = Vec::new();
-    loop {
-        let by_size = |a: &(&String, &f64), b: &(&String, &f64)| a.1.total_cmp(b.1);
-        let most = surplus.iter().max_by(by_size);
-        let least = surplus.iter().min_by(by_size);
-        let Some(((from_zone, extra), (to_zone, missing))) = most.zip(least) else { return moves };
-        let extra = *extra;
-        let missing = -*missing;
-        if extra.max(missing) < 1.0 || extra.min(missing) < 0.5 {
-            return moves;
+/// Returns the reassignments that balance the zones.
+fn redistribute(mut surplus: BTreeMap<String, f64>) -> Vec<Reassignment> {
+    let mut reassignments = Vec::new();
+    while let Some((from, &most)) = surplus.iter().max_by(|(_, a), (_, b)| a.total_cmp(b))
+        && let Some((to, &least)) = surplus.iter().min_by(|(_, a), (_, b)| a.total_cmp(b))
+    {
+        // A move is made only if one zone is off by a whole endpoint, and the other by at least half of one.
+        let missing = -least;
+        if most.max(missing) < 1.0 || most.min(missing) < 0.5 {
+            break;
         }
-        let from_zone = from_zone.clone();
-        let to_zone = to_zone.clone();
-        surplus.insert(from_zone.clone(), extra - 1.0);
-        surplus.insert(to_zone.clone(), 1.0 - missing);
-        moves.push((from_zone, to_zone));
+
+        let reassignment = Reassignment { from: from.clone(), to: to.clone() };
+        surplus.insert(reassignment.from.clone(), most - 1.0);
+        surplus.insert(reassignment.to.clone(), least + 1.0);
+        reassignments.push(reassignment);
     }
+    reassignments
 }
 
 /// Returns the desired number of endpoints for each zone.
 fn desired_per_zone(
     ratios: &BTreeMap<String, f64>,
     endpoints: usize,
-) -> Result<BTreeMap<String, f64>, String> {
-    let numbers = format!("({endpoints} endpoints, {} zones)", ratios.len());
-    if ratios.len() > endpoints {
-        return Err(format!("Insufficient number of endpoints {numbers}"));
+) -> Result<BTreeMap<String, f64>, AllocationError> {
+    let zones = ratios.len();
+    if zones > endpoints {
+        return Err(AllocationError::TooFewEndpoints { endpoints, zones });
     }
-    let all = endpoints as f64;
-    let least = |ratio: f64| (ratio * all / (1.0 + OVERLOAD_THRESHOLD)).ceil();
-    if ratios.values().map(|ratio| least(*ratio)).sum::<f64>() > all {
-        let why =
-            "Unable to allocate minimum required endpoints to each zone without exceeding overload threshold";
-        return Err(format!("{why} {numbers}"));
+
+    let mut desired = BTreeMap::new();
+    let mut required = 0.0;
+    for (zone, ratio) in ratios {
+        let share = ratio * endpoints as f64;
+        let minimum = (share / (1.0 + OVERLOAD_THRESHOLD)).ceil();
+        required += minimum;
+        desired.insert(zone.clone(), share.max(minimum));
     }
-    Ok(ratios.iter().map(|(zone, ratio)| (zone.clone(), (ratio * all).max(least(*ratio)))).collect())
+    if required > endpoints as f64 {
+        return Err(AllocationError::Overloaded { endpoints, zones });
+    }
+    Ok(desired)
 }
 
 /// Returns each zone's share of the allocatable CPU. Returns `None` with fewer than two zones, or if a
 /// node lacks a zone or allocatable CPU.
 fn cpu_ratios(nodes: &[Arc<Node>]) -> Option<BTreeMap<String, f64>> {
     let mut zones: BTreeMap<String, f64> = BTreeMap::new();
-    for (zone, millis) in nodes.iter().filter_map(zone_and_cpu) {
-        if zone.is_empty() || millis == 0 {
+    for (zone, millicores) in nodes.iter().filter_map(|node| zone_and_cpu(node)) {
+        if zone.is_empty() || millicores == 0 {
             return None;
         }
-        *zones.entry(zone).or_default() += millis as f64;
+        *zones.entry(zone).or_default() += millicores as f64;
     }
-    let all: f64 = zones.values().sum();
-    (zones.len() > 1)
-        .then(|| zones.into_iter().map(|(zone, zone_millis)| (zone, zone_millis / all)).collect())
+    if zones.len() < 2 {
+        return None;
+    }
+
+    let total: f64 = zones.values().sum();
+    Some(zones.into_iter().map(|(zone, millicores)| (zone, millicores / total)).collect())
 }
 
 /// Returns a node's zone and allocatable millicores, or `None` for an unready or control plane node.
-pub(super) fn zone_and_cpu(node: &Arc<Node>) -> Option<(String, i64)> {
+pub(super) fn zone_and_cpu(node: &Node) -> Option<(String, i64)> {
     let labels = node.metadata.labels.as_ref();
     let label = |name: &str| labels.and_then(|labels| labels.get(name));
-    let is_worker = !CONTROL_PLANE_LABELS.iter().any(|name| label(name).is_some());
+    if !is_ready(node) || CONTROL_PLANE_LABELS.iter().any(|name| label(name).is_some()) {
+        return None;
+    }
+
+    let zone = label(ZONE_LABEL).cloned().unwrap_or_default();
     let allocatable = node.status.as_ref().and_then(|status| status.allocatable.as_ref()?.get("cpu"));
     let cpu = allocatable.and_then(|cpu| cpu.0.parse::<Quantity>().ok());
-    let zone = label(ZONE_LABEL).cloned().unwrap_or_default();
-    (is_ready(node) && is_worker).then(|| (zone, cpu.map_or(0, Quantity::millis)))
+    Some((zone, cpu.map_or(0, Quantity::millis)))
 }

@@ -84,20 +84,26 @@ impl EndpointSliceController {
     }
 
     fn zones(&self, pods: &[Arc<Pod>]) -> BTreeMap<String, String> {
-        let nodes = pods.iter().filter_map(|pod| self.nodes.get(&Key::cluster(pods::node_name(pod))));
-        let zone = |node: Arc<Node>| {
-            let zone =
-                node.metadata.labels.as_ref()?.get(ZONE_LABEL).filter(|zone| !zone.is_empty())?.clone();
-            Some((node.metadata.name.clone()?, zone))
-        };
-        nodes.filter_map(zone).collect()
+        let mut zones = BTreeMap::new();
+        for pod in pods {
+            if let Some(node) = self.nodes.get(&Key::cluster(pods::node_name(pod)))
+                && let Some(name) = &node.metadata.name
+                && let Some(zone) = node.metadata.labels.as_ref().and_then(|labels| labels.get(ZONE_LABEL))
+                && !zone.is_empty()
+            {
+                zones.insert(name.clone(), zone.clone());
+            }
+        }
+        zones
     }
 }
 
 /// Returns the key of an EndpointSlice's Service, if the slice's `managed-by` label equals `manager`.
 pub(crate) fn service_of(slice: &EndpointSlice, manager: &str) -> Option<Key> {
     let labels = slice.metadata.labels.as_ref()?;
-    labels.get(MANAGED_BY).filter(|value| *value == manager)?;
+    if labels.get(MANAGED_BY)? != manager {
+        return None;
+    }
     Some(Key::new(slice.metadata.namespace.clone()?, labels.get(SERVICE_NAME)?))
 }
 
@@ -112,25 +118,35 @@ impl Reconcile for EndpointSliceController {
         wiring.primary::<Service>();
         let services = self.services.clone();
         wiring.watch::<Pod>(move |change| backends::affected_services(&services, change));
+
+        // The hints of the topology mode `Auto` depend on the allocatable CPU of each zone.
         let services = self.services.clone();
         wiring.watch::<Node>(move |change| {
-            let [old, new] =
-                [&change.old, &change.new].map(|node| node.as_ref().and_then(hints::zone_and_cpu));
-            let affected = if old == new { Vec::new() } else { services.list() };
-            let affected = affected.iter().filter(|service| hints::is_topology_mode_auto(service));
-            affected.map(|service| Key::of(service.as_ref())).collect()
+            let old = change.old.as_deref().and_then(hints::zone_and_cpu);
+            let new = change.new.as_deref().and_then(hints::zone_and_cpu);
+            if old == new {
+                return Vec::new();
+            }
+            services
+                .list()
+                .iter()
+                .filter(|service| hints::is_topology_mode_auto(service))
+                .map(|service| Key::of(service.as_ref()))
+                .collect()
         });
+
+        // A pod is left out of the slices until its Node exists.
         let services = self.services.clone();
         let pods = self.pods.clone();
         wiring.watch::<Node>(move |change| {
-            let added = change.new.iter().filter(|_| change.old.is_none());
-            let waiting = added.flat_map(|node| pods.by_index(BY_NODE, &Key::of(node.as_ref()).name));
-            waiting
-                .flat_map(|pod| {
-                    backends::services_selecting(&services, &Change { old: None, new: Some(pod) })
-                })
-                .collect()
+            let (None, Some(added)) = (&change.old, &change.new) else { return Vec::new() };
+            let mut keys = Vec::new();
+            for pod in pods.by_index(BY_NODE, &Key::of(added.as_ref()).name) {
+                keys.extend(backends::services_selecting(&services, &Change { old: None, new: Some(pod) }));
+            }
+            keys
         });
+
         wiring.watch::<EndpointSlice>(|change| {
             change.versions().filter_map(|slice| service_of(slice, plan::MANAGER)).collect()
         });
@@ -138,11 +154,15 @@ impl Reconcile for EndpointSliceController {
 
     async fn observe(&self, key: &Key) -> Result<Option<EndpointSliceReconcileInput>> {
         let was_topology_mode_auto = self.auto_topology.lock().remove(key);
-        let is_managed = |service: &Arc<Service>| backends::selector(service).is_some();
-        let Some(service) = self.services.get(key).filter(is_managed) else { return Ok(None) };
-        let is_published = |pod: &Arc<Pod>| backends::publishes_not_ready(&service) || self.has_node(pod);
-        let (pods, without_node): (Vec<_>, Vec<_>) =
-            backends::selected_pods(&self.pods, &service).into_iter().partition(is_published);
+        let Some(service) = self.services.get(key) else { return Ok(None) };
+        if backends::selector(&service).is_none() {
+            return Ok(None);
+        }
+
+        let (pods, without_node): (Vec<_>, Vec<_>) = backends::selected_pods(&self.pods, &service)
+            .into_iter()
+            .partition(|pod| backends::publishes_not_ready(&service) || self.has_node(pod));
+
         let mut slices = self.slices.by_index(BY_SERVICE, &key.to_string());
         slices.retain(|slice| slice.metadata.deletion_timestamp.is_none());
         let zones = self.zones(&pods);
@@ -178,8 +198,8 @@ impl Reconcile for EndpointSliceController {
         reconciliation: &ReconcileSummary<'_>,
     ) -> Vec<MetricSample> {
         let result = if reconciliation.outcome.is_ok() { "success" } else { "error" };
-        let mut tallies = reconciliation.operation_samples("endpoint_slice_controller_changes");
-        tallies.push(MetricSample::one("endpoint_slice_controller_syncs", [("result", result)]));
-        tallies
+        let mut samples = reconciliation.operation_samples("endpoint_slice_controller_changes");
+        samples.push(MetricSample::one("endpoint_slice_controller_syncs", [("result", result)]));
+        samples
     }
 }

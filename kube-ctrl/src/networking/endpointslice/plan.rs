@@ -7,7 +7,7 @@ use crate::runner::{
     Action, Delete, EventToRecord, Key, Object, Plan, SuccessFailureEvents, Target, controller_reference,
     reference,
 };
-use k8s_openapi::api::core::v1::{ObjectReference, Service};
+use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use kube::api::ObjectMeta;
 use kube_ctrl_informer::Field;
@@ -32,13 +32,11 @@ struct EndpointsWithSamePorts {
 pub(super) fn plan(view: &EndpointSliceReconcileInput) -> Plan {
     let types = address_types(&view.service);
     let is_terminating = view.service.metadata.deletion_timestamp.is_some();
+    let (wanted, obsolete): (Vec<_>, Vec<_>) =
+        view.slices.iter().partition(|slice| types.contains(&slice.address_type.as_str()));
     // A Service that is being deleted may have orphaned its slices on purpose.
-    let is_reusable = |slice: &&Arc<EndpointSlice>| {
-        types.contains(&slice.address_type.as_str()) && (is_terminating || is_owned_by(slice, &view.service))
-    };
-    let (reusable, obsolete): (Vec<_>, Vec<_>) = view.slices.iter().partition(is_reusable);
-    let (replaced, obsolete): (Vec<_>, Vec<_>) =
-        obsolete.into_iter().partition(|slice| types.contains(&slice.address_type.as_str()));
+    let (reusable, replaced): (Vec<_>, Vec<_>) =
+        wanted.into_iter().partition(|slice| is_terminating || is_owned_by(slice, &view.service));
 
     let mut actions = Vec::new();
     for address_type in types {
@@ -47,14 +45,19 @@ pub(super) fn plan(view: &EndpointSliceReconcileInput) -> Plan {
         let slices: Vec<Arc<EndpointSlice>> = slices.collect();
         let had_hints =
             slices.iter().flat_map(|slice| slice.endpoints.items()).any(|endpoint| endpoint.hints.is_some());
+
         let mut groups = group_by_ports(view, address_type);
         let endpoints = groups.iter_mut().flat_map(|group| group.endpoints.values_mut()).collect();
-        let event = hints::add_hints(view, address_type, had_hints, endpoints);
-        actions.extend(event.map(Action::from));
+        if let Some(event) = hints::add_hints(view, address_type, had_hints, endpoints) {
+            actions.push(Action::from(event));
+        }
         actions.extend(plan_address_type(view, address_type, groups, slices));
     }
     actions.extend(obsolete.into_iter().map(delete));
-    actions.extend(view.without_node.first().map(|pod| missing_node_event(&view.service, pod)));
+    if let Some(pod) = view.without_node.first() {
+        actions.push(missing_node_event(&view.service, pod));
+    }
+
     // A new slice would block the Service's foreground deletion.
     actions.retain(|action| !(is_terminating && matches!(action, Action::Create(..))));
     if actions.is_empty() && replaced.is_empty() {
@@ -99,12 +102,14 @@ fn missing_node_event(service: &Service, pod: &Pod) -> Action {
 
 fn address_types(service: &Service) -> Vec<&'static str> {
     let families = service.spec.as_ref().and_then(|spec| spec.ip_families.as_ref());
-    let to_address_type = |family: &String| match family.as_str() {
-        "IPv4" => Some("IPv4"),
-        "IPv6" => Some("IPv6"),
-        _ => None,
-    };
-    let types: Vec<_> = families.into_iter().flatten().filter_map(to_address_type).collect();
+    let mut types = Vec::new();
+    for family in families.into_iter().flatten() {
+        match family.as_str() {
+            "IPv4" => types.push("IPv4"),
+            "IPv6" => types.push("IPv6"),
+            _ => {}
+        }
+    }
     if types.is_empty() { vec!["IPv4"] } else { types }
 }
 
@@ -124,9 +129,12 @@ fn plan_address_type(
         kept += plan_port_group(view, address_type, group, &matching, &mut actions);
     }
     if kept > 0 {
-        rest.iter().for_each(|slice| recycle_or_delete(slice, &mut actions));
+        for slice in &rest {
+            recycle_or_delete(slice, &mut actions);
+        }
         return actions;
     }
+
     // A Service without endpoints keeps one empty placeholder EndpointSlice, so that consumers know that it
     // has no endpoints.
     let mut rest = rest.into_iter();
@@ -207,13 +215,11 @@ fn group_by_ports(view: &EndpointSliceReconcileInput, address_type: &str) -> Vec
     for pod in &view.pods {
         let Some(endpoint) = endpoint(view, pod, address_type) else { continue };
         let ports = ports(&view.service, pod);
-        let at = groups.iter().position(|group| group.ports == ports).unwrap_or_else(|| {
-            groups.push(EndpointsWithSamePorts { ports, endpoints: BTreeMap::new() });
-            groups.len() - 1
-        });
-        if let Some(group) = groups.get_mut(at) {
-            group.endpoints.insert(endpoint_key(&endpoint), endpoint);
-        }
+        let group = match groups.iter_mut().find(|group| group.ports == ports) {
+            Some(group) => group,
+            None => groups.push_mut(EndpointsWithSamePorts { ports, endpoints: BTreeMap::new() }),
+        };
+        group.endpoints.insert(endpoint_key(&endpoint), endpoint);
     }
     groups
 }
@@ -229,34 +235,27 @@ fn endpoint(view: &EndpointSliceReconcileInput, pod: &Pod, address_type: &str) -
     let has_family = |ip: &IpAddr| ip.is_ipv4() == (address_type == "IPv4");
     let addresses: Vec<String> =
         backends::pod_ips(pod).into_iter().filter(has_family).map(|ip| ip.to_string()).collect();
+    if addresses.is_empty() {
+        return None;
+    }
+
     let serving = pods::is_ready(pod);
     let terminating = pods::is_terminating(pod);
     let ready = backends::publishes_not_ready(&view.service) || (serving && !terminating);
     let node = Some(pods::node_name(pod).to_owned()).filter(|node| !node.is_empty());
-    (!addresses.is_empty()).then(|| Endpoint {
+    Some(Endpoint {
         addresses,
         conditions: Some(EndpointConditions {
             ready: Some(ready),
             serving: Some(serving),
             terminating: Some(terminating),
         }),
-        target_ref: Some(pod_reference(pod)),
+        target_ref: Some(backends::pod_reference(pod)),
         zone: node.as_ref().and_then(|node| view.zones.get(node).cloned()),
         node_name: node,
         hostname: backends::hostname(&view.service, pod),
         ..Endpoint::default()
     })
-}
-
-/// Builds the `targetRef` of a pod's endpoint.
-pub(super) fn pod_reference(pod: &Pod) -> ObjectReference {
-    ObjectReference {
-        kind: Some("Pod".into()),
-        namespace: pod.metadata.namespace.clone(),
-        name: pod.metadata.name.clone(),
-        uid: pod.metadata.uid.clone(),
-        ..ObjectReference::default()
-    }
 }
 
 fn ports(service: &Service, pod: &Pod) -> Vec<EndpointPort> {

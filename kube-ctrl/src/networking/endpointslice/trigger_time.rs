@@ -30,11 +30,18 @@ pub(crate) fn earliest_readiness_change<'p>(
     changed.filter_map(|pod| Some(pods::condition(pod, "Ready")?.last_transition_time.as_ref()?.0)).min()
 }
 
+/// Sets the annotation to `time`. Without a time it is removed, since the old one belongs to an earlier change.
 pub(crate) fn annotate(metadata: &mut ObjectMeta, time: Option<Timestamp>) {
     let mut annotations = metadata.annotations.take().unwrap_or_default();
-    annotations.remove(ANNOTATION);
-    annotations.extend(time.map(|time| (ANNOTATION.to_owned(), time.to_string())));
-    metadata.annotations = (!annotations.is_empty()).then_some(annotations);
+    if let Some(time) = time {
+        annotations.insert(ANNOTATION.to_owned(), time.to_string());
+    } else {
+        annotations.remove(ANNOTATION);
+    }
+
+    if !annotations.is_empty() {
+        metadata.annotations = Some(annotations);
+    }
 }
 
 fn uid_and_readiness(endpoint: &Endpoint) -> Option<(&Option<String>, bool)> {

@@ -84,11 +84,18 @@ impl Reconcile for EndpointSliceMirroringController {
 
     async fn observe(&self, key: &Key) -> Result<Option<MirroringReconcileInput>> {
         let slices = self.slices.by_index(BY_SERVICE, &key.to_string());
-        let selectorless = self.services.get(key).filter(|service| !has_selector(service));
-        let endpoints =
-            selectorless.and_then(|_| self.endpoints.get(key)).filter(|found| should_mirror(found));
-        Ok((endpoints.is_some() || !slices.is_empty())
-            .then_some(MirroringReconcileInput { endpoints, slices }))
+        let endpoints = match self.services.get(key) {
+            Some(service) if !has_selector(&service) => {
+                self.endpoints.get(key).filter(|found| should_mirror(found))
+            }
+            _ => None,
+        };
+
+        // With nothing to mirror, slices that were mirrored earlier must still be deleted.
+        if endpoints.is_none() && slices.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(MirroringReconcileInput { endpoints, slices }))
     }
 
     fn plan(&self, view: &MirroringReconcileInput, _: Timestamp) -> Plan {
@@ -96,13 +103,9 @@ impl Reconcile for EndpointSliceMirroringController {
     }
 
     fn count(&self, _: &MirroringReconcileInput, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
-        let mut tallies = reconciliation.operation_samples("endpoint_slice_mirroring_controller_changes");
-        let seconds = reconciliation.took.as_secs_f64();
-        tallies.push(MetricSample::of(
-            "endpoint_slice_mirroring_controller_endpoints_sync_duration",
-            [],
-            seconds,
-        ));
-        tallies
+        let mut samples = reconciliation.operation_samples("endpoint_slice_mirroring_controller_changes");
+        let metric = "endpoint_slice_mirroring_controller_endpoints_sync_duration";
+        samples.push(MetricSample::of(metric, [], reconciliation.took.as_secs_f64()));
+        samples
     }
 }

@@ -2,12 +2,11 @@
 
 use super::MirroringReconcileInput;
 use crate::networking::endpointslice::{MANAGED_BY, SERVICE_NAME};
-use crate::runner::{Action, Delete, EventToRecord, Plan, Severity, Target, controller_reference, reference};
+use crate::runner::{Action, Delete, EventToRecord, Plan, Target, controller_reference};
 use k8s_openapi::api::core::v1::{EndpointAddress, EndpointSubset, Endpoints};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use kube::api::ObjectMeta;
 use kube_ctrl_informer::Field;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -31,42 +30,65 @@ struct SkippedAddresses {
     too_many: usize,
 }
 
+/// Plans the writes that mirror Endpoints to slices of at most `capacity` endpoints, and deletes all other slices.
 pub(super) fn plan(view: &MirroringReconcileInput, capacity: usize) -> Plan {
-    let mut skipped = SkippedAddresses::default();
-    let desired =
-        view.endpoints.as_ref().map_or_else(Vec::new, |found| desired_slices(found, capacity, &mut skipped));
-    let mut rest = view.slices.clone();
+    let mut unused = view.slices.clone();
+    let mut writes = Vec::new();
+    let mut events = Vec::new();
+    if let Some(endpoints) = &view.endpoints {
+        let mut skipped = SkippedAddresses::default();
+        let desired = desired_slices(endpoints, capacity, &mut skipped);
+        writes = write_slices(endpoints, desired, &mut unused);
+        events = warning_events(endpoints, capacity, &skipped);
+    }
+    writes.extend(unused.iter().map(|slice| Action::from(Delete::of(Target::of(slice.as_ref())))));
+
     let mut actions = Vec::new();
-    let mut unmatched = Vec::new();
-    // First match existing EndpointSlices by ports and address type, then reuse the unmatched slices for the
-    // remaining endpoints.
-    for desired in desired {
-        match take_matching(&mut rest, |slice| {
-            has_address_type(slice, &desired) && slice.ports.as_deref() == Some(&desired.ports)
-        }) {
-            Some(slice) => actions.extend(create_or_update(view, desired, Some(&slice))),
-            None => unmatched.push(desired),
-        }
+    if !writes.is_empty() {
+        actions.push(Action::Together(writes));
     }
-    for desired in unmatched {
-        let slice = take_matching(&mut rest, |slice| has_address_type(slice, &desired));
-        actions.extend(create_or_update(view, desired, slice.as_deref()));
-    }
-    actions.extend(rest.iter().map(|slice| Action::from(Delete::of(Target::of(slice.as_ref())))));
-    let mut steps = if actions.is_empty() { actions } else { vec![Action::Together(actions)] };
-    steps.extend(view.endpoints.iter().flat_map(|endpoints| warning_events(endpoints, capacity, &skipped)));
-    Plan::of(steps)
+    actions.extend(events);
+    Plan::of(actions)
 }
 
-fn has_address_type(slice: &EndpointSlice, desired: &DesiredEndpointSlice) -> bool {
-    slice.address_type == desired.address_type
+/// Returns the writes for the desired slices, and removes the slices that they reuse from `unused`.
+fn write_slices(
+    endpoints: &Endpoints,
+    desired: Vec<DesiredEndpointSlice>,
+    unused: &mut Vec<Arc<EndpointSlice>>,
+) -> Vec<Action> {
+    // Slices that have the right ports are matched first, since they may need no write.
+    let mut pairs = Vec::new();
+    let mut unmatched = Vec::new();
+    for desired in desired {
+        let slice = take_matching(unused, |slice| {
+            slice.address_type == desired.address_type && slice.ports.as_deref() == Some(&desired.ports)
+        });
+        if slice.is_some() {
+            pairs.push((desired, slice));
+        } else {
+            unmatched.push(desired);
+        }
+    }
+
+    // Updating any other slice of the address type saves a create and a delete.
+    for desired in unmatched {
+        let slice = take_matching(unused, |slice| slice.address_type == desired.address_type);
+        pairs.push((desired, slice));
+    }
+
+    pairs
+        .into_iter()
+        .filter_map(|(desired, slice)| create_or_update(endpoints, desired, slice.as_deref()))
+        .collect()
 }
 
 fn take_matching(
     slices: &mut Vec<Arc<EndpointSlice>>,
     predicate: impl Fn(&EndpointSlice) -> bool,
 ) -> Option<Arc<EndpointSlice>> {
-    slices.iter().position(|slice| predicate(slice)).map(|at| slices.remove(at))
+    let index = slices.iter().position(|slice| predicate(slice))?;
+    Some(slices.remove(index))
 }
 
 fn desired_slices(
@@ -74,17 +96,25 @@ fn desired_slices(
     capacity: usize,
     skipped: &mut SkippedAddresses,
 ) -> Vec<DesiredEndpointSlice> {
-    let mut all: Vec<DesiredEndpointSlice> = Vec::new();
+    let mut slices: Vec<DesiredEndpointSlice> = Vec::new();
     for subset in endpoints.subsets.iter().flatten() {
         let ports = ports(subset);
-        for (address_type, endpoint) in subset_endpoints(subset, skipped) {
-            let same = |desired: &&mut DesiredEndpointSlice| {
-                desired.address_type == address_type && desired.ports == ports
+
+        // Ready addresses come first, so that a full slice leaves out those that are not ready.
+        let ready = subset.addresses.iter().flatten().map(|address| (address, true));
+        let not_ready = subset.not_ready_addresses.iter().flatten().map(|address| (address, false));
+        for (address, is_ready) in ready.chain(not_ready) {
+            let Ok(ip) = address.ip.parse::<IpAddr>() else {
+                skipped.invalid += 1;
+                continue;
             };
-            match all.iter_mut().find(same) {
-                Some(desired) if desired.endpoints.len() >= capacity => skipped.too_many += 1,
-                Some(desired) => desired.endpoints.push(endpoint),
-                None => all.push(DesiredEndpointSlice {
+            let address_type = if ip.is_ipv4() { "IPv4" } else { "IPv6" };
+            let endpoint = endpoint(address, ip, is_ready);
+
+            match slices.iter_mut().find(|slice| slice.address_type == address_type && slice.ports == ports) {
+                Some(slice) if slice.endpoints.len() >= capacity => skipped.too_many += 1,
+                Some(slice) => slice.endpoints.push(endpoint),
+                None => slices.push(DesiredEndpointSlice {
                     address_type,
                     ports: ports.clone(),
                     endpoints: vec![endpoint],
@@ -92,77 +122,61 @@ fn desired_slices(
             }
         }
     }
-    all
+    slices
 }
 
 fn ports(subset: &EndpointSubset) -> Vec<EndpointPort> {
-    let port = |port: &k8s_openapi::api::core::v1::EndpointPort| EndpointPort {
+    let ports = subset.ports.iter().flatten().map(|port| EndpointPort {
         name: Some(port.name.clone().unwrap_or_default()),
         port: Some(port.port),
         protocol: Some(port.protocol.clone().unwrap_or_else(|| "TCP".to_owned())),
         app_protocol: port.app_protocol.clone(),
-    };
-    subset.ports.iter().flatten().map(port).collect()
-}
-
-/// Converts a subset's addresses to endpoints, ready addresses first.
-fn subset_endpoints(
-    subset: &EndpointSubset,
-    skipped: &mut SkippedAddresses,
-) -> Vec<(&'static str, Endpoint)> {
-    let ready = subset.addresses.iter().flatten().map(|address| (address, true));
-    let all = ready.chain(subset.not_ready_addresses.iter().flatten().map(|address| (address, false)));
-    let found = all.filter_map(|(address, ready)| {
-        let found = endpoint(address, ready);
-        skipped.invalid += usize::from(found.is_none());
-        found
     });
-    found.collect()
+    ports.collect()
 }
 
-fn endpoint(address: &EndpointAddress, ready: bool) -> Option<(&'static str, Endpoint)> {
-    let ip: IpAddr = address.ip.parse().ok()?;
-    let endpoint = Endpoint {
+fn endpoint(address: &EndpointAddress, ip: IpAddr, is_ready: bool) -> Endpoint {
+    Endpoint {
         addresses: vec![ip.to_string()],
-        conditions: Some(EndpointConditions { ready: Some(ready), ..EndpointConditions::default() }),
+        conditions: Some(EndpointConditions { ready: Some(is_ready), ..EndpointConditions::default() }),
         target_ref: address.target_ref.clone(),
         node_name: address.node_name.clone(),
         hostname: address.hostname.clone().filter(|name| !name.is_empty()),
         ..Endpoint::default()
-    };
-    Some((if ip.is_ipv4() { "IPv4" } else { "IPv6" }, endpoint))
+    }
 }
 
 /// Returns the update of an existing slice to the desired content, or a create if there is no slice to reuse.
 fn create_or_update(
-    view: &MirroringReconcileInput,
+    endpoints: &Endpoints,
     desired: DesiredEndpointSlice,
     slice: Option<&EndpointSlice>,
 ) -> Option<Action> {
-    let endpoints = view.endpoints.as_ref()?;
+    // Terminating Endpoints get no new dependents.
+    let is_terminating = endpoints.metadata.deletion_timestamp.is_some();
+    let mut metadata = match slice {
+        Some(slice) => slice.metadata.clone(),
+        None if is_terminating => return None,
+        None => new_metadata(endpoints),
+    };
+    if !is_terminating {
+        metadata.owner_references = Some(vec![controller_reference(endpoints)]);
+    }
+
     let mut labels = endpoints.metadata.labels.clone().unwrap_or_default();
     labels.insert(SERVICE_NAME.to_owned(), endpoints.metadata.name.clone().unwrap_or_default());
     labels.insert(MANAGED_BY.to_owned(), MANAGER.to_owned());
+    metadata.labels = Some(labels);
+
     let mut annotations = endpoints.metadata.annotations.clone().unwrap_or_default();
     annotations.retain(|name, _| !UNMIRRORED_ANNOTATIONS.contains(&name.as_str()));
-    let base = slice.map_or_else(|| new_metadata(endpoints), |slice| slice.metadata.clone());
-    // Terminating Endpoints get no new dependents.
-    let owner_references = match endpoints.metadata.deletion_timestamp {
-        Some(_) => slice?.metadata.owner_references.clone(),
-        None => Some(vec![controller_reference(endpoints.as_ref())]),
-    };
-    let metadata = ObjectMeta {
-        labels: Some(labels),
-        annotations: Some(annotations).filter(|annotations: &BTreeMap<_, _>| !annotations.is_empty()),
-        owner_references,
-        ..base
-    };
-    let DesiredEndpointSlice { address_type, ports, endpoints } = desired;
+    metadata.annotations = if annotations.is_empty() { None } else { Some(annotations) };
+
     let new = EndpointSlice {
         metadata,
-        address_type: address_type.to_owned(),
-        endpoints: Field::of(endpoints),
-        ports: Some(ports),
+        address_type: desired.address_type.to_owned(),
+        endpoints: Field::of(desired.endpoints),
+        ports: Some(desired.ports),
     };
     match slice {
         None => Some(Action::Create(new.into(), None)),
@@ -180,21 +194,18 @@ fn new_metadata(endpoints: &Endpoints) -> ObjectMeta {
 }
 
 fn warning_events(endpoints: &Endpoints, capacity: usize, skipped: &SkippedAddresses) -> Vec<Action> {
-    let warning = |reason, message| -> Action {
-        EventToRecord { about: reference(endpoints), severity: Severity::Warning, reason, message }.into()
-    };
     let mut events = Vec::new();
     if skipped.invalid > 0 {
         let message =
             format!("Skipped {} invalid IP addresses when mirroring to EndpointSlices", skipped.invalid);
-        events.push(warning("InvalidIPAddress", message));
+        events.push(EventToRecord::warning(endpoints, "InvalidIPAddress", message).into());
     }
     if skipped.too_many > 0 {
         let all = skipped.too_many + skipped.invalid;
         let message = format!(
             "A max of {capacity} addresses can be mirrored to EndpointSlices per Endpoints subset. {all} addresses were skipped"
         );
-        events.push(warning("TooManyAddressesToMirror", message));
+        events.push(EventToRecord::warning(endpoints, "TooManyAddressesToMirror", message).into());
     }
     events
 }

@@ -63,20 +63,32 @@ fn networks(range: &ServiceCIDR) -> impl Iterator<Item = IpNet> {
 /// Whether a Service IP is covered by this ServiceCIDR and no other. Other ServiceCIDRs count even if they
 /// are terminating.
 fn is_needed(range: &ServiceCIDR, all: &[Arc<ServiceCIDR>], addresses: &[Arc<IPAddress>]) -> bool {
-    let others = || all.iter().filter(|other| other.metadata.name != range.metadata.name);
-    let has_parent =
-        |network: IpNet| others().flat_map(|other| networks(other)).any(|n| n.contains(&network));
-    if networks(range).all(has_parent) {
+    let own: Vec<IpNet> = networks(range).collect();
+    let others: Vec<IpNet> = all
+        .iter()
+        .filter(|other| other.metadata.name != range.metadata.name)
+        .flat_map(|other| networks(other))
+        .collect();
+
+    // If other ServiceCIDRs contain all of this one, no address needs to be checked.
+    if own.iter().all(|network| others.iter().any(|other| other.contains(network))) {
         return false;
     }
-    let of_services = addresses.iter().filter(|address| {
-        let labels = address.metadata.labels.as_ref();
-        labels.and_then(|labels| labels.get(MANAGED_BY)).is_some_and(|manager| manager == ALLOCATOR)
-    });
-    let parsed = of_services.filter_map(|address| address.metadata.name.as_ref()?.parse::<IpAddr>().ok());
-    let mut within = parsed.filter(|address| networks(range).any(|network| network.contains(address)));
-    within
-        .any(|address| !others().flat_map(|other| networks(other)).any(|network| network.contains(&address)))
+
+    addresses
+        .iter()
+        .filter_map(|address| service_ip(address))
+        .filter(|ip| own.iter().any(|network| network.contains(ip)))
+        .any(|ip| !others.iter().any(|network| network.contains(&ip)))
+}
+
+/// Returns the IP of an IPAddress that the API server has allocated to a Service.
+fn service_ip(address: &IPAddress) -> Option<IpAddr> {
+    let manager = address.metadata.labels.as_ref()?.get(MANAGED_BY)?;
+    if manager != ALLOCATOR {
+        return None;
+    }
+    address.metadata.name.as_ref()?.parse().ok()
 }
 
 impl Reconcile for ServiceCidrController {
@@ -111,31 +123,47 @@ impl Reconcile for ServiceCidrController {
 
 fn plan(view: &ServiceCidrReconcileInput, now: Timestamp) -> Plan {
     let range = view.range.as_ref();
-    let finalizers = range.metadata.finalizers.clone().unwrap_or_default();
+    let mut finalizers = range.metadata.finalizers.clone().unwrap_or_default();
     let has_finalizer = finalizers.iter().any(|name| name == FINALIZER);
-    let set = |finalizers: Vec<String>| {
-        let meta = json!({"resourceVersion": range.metadata.resource_version, "finalizers": finalizers});
-        patch(range, None, json!({"metadata": meta}))
-    };
+
     let Some(deleted) = &range.metadata.deletion_timestamp else {
-        let ready = set_ready_condition(range, "True", "", "Kubernetes Service CIDR is ready", now);
-        let protect = (!has_finalizer).then(|| set([finalizers, vec![FINALIZER.to_owned()]].concat()));
-        return Plan::of(protect.into_iter().chain(ready).collect());
+        let mut actions = Vec::new();
+        if !has_finalizer {
+            finalizers.push(FINALIZER.to_owned());
+            actions.push(set_finalizers(range, &finalizers));
+        }
+        if let Some(update) = set_ready_condition(range, "True", "", "Kubernetes Service CIDR is ready", now)
+        {
+            actions.push(update);
+        }
+        return Plan::of(actions);
     };
+
     if view.needed {
         let message = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR";
-        return Plan::of(
-            set_ready_condition(range, "False", TERMINATING, message, now).into_iter().collect(),
-        );
+        return match set_ready_condition(range, "False", TERMINATING, message, now) {
+            Some(update) => Plan::of(vec![update]),
+            None => Plan::nothing(),
+        };
     }
-    let remaining = DELETION_GRACE_PERIOD - now.duration_since(deleted.0);
-    match Duration::try_from(remaining) {
-        Ok(remaining) if has_finalizer && !remaining.is_zero() => Plan::nothing().again_after(remaining),
-        _ if has_finalizer => {
-            Plan::of(vec![set(finalizers.into_iter().filter(|name| name != FINALIZER).collect())])
-        }
-        _ => Plan::nothing(),
+    if !has_finalizer {
+        return Plan::nothing();
     }
+
+    // An API server that has not seen the deletion yet may still allocate an IP from the range.
+    if let Ok(remaining) = Duration::try_from(DELETION_GRACE_PERIOD - now.duration_since(deleted.0))
+        && !remaining.is_zero()
+    {
+        return Plan::nothing().again_after(remaining);
+    }
+    finalizers.retain(|name| name != FINALIZER);
+    Plan::of(vec![set_finalizers(range, &finalizers)])
+}
+
+fn set_finalizers(range: &ServiceCIDR, finalizers: &[String]) -> Action {
+    // A merge patch replaces the whole list, so it must not apply to a newer object.
+    let metadata = json!({"resourceVersion": range.metadata.resource_version, "finalizers": finalizers});
+    patch(range, None, json!({"metadata": metadata}))
 }
 
 fn patch(range: &ServiceCIDR, subresource: Option<&'static str>, body: Value) -> Action {

@@ -8,8 +8,8 @@ use crate::config::{Config, Pool};
 use crate::error::Result;
 use crate::metrics::{MetricSample, Metrics};
 use crate::runner::{
-    Action, Change, EventToRecord, Informer, Informers, Key, Patch, Plan, Reconcile, ReconcileSummary,
-    Severity, Target, Wiring, reference,
+    Action, EventToRecord, Informer, Informers, Key, Patch, Plan, Reconcile, ReconcileSummary, Severity,
+    Target, Wiring, reference,
 };
 use ipnet::IpNet;
 use jiff::Timestamp;
@@ -58,10 +58,14 @@ impl NodeIpamController {
         });
         let changed = outdated.clone();
         nodes.on_change(move |change| {
-            if cidr_changes(change).iter().any(|cidrs| !cidrs.is_empty()) {
-                changed.lock().extend(change.latest().map(|node| Key::of(node.as_ref())));
+            if held_cidrs(change.old.as_deref()) != held_cidrs(change.new.as_deref())
+                && let Some(node) = change.latest()
+            {
+                changed.lock().insert(Key::of(node.as_ref()));
             }
         });
+
+        // The handler sees only later changes, and the shared informer may already have nodes.
         let existing = nodes.list();
         outdated.lock().extend(existing.iter().map(|node| Key::of(node.as_ref())));
         let usage = Mutex::new(PoolUsage::new(&pools, &config.service_cidrs));
@@ -85,19 +89,25 @@ impl NodeIpamController {
     /// Returns the usage of the pools according to the cached nodes.
     fn current_usage(&self) -> MutexGuard<'_, PoolUsage> {
         let mut usage = self.usage.lock();
-        let decoded =
-            |key: &Key| self.nodes.get(key).map(|node| pod_cidrs(node.spec.as_ref())).unwrap_or_default();
         let outdated = std::mem::take(&mut *self.outdated.lock());
         for key in outdated {
-            usage.set(key.clone(), decoded(&key));
+            let cidrs = self.cached_cidrs(&key);
+            usage.set(key, cidrs);
         }
+
         // A Node that fails to decode still holds its pod CIDRs.
         for node in self.nodes.unreadable() {
             let key = Key::from(&node.metadata);
-            usage.set(key.clone(), [decoded(&key), pod_cidrs(Some(&node.part("spec")))].concat());
+            let mut cidrs = self.cached_cidrs(&key);
+            cidrs.extend(pod_cidrs(Some(&node.part("spec"))));
+            usage.set(key.clone(), cidrs);
             self.outdated.lock().insert(key);
         }
         usage
+    }
+
+    fn cached_cidrs(&self, key: &Key) -> Vec<IpNet> {
+        self.nodes.get(key).map_or_default(|node| pod_cidrs(node.spec.as_ref()))
     }
 }
 
@@ -105,12 +115,17 @@ fn pool_sample(pool: &Pool, metric: &'static str, amount: f64) -> MetricSample {
     MetricSample::of(metric, [("clusterCIDR", &pool.to_string())], amount)
 }
 
-/// Returns the pod CIDRs that a node change allocates, and those that it releases.
-fn cidr_changes(change: &Change<Node>) -> [BTreeSet<IpNet>; 2] {
-    let [old, new] = [&change.old, &change.new].map(|node| -> BTreeSet<IpNet> {
-        node.iter().flat_map(|node| pod_cidrs(node.spec.as_ref())).collect()
-    });
-    [&new - &old, &old - &new]
+/// Adds the number of subnets that `cidrs` cover to each pool's counter.
+fn count_subnets(metrics: &Metrics, metric: &'static str, pools: &[Pool], cidrs: &BTreeSet<IpNet>) {
+    for pool in pools {
+        let subnets: usize = cidrs.iter().map(|cidr| pool.overlapping(cidr).len()).sum();
+        metrics.record(pool_sample(pool, metric, subnets as f64));
+    }
+}
+
+/// Returns the distinct pod CIDRs of one side of a node change.
+fn held_cidrs(node: Option<&Node>) -> BTreeSet<IpNet> {
+    pod_cidrs(node.and_then(|node| node.spec.as_ref())).into_iter().collect()
 }
 
 fn pod_cidrs(spec: Option<&NodeSpec>) -> Vec<IpNet> {
@@ -133,25 +148,21 @@ impl Reconcile for NodeIpamController {
         let metrics = self.metrics.clone();
         let pools = self.pools.clone();
         wiring.primary::<Node>().on_change(move |change| {
-            let names = [
-                "node_ipam_controller_cidrset_cidrs_allocations",
-                "node_ipam_controller_cidrset_cidrs_releases",
-            ];
-            for (metric, cidrs) in names.into_iter().zip(cidr_changes(change)) {
-                for pool in &pools {
-                    let subnets: usize = cidrs.iter().map(|cidr| pool.overlapping(cidr).len()).sum();
-                    metrics.record(pool_sample(pool, metric, subnets as f64));
-                }
-            }
+            let old = held_cidrs(change.old.as_deref());
+            let new = held_cidrs(change.new.as_deref());
+            let allocated = &new - &old;
+            let released = &old - &new;
+            count_subnets(&metrics, "node_ipam_controller_cidrset_cidrs_allocations", &pools, &allocated);
+            count_subnets(&metrics, "node_ipam_controller_cidrset_cidrs_releases", &pools, &released);
         });
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<NodeIpamReconcileInput>> {
-        let needs_cidr = |node: &Arc<Node>| {
-            pod_cidrs(node.spec.as_ref()).is_empty() && node.metadata.deletion_timestamp.is_none()
-        };
         let free = self.first_free();
-        let Some(node) = self.nodes.get(key).filter(needs_cidr) else { return Ok(None) };
+        let Some(node) = self.nodes.get(key) else { return Ok(None) };
+        if !pod_cidrs(node.spec.as_ref()).is_empty() || node.metadata.deletion_timestamp.is_some() {
+            return Ok(None);
+        }
         Ok(Some(NodeIpamReconcileInput { node, free }))
     }
 
@@ -182,22 +193,28 @@ impl Reconcile for NodeIpamController {
         view: &NodeIpamReconcileInput,
         reconciliation: &ReconcileSummary<'_>,
     ) -> Vec<MetricSample> {
-        let tries = |(pool, free): (&Pool, &Option<FreeSubnet>)| {
-            let tries = free.filter(|_| reconciliation.outcome.is_ok())?.index;
-            Some(pool_sample(pool, "node_ipam_controller_cidrset_allocation_tries_per_request", tries.into()))
-        };
-        self.pools.iter().zip(&view.free).filter_map(tries).collect()
+        if reconciliation.outcome.is_err() {
+            return Vec::new();
+        }
+
+        let metric = "node_ipam_controller_cidrset_allocation_tries_per_request";
+        let mut samples = Vec::new();
+        for (pool, free) in self.pools.iter().zip(&view.free) {
+            // The lowest free subnet is chosen, so its index is the number of taken ones that were skipped.
+            if let Some(free) = free {
+                samples.push(pool_sample(pool, metric, free.index.into()));
+            }
+        }
+        samples
     }
 
     fn measure(&self) -> Vec<MetricSample> {
-        let gauges = |(pool, used): (&Pool, usize)| {
-            let used = used as f64;
+        let mut samples = Vec::new();
+        for (pool, taken) in self.current_usage().taken() {
             let size = f64::from(pool.size());
-            [
-                pool_sample(pool, "node_ipam_controller_cirdset_max_cidrs", size),
-                pool_sample(pool, "node_ipam_controller_cidrset_usage_cidrs", used / size),
-            ]
-        };
-        self.current_usage().taken().flat_map(gauges).collect()
+            samples.push(pool_sample(pool, "node_ipam_controller_cirdset_max_cidrs", size));
+            samples.push(pool_sample(pool, "node_ipam_controller_cidrset_usage_cidrs", taken as f64 / size));
+        }
+        samples
     }
 }

@@ -40,11 +40,13 @@ impl PoolUsage {
 
     /// Returns the lowest free subnet of each pool, if it has one.
     pub(super) fn first_free(&self) -> Vec<Option<FreeSubnet>> {
-        let first = |(pool, users): &(Pool, Vec<u32>)| {
-            let index = users.iter().position(|users| *users == 0)? as u32;
-            Some(FreeSubnet { index, cidr: pool.subnet(index)? })
-        };
-        self.pools.iter().map(first).collect()
+        self.pools
+            .iter()
+            .map(|(pool, users)| {
+                let index = users.iter().position(|users| *users == 0)? as u32;
+                Some(FreeSubnet { index, cidr: pool.subnet(index)? })
+            })
+            .collect()
     }
 
     /// Returns each pool with the number of its subnets that are taken.

@@ -5,7 +5,7 @@
 
 use super::taints;
 use crate::config::EvictionRates;
-use crate::objects::nodes::{self, region_and_zone, zone_key};
+use crate::objects::nodes::{self, zone_key};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use std::collections::HashMap;
@@ -26,7 +26,7 @@ pub(super) enum EvictionDecision {
 #[derive(Debug, Default)]
 pub(super) struct EvictionLimiter {
     rates: EvictionRates,
-    next_allowed: HashMap<[String; 2], Timestamp>,
+    next_allowed: HashMap<String, Timestamp>,
 }
 
 /// Whether a node counts toward its zone's health, that is, has no `exclude-disruption` label.
@@ -73,24 +73,35 @@ impl EvictionLimiter {
         if taints::has_required_no_execute_taint(node) {
             return EvictionDecision::Allowed;
         }
-        let [ready, failing] = ["ready", "failing"].map(|health| count(&zone_health_key(node, health)));
-        let size = ready + failing;
-        let is_zone_unhealthy =
-            failing > 2 && failing as f64 >= size as f64 * self.rates.unhealthy_zone_threshold && ready > 0;
-        let rate = match is_zone_unhealthy {
-            true if size <= self.rates.large_cluster_size_threshold => 0.0,
-            true => self.rates.secondary_node_eviction_rate,
-            false => self.rates.node_eviction_rate,
-        };
-        let zone = region_and_zone(node).map(str::to_owned);
+
+        let ready = count(&zone_health_key(node, "ready"));
+        let failing = count(&zone_health_key(node, "failing"));
         // A rate of zero gives an infinite interval, so nothing is evicted.
-        let Ok(interval) = Duration::try_from_secs_f64(rate.recip()) else {
+        let Ok(interval) = Duration::try_from_secs_f64(self.zone_rate(ready, failing).recip()) else {
             return EvictionDecision::RateLimited;
         };
+
+        let zone = zone_key(node);
         if self.next_allowed.get(&zone).is_some_and(|next| now < *next) {
             return EvictionDecision::RateLimited;
         }
         self.next_allowed.insert(zone, now.saturating_add(interval).unwrap_or(Timestamp::MAX));
         EvictionDecision::Allowed
+    }
+
+    /// Returns the nodes per second whose pods may be evicted in a zone with these numbers of nodes.
+    fn zone_rate(&self, ready: usize, failing: usize) -> f64 {
+        let size = ready + failing;
+        // A zone without any ready node has the normal rate, since other zones are known to be healthy.
+        let is_partly_down =
+            ready > 0 && failing > 2 && failing as f64 >= size as f64 * self.rates.unhealthy_zone_threshold;
+
+        if !is_partly_down {
+            self.rates.node_eviction_rate
+        } else if size > self.rates.large_cluster_size_threshold {
+            self.rates.secondary_node_eviction_rate
+        } else {
+            0.0
+        }
     }
 }

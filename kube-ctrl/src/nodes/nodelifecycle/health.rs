@@ -52,22 +52,20 @@ pub(super) fn observe_heartbeat(
     // as a heartbeat. A `Ready` condition without that time counts once, when it is first seen.
     let reported = condition(node, "Ready")
         .map(|ready| ready.last_heartbeat_time.clone().unwrap_or(Time(Timestamp::UNIX_EPOCH)));
-    let fresh = |at| ObservedHeartbeat {
-        lease_renew_time: renewed.clone(),
-        status_heartbeat_time: reported.clone(),
-        observed_at: at,
-    };
-    match previous {
+
+    let observed_at = match previous {
         Some(previous)
             if previous.lease_renew_time == renewed && previous.status_heartbeat_time == reported =>
         {
-            previous.clone()
+            previous.observed_at
         }
+        // The startup grace period of a node that has never sent a heartbeat runs from its creation.
         None if reported.is_none() && renewed.is_none() => {
-            fresh(node.metadata.creation_timestamp.as_ref().map_or(now, |time| time.0))
+            node.metadata.creation_timestamp.as_ref().map_or(now, |time| time.0)
         }
-        _ => fresh(now),
-    }
+        _ => now,
+    };
+    ObservedHeartbeat { lease_renew_time: renewed, status_heartbeat_time: reported, observed_at }
 }
 
 /// Whether a node has sent no heartbeat within its grace period.

@@ -17,29 +17,29 @@ use std::sync::Arc;
 /// pod readiness follow in the next reconcile.
 pub(super) fn plan(view: &NodeLifecycleReconcileInput, now: Timestamp) -> Plan {
     let node = view.node.as_ref();
+    let name = node.metadata.name.as_deref().unwrap_or_default();
     if view.registration == Registration::Removed {
-        let message = |name: &str| format!("Node {name} event: Removing Node {name} from Controller");
-        return Plan::of(vec![node_event(node, "RemovingNode", message)]);
+        let message = format!("Node {name} event: Removing Node {name} from Controller");
+        return Plan::of(vec![EventToRecord::normal(node, "RemovingNode", message).into()]);
     }
 
-    let registered = (view.registration == Registration::Added).then(|| {
-        node_event(node, "RegisteredNode", |name| {
-            format!("Node {name} event: Registered Node {name} in Controller")
-        })
-    });
-    let mut actions: Vec<Action> = registered.into_iter().collect();
+    let mut actions: Vec<Action> = Vec::new();
+    if view.registration == Registration::Added {
+        let message = format!("Node {name} event: Registered Node {name} in Controller");
+        actions.push(EventToRecord::normal(node, "RegisteredNode", message).into());
+    }
+
     if health::is_heartbeat_expired(node, &view.heartbeat, view.grace, now)
         && let Some(updated) = health::with_unknown_conditions(node, now)
     {
-        let was_ready = nodes::is_ready(node);
         actions.push(Action::UpdateStatus(updated.into()));
-        if was_ready {
-            actions.push(node_event(node, "NodeNotReady", |name| {
-                format!("Node {name} status is now: NodeNotReady")
-            }));
+        if nodes::is_ready(node) {
+            let message = format!("Node {name} status is now: NodeNotReady");
+            actions.push(EventToRecord::normal(node, "NodeNotReady", message).into());
         }
         return Plan::of(actions);
     }
+
     let mode = match view.eviction {
         EvictionDecision::Allowed => NoExecuteTaintUpdate::Apply,
         EvictionDecision::RateLimited => NoExecuteTaintUpdate::KeepExisting,
@@ -54,31 +54,34 @@ pub(super) fn plan(view: &NodeLifecycleReconcileInput, now: Timestamp) -> Plan {
     if health::is_unreachable(node) {
         let ready_pods = view.pods.iter().filter(|pod| pods::is_ready(pod));
         let pod_updates: Vec<Action> = ready_pods.flat_map(|pod| mark_pod_not_ready(pod, now)).collect();
-        actions.extend((!pod_updates.is_empty()).then_some(Action::Together(pod_updates)));
+        if !pod_updates.is_empty() {
+            actions.push(Action::Together(pod_updates));
+        }
     }
-    actions.extend(sync_beta_labels(node));
+
+    if let Some(patch) = sync_beta_labels(node) {
+        actions.push(patch);
+    }
     Plan::of(actions)
 }
 
 /// Copies the OS and architecture labels to their beta names, which old manifests select.
 fn sync_beta_labels(node: &Node) -> Option<Action> {
     let labels = node.metadata.labels.as_ref()?;
-    let outdated: BTreeMap<_, _> = ["beta.kubernetes.io/os", "beta.kubernetes.io/arch"]
-        .into_iter()
-        .filter_map(|beta| Some((beta, labels.get(beta.strip_prefix("beta.")?)?)))
-        .filter(|(beta, value)| labels.get(*beta) != Some(value))
-        .collect();
+    let mut outdated = BTreeMap::new();
+    for beta in ["beta.kubernetes.io/os", "beta.kubernetes.io/arch"] {
+        if let Some(value) = labels.get(beta.trim_prefix("beta."))
+            && labels.get(beta) != Some(value)
+        {
+            outdated.insert(beta, value);
+        }
+    }
     if outdated.is_empty() {
         return None;
     }
 
     let body = json!({"metadata": {"labels": outdated}});
     Some(Patch { target: Target::of(node), subresource: None, body }.into())
-}
-
-fn node_event(node: &Node, reason: &'static str, message: impl FnOnce(&str) -> String) -> Action {
-    let message = message(node.metadata.name.as_deref().unwrap_or_default());
-    EventToRecord { about: reference(node), severity: Severity::Normal, reason, message }.into()
 }
 
 /// Sets a pod's `Ready` condition to false, which removes it from Service endpoints, because its state is unknown.

@@ -8,14 +8,24 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
-/// Maps a node condition type and status to the key of a `NoSchedule` taint.
-const CONDITION_TAINTS: [(&str, &str, &str); 6] = [
-    ("Ready", "False", NOT_READY),
-    ("Ready", "Unknown", UNREACHABLE),
-    ("MemoryPressure", "True", "node.kubernetes.io/memory-pressure"),
-    ("DiskPressure", "True", "node.kubernetes.io/disk-pressure"),
-    ("NetworkUnavailable", "True", "node.kubernetes.io/network-unavailable"),
-    ("PIDPressure", "True", "node.kubernetes.io/pid-pressure"),
+/// The key of the `NoSchedule` taint that a node gets while a condition has a status.
+struct ConditionTaint {
+    type_: &'static str,
+    status: &'static str,
+    key: &'static str,
+}
+
+const CONDITION_TAINTS: [ConditionTaint; 6] = [
+    ConditionTaint { type_: "Ready", status: "False", key: NOT_READY },
+    ConditionTaint { type_: "Ready", status: "Unknown", key: UNREACHABLE },
+    ConditionTaint { type_: "MemoryPressure", status: "True", key: "node.kubernetes.io/memory-pressure" },
+    ConditionTaint { type_: "DiskPressure", status: "True", key: "node.kubernetes.io/disk-pressure" },
+    ConditionTaint {
+        type_: "NetworkUnavailable",
+        status: "True",
+        key: "node.kubernetes.io/network-unavailable",
+    },
+    ConditionTaint { type_: "PIDPressure", status: "True", key: "node.kubernetes.io/pid-pressure" },
 ];
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
@@ -50,38 +60,45 @@ pub(super) enum NoExecuteTaintUpdate {
 /// Returns a node's desired taints, or `None` if they are up to date. Taints that this controller does not
 /// manage are kept in order.
 pub(super) fn desired_taints(node: &Node, mode: NoExecuteTaintUpdate, now: Timestamp) -> Option<Vec<Taint>> {
-    let unschedulable = node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true);
-    let bad =
-        CONDITION_TAINTS.iter().filter(|(type_, bad, _)| nodes::condition_status(node, type_) == Some(bad));
-    let mut keys: Vec<&str> = bad.map(|(.., key)| *key).collect();
-    keys.extend(unschedulable.then_some(UNSCHEDULABLE));
-    let mut desired: Vec<(&str, &str)> = keys.into_iter().map(|key| (key, "NoSchedule")).collect();
-    if mode != NoExecuteTaintUpdate::Remove {
-        desired.extend(no_execute_taint_key(node).map(|key| (key, "NoExecute")));
+    let mut required = Vec::new();
+    for taint in &CONDITION_TAINTS {
+        if nodes::condition_status(node, taint.type_) == Some(taint.status) {
+            required.push((taint.key, "NoSchedule"));
+        }
     }
-    let same = |taint: &Taint, (key, effect): &(&str, &str)| taint.key == *key && taint.effect == *effect;
-    let mut result: Vec<Taint> = taints(node).to_vec();
-    result.retain(|taint| !is_managed(taint) || desired.iter().any(|desired| same(taint, desired)));
-    for next in desired {
-        let is_deferred = next.1 == "NoExecute" && mode == NoExecuteTaintUpdate::KeepExisting;
-        if !is_deferred && !result.iter().any(|taint| same(taint, &next)) {
-            result.push(Taint {
-                key: next.0.into(),
-                effect: next.1.into(),
+    if node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true) {
+        required.push((UNSCHEDULABLE, "NoSchedule"));
+    }
+    if mode != NoExecuteTaintUpdate::Remove
+        && let Some(key) = no_execute_taint_key(node)
+    {
+        required.push((key, "NoExecute"));
+    }
+
+    // A taint that is still required stays as it is, with its `timeAdded`.
+    let mut desired = taints(node).to_vec();
+    desired.retain(|taint| {
+        !is_managed(taint) || required.iter().any(|&(key, effect)| taint.key == key && taint.effect == effect)
+    });
+
+    for (key, effect) in required {
+        let is_deferred = effect == "NoExecute" && mode == NoExecuteTaintUpdate::KeepExisting;
+        if !is_deferred && !desired.iter().any(|taint| taint.key == key && taint.effect == effect) {
+            desired.push(Taint {
+                key: key.into(),
+                effect: effect.into(),
                 time_added: Some(Time(now)),
                 ..Taint::default()
             });
         }
     }
-    (result != taints(node)).then_some(result)
+    if desired == taints(node) { None } else { Some(desired) }
 }
 
 fn is_managed(taint: &Taint) -> bool {
     let key = taint.key.as_str();
     match taint.effect.as_str() {
-        "NoSchedule" => {
-            key == UNSCHEDULABLE || CONDITION_TAINTS.iter().any(|(.., managed_key)| *managed_key == key)
-        }
+        "NoSchedule" => key == UNSCHEDULABLE || CONDITION_TAINTS.iter().any(|managed| managed.key == key),
         "NoExecute" => key == NOT_READY || key == UNREACHABLE,
         _ => false,
     }

@@ -93,13 +93,19 @@ impl Reconcile for TaintEvictionController {
             let node = nodes.get(&Key::cluster(pods::node_name(pod)));
             let is_at_risk = node.is_some_and(|node| !no_execute_taints(&node).is_empty())
                 || scheduled.lock().contains_key(&Key::of(pod.as_ref()));
-            let is_same = |(old, new): (&Arc<Pod>, &Arc<Pod>)| {
-                old.metadata.uid == new.metadata.uid && old.spec == new.spec
-            };
-            let should_enqueue =
-                is_at_risk && !change.old.as_ref().zip(change.new.as_ref()).is_some_and(is_same);
-            should_enqueue.then(|| Key::of(pod.as_ref())).into_iter().collect()
+            if !is_at_risk {
+                return Vec::new();
+            }
+
+            match (&change.old, &change.new) {
+                // The pod's node and tolerations are in its spec, so other updates do not move the eviction.
+                (Some(old), Some(new)) if old.metadata.uid == new.metadata.uid && old.spec == new.spec => {
+                    Vec::new()
+                }
+                _ => vec![Key::of(pod.as_ref())],
+            }
         });
+
         let pods = self.pods.clone();
         let scheduled = self.scheduled.clone();
         wiring.watch::<Node>(move |change| {
@@ -107,12 +113,14 @@ impl Reconcile for TaintEvictionController {
             let after = change.new.as_ref().map(|node| no_execute_taints(node)).unwrap_or_default();
             // A node that registers again without taints cancels the evictions from before its deletion.
             let may_cancel = change.old.is_none() && !scheduled.lock().is_empty();
-            let name = change
-                .latest()
-                .and_then(|node| node.metadata.name.clone())
-                .filter(|_| may_cancel || before != after);
-            let affected = name.map(|name| pods.by_index(BY_NODE, &name)).unwrap_or_default();
-            affected.iter().map(|pod| Key::of(pod.as_ref())).collect()
+            if !may_cancel && before == after {
+                return Vec::new();
+            }
+
+            let Some(name) = change.latest().and_then(|node| node.metadata.name.as_ref()) else {
+                return Vec::new();
+            };
+            pods.by_index(BY_NODE, name).iter().map(|pod| Key::of(pod.as_ref())).collect()
         });
     }
 
@@ -144,16 +152,12 @@ impl Reconcile for TaintEvictionController {
         if summary.steps.deleted == 0 || summary.outcome.is_err() {
             return Vec::new();
         }
-        let latency = view.due.map(|at| {
-            MetricSample::of(
-                "taint_eviction_controller_pod_deletion_duration_seconds",
-                [],
-                summary.seconds_since(at),
-            )
-        });
-        [MetricSample::one("taint_eviction_controller_pod_deletions", [])]
-            .into_iter()
-            .chain(latency)
-            .collect()
+
+        let mut samples = vec![MetricSample::one("taint_eviction_controller_pod_deletions", [])];
+        if let Some(due) = view.due {
+            let metric = "taint_eviction_controller_pod_deletion_duration_seconds";
+            samples.push(MetricSample::of(metric, [], summary.seconds_since(due)));
+        }
+        samples
     }
 }

@@ -11,7 +11,10 @@ use k8s_openapi::api::core::v1::Taint;
 const EVICTION_REASON: &str = "DeletionByTaintManager";
 
 pub(super) fn plan(view: &TaintEvictionReconcileInput, now: Timestamp) -> Plan {
-    let mut actions = Vec::from_iter(view.is_cancelled.then(|| event(&view.pod, "Cancelling deletion of")));
+    let mut actions = Vec::new();
+    if view.is_cancelled {
+        actions.push(event(&view.pod, "Cancelling deletion of"));
+    }
     if view.due.is_none_or(|due| due > now) {
         return Plan::of(actions).again_at(view.due, now);
     }
@@ -27,14 +30,18 @@ pub(super) fn is_evicted(pod: &Pod) -> bool {
 }
 
 /// Returns the shortest time for which the pod tolerates any of the taints, or `None` if it tolerates all forever.
-/// For each taint, the first toleration that matches decides.
 pub(super) fn min_toleration_time(pod: &Pod, taints: &[Taint]) -> Option<SignedDuration> {
+    let seconds = taints.iter().filter_map(|taint| toleration_seconds(pod, taint)).min()?;
+    Some(SignedDuration::from_secs(seconds.max(0)))
+}
+
+/// Returns how long a pod tolerates a taint, or `None` for forever. The first toleration that matches decides.
+fn toleration_seconds(pod: &Pod, taint: &Taint) -> Option<i64> {
     let tolerations = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
-    let seconds = |taint| {
-        let first = tolerations.iter().find(|toleration| tolerates(toleration, taint));
-        first.map_or(Some(0), |toleration| toleration.toleration_seconds)
-    };
-    taints.iter().filter_map(seconds).min().map(|seconds| SignedDuration::from_secs(seconds.max(0)))
+    match tolerations.iter().find(|toleration| tolerates(toleration, taint)) {
+        Some(toleration) => toleration.toleration_seconds,
+        None => Some(0),
+    }
 }
 
 fn evict(pod: &Pod, now: Timestamp) -> [Action; 3] {

@@ -78,7 +78,10 @@ pub(crate) const BY_NODE: &str = "node";
 
 /// Returns a pod's keys in the `BY_NODE` index: its node name, if it is bound.
 pub(crate) fn node_index_keys(pod: &Pod) -> Vec<String> {
-    Some(node_name(pod).to_owned()).filter(|node| !node.is_empty()).into_iter().collect()
+    match node_name(pod) {
+        "" => Vec::new(),
+        name => vec![name.to_owned()],
+    }
 }
 
 /// Builds a `DisruptionTarget` condition, which marks a pod as being deleted by a disruption rather than by
