@@ -11,8 +11,7 @@ use k8s_openapi::api::scheduling::v1::PriorityClass;
 
 use crate::Error;
 use crate::defaults::{
-    ResourceList, add_missing, containers_mut, default_namespaced_name, default_pod_spec, is_stored,
-    is_unset, require_name,
+    add_missing, containers_mut, default_namespaced_name, default_pod_spec, is_stored, is_unset, require_name,
 };
 use crate::resources::Resources;
 
@@ -21,6 +20,23 @@ const SYSTEM_PRIORITIES: [(&str, i32); 2] =
     [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)];
 /// The `NoExecute` taints that every pod tolerates for a while.
 const TOLERATED_TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+/// How long a pod tolerates [`TOLERATED_TAINTS`].
+const TOLERATION_SECONDS: i64 = 300;
+
+/// The reasons for which admission rejects a pod.
+#[derive(Debug, thiserror::Error)]
+enum Rejection {
+    #[error(
+        "the {kind} {name:?} is unknown; add it to the input, or to the PodAdmission that admits the pod"
+    )]
+    UnknownClass { kind: &'static str, name: String },
+    #[error("spec.priority is {given}, but its PriorityClass has the value {expected}")]
+    PriorityConflict { given: i32, expected: i32 },
+    #[error("spec.overhead differs from that of its RuntimeClass")]
+    OverheadConflict,
+    #[error("spec.nodeSelector[{key}] differs from that of its RuntimeClass")]
+    NodeSelectorConflict { key: String },
+}
 
 /// Applies a cluster's PriorityClasses, RuntimeClasses and LimitRanges to a pod that no API server has stored.
 ///
@@ -80,30 +96,38 @@ impl PodAdmission {
     pub fn admit(&self, mut pod: Pod) -> Result<Pod, Error> {
         apply_defaults(&mut pod)?;
         let Pod { metadata, spec, .. } = &mut pod;
-        if let Some(spec) = spec.as_mut().filter(|_| !is_stored(metadata)) {
+        if !is_stored(metadata)
+            && let Some(spec) = spec
+        {
             let name = metadata.name.as_deref().unwrap_or_default();
             let admitted = self.admit_spec(metadata.namespace.as_deref().unwrap_or_default(), spec);
-            admitted.map_err(|reason| Error::rejected("Pod", name, reason))?;
+            admitted.map_err(|rejection| Error::rejected("Pod", name, rejection.to_string()))?;
         }
         Ok(pod)
     }
 
-    fn admit_spec(&self, namespace: &str, spec: &mut PodSpec) -> Result<(), String> {
-        for range in self.limit_ranges.get(namespace).into_iter().flat_map(BTreeMap::values) {
-            apply_limit_range(spec, range);
+    fn admit_spec(&self, namespace: &str, spec: &mut PodSpec) -> Result<(), Rejection> {
+        if let Some(ranges) = self.limit_ranges.get(namespace) {
+            for range in ranges.values() {
+                apply_limit_range(spec, range);
+            }
         }
         self.set_priority(spec)?;
         add_default_tolerations(spec);
+
         let Some(name) = &spec.runtime_class_name else { return Ok(()) };
         let Some(class) = self.runtime_classes.get(name) else {
-            let has_overhead = spec.overhead.as_ref().is_some_and(|overhead| !overhead.is_empty());
-            return if has_overhead { Ok(()) } else { Err(unknown_class("RuntimeClass", name)) };
+            // An overhead shows that the caller has applied the class.
+            if spec.overhead.as_ref().is_some_and(|overhead| !overhead.is_empty()) {
+                return Ok(());
+            }
+            return Err(Rejection::UnknownClass { kind: "RuntimeClass", name: name.clone() });
         };
         set_overhead(spec, class)?;
         add_scheduling_constraints(spec, class)
     }
 
-    fn set_priority(&self, spec: &mut PodSpec) -> Result<(), String> {
+    fn set_priority(&self, spec: &mut PodSpec) -> Result<(), Rejection> {
         let name = spec.priority_class_name.as_deref().filter(|name| !name.is_empty());
         let class = match name {
             Some(name) => self.priority_classes.get(name),
@@ -111,14 +135,22 @@ impl PodAdmission {
             None => None,
         };
         let system = SYSTEM_PRIORITIES.iter().find(|(system, _)| Some(*system) == name);
-        let value = class.map(priority_of).or(system.map(|(_, value)| *value));
-        spec.priority = Some(match (spec.priority, value, name) {
-            (Some(given), Some(value), _) if given != value => {
-                return Err(format!("spec.priority is {given}, but its PriorityClass has the value {value}"));
+        let class_value = class.map(priority_of).or(system.map(|(_, value)| *value));
+
+        if let Some(given) = spec.priority {
+            if let Some(expected) = class_value
+                && given != expected
+            {
+                return Err(Rejection::PriorityConflict { given, expected });
             }
-            (None, None, Some(name)) => return Err(unknown_class("PriorityClass", name)),
-            (given, value, _) => given.or(value).unwrap_or_default(),
-        });
+        } else if let Some(name) = name
+            && class_value.is_none()
+        {
+            return Err(Rejection::UnknownClass { kind: "PriorityClass", name: name.to_owned() });
+        } else {
+            spec.priority = Some(class_value.unwrap_or_default());
+        }
+
         if is_unset(&spec.preemption_policy) {
             let policy = class.and_then(|class| class.preemption_policy.as_deref());
             spec.preemption_policy = Some(policy.unwrap_or("PreemptLowerPriority").to_owned());
@@ -159,14 +191,16 @@ fn apply_defaults(pod: &mut Pod) -> Result<(), Error> {
 fn negative_request(spec: &PodSpec) -> Option<&String> {
     let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let resources = containers.filter_map(|container| container.resources.as_ref()).chain(&spec.resources);
-    let mut requests = resources.flat_map(|resources| &resources.requests).chain(&spec.overhead).flatten();
-    let is_negative =
-        |amount: &str| kube_api_values::quantity::parse_nanos(amount).is_some_and(i128::is_negative);
-    requests.find(|(_, amount)| amount.0.starts_with('-') && is_negative(&amount.0)).map(|(name, _)| name)
-}
-
-fn unknown_class(kind: &str, name: &str) -> String {
-    format!("the {kind} {name:?} is unknown; add it to the input, or to the PodAdmission that admits the pod")
+    let lists = resources.filter_map(|resources| resources.requests.as_ref()).chain(&spec.overhead);
+    for (name, amount) in lists.flatten() {
+        // The sign is checked first, so that most quantities need no parsing. "-0" is not negative.
+        if amount.0.starts_with('-')
+            && kube_api_values::quantity::parse_nanos(&amount.0).is_some_and(i128::is_negative)
+        {
+            return Some(name);
+        }
+    }
+    None
 }
 
 fn priority_of(class: &PriorityClass) -> i32 {
@@ -174,23 +208,25 @@ fn priority_of(class: &PriorityClass) -> i32 {
 }
 
 fn apply_limit_range(spec: &mut PodSpec, range: &LimitRange) {
-    let items = Option::<&LimitRangeSpec>::from(&range.spec).into_iter().flat_map(|spec| &spec.limits);
+    let Some(range) = Option::<&LimitRangeSpec>::from(&range.spec) else { return };
+
     // Of several items with a default for one resource, the last applies.
-    for item in items.rev().filter(|item| item.type_ == "Container") {
-        let limits = || item.default.iter().chain(&item.max).flatten();
+    for item in range.limits.iter().rev().filter(|item| item.type_ == "Container") {
         for container in containers_mut(spec) {
+            // An API server defaults `default` to `max`, and `defaultRequest` to `default` and then to `min`.
             let resources = container.resources.get_or_insert_default();
-            add_missing(&mut resources.limits, limits());
-            let requests =
-                item.default_request.iter().flatten().chain(limits()).chain(item.min.iter().flatten());
-            add_missing(&mut resources.requests, requests);
+            for limits in [&item.default, &item.max] {
+                add_missing(&mut resources.limits, limits.iter().flatten());
+            }
+            for requests in [&item.default_request, &item.default, &item.max, &item.min] {
+                add_missing(&mut resources.requests, requests.iter().flatten());
+            }
         }
     }
 }
 
 fn add_default_tolerations(spec: &mut PodSpec) {
     let tolerations = spec.tolerations.get_or_insert_default();
-    let is_unset_or = |field: &Option<String>, value| is_unset(field) || field.as_deref() == Some(value);
     for key in TOLERATED_TAINTS {
         if !tolerations.iter().any(|own| is_unset_or(&own.key, key) && is_unset_or(&own.effect, "NoExecute"))
         {
@@ -198,33 +234,41 @@ fn add_default_tolerations(spec: &mut PodSpec) {
                 key: Some(key.to_owned()),
                 operator: Some("Exists".to_owned()),
                 effect: Some("NoExecute".to_owned()),
-                toleration_seconds: Some(300),
+                toleration_seconds: Some(TOLERATION_SECONDS),
                 value: None,
             });
         }
     }
 }
 
-fn set_overhead(spec: &mut PodSpec, class: &RuntimeClass) -> Result<(), String> {
+fn is_unset_or(field: &Option<String>, value: &str) -> bool {
+    is_unset(field) || field.as_deref() == Some(value)
+}
+
+fn set_overhead(spec: &mut PodSpec, class: &RuntimeClass) -> Result<(), Rejection> {
     let Some(fixed) = class.overhead.as_ref().and_then(|overhead| overhead.pod_fixed.as_ref()) else {
         return Ok(());
     };
-    let differs = |given: &ResourceList| Resources::parse(given).ok() != Resources::parse(fixed).ok();
-    if spec.overhead.as_ref().is_some_and(|given| !given.is_empty() && differs(given)) {
-        return Err("spec.overhead differs from that of its RuntimeClass".to_owned());
+    // The lists are compared as numbers, since one amount has several spellings.
+    if let Some(given) = &spec.overhead
+        && !given.is_empty()
+        && Resources::parse(given).ok() != Resources::parse(fixed).ok()
+    {
+        return Err(Rejection::OverheadConflict);
     }
     spec.overhead = Some(fixed.clone());
     Ok(())
 }
 
-fn add_scheduling_constraints(spec: &mut PodSpec, class: &RuntimeClass) -> Result<(), String> {
+fn add_scheduling_constraints(spec: &mut PodSpec, class: &RuntimeClass) -> Result<(), Rejection> {
     let Some(scheduling) = &class.scheduling else { return Ok(()) };
     for (key, value) in scheduling.node_selector.iter().flatten() {
         let given = spec.node_selector.get_or_insert_default().insert(key.clone(), value.clone());
         if given.is_some_and(|given| given != *value) {
-            return Err(format!("spec.nodeSelector[{key}] differs from that of its RuntimeClass"));
+            return Err(Rejection::NodeSelectorConflict { key: key.clone() });
         }
     }
+
     let tolerations = spec.tolerations.get_or_insert_default();
     for toleration in scheduling.tolerations.iter().flatten() {
         if !tolerations.contains(toleration) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{Node, Taint};
+use k8s_openapi::api::core::v1::{Node, NodeStatus, Taint};
 
 use crate::Error;
 use crate::defaults::require_name;
@@ -42,29 +42,37 @@ impl NodeInfo {
 
     /// Parses a node, interning its image and feature names in `names`.
     pub(crate) fn parse_interned(node: &Node, names: &mut NameInterner) -> Result<Self, Error> {
-        let spec = node.spec.as_ref();
-        let status = node.status.as_ref();
-        let allocatable = status.and_then(|s| s.allocatable.as_ref()).filter(|list| !list.is_empty());
-        let allocatable =
-            allocatable.or_else(|| status?.capacity.as_ref()).map(Resources::parse).transpose()?;
-        let images = status.and_then(|s| s.images.as_deref()).unwrap_or_default();
-        let declared = status.and_then(|s| s.declared_features.as_deref()).unwrap_or_default();
-        Ok(Self {
-            declared_features: declared.iter().map(|feature| names.intern(feature)).collect(),
-            name: require_name("Node", &node.metadata)?.into(),
-            labels: node.metadata.labels.clone().unwrap_or_default(),
-            taints: spec.and_then(|s| s.taints.clone()).unwrap_or_default(),
-            allocatable: allocatable.unwrap_or_default(),
-            unschedulable: spec.and_then(|s| s.unschedulable).unwrap_or_default(),
-            images: images
-                .iter()
-                .flat_map(|image| {
-                    let size = image.size_bytes.unwrap_or_default();
-                    image.names.iter().flatten().map(move |name| (name, size))
-                })
-                .map(|(name, size)| (names.intern(&normalized_image(name)), size))
-                .collect(),
-        })
+        let mut info = Self::default();
+        if let Some(status) = &node.status {
+            info.read_status(status, names)?;
+        }
+        if let Some(spec) = &node.spec {
+            info.taints = spec.taints.clone().unwrap_or_default();
+            info.unschedulable = spec.unschedulable.unwrap_or_default();
+        }
+        info.name = require_name("Node", &node.metadata)?.into();
+        info.labels = node.metadata.labels.clone().unwrap_or_default();
+        Ok(info)
+    }
+
+    fn read_status(&mut self, status: &NodeStatus, names: &mut NameInterner) -> Result<(), Error> {
+        let allocatable = status.allocatable.as_ref().filter(|list| !list.is_empty());
+        if let Some(list) = allocatable.or(status.capacity.as_ref()) {
+            self.allocatable = Resources::parse(list)?;
+        }
+
+        let features = status.declared_features.iter().flatten();
+        self.declared_features = features.map(|feature| names.intern(feature)).collect();
+
+        // Collecting a map builds full tree nodes, which inserting one name at a time would not.
+        let mut images = Vec::new();
+        for image in status.images.iter().flatten() {
+            for name in image.names.iter().flatten() {
+                images.push((names.intern(&normalized_image(name)), image.size_bytes.unwrap_or_default()));
+            }
+        }
+        self.images = images.into_iter().collect();
+        Ok(())
     }
 }
 

@@ -87,6 +87,8 @@ impl PodInfo {
         let nonzero = nonzero_requests_of_defaulted(&object)?.base;
         requests.base.pods = 1;
         requests.extended.retain(|(_, amount)| *amount != 0);
+
+        // The fields that differ from pod to pod are taken out, and what is left is the template.
         let metadata = &mut object.metadata;
         metadata.managed_fields = None;
         let name = metadata.name.take();
@@ -100,10 +102,15 @@ impl PodInfo {
         metadata.deletion_grace_period_seconds = None;
         let annotations = metadata.annotations.take();
         let status = object.status.take().unwrap_or_default();
-        let mut spec = object.spec.as_mut();
-        let node_name = spec.as_mut().and_then(|spec| spec.node_name.take());
-        let priority = spec.as_ref().and_then(|spec| spec.priority).unwrap_or_default();
-        spec.map(remove_token_volume);
+
+        let mut node_name = None;
+        let mut priority = 0;
+        if let Some(spec) = &mut object.spec {
+            node_name = spec.node_name.take();
+            priority = spec.priority.unwrap_or_default();
+            remove_token_volume(spec);
+        }
+
         let (template, annotations) = templates.intern(object, annotations);
         Ok(Self {
             key,
@@ -137,11 +144,15 @@ impl PodInfo {
             Some(self.created).filter(|time| *time != Timestamp::UNIX_EPOCH).map(Time);
         metadata.deletion_timestamp = self.deleted.map(Time);
         metadata.annotations = self.annotations.as_deref().cloned();
-        metadata.annotations.iter_mut().for_each(|all| _ = all.remove(WORKLOAD_REF_ANNOTATION));
+        if let Some(annotations) = &mut metadata.annotations {
+            annotations.remove(WORKLOAD_REF_ANNOTATION);
+        }
+
         let mut spec = self.template.spec.clone();
         if let Some(node) = &self.node_name {
             spec.get_or_insert_default().node_name = Some(node.to_string());
         }
+
         let mut status = self.status.as_deref().cloned().unwrap_or_default();
         status.phase = Some(self.phase.name().to_owned());
         status.start_time = self.started.map(Time);
@@ -181,13 +192,13 @@ impl PodInfo {
     /// The pod's tolerations.
     #[must_use]
     pub fn tolerations(&self) -> &[Toleration] {
-        self.spec().and_then(|s| s.tolerations.as_deref()).unwrap_or_default()
+        self.spec().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default()
     }
 
     /// The pod's `schedulerName`.
     #[must_use]
     pub fn scheduler_name(&self) -> &str {
-        self.spec().and_then(|s| s.scheduler_name.as_deref()).unwrap_or("default-scheduler")
+        self.spec().and_then(|spec| spec.scheduler_name.as_deref()).unwrap_or("default-scheduler")
     }
 
     /// The node nominated by preemption (`status.nominatedNodeName`), if any.
@@ -266,14 +277,11 @@ fn scheduling_status(status: PodStatus) -> Option<PodStatus> {
     });
     conditions.shrink_to_fit();
     let conditions = Some(conditions).filter(|conditions| !conditions.is_empty());
-    let has_fields =
-        conditions.is_some() || nominated_node_name.is_some() || resource_claim_statuses.is_some();
-    has_fields.then(|| PodStatus {
-        conditions,
-        nominated_node_name,
-        resource_claim_statuses,
-        ..PodStatus::default()
-    })
+
+    if conditions.is_none() && nominated_node_name.is_none() && resource_claim_statuses.is_none() {
+        return None;
+    }
+    Some(PodStatus { conditions, nominated_node_name, resource_claim_statuses, ..PodStatus::default() })
 }
 
 #[cfg(test)]

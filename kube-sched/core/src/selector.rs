@@ -34,8 +34,10 @@ pub fn term_matches(term: &NodeSelectorTerm, name: &str, labels: &BTreeMap<Strin
     let expressions = term.match_expressions.as_deref().unwrap_or_default();
     let fields = term.match_fields.as_deref().unwrap_or_default();
     (!expressions.is_empty() || !fields.is_empty())
-        && expressions.iter().all(|r| meets(r, labels.get(&r.key).map(String::as_str)))
-        && fields.iter().all(|r| r.key == "metadata.name" && meets(r, Some(name)))
+        && expressions
+            .iter()
+            .all(|expression| meets(expression, labels.get(&expression.key).map(String::as_str)))
+        && fields.iter().all(|field| field.key == "metadata.name" && meets(field, Some(name)))
 }
 
 /// Whether a label selector matches; `None` matches nothing and an empty selector everything.
@@ -43,15 +45,16 @@ pub fn term_matches(term: &NodeSelectorTerm, name: &str, labels: &BTreeMap<Strin
 pub fn labels_match(selector: Option<&LabelSelector>, labels: Option<&BTreeMap<String, String>>) -> bool {
     let Some(selector) = selector else { return false };
     let value = |key: &str| labels.and_then(|labels| labels.get(key)).map(String::as_str);
-    selector.match_labels.iter().flatten().all(|(key, expected)| value(key) == Some(expected))
-        && selector.match_expressions.iter().flatten().all(|r| {
-            matches!(r.operator.as_str(), "In" | "NotIn" | "Exists" | "DoesNotExist")
-                && kube_api_values::selector::meets(
-                    &r.operator,
-                    r.values.as_deref().unwrap_or_default(),
-                    value(&r.key),
-                )
-        })
+    if !selector.match_labels.iter().flatten().all(|(key, expected)| value(key) == Some(expected)) {
+        return false;
+    }
+
+    selector.match_expressions.iter().flatten().all(|expression| {
+        // `Gt` and `Lt` are valid only in node selectors.
+        let values = expression.values.as_deref().unwrap_or_default();
+        matches!(expression.operator.as_str(), "In" | "NotIn" | "Exists" | "DoesNotExist")
+            && kube_api_values::selector::meets(&expression.operator, values, value(&expression.key))
+    })
 }
 
 /// Builds a `NodeSelector` that matches only the named node.

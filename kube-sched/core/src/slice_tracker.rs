@@ -43,13 +43,14 @@ impl HasMetadata for TaintRule {
 
 impl DeviceTaintRuleSpec {
     fn selects(&self, slice: &ResourceSliceSpec, device: &str) -> bool {
-        let matches =
-            |expected: &Option<String>, name: &str| expected.as_ref().is_none_or(|expected| expected == name);
-        self.device_selector.as_ref().is_some_and(|expected| {
-            matches(&expected.driver, &slice.driver)
-                && matches(&expected.pool, &slice.pool.name)
-                && matches(&expected.device, device)
-        })
+        let Some(selector) = &self.device_selector else { return false };
+        selector.driver.as_ref().is_none_or(|driver| *driver == slice.driver)
+            && selector.pool.as_ref().is_none_or(|pool| *pool == slice.pool.name)
+            && selector.device.as_ref().is_none_or(|name| name == device)
+    }
+
+    fn selects_any(&self, slice: &ResourceSliceSpec) -> bool {
+        slice.devices.iter().flatten().any(|device| self.selects(slice, &device.name))
     }
 }
 
@@ -75,18 +76,17 @@ impl ResourceSliceTracker {
             Some(new) => self.rules.insert(name.to_owned(), new),
             None => self.rules.remove(name),
         };
-        let changed: Vec<_> = old.iter().chain(&new).filter(|_| old != new).collect();
-        let is_affected = |spec: &ResourceSliceSpec| {
-            spec.devices
-                .iter()
-                .flatten()
-                .any(|device| changed.iter().any(|rule| rule.selects(spec, &device.name)))
-        };
-        self.slices
-            .iter()
-            .filter(|(_, slice)| is_affected(&slice.spec))
-            .map(|(name, _)| name.clone())
-            .collect()
+        if old == new {
+            return Vec::new();
+        }
+
+        let mut affected = Vec::new();
+        for (name, slice) in &self.slices {
+            if old.iter().chain(&new).any(|rule| rule.selects_any(&slice.spec)) {
+                affected.push(name.clone());
+            }
+        }
+        affected
     }
 
     /// Returns a ResourceSlice with the taints of matching DeviceTaintRules applied.
@@ -130,7 +130,8 @@ impl ResourceSliceTracker {
         let specs = self.slices.values().map(|slice| &slice.spec);
         let pool = specs.filter(|spec| spec.pool.name == result.pool && spec.driver == result.driver);
         let found = pool.filter_map(|spec| {
-            Some((spec.pool.generation, spec.devices.as_ref()?.iter().find(|one| one.name == result.device)?))
+            let device = spec.devices.as_ref()?.iter().find(|device| device.name == result.device)?;
+            Some((spec.pool.generation, device))
         });
         found.max_by_key(|(generation, _)| *generation).map(|(_, device)| device)
     }

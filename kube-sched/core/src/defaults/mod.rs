@@ -4,4 +4,4 @@ mod metadata;
 mod pod_spec;
 
 pub(crate) use metadata::{default_name, default_namespaced_name, is_stored, is_unset, require_name};
-pub(crate) use pod_spec::{ResourceList, add_missing, containers_mut, default_pod_spec};
+pub(crate) use pod_spec::{add_missing, containers_mut, default_pod_spec};

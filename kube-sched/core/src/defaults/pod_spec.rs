@@ -8,10 +8,12 @@ use kube_api_values::totals::{Amounts, PodResourceTotal, is_shared};
 
 use super::metadata::is_unset;
 
-pub(crate) type ResourceList = BTreeMap<String, Quantity>;
+type ResourceList = BTreeMap<String, Quantity>;
 
 pub(crate) fn default_pod_spec(spec: &mut PodSpec) {
+    // An empty string means the default, as an absent one does.
     spec.scheduler_name.take_if(|name| name.is_empty());
+
     let host_network = spec.host_network == Some(true);
     for container in containers_mut(spec) {
         if let Some(ResourceRequirements { limits: Some(limits), requests, .. }) = &mut container.resources {
@@ -24,6 +26,8 @@ pub(crate) fn default_pod_spec(spec: &mut PodSpec) {
             }
         }
     }
+
+    // The pool is part of a volume's identity, by which `VolumeRestrictions` finds conflicts.
     for rbd in spec.volumes.iter_mut().flatten().filter_map(|volume| volume.rbd.as_mut()) {
         if is_unset(&rbd.pool) {
             rbd.pool = Some("rbd".to_owned());
@@ -52,10 +56,10 @@ pub(crate) fn add_missing<'a>(
 /// A pod with pod-level limits requests what its containers request in total, or else its limits. Huge pages
 /// cannot be overcommitted, so their request is always the limit.
 fn default_pod_level_resources(spec: &mut PodSpec) {
-    let has_entries = |list: &Option<ResourceList>| list.as_ref().is_some_and(|list| !list.is_empty());
     if !spec.resources.as_ref().is_some_and(|own| has_entries(&own.limits) || has_entries(&own.requests)) {
         return;
     }
+
     let requested = container_total(spec, |resources| resources.requests.as_ref());
     let limited = container_total(spec, |resources| resources.limits.as_ref());
     let ResourceRequirements { limits, requests, .. } = spec.resources.get_or_insert_default();
@@ -66,19 +70,27 @@ fn default_pod_level_resources(spec: &mut PodSpec) {
     }
 }
 
+fn has_entries(list: &Option<ResourceList>) -> bool {
+    list.as_ref().is_some_and(|list| !list.is_empty())
+}
+
 /// Sums a resource list over the containers. Malformed quantities are skipped here, and reported when the pod is parsed.
 fn container_total(spec: &PodSpec, list: fn(&ResourceRequirements) -> Option<&ResourceList>) -> ResourceList {
-    let amounts = |container: &Container| -> Amounts {
-        let entries = container.resources.as_ref().and_then(list).into_iter().flatten();
-        entries.filter_map(|(name, amount)| Some((name.clone(), amount.0.parse().ok()?))).collect()
-    };
     let mut sum = PodResourceTotal::default();
     for container in spec.init_containers.iter().flatten() {
+        let amounts = parse_amounts(container.resources.as_ref().and_then(list));
         match container.restart_policy.as_deref() {
-            Some("Always") => sum.stays(&amounts(container)),
-            _ => sum.ends(amounts(container)),
+            Some("Always") => sum.stays(&amounts),
+            _ => sum.ends(amounts),
         }
     }
-    spec.containers.iter().for_each(|container| sum.stays(&amounts(container)));
+    for container in &spec.containers {
+        sum.stays(&parse_amounts(container.resources.as_ref().and_then(list)));
+    }
     sum.total().into_iter().map(|(name, amount)| (name, Quantity(amount.to_string()))).collect()
+}
+
+fn parse_amounts(list: Option<&ResourceList>) -> Amounts {
+    let Some(list) = list else { return Amounts::default() };
+    list.iter().filter_map(|(name, amount)| Some((name.clone(), amount.0.parse().ok()?))).collect()
 }

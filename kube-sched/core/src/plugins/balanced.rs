@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use super::node_fit::{ResourceWeight, ScoredResource, cpu_and_memory};
+use super::node_fit::{ResourceWeight, ScoredResource, Usage, cpu_and_memory};
 use crate::Error;
 use crate::field_error::FieldErrors;
 use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Plugin, PluginArgs, ResultDependencies, Score};
@@ -39,16 +39,18 @@ impl NodeResourcesBalancedAllocation {
         if plugin.resources.is_empty() {
             plugin.resources = cpu_and_memory();
         }
+
         let mut errors = FieldErrors::default();
         let mut seen = BTreeSet::new();
         for (index, ResourceWeight { name, weight }) in plugin.resources.iter_mut().enumerate() {
-            let field = |name: &str| format!("resources[{index}].{name}");
             if !seen.insert(name.clone()) {
-                errors.duplicate(field("name"), format_args!("{name:?}"));
+                errors.duplicate(format_args!("resources[{index}].name"), format_args!("{name:?}"));
             }
-            // An unset weight defaults to 1.
-            *weight = if *weight == 0 { 1 } else { *weight };
-            errors.invalid_if(*weight != 1, field("weight"), *weight, "must be 1");
+            match *weight {
+                // An unset weight defaults to 1.
+                0 | 1 => *weight = 1,
+                other => errors.invalid(format_args!("resources[{index}].weight"), other, "must be 1"),
+            }
         }
         errors_to_result(Self::NAME, errors)?;
         Ok(plugin)
@@ -72,23 +74,24 @@ impl Score for NodeResourcesBalancedAllocation {
     /// Skips scoring for pods that request none of the balanced resources, because such pods would otherwise
     /// all land on the same node.
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, _feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
-        let measured = |resource: &'a ResourceWeight| {
-            ScoredResource::new(&resource.name, cycle, cycle.pod.requests.base)
-        };
-        let resources: Vec<_> = self.resources.iter().filter_map(measured).collect();
-        let has_requests = resources.iter().any(|resource| resource.pod_request() != 0);
-        has_requests.then(|| {
-            Box::new(BalancedAllocationScorer { snapshot: cycle.snapshot, resources }) as Box<dyn NodeScore>
-        })
+        let resources: Vec<_> = self
+            .resources
+            .iter()
+            .filter_map(|resource| ScoredResource::new(&resource.name, cycle, cycle.pod.requests.base))
+            .collect();
+        if resources.iter().all(|resource| resource.pod_request() == 0) {
+            return None;
+        }
+        Some(Box::new(BalancedAllocationScorer { snapshot: cycle.snapshot, resources }))
     }
 }
 
 /// The standard deviation of the requested fractions, over the resources that the node has.
 #[expect(clippy::cast_precision_loss, reason = "a share of a hundred needs no more than 52 bits")]
-fn std_deviation(usage: impl Iterator<Item = (i64, i64)> + Clone) -> f64 {
+fn std_deviation(usage: impl Iterator<Item = Usage> + Clone) -> f64 {
     let fractions = usage
-        .filter(|(_, capacity)| *capacity != 0)
-        .map(|(requested, capacity)| (requested as f64 / capacity as f64).min(1.0));
+        .filter(|usage| usage.capacity != 0)
+        .map(|usage| (usage.requested as f64 / usage.capacity as f64).min(1.0));
     let count = fractions.clone().count();
     match count {
         0 | 1 => 0.0,
@@ -108,7 +111,7 @@ fn std_deviation(usage: impl Iterator<Item = (i64, i64)> + Clone) -> f64 {
     clippy::cast_precision_loss,
     reason = "the result is between 0 and 100"
 )]
-fn balance(usage: impl Iterator<Item = (i64, i64)> + Clone) -> i64 {
+fn balance(usage: impl Iterator<Item = Usage> + Clone) -> i64 {
     ((1.0 - std_deviation(usage)) * MAX_NODE_SCORE as f64) as i64
 }
 
@@ -117,11 +120,11 @@ impl NodeScore for BalancedAllocationScorer<'_> {
         const HALF: i64 = MAX_NODE_SCORE / 2;
         for (node, score) in nodes.iter().zip(scores) {
             let view = self.snapshot.view(*node);
-            *score = balance(self.resources.iter().map(|resource| resource.usage_on(view, false)));
+            *score = balance(self.resources.iter().map(|resource| resource.usage_on(view, view.requested())));
             if self.snapshot.is_at_least(36) {
                 let before = balance(self.resources.iter().map(|resource| {
-                    let (requested, capacity) = resource.usage_on(view, false);
-                    (requested - resource.pod_request(), capacity)
+                    let with_pod = resource.usage_on(view, view.requested());
+                    Usage { requested: with_pod.requested - resource.pod_request(), ..with_pod }
                 }));
                 // An unchanged balance scores 75, and the range stays 50 to 100.
                 *score = HALF + (HALF + *score - before) / 2;

@@ -33,6 +33,7 @@ impl Plugin for DefaultBinder {
 impl Bind for DefaultBinder {
     async fn bind(&self, client: &Client, binding: &Binding<'_>) -> Result<bool, Error> {
         let pod = binding.pod;
+        // With the UID, the server refuses to bind another pod that has taken this one's name.
         let uid = Some(&*pod.uid).filter(|uid| !uid.is_empty());
         let object = json!({
             "apiVersion": "v1",
@@ -40,7 +41,8 @@ impl Bind for DefaultBinder {
             "metadata": {"name": pod.name(), "namespace": pod.namespace(), "uid": uid},
             "target": {"kind": "Node", "name": binding.node},
         });
-        let response = UntypedApi::pods(client, pod.namespace()).create_binding(pod.name(), &object).await;
-        response.map(|()| true).map_err(|error| Error::from_api(&pod.key, error))
+        let pods = UntypedApi::pods(client, pod.namespace());
+        pods.create_binding(pod.name(), &object).await.map_err(|error| Error::from_api(&pod.key, error))?;
+        Ok(true)
     }
 }

@@ -15,16 +15,6 @@ use crate::snapshot::NodeView;
 #[non_exhaustive]
 pub(crate) struct NodeDeclaredFeatures;
 
-/// A feature's name, and the predicate for whether a pod requires it.
-type DeclaredFeature = (&'static str, fn(&PodSpec) -> bool);
-
-const FEATURES: [DeclaredFeature; 2] = [
-    ("RestartAllContainersOnContainerExits", has_restart_all_rule),
-    ("UserNamespacesHostNetworkSupport", |spec| {
-        spec.host_network == Some(true) && spec.host_users == Some(false)
-    }),
-];
-
 fn has_restart_all_rule(spec: &PodSpec) -> bool {
     let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let mut rules = containers.flat_map(|container| container.restart_policy_rules.iter().flatten());
@@ -36,13 +26,16 @@ struct RequiredFeatures(Vec<&'static str>);
 
 impl RequiredFeatures {
     fn from_pod(pod: &PodInfo) -> Self {
-        Self(
-            FEATURES
-                .iter()
-                .filter(|(_, needs)| pod.spec().is_some_and(needs))
-                .map(|(name, _)| *name)
-                .collect(),
-        )
+        let mut features = Vec::new();
+        if let Some(spec) = pod.spec() {
+            if has_restart_all_rule(spec) {
+                features.push("RestartAllContainersOnContainerExits");
+            }
+            if spec.host_network == Some(true) && spec.host_users == Some(false) {
+                features.push("UserNamespacesHostNetworkSupport");
+            }
+        }
+        Self(features)
     }
 
     fn is_satisfied_by(&self, node: &NodeInfo) -> bool {
@@ -61,16 +54,19 @@ impl Plugin for NodeDeclaredFeatures {
 impl Filter for NodeDeclaredFeatures {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
         let required = RequiredFeatures::from_pod(cycle.pod);
-        (!required.0.is_empty()).then(|| Box::new(required) as Box<dyn NodeFilter>)
+        if required.0.is_empty() {
+            return None;
+        }
+        Some(Box::new(required))
     }
 }
 
 impl NodeFilter for RequiredFeatures {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
-        match node.info().is_some_and(|node| self.is_satisfied_by(node)) {
-            true => Ok(()),
-            false => Err(Status::unresolvable(Reason::MissingNodeFeature)),
+        if !node.info().is_some_and(|node| self.is_satisfied_by(node)) {
+            return Err(Status::unresolvable(Reason::MissingNodeFeature));
         }
+        Ok(())
     }
 
     fn reach(&self) -> ResultDependencies {
@@ -80,9 +76,10 @@ impl NodeFilter for RequiredFeatures {
 
 impl QueueingHints for NodeDeclaredFeatures {
     fn hint(&self, pod: &PodInfo, event: &ClusterEvent) -> Hint {
-        let should_queue = event.node().map_or(matches!(event, ClusterEvent::Unknown), |node| {
-            RequiredFeatures::from_pod(pod).is_satisfied_by(node)
-        });
+        let should_queue = match event.node() {
+            Some(node) => RequiredFeatures::from_pod(pod).is_satisfied_by(node),
+            None => matches!(event, ClusterEvent::Unknown),
+        };
         if should_queue { Hint::Queue } else { Hint::Skip }
     }
 }

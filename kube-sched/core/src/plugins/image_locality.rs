@@ -39,16 +39,21 @@ impl Score for ImageLocality {
     )]
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, _feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
         let snapshot = cycle.snapshot;
-        let scaled = |(size, nodes): (i64, u32)| {
-            (size as f64 * f64::from(nodes) / snapshot.node_count() as f64) as i64
-        };
         let pod_images = &cycle.pod.template.images;
-        let images: Vec<_> =
-            pod_images.iter().filter_map(|image| Some((image, scaled(snapshot.image(image)?)))).collect();
-        let max = MAX_CONTAINER_THRESHOLD.saturating_mul(i64::try_from(pod_images.len()).unwrap_or(i64::MAX));
+        let mut images = Vec::new();
+        for image in pod_images.iter() {
+            // An image that few nodes have counts less, or those nodes would attract all of its pods.
+            let Some((size, nodes)) = snapshot.image(image) else { continue };
+            let scaled = size as f64 * f64::from(nodes) / snapshot.node_count() as f64;
+            images.push((image, scaled as i64));
+        }
         // If no node has any of the images, all nodes score zero, so scoring can be skipped.
-        (!images.is_empty())
-            .then(|| Box::new(ImageLocalityScorer { snapshot, images, max }) as Box<dyn NodeScore>)
+        if images.is_empty() {
+            return None;
+        }
+
+        let max = MAX_CONTAINER_THRESHOLD.saturating_mul(i64::try_from(pod_images.len()).unwrap_or(i64::MAX));
+        Some(Box::new(ImageLocalityScorer { snapshot, images, max }))
     }
 }
 

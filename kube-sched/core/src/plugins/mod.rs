@@ -107,16 +107,23 @@ const CONFIGURABLE_PLUGINS: &[(&str, PluginFactory)] = &[
 
 /// Registers the in-tree plugins.
 pub(crate) fn register(registry: &mut Registry) {
-    for (name, make) in DEFAULT_PLUGINS
-        .iter()
-        .map(|(name, _, make)| (name, make))
-        .chain(OPTIONAL_PLUGINS.iter().map(|(name, make)| (name, make)))
-    {
-        registry.register(*name, move |plugin_args| args::check_no_args(name, plugin_args).map(|()| make()));
+    for (name, _, make) in DEFAULT_PLUGINS {
+        register_without_args(registry, name, *make);
     }
+    for (name, make) in OPTIONAL_PLUGINS {
+        register_without_args(registry, name, *make);
+    }
+    // These replace the entries above.
     for (name, make) in CONFIGURABLE_PLUGINS {
         registry.register(*name, make);
     }
+}
+
+fn register_without_args(registry: &mut Registry, name: &'static str, make: PluginConstructor) {
+    registry.register(name, move |plugin_args| {
+        args::check_no_args(name, plugin_args)?;
+        Ok(make())
+    });
 }
 
 /// The plugins of the default profile.
@@ -152,10 +159,12 @@ impl Profile {
     /// pods. That keeps whole nodes free, for example for jobs that need all GPUs of one.
     #[must_use]
     pub fn bin_packing(resources: &[&str]) -> Self {
-        let weighted = |name: &&str| ResourceWeight { name: (*name).to_owned(), weight: 1 };
         let fit: Arc<dyn Plugin> = Arc::new(NodeResourcesFit {
             strategy: ScoringStrategy::MostAllocated,
-            resources: resources.iter().map(weighted).collect(),
+            resources: resources
+                .iter()
+                .map(|name| ResourceWeight { name: (*name).to_owned(), weight: 1 })
+                .collect(),
             ..NodeResourcesFit::default()
         });
 

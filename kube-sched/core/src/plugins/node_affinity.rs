@@ -51,8 +51,8 @@ impl NodeAffinity {
     }
 
     fn matches_node(&self, pod: &PodInfo, node: &NodeInfo) -> bool {
-        let matches = |term: &NodeSelectorTerm| term_matches(term, &node.name, &node.labels);
-        matches_pod_affinity(pod, node) && self.enforced_terms().is_none_or(|terms| terms.iter().any(matches))
+        matches_pod_affinity(pod, node)
+            && self.enforced_terms().is_none_or(|terms| any_term_matches(terms, node))
     }
 }
 
@@ -73,35 +73,44 @@ fn required_terms(pod: &PodInfo) -> Option<&[NodeSelectorTerm]> {
 fn preferred_terms(pod: &PodInfo) -> &[PreferredSchedulingTerm] {
     let affinity = pod.spec().and_then(|spec| spec.affinity.as_ref()?.node_affinity.as_ref());
     affinity
-        .and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_deref())
+        .and_then(|affinity| affinity.preferred_during_scheduling_ignored_during_execution.as_deref())
         .unwrap_or_default()
 }
 
 /// Returns the node names that a term allows through `In` requirements on `metadata.name`, if it has any.
-fn names(term: &NodeSelectorTerm) -> Option<Vec<&str>> {
-    let fields = term.match_fields.as_deref().unwrap_or_default();
-    let lists = fields.iter().filter(|r| r.key == "metadata.name" && r.operator == "In");
-    lists
-        .map(|r| r.values.iter().flatten().map(String::as_str).collect::<Vec<_>>())
-        .reduce(|a, b| a.into_iter().filter(|name| b.contains(name)).collect())
+fn node_names(term: &NodeSelectorTerm) -> Option<Vec<&str>> {
+    let mut allowed: Option<Vec<&str>> = None;
+    for requirement in term.match_fields.iter().flatten() {
+        if requirement.key != "metadata.name" || requirement.operator != "In" {
+            continue;
+        }
+        // All requirements of a term must hold, so their lists intersect.
+        let listed: Vec<&str> = requirement.values.iter().flatten().map(String::as_str).collect();
+        match &mut allowed {
+            Some(allowed) => allowed.retain(|name| listed.contains(name)),
+            None => allowed = Some(listed),
+        }
+    }
+    allowed
 }
 
 impl PreFilter for NodeAffinity {
     /// Narrows down the nodes when every term selects nodes by name, as DaemonSet pods do.
     fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<FeasibleNodes, Status> {
         let Some(terms) = required_terms(cycle.pod) else { return Ok(FeasibleNodes::All) };
-        let Some(mut names) = terms.iter().map(names).collect::<Option<Vec<_>>>().map(|lists| lists.concat())
-        else {
-            return Ok(FeasibleNodes::All);
-        };
+        let mut names = Vec::new();
+        for term in terms {
+            let Some(allowed) = node_names(term) else { return Ok(FeasibleNodes::All) };
+            names.extend(allowed);
+        }
         if names.is_empty() && !terms.is_empty() {
             return Err(Status::unresolvable("pod affinity terms conflict"));
         }
+
         names.sort_unstable();
         names.dedup();
-        Ok(FeasibleNodes::Only(
-            names.iter().filter_map(|name| cycle.snapshot.node(name)).map(|node| node.id()).collect(),
-        ))
+        let nodes = names.iter().filter_map(|name| cycle.snapshot.node(name));
+        Ok(FeasibleNodes::Only(nodes.map(|node| node.id()).collect()))
     }
 }
 
@@ -115,29 +124,30 @@ enum CompiledNodeSelectorRequirement<'a> {
 
 impl<'a> CompiledNodeSelectorRequirement<'a> {
     fn compile(snapshot: &Snapshot, requirement: &'a NodeSelectorRequirement) -> Self {
-        let values =
-            || requirement.values.iter().flatten().filter_map(|value| snapshot.label_value(value)).collect();
+        // A key or a value without an ID is on no node.
         let key = snapshot.label_key(&requirement.key);
+        let values = requirement.values.iter().flatten().filter_map(|value| snapshot.label_value(value));
         match requirement.operator.as_str() {
-            "In" => Self::In(key, values()),
-            "NotIn" => Self::NotIn(key, values()),
+            "In" => Self::In(key, values.collect()),
+            "NotIn" => Self::NotIn(key, values.collect()),
             _ => Self::Text(requirement),
         }
     }
 
     fn meets(&self, node: NodeView<'_>) -> bool {
-        let has = |key: &Option<LabelKey>, values: &[LabelValue]| {
-            key.and_then(|key| node.label(key)).is_some_and(|value| values.contains(&value))
-        };
         match self {
-            Self::In(key, values) => has(key, values),
-            Self::NotIn(key, values) => !has(key, values),
+            Self::In(key, values) => has_label_in(node, *key, values),
+            Self::NotIn(key, values) => !has_label_in(node, *key, values),
             Self::Text(requirement) => {
                 let value = node.info().and_then(|info| info.labels.get(&requirement.key));
                 meets(requirement, value.map(String::as_str))
             }
         }
     }
+}
+
+fn has_label_in(node: NodeView<'_>, key: Option<LabelKey>, values: &[LabelValue]) -> bool {
+    key.and_then(|key| node.label(key)).is_some_and(|value| values.contains(&value))
 }
 
 /// A `NodeSelectorTerm` compiled against the snapshot.
@@ -152,15 +162,20 @@ impl<'a> CompiledNodeSelectorTerm<'a> {
             .match_expressions
             .iter()
             .flatten()
-            .map(|r| CompiledNodeSelectorRequirement::compile(snapshot, r))
+            .map(|requirement| CompiledNodeSelectorRequirement::compile(snapshot, requirement))
             .collect();
         Self { labels, fields: term.match_fields.as_deref().unwrap_or_default() }
     }
 
+    fn compile_all(snapshot: &Snapshot, terms: &'a [NodeSelectorTerm]) -> Vec<Self> {
+        terms.iter().map(|term| Self::compile(snapshot, term)).collect()
+    }
+
     fn matches(&self, node: NodeView<'_>) -> bool {
+        // An empty term matches no node.
         (!self.labels.is_empty() || !self.fields.is_empty())
             && self.labels.iter().all(|requirement| requirement.meets(node))
-            && self.fields.iter().all(|r| r.key == "metadata.name" && meets(r, Some(node.name())))
+            && self.fields.iter().all(|field| field.key == "metadata.name" && meets(field, Some(node.name())))
     }
 }
 
@@ -175,22 +190,26 @@ impl<'a> RequiredNodeAffinity<'a> {
     /// Compiles the pod's `nodeSelector` and required node affinity; returns `None` if it has neither.
     pub(super) fn for_pod(cycle: &Cycle<'a>) -> Option<Self> {
         let snapshot = cycle.snapshot;
-        let pair =
-            |(key, value): (&String, &String)| snapshot.label_key(key).zip(snapshot.label_value(value));
-        let selector: Vec<_> =
-            cycle.pod.spec().and_then(|s| s.node_selector.as_ref()).into_iter().flatten().map(pair).collect();
-        let terms: Option<Vec<_>> = required_terms(cycle.pod)
-            .map(|terms| terms.iter().map(|t| CompiledNodeSelectorTerm::compile(snapshot, t)).collect());
-        (!selector.is_empty() || terms.is_some()).then_some(Self { selector, terms })
+        let mut selector = Vec::new();
+        if let Some(labels) = &cycle.pod.spec()?.node_selector {
+            for (key, value) in labels {
+                selector.push(snapshot.label_key(key).zip(snapshot.label_value(value)));
+            }
+        }
+        let terms =
+            required_terms(cycle.pod).map(|terms| CompiledNodeSelectorTerm::compile_all(snapshot, terms));
+
+        if selector.is_empty() && terms.is_none() {
+            return None;
+        }
+        Some(Self { selector, terms })
     }
 
     /// Whether a node matches the `nodeSelector` and the required terms.
     pub(super) fn matches(&self, node: NodeView<'_>) -> bool {
         let selected =
             self.selector.iter().all(|pair| pair.is_some_and(|(key, value)| node.label(key) == Some(value)));
-        let matches_terms =
-            || self.terms.as_ref().is_none_or(|terms| terms.iter().any(|term| term.matches(node)));
-        selected && matches_terms()
+        selected && self.terms.as_ref().is_none_or(|terms| terms.iter().any(|term| term.matches(node)))
     }
 }
 
@@ -202,14 +221,13 @@ struct NodeAffinityFilter<'a> {
 
 impl Filter for NodeAffinity {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
-        let compile = |terms: &'a [NodeSelectorTerm]| {
-            terms.iter().map(|term| CompiledNodeSelectorTerm::compile(cycle.snapshot, term)).collect()
-        };
-        let filter = NodeAffinityFilter {
-            enforced: self.enforced_terms().map(compile),
-            own: RequiredNodeAffinity::for_pod(cycle),
-        };
-        (filter.enforced.is_some() || filter.own.is_some()).then(|| Box::new(filter) as Box<dyn NodeFilter>)
+        let enforced =
+            self.enforced_terms().map(|terms| CompiledNodeSelectorTerm::compile_all(cycle.snapshot, terms));
+        let own = RequiredNodeAffinity::for_pod(cycle);
+        if enforced.is_none() && own.is_none() {
+            return None;
+        }
+        Some(Box::new(NodeAffinityFilter { enforced, own }))
     }
 }
 
@@ -239,15 +257,22 @@ impl Score for NodeAffinity {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, _feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
         let snapshot = cycle.snapshot;
         let added = self.added_affinity.as_ref();
-        let added = added.and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_deref());
-        let terms = preferred_terms(cycle.pod).iter().chain(added.unwrap_or_default());
-        let terms = terms.filter(|term| term.weight != 0);
-        let terms: Vec<_> = terms
-            .map(|term| {
-                (i64::from(term.weight), CompiledNodeSelectorTerm::compile(snapshot, &term.preference))
-            })
-            .collect();
-        (!terms.is_empty()).then(|| Box::new(NodeAffinityScorer { snapshot, terms }) as Box<dyn NodeScore>)
+        let added =
+            added.and_then(|added| added.preferred_during_scheduling_ignored_during_execution.as_deref());
+        let mut terms = Vec::new();
+        for term in preferred_terms(cycle.pod).iter().chain(added.unwrap_or_default()) {
+            if term.weight != 0 {
+                terms.push((
+                    i64::from(term.weight),
+                    CompiledNodeSelectorTerm::compile(snapshot, &term.preference),
+                ));
+            }
+        }
+
+        if terms.is_empty() {
+            return None;
+        }
+        Some(Box::new(NodeAffinityScorer { snapshot, terms }))
     }
 }
 
@@ -271,8 +296,11 @@ impl NodeScore for NodeAffinityScorer<'_> {
 fn matches_pod_affinity(pod: &PodInfo, node: &NodeInfo) -> bool {
     let mut selector = pod.spec().and_then(|spec| spec.node_selector.as_ref()).into_iter().flatten();
     selector.all(|(key, value)| node.labels.get(key) == Some(value))
-        && required_terms(pod)
-            .is_none_or(|terms| terms.iter().any(|term| term_matches(term, &node.name, &node.labels)))
+        && required_terms(pod).is_none_or(|terms| any_term_matches(terms, node))
+}
+
+fn any_term_matches(terms: &[NodeSelectorTerm], node: &NodeInfo) -> bool {
+    terms.iter().any(|term| term_matches(term, &node.name, &node.labels))
 }
 
 impl QueueingHints for NodeAffinity {
@@ -283,9 +311,9 @@ impl QueueingHints for NodeAffinity {
                 !self.matches_node(pod, old) && self.matches_node(pod, new)
             }
             ClusterEvent::PodUpdated { old, new } => {
-                let selectors =
-                    |pod: &PodInfo| pod.spec().map(|s| (s.node_selector.clone(), s.affinity.clone()));
-                new.uid == pod.uid && selectors(old) != selectors(new)
+                let old_selectors = old.spec().map(|spec| (&spec.node_selector, &spec.affinity));
+                let new_selectors = new.spec().map(|spec| (&spec.node_selector, &spec.affinity));
+                new.uid == pod.uid && old_selectors != new_selectors
             }
             ClusterEvent::Unknown => true,
             _ => false,

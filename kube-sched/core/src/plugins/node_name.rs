@@ -24,7 +24,8 @@ struct NodeNameFilter<'a>(&'a Arc<str>);
 
 impl Filter for NodeName {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
-        cycle.pod.node_name.as_ref().map(|name| Box::new(NodeNameFilter(name)) as Box<dyn NodeFilter>)
+        let name = cycle.pod.node_name.as_ref()?;
+        Some(Box::new(NodeNameFilter(name)))
     }
 }
 

@@ -29,7 +29,10 @@ fn has_conflict(requested: &[HostPort], used: &[HostPort]) -> bool {
 impl Filter for NodePorts {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
         let requested = &cycle.pod.template.host_ports;
-        (!requested.is_empty()).then(|| Box::new(HostPortsFilter(requested)) as Box<dyn NodeFilter>)
+        if requested.is_empty() {
+            return None;
+        }
+        Some(Box::new(HostPortsFilter(requested)))
     }
 }
 

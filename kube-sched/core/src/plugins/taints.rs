@@ -27,8 +27,18 @@ pub(super) fn find_untolerated_taint<'a>(
     tolerations: &[Toleration],
     taints: &'a [Taint],
 ) -> Option<&'a Taint> {
-    let is_blocking = |taint: &&Taint| matches!(taint.effect.as_str(), "NoSchedule" | "NoExecute");
-    taints.iter().filter(is_blocking).find(|taint| !tolerated(tolerations, taint))
+    taints.iter().find(|taint| {
+        matches!(taint.effect.as_str(), "NoSchedule" | "NoExecute") && !tolerated(tolerations, taint)
+    })
+}
+
+fn check_taints(tolerations: &[Toleration], taints: &[Taint]) -> Result<(), Status> {
+    let Some(taint) = find_untolerated_taint(tolerations, taints) else { return Ok(()) };
+    let text = match taint.value.as_deref() {
+        None | Some("") => taint.key.clone(),
+        Some(value) => format!("{}={value}", taint.key),
+    };
+    Err(Status::unresolvable(Reason::UntoleratedTaint(text.into())))
 }
 
 /// Filters nodes by taints, caching the result for each distinct list of node taints; clusters have few such lists.
@@ -46,18 +56,11 @@ impl Filter for TaintToleration {
 
 impl NodeFilter for TaintFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
-        let evaluate = || {
-            find_untolerated_taint(self.tolerations, node.taints()).map_or(Ok(()), |taint| {
-                let text = match taint.value.as_deref() {
-                    None | Some("") => taint.key.clone(),
-                    Some(value) => format!("{}={value}", taint.key),
-                };
-                Err(Status::unresolvable(Reason::UntoleratedTaint(text.into())))
-            })
-        };
         match self.by_set.get_mut(node.taint_set() as usize) {
-            Some(verdict) => verdict.get_or_insert_with(evaluate).clone(),
-            None => evaluate(),
+            Some(verdict) => {
+                verdict.get_or_insert_with(|| check_taints(self.tolerations, node.taints())).clone()
+            }
+            None => check_taints(self.tolerations, node.taints()),
         }
     }
 
@@ -74,15 +77,18 @@ struct TaintScorer<'a> {
 
 impl Score for TaintToleration {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, _feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
-        let soft = |effect: Option<&str>| matches!(effect, None | Some("" | "PreferNoSchedule"));
-        let tolerations: Vec<_> =
-            cycle.pod.tolerations().iter().filter(|t| soft(t.effect.as_deref())).cloned().collect();
+        let tolerations: Vec<_> = cycle
+            .pod
+            .tolerations()
+            .iter()
+            .filter(|toleration| matches!(toleration.effect.as_deref(), None | Some("" | "PreferNoSchedule")))
+            .cloned()
+            .collect();
         let by_set = cycle.snapshot.taint_sets().map(|taints| {
-            let count = taints
+            let untolerated = taints
                 .iter()
-                .filter(|t| t.effect == "PreferNoSchedule" && !tolerated(&tolerations, t))
-                .count();
-            i64::try_from(count).unwrap_or(i64::MAX)
+                .filter(|taint| taint.effect == "PreferNoSchedule" && !tolerated(&tolerations, taint));
+            i64::try_from(untolerated.count()).unwrap_or(i64::MAX)
         });
         Some(Box::new(TaintScorer { snapshot: cycle.snapshot, by_set: by_set.collect() }))
     }

@@ -32,7 +32,10 @@ fn tolerates_cordon(pod: &PodInfo) -> bool {
 
 impl Filter for NodeUnschedulable {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
-        (!tolerates_cordon(cycle.pod)).then(|| Box::new(*self) as Box<dyn NodeFilter>)
+        if tolerates_cordon(cycle.pod) {
+            return None;
+        }
+        Some(Box::new(*self))
     }
 }
 

@@ -25,15 +25,11 @@ pub struct Amounts {
 impl Amounts {
     /// Adds `other` multiplied by `sign`, with saturating arithmetic.
     pub(crate) fn add(&mut self, other: &Self, sign: i64) {
-        let pairs = [
-            (&mut self.milli_cpu, other.milli_cpu),
-            (&mut self.memory, other.memory),
-            (&mut self.ephemeral_storage, other.ephemeral_storage),
-            (&mut self.pods, other.pods),
-        ];
-        for (target, amount) in pairs {
-            *target = target.saturating_add(amount.saturating_mul(sign));
-        }
+        self.milli_cpu = self.milli_cpu.saturating_add(other.milli_cpu.saturating_mul(sign));
+        self.memory = self.memory.saturating_add(other.memory.saturating_mul(sign));
+        self.ephemeral_storage =
+            self.ephemeral_storage.saturating_add(other.ephemeral_storage.saturating_mul(sign));
+        self.pods = self.pods.saturating_add(other.pods.saturating_mul(sign));
     }
 }
 

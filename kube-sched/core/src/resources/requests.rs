@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube_api_values::totals::{PodResourceTotal, ResourceRequirement, is_shared};
 
@@ -41,8 +41,10 @@ pub(crate) fn requests_of_defaulted(pod: &Pod) -> Result<Resources, Error> {
 
 fn defaulted(pod: &Pod) -> Cow<'_, Pod> {
     let mut pod = Cow::Borrowed(pod);
-    if !is_stored(&pod.metadata) {
-        pod.to_mut().spec.iter_mut().for_each(default_pod_spec);
+    if !is_stored(&pod.metadata)
+        && let Some(spec) = &mut pod.to_mut().spec
+    {
+        default_pod_spec(spec);
     }
     pod
 }
@@ -61,11 +63,10 @@ pub(crate) fn nonzero_requests_of_defaulted(pod: &Pod) -> Result<Resources, Erro
     let Some(spec) = &pod.spec else {
         return Ok(Resources::default());
     };
-    let has_pod_level = pod_level_names(spec).next().is_some();
-    match (
-        has_pod_level && specifies_resource(pod, spec, "cpu"),
-        has_pod_level && specifies_resource(pod, spec, "memory"),
-    ) {
+    if pod_level_names(spec).next().is_none() {
+        return total(pod, &[CPU, MEMORY]);
+    }
+    match (specifies_resource(pod, spec, "cpu"), specifies_resource(pod, spec, "memory")) {
         (false, false) => total(pod, &[CPU, MEMORY]),
         (false, true) => total(pod, &[CPU]),
         (true, false) => total(pod, &[MEMORY]),
@@ -94,20 +95,26 @@ fn pod_level_names(spec: &PodSpec) -> impl Iterator<Item = &str> {
 
 /// Whether the pod-level requests, the overhead, a container or a container status specifies the resource.
 fn specifies_resource(pod: &Pod, spec: &PodSpec, resource: &str) -> bool {
-    let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-    let mut requests = containers.filter_map(|container| container.resources.as_ref()?.requests.as_ref());
-    let status = pod.status.as_ref();
-    let mut statuses = status.iter().flat_map(|status| {
-        [&status.container_statuses, &status.init_container_statuses].into_iter().flatten().flatten()
-    });
-    let in_effect = |status: &ContainerStatus| {
-        let resources = status.resources.as_ref().and_then(|resources| resources.requests.as_ref());
-        resources.is_some_and(|requests| requests.contains_key(resource))
-    };
-    pod_level_names(spec).any(|name| name == resource)
+    if pod_level_names(spec).any(|name| name == resource)
         || spec.overhead.as_ref().is_some_and(|overhead| overhead.contains_key(resource))
-        || requests.any(|requests| requests.contains_key(resource))
-        || statuses.any(in_effect)
+    {
+        return true;
+    }
+
+    let mut containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    if containers.any(|container| requests_resource(container.resources.as_ref(), resource)) {
+        return true;
+    }
+
+    let Some(status) = &pod.status else { return false };
+    let mut statuses = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
+    statuses.any(|status| requests_resource(status.resources.as_ref(), resource))
+}
+
+fn requests_resource(resources: Option<&ResourceRequirements>, name: &str) -> bool {
+    resources
+        .and_then(|resources| resources.requests.as_ref())
+        .is_some_and(|requests| requests.contains_key(name))
 }
 
 fn total(pod: &Pod, defaults: DefaultRequests) -> Result<Resources, Error> {
@@ -115,7 +122,7 @@ fn total(pod: &Pod, defaults: DefaultRequests) -> Result<Resources, Error> {
         return Ok(Resources::default());
     };
     let mut sum = sum_container_requests(pod, spec, defaults)?;
-    if let Some(requests) = spec.resources.as_ref().and_then(|r| r.requests.as_ref()) {
+    if let Some(requests) = spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()) {
         let level = pod_level_requests(pod, requests)?;
         for name in pod_level_names(spec) {
             *sum.amount_mut(name) = level.get(name);
@@ -130,9 +137,11 @@ fn total(pod: &Pod, defaults: DefaultRequests) -> Result<Resources, Error> {
 /// Returns the pod-level requests. During an in-place resize, these are the maximum of the desired, allocated
 /// and actual requests.
 fn pod_level_requests(pod: &Pod, desired: &BTreeMap<String, Quantity>) -> Result<Resources, Error> {
-    let reported =
-        pod.status.as_ref().and_then(|status| Some((status, status.resources.as_ref()?.requests.as_ref()?)));
-    let Some((status, actual)) = reported else { return Resources::parse(desired) };
+    let Some(status) = &pod.status else { return Resources::parse(desired) };
+    let Some(actual) = status.resources.as_ref().and_then(|resources| resources.requests.as_ref()) else {
+        return Resources::parse(desired);
+    };
+
     let mut requests = Resources::parse(actual)?;
     if let Some(allocated) = &status.allocated_resources {
         requests.max(&Resources::parse(allocated)?);
@@ -145,9 +154,11 @@ fn pod_level_requests(pod: &Pod, desired: &BTreeMap<String, Quantity>) -> Result
 
 fn sum_container_requests(pod: &Pod, spec: &PodSpec, defaults: DefaultRequests) -> Result<Resources, Error> {
     let status = pod.status.as_ref();
-    let running = status.and_then(|s| s.container_statuses.as_deref()).unwrap_or_default();
-    let running_init = status.and_then(|s| s.init_container_statuses.as_deref()).unwrap_or_default();
+    let running = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
+    let running_init =
+        status.and_then(|status| status.init_container_statuses.as_deref()).unwrap_or_default();
     let infeasible = is_resize_infeasible(pod);
+
     let mut sum = PodResourceTotal::default();
     for container in spec.init_containers.iter().flatten() {
         let requests = container_requests(container, running_init, infeasible, defaults)?;
@@ -188,16 +199,21 @@ fn container_requests(
     infeasible: bool,
     defaults: DefaultRequests,
 ) -> Result<Resources, Error> {
-    let desired = container.resources.as_ref().and_then(|r| r.requests.as_ref());
-    let status = statuses.iter().find(|status| status.name == container.name);
-    let resizing = status.and_then(|status| Some((status, status.resources.as_ref()?)));
-    let lists = match resizing {
+    let mut desired = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
+    let mut actual = None;
+    let mut allocated = None;
+    if let Some(status) = statuses.iter().find(|status| status.name == container.name)
+        && let Some(resources) = &status.resources
+    {
+        actual = resources.requests.as_ref();
+        allocated = status.allocated_resources.as_ref();
         // The desired requests of an infeasible resize never take effect.
-        Some((status, actual)) => {
-            [desired.filter(|_| !infeasible), actual.requests.as_ref(), status.allocated_resources.as_ref()]
+        if infeasible {
+            desired = None;
         }
-        None => [desired, None, None],
-    };
+    }
+
+    let lists = [desired, actual, allocated];
     let mut requests = Resources::default();
     for list in lists.into_iter().flatten() {
         requests.max(&Resources::parse(list)?);

@@ -32,6 +32,7 @@ impl NameInterner {
 /// Appends `:latest` to an image name that has no tag.
 #[must_use]
 pub(crate) fn normalized_image(name: &str) -> Cow<'_, str> {
+    // A colon before the last slash belongs to the registry's port.
     if name.rfind(':') <= name.rfind('/') { format!("{name}:latest").into() } else { name.into() }
 }
 

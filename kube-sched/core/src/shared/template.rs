@@ -14,6 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::names::normalized_image;
 use super::sweep::InternerGcThreshold;
+use crate::defaults::containers_mut;
 use crate::host_port::HostPort;
 use crate::terms::PodTerms;
 
@@ -57,7 +58,9 @@ impl PodTemplate {
         let images = spec.map(images).unwrap_or_default();
         let terms = PodTerms::parse(&common);
         let Pod { metadata, mut spec, .. } = common;
-        spec.iter_mut().for_each(shrink_spec);
+        if let Some(spec) = &mut spec {
+            shrink_spec(spec);
+        }
         Self { metadata, spec, host_ports, images, terms }
     }
 
@@ -93,12 +96,16 @@ impl TemplateInterner {
     ) -> (Arc<PodTemplate>, Option<Arc<Annotations>>) {
         let key = workload_hash(&common);
         let entry = self.entries.get(&key);
-        let template =
-            entry.and_then(|entry| entry.template.upgrade()).filter(|template| template.matches_pod(&common));
-        let last = entry.and_then(|entry| entry.annotations.as_ref()?.upgrade());
-        let template = template.unwrap_or_else(|| Arc::new(PodTemplate::new(common)));
-        let annotations =
-            annotations.map(|new| last.filter(|last| **last == new).unwrap_or_else(|| Arc::new(new)));
+        let template = match entry.and_then(|entry| entry.template.upgrade()) {
+            Some(known) if known.matches_pod(&common) => known,
+            _ => Arc::new(PodTemplate::new(common)),
+        };
+        let known_annotations = entry.and_then(|entry| entry.annotations.as_ref()?.upgrade());
+        let annotations = annotations.map(|annotations| match known_annotations {
+            Some(known) if *known == annotations => known,
+            _ => Arc::new(annotations),
+        });
+
         if self.sweep.is_due(self.entries.len()) {
             self.entries.retain(|_, entry| entry.template.strong_count() > 0);
             self.sweep.reset(self.entries.len());
@@ -117,7 +124,9 @@ fn workload_hash(common: &Pod) -> u64 {
     let metadata = &common.metadata;
     let mut hasher = DefaultHasher::new();
     (&metadata.namespace, &metadata.labels, &metadata.finalizers).hash(&mut hasher);
-    metadata.owner_references.iter().flatten().for_each(|owner| owner.uid.hash(&mut hasher));
+    for owner in metadata.owner_references.iter().flatten() {
+        owner.uid.hash(&mut hasher);
+    }
     for container in common.spec.iter().flat_map(|spec| &spec.containers) {
         (&container.name, &container.image).hash(&mut hasher);
     }
@@ -131,9 +140,11 @@ pub(crate) fn remove_token_volume(spec: &mut PodSpec) {
     if !volumes.iter().any(|volume| injected(&volume.name) && volume.projected.is_some()) {
         return;
     }
+
+    // Lists that become empty are removed, so that the spec equals one that never had the volume.
     volumes.retain(|volume| !injected(&volume.name));
     spec.volumes.take_if(|volumes| volumes.is_empty());
-    for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
+    for container in containers_mut(spec) {
         let Some(mounts) = &mut container.volume_mounts else { continue };
         mounts.retain(|mount| !injected(&mount.name));
         container.volume_mounts.take_if(|mounts| mounts.is_empty());
@@ -143,29 +154,38 @@ pub(crate) fn remove_token_volume(spec: &mut PodSpec) {
 /// Releases the spare capacity that deserialization leaves in vectors.
 fn shrink_spec(spec: &mut PodSpec) {
     spec.containers.shrink_to_fit();
-    spec.volumes.iter_mut().for_each(Vec::shrink_to_fit);
-    spec.tolerations.iter_mut().for_each(Vec::shrink_to_fit);
-    spec.init_containers.iter_mut().for_each(Vec::shrink_to_fit);
-    for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
-        container.env.iter_mut().for_each(Vec::shrink_to_fit);
-        container.volume_mounts.iter_mut().for_each(Vec::shrink_to_fit);
-        container.ports.iter_mut().for_each(Vec::shrink_to_fit);
+    shrink(&mut spec.volumes);
+    shrink(&mut spec.tolerations);
+    shrink(&mut spec.init_containers);
+    for container in containers_mut(spec) {
+        shrink(&mut container.env);
+        shrink(&mut container.volume_mounts);
+        shrink(&mut container.ports);
     }
 }
 
+fn shrink<T>(list: &mut Option<Vec<T>>) {
+    if let Some(list) = list {
+        list.shrink_to_fit();
+    }
+}
+
+/// Returns the host ports of the containers that run as long as the pod does.
 fn host_ports(spec: &PodSpec) -> Vec<HostPort> {
-    let sidecars =
-        spec.init_containers.iter().flatten().filter(|c| c.restart_policy.as_deref() == Some("Always"));
-    let ports = spec.containers.iter().chain(sidecars).flat_map(|container| container.ports.iter().flatten());
-    ports
-        .filter_map(|port| {
-            Some(HostPort {
-                port: port.host_port.filter(|port| *port > 0)?,
-                protocol: port.protocol.as_deref().unwrap_or("TCP").into(),
-                ip: port.host_ip.as_deref().filter(|ip| !ip.is_empty()).unwrap_or("0.0.0.0").into(),
-            })
-        })
-        .collect()
+    let init_containers = spec.init_containers.iter().flatten();
+    let sidecars = init_containers.filter(|container| container.restart_policy.as_deref() == Some("Always"));
+
+    let mut host_ports = Vec::new();
+    for port in spec.containers.iter().chain(sidecars).flat_map(|container| container.ports.iter().flatten())
+    {
+        let Some(number) = port.host_port.filter(|number| *number > 0) else { continue };
+        host_ports.push(HostPort {
+            port: number,
+            protocol: port.protocol.as_deref().unwrap_or("TCP").into(),
+            ip: port.host_ip.as_deref().filter(|ip| !ip.is_empty()).unwrap_or("0.0.0.0").into(),
+        });
+    }
+    host_ports
 }
 
 fn images(spec: &PodSpec) -> Vec<Arc<str>> {

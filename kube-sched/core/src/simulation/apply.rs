@@ -46,13 +46,17 @@ impl Objects {
         }
 
         // An update leaves the status of a workload alone, and only a node can be created with one.
-        let keeps_status = object.kind.name == "Node" || exists && object.kind.has_pod_template();
-        if let Some(fields) = whole.as_object_mut().filter(|_| !keeps_status) {
+        let is_node = object.kind.name == "Node";
+        let keeps_status = is_node || (exists && object.kind.has_pod_template());
+        if !keeps_status && let Some(fields) = whole.as_object_mut() {
             fields.remove("status");
         }
 
-        let host = whole["metadata"]["labels"][HOSTNAME].as_str().filter(|_| object.kind.name == "Node");
-        if host.is_some_and(|host| host != object.name && self.contains("Node", "", host)) {
+        if is_node
+            && let Some(host) = whole["metadata"]["labels"][HOSTNAME].as_str()
+            && host != object.name
+            && self.contains("Node", "", host)
+        {
             self.warnings.add("added nodes keep the hostname label of another node", &object.name);
         }
         Object::new(object.kind, whole, &object.namespace)

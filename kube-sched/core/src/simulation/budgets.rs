@@ -7,7 +7,7 @@ use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec}
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube_api_values::eviction::{self, Health, Verdict};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::Simulation;
 use super::objects::key_of;
@@ -61,16 +61,20 @@ impl Simulation {
             key: key_of(&object.metadata).into(),
             selector: spec.selector.clone(),
             loaded: eviction::Budget::of(&whole),
-            has_failed: has_failed_sync(&whole),
+            has_failed: has_failed_sync(object),
             for_preemption: DisruptionBudget::parse(object),
         };
 
         let covered = self.all_pods().filter(|pod| pod.namespace() == namespace && budget.covers(pod));
         let pods: Vec<_> = covered.collect();
         let added = pods.iter().filter(|pod| pod.version.is_none()).count();
-        let is_current = is_stored(&object.metadata) && is_observed(&whole);
+        let is_current = is_stored(&object.metadata) && is_observed(object);
         if !is_current || added > 0 {
-            let stored = whole["status"]["expectedPods"].as_i64().filter(|_| is_current).unwrap_or_default();
+            // A current status also counts the pods that their controllers have yet to create.
+            let stored = match &object.status {
+                Some(status) if is_current => int(&status.expected_pods),
+                _ => 0,
+            };
             let expected = (stored + count(added)).max(count(pods.len()));
             self.compute_status(&mut budget, &spec, &pods, expected)?;
         }
@@ -87,17 +91,22 @@ impl Simulation {
         pods: &[&Arc<PodInfo>],
         expected: i64,
     ) -> Result<(), Error> {
+        // For these limits the controller reads the scale of the pods' controllers, and leaves out pods without one.
         let needs_scale =
             spec.max_unavailable.is_some() || matches!(spec.min_available, Some(IntOrString::String(_)));
         let owners = pods.iter().map(|pod| controller(pod).map(|owner| owner.kind.as_str()));
         let unmanaged = if needs_scale { count(owners.clone().filter(Option::is_none).count()) } else { 0 };
         let lacks_scale = owners.flatten().any(|kind| matches!(kind, "Job" | "DaemonSet" | "Node"));
         let has_limit = needs_scale || spec.min_available.is_some();
-        budget.has_failed = !has_limit || needs_scale && (lacks_scale || expected == unmanaged);
+        budget.has_failed = !has_limit || (needs_scale && (lacks_scale || expected == unmanaged));
 
-        let invalid =
-            || Error::rejected("PodDisruptionBudget", &budget.key, "its limit is no count or percentage");
-        let desired = desired_healthy(spec, expected - unmanaged).ok_or_else(invalid)?;
+        let Some(desired) = desired_healthy(spec, expected - unmanaged) else {
+            return Err(Error::rejected(
+                "PodDisruptionBudget",
+                &budget.key,
+                "its limit is no count or percentage",
+            ));
+        };
         let current = count(pods.iter().filter(|pod| self.health(pod) == Some(Health::Ready)).count());
         budget.loaded.desired_healthy = if budget.has_failed { 0 } else { desired };
         budget.loaded.current_healthy = current;
@@ -110,14 +119,17 @@ impl Simulation {
     pub(super) fn load_health(&mut self, pod: &Pod) {
         let has_node =
             pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref()).is_some_and(|name| !name.is_empty());
-        let Some(status) = pod.status.as_ref().filter(|_| has_node) else { return };
-        if matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) {
+        let Some(status) = &pod.status else { return };
+        if !has_node || matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) {
             return;
         }
 
         let ready = match status.conditions.as_deref() {
             None | Some([]) => Some("True"),
-            Some(all) => all.iter().find(|it| it.type_ == "Ready").map(|it| it.status.as_str()),
+            Some(all) => all
+                .iter()
+                .find(|condition| condition.type_ == "Ready")
+                .map(|condition| condition.status.as_str()),
         };
         let conditions = json!([{"type": "Ready", "status": ready}]);
         let health = Health::of(&json!({"status": {"phase": status.phase, "conditions": conditions}}));
@@ -132,9 +144,12 @@ impl Simulation {
         self.health(pod) == Some(Health::Ready)
     }
 
+    /// Returns `None` for a pod that no budget guards.
     fn health(&self, pod: &PodInfo) -> Option<Health> {
-        let loaded = self.unhealthy.get(&pod.key).copied();
-        loaded.unwrap_or(Some(Health::Ready)).filter(|_| pod.node_name.is_some() && !pod.is_terminating())
+        if pod.node_name.is_none() || pod.is_terminating() {
+            return None;
+        }
+        self.unhealthy.get(&pod.key).copied().unwrap_or(Some(Health::Ready))
     }
 
     /// Returns the budgets that keep the Eviction API from evicting a pod now.
@@ -180,15 +195,19 @@ impl Simulation {
     }
 }
 
-fn has_failed_sync(budget: &Value) -> bool {
-    let mut conditions = budget["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.any(|condition| condition["reason"] == "SyncFailed")
+fn has_failed_sync(budget: &PodDisruptionBudget) -> bool {
+    let Some(status) = &budget.status else { return false };
+    status.conditions.iter().flatten().any(|condition| condition.reason == "SyncFailed")
 }
 
 /// Whether a budget has a status for its latest spec.
-fn is_observed(budget: &Value) -> bool {
-    let observed = budget["status"]["observedGeneration"].as_i64();
-    budget["status"].is_object() && observed >= budget["metadata"]["generation"].as_i64()
+fn is_observed(budget: &PodDisruptionBudget) -> bool {
+    budget.status.as_ref().is_some_and(|status| status.observed_generation >= budget.metadata.generation)
+}
+
+/// Reads a field that only some versions of k8s-openapi have as optional.
+fn int<'a>(field: impl Into<Option<&'a i32>>) -> i64 {
+    field.into().copied().unwrap_or_default().into()
 }
 
 fn count(length: usize) -> i64 {
@@ -196,16 +215,20 @@ fn count(length: usize) -> i64 {
 }
 
 fn desired_healthy(spec: &PodDisruptionBudgetSpec, expected: i64) -> Option<i64> {
-    let scaled = |limit: &IntOrString| match limit {
+    match (&spec.max_unavailable, &spec.min_available) {
+        (Some(limit), _) => Some((expected - resolve_limit(limit, expected)?).max(0)),
+        (None, Some(limit)) => resolve_limit(limit, expected),
+        (None, None) => Some(0),
+    }
+}
+
+/// Returns a count, or a percentage of `expected` rounded up.
+fn resolve_limit(limit: &IntOrString, expected: i64) -> Option<i64> {
+    match limit {
         IntOrString::Int(count) => u32::try_from(*count).ok().map(i64::from),
         IntOrString::String(text) => {
             let percent: u32 = text.strip_suffix('%')?.parse().ok()?;
             Some(expected.checked_mul(percent.into())?.checked_add(99)? / 100)
         }
-    };
-    match (&spec.max_unavailable, &spec.min_available) {
-        (Some(limit), _) => Some((expected - scaled(limit)?).max(0)),
-        (None, Some(limit)) => scaled(limit),
-        (None, None) => Some(0),
     }
 }

@@ -40,12 +40,15 @@ impl Simulation {
             let name = Arc::clone(&node.name);
             match self.remove_if_spare(&node) {
                 Ok(drain) => result.removed.push((name, drain)),
-                Err(reason) => _ = result.kept.insert(name, reason),
+                Err(reason) => {
+                    result.kept.insert(name, reason);
+                }
             }
         }
         result
     }
 
+    /// Drains and removes a node. The error is the reason why it stays, as [`Consolidation::kept`] gives it.
     fn remove_if_spare(&mut self, node: &NodeInfo) -> Result<Drain, String> {
         if CONTROL_PLANE_LABELS.iter().any(|label| node.labels.contains_key(*label)) {
             return Err("it is a control plane node".to_owned());
@@ -57,13 +60,18 @@ impl Simulation {
         }
 
         self.check_forkable().map_err(|error| error.to_string())?;
-        let attempt = |simulation: &mut Self| {
-            let drain = simulation.drain(&[&node.name]).map_err(|error| error.to_string())?;
-            obstacle(&drain).map_or(Ok(drain), Err)
-        };
-        let drain = self.transaction(attempt, Result::is_ok)?;
+        let drain =
+            self.transaction(|simulation| simulation.drain_without_loss(&node.name), Result::is_ok)?;
         self.remove_node(&node.name).map_err(|error| error.to_string())?;
         Ok(drain)
+    }
+
+    fn drain_without_loss(&mut self, node: &str) -> Result<Drain, String> {
+        let drain = self.drain(&[node]).map_err(|error| error.to_string())?;
+        match obstacle(&drain) {
+            Some(reason) => Err(reason),
+            None => Ok(drain),
+        }
     }
 }
 
@@ -96,6 +104,9 @@ fn obstacle(drain: &Drain) -> Option<String> {
 fn utilization(node: NodeView<'_>) -> i64 {
     let used = node.requested();
     let total = node.allocatable();
-    let share = |used: i64, total: i64| used.saturating_mul(1000).checked_div(total).unwrap_or_default();
-    share(used.milli_cpu, total.milli_cpu).max(share(used.memory, total.memory))
+    permille(used.milli_cpu, total.milli_cpu).max(permille(used.memory, total.memory))
+}
+
+fn permille(used: i64, total: i64) -> i64 {
+    used.saturating_mul(1000).checked_div(total).unwrap_or_default()
 }

@@ -107,9 +107,9 @@ impl Simulation {
         index: usize,
     ) -> Result<PodInfo, Box<Placement>> {
         let replica = Replica { workload: &workload.object, index };
-        match self
-            .with_control_plane(|control_plane, cluster| control_plane.create_replica(cluster, &replica))
-        {
+        let created =
+            self.with_control_plane(|control_plane, cluster| control_plane.create_replica(cluster, &replica));
+        match created {
             None => Ok(draft),
             Some(Ok(pod)) => Ok(PodInfo { key: draft.key, node_name: draft.node_name, ..pod }),
             Some(Err(reason)) => Err(Box::new(Placement::not_admitted(draft, reason))),
@@ -146,14 +146,19 @@ impl Simulation {
         let Changes { created, deleted } = changes.unwrap_or_default();
         let has_changed = !created.is_empty() || !deleted.is_empty();
         for key in deleted {
-            let position = moves.queue.iter().position(|pod| pod.key == key);
-            let removed = position.map(|position| moves.queue.remove(position)).or_else(|| self.remove(&key));
-            moves.deleted.extend(removed.map(|pod| (key, pod)));
+            let removed = match moves.queue.iter().position(|pod| pod.key == key) {
+                Some(position) => Some(moves.queue.remove(position)),
+                None => self.remove(&key),
+            };
+            if let Some(pod) = removed {
+                moves.deleted.insert(key, pod);
+            }
         }
         moves.queue.extend(created.into_iter().map(Arc::new));
         has_changed
     }
 
+    /// Detaches the control plane while `call` runs, so that it can change the cluster. Returns `None` without one.
     fn with_control_plane<T>(
         &mut self,
         call: impl FnOnce(&mut dyn ControlPlane, &mut Self) -> T,

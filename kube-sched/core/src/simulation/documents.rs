@@ -28,27 +28,40 @@ impl Objects {
     /// [`insert`](Self::insert).
     pub fn read(&mut self, contents: impl Into<Vec<u8>>) -> Result<(), Error> {
         let text = text::decode(contents).map_err(malformed)?;
+
+        // JSON is also YAML, but its own parser is much faster.
         let json: Result<Vec<&RawValue>, _> = serde_json::Deserializer::from_str(&text).into_iter().collect();
         if let Ok(documents) = json {
-            return documents.into_iter().try_for_each(|document| self.read_json(document.get()));
+            for document in documents {
+                self.read_json(document.get())?;
+            }
+            return Ok(());
         }
 
         match yaml::documents_within::<Value>(&text, &mut self.aliases) {
-            Ok(documents) => documents.into_iter().try_for_each(|document| self.insert(document)),
+            Ok(documents) => self.insert_all(documents),
             Err(error) if error.is_too_large() => self.read_yaml_in_parts(&text),
             Err(error) => Err(malformed(error)),
         }
     }
 
+    fn insert_all(&mut self, objects: Vec<Value>) -> Result<(), Error> {
+        for object in objects {
+            self.insert(object)?;
+        }
+        Ok(())
+    }
+
     fn read_json(&mut self, document: &str) -> Result<(), Error> {
-        let parse = |text| serde_json::from_str::<Value>(text).map_err(malformed);
-        let list = serde_json::from_str::<RawList<'_>>(document).ok();
-        let Some(list) = list.filter(|list| list.kind.ends_with("List")) else {
-            return self.insert(parse(document)?);
+        let list = match serde_json::from_str::<RawList<'_>>(document) {
+            Ok(list) if list.kind.ends_with("List") => list,
+            _ => return self.insert(serde_json::from_str(document).map_err(malformed)?),
         };
-        list.items
-            .iter()
-            .try_for_each(|item| self.insert_item(&list.api_version, &list.kind, parse(item.get())?))
+        for item in &list.items {
+            let item = serde_json::from_str(item.get()).map_err(malformed)?;
+            self.insert_item(&list.api_version, &list.kind, item)?;
+        }
+        Ok(())
     }
 
     /// Reads a dump that exceeds the YAML parser's limits, one document or list item at a time. It relies on
@@ -58,8 +71,10 @@ impl Objects {
         let mut item = String::new();
         let mut in_items = false;
 
+        // The added separator ends the last document.
         for line in text.split_inclusive('\n').chain(["---"]) {
             let is_item_start = in_items && line.starts_with("- ");
+            // Anything but a comment in the first column ends the item.
             if !line.starts_with([' ', '#', '\r', '\n']) {
                 self.read_yaml_part(&mut item)?;
                 in_items = is_item_start || line.trim_end() == "items:";
@@ -78,7 +93,7 @@ impl Objects {
         let text = std::mem::take(part);
         for document in yaml::documents_within::<Value>(&text, &mut self.aliases).map_err(malformed)? {
             match document {
-                Value::Array(items) => items.into_iter().try_for_each(|item| self.insert(item))?,
+                Value::Array(items) => self.insert_all(items)?,
                 object => self.insert(object)?,
             }
         }

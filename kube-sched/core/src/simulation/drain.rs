@@ -102,11 +102,13 @@ impl Simulation {
     pub fn drain(&mut self, nodes: &[&str]) -> Result<Drain, Error> {
         let pods = nodes.iter().filter_map(|name| self.snapshot().node(name)).flat_map(|node| node.pods());
         let static_pods = keys_where(pods.clone(), is_static);
-        let orphans = Vec::from_iter(pods.filter(|pod| self.is_orphaned(pod)).cloned());
+        let orphans: Vec<_> = pods.filter(|pod| self.is_orphaned(pod)).cloned().collect();
 
         let nodes = nodes.iter().map(|name| self.node_info(name)).collect::<Result<Vec<_>, _>>()?;
-        let evicted: Vec<_> = nodes.into_iter().flat_map(|node| self.cordon(node)).collect();
-
+        let mut evicted = Vec::new();
+        for node in nodes {
+            evicted.extend(self.cordon(node));
+        }
         let unready: Vec<_> =
             evicted.iter().filter(|pod| !self.is_ready(pod) && !pod.is_terminating()).collect();
 
@@ -118,11 +120,10 @@ impl Simulation {
         let blocking_budgets = self.evict_all(evicted.clone(), &mut moves);
         self.retry_pending(&evicted, &mut moves);
 
+        // A pod that was pending before and still is has nothing to do with the drain.
         let mut placements = self.finish(&mut moves);
-        placements.retain(|it| {
-            it.node.is_some()
-                || !pending_before.contains(&it.pod.key)
-                || moves.deleted.contains_key(&it.pod.key)
+        placements.retain(|Placement { node, pod, .. }| {
+            node.is_some() || !pending_before.contains(&pod.key) || moves.deleted.contains_key(&pod.key)
         });
         self.check_replacements(&placements, &unready);
         let mut drain = Drain { placements, blocking_budgets, static_pods, ..self.losses(&moves) };
@@ -153,12 +154,12 @@ impl Simulation {
 
         for pod in unready {
             let Some(set) = controller(pod).filter(|owner| owner.kind == "StatefulSet") else { continue };
-            let is_sibling = |other: &PodInfo| {
+            let has_replaced_sibling = placements.iter().any(|Placement { pod: other, .. }| {
                 other.key != pod.key
                     && other.namespace() == pod.namespace()
                     && controller(other).is_some_and(|owner| owner.name == set.name)
-            };
-            if placements.iter().any(|placement| is_sibling(&placement.pod)) {
+            });
+            if has_replaced_sibling {
                 self.warn(
                     "replacements of unready pods are assumed to become ready, so their StatefulSets proceed",
                     &pod.key,
@@ -170,16 +171,25 @@ impl Simulation {
     /// Returns the fields of a drain that are about its deleted pods.
     fn losses(&self, moves: &Moves) -> Drain {
         let pending = self.pending_keys();
-        let is_lost = |pod: &PodInfo| !pending.contains(&pod.key) && self.snapshot().pod(&pod.key).is_none();
-        let explained = |pod: &Arc<PodInfo>| {
-            let reason = self.control_plane.as_ref()?.explain_loss(pod)?;
-            Some((Arc::clone(&pod.key), reason))
-        };
-
         let deleted = moves.deleted.values().filter(|pod| !pod.is_terminating());
+
+        // A replacement has the key of the pod that it replaces.
+        let lost: Vec<_> = deleted
+            .clone()
+            .filter(|pod| !pending.contains(&pod.key) && self.snapshot().pod(&pod.key).is_none())
+            .collect();
+        let mut lost_reasons = BTreeMap::new();
+        if let Some(control_plane) = &self.control_plane {
+            for pod in &lost {
+                if let Some(reason) = control_plane.explain_loss(pod) {
+                    lost_reasons.insert(Arc::clone(&pod.key), reason);
+                }
+            }
+        }
+
         Drain {
-            lost: keys_where(deleted.clone(), is_lost),
-            lost_reasons: deleted.clone().filter(|pod| is_lost(pod)).filter_map(explained).collect(),
+            lost: keys_where(lost, |_| true),
+            lost_reasons,
             host_paths: keys_where(deleted.clone(), |pod| self.has_host_path(pod) && self.has_left_node(pod)),
             empty_dirs: keys_where(deleted, has_empty_dir),
             ..Drain::default()
@@ -190,11 +200,11 @@ impl Simulation {
     /// each drain would dominate a consolidation.
     fn retry_pending(&mut self, evicted: &[Arc<PodInfo>], moves: &mut Moves) {
         let has_freed_other_nodes = moves.deleted.len() > evicted.len();
-        let may_fit_now = |pod: &PodInfo| {
+        let has_woken = self.wake_pending(moves, |pod| {
             has_freed_other_nodes
-                || pod.terms().is_some() && evicted.iter().any(|gone| gone.namespace() == pod.namespace())
-        };
-        if self.wake_pending(moves, may_fit_now) {
+                || (pod.terms().is_some() && evicted.iter().any(|gone| gone.namespace() == pod.namespace()))
+        });
+        if has_woken {
             self.settle(moves);
         }
     }

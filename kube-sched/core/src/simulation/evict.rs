@@ -38,6 +38,7 @@ impl Simulation {
                     budget,
                 );
             }
+            // A wave without any eviction means that waiting for replacements does not help.
             if evictions.remaining.len() == before {
                 blocking = evictions.refusing.iter().map(ToString::to_string).collect();
                 evictions.is_forced = true;
@@ -48,6 +49,7 @@ impl Simulation {
 
     fn evict_wave(&mut self, evictions: &mut Evictions, moves: &mut Moves) {
         let pods = std::mem::take(&mut evictions.remaining);
+        // With a random order, the replacements of a wave may also arrive before its last evictions.
         let mut room = if self.has_random_order { self.engine.rng.usize(1..=pods.len()) } else { pods.len() };
         let mut replacements = Vec::new();
         evictions.refusing.clear();
@@ -71,7 +73,9 @@ impl Simulation {
             }
             room -= 1;
             self.remove(&pod.key);
-            replacements.extend(self.disrupt(&pod));
+            if let Some(replacement) = self.disrupt(&pod) {
+                replacements.push(replacement);
+            }
             moves.deleted.insert(Arc::clone(&pod.key), pod);
         }
 

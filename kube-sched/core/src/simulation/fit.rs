@@ -37,13 +37,17 @@ impl Simulation {
         while fit.count < limit.min(MAX_PODS)
             && let Some(pod) = replicas.create(&mut fork, &pending)
         {
-            let placement = pod.map_or_else(|rejected| *rejected, |pod| fork.run_cycles(&pod));
+            let placement = match pod {
+                Ok(pod) => fork.run_cycles(&pod),
+                Err(rejected) => *rejected,
+            };
             if let Some(node) = placement.node {
                 fit.count += 1;
                 *fit.nodes.entry(node).or_default() += 1;
                 continue;
             }
 
+            // Each pod of a DaemonSet has its own node, so one that does not fit says nothing about the next.
             fit.unplaced.get_or_insert(placement);
             if !workload.is_daemon_set() {
                 break;

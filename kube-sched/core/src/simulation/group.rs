@@ -70,10 +70,11 @@ impl Simulation {
             }
         }
 
-        let is_placed = |pod: &&PodInfo| self.snapshot().pod(&pod.key).is_some();
-        if let Some(preempted) = pods.iter().find(|pod| !is_placed(pod)) {
+        let (remaining, preempted): (Vec<_>, Vec<_>) =
+            pods.iter().partition(|pod| self.snapshot().pod(&pod.key).is_some());
+        if let Some(preempted) = preempted.first() {
             let message = "another pod of the group preempts it".to_owned();
-            return Err(GroupError::with_message(pods.iter().filter(is_placed).count(), preempted, message));
+            return Err(GroupError::with_message(remaining.len(), preempted, message));
         }
         Ok(placed.into_values().collect())
     }

@@ -4,6 +4,7 @@ use super::load::Loader;
 use super::objects::Object;
 use crate::Error;
 
+/// A kind of object, and the function that loads one into a simulation.
 #[derive(Debug)]
 pub(super) struct Kind {
     pub(super) api_version: &'static str,
@@ -28,6 +29,7 @@ macro_rules! store {
     };
 }
 
+/// A loader for a kind that is not modelled.
 macro_rules! warn {
     ($cause:literal) => {
         |loader, object| {
@@ -90,7 +92,7 @@ kinds! {
 
 impl Kind {
     pub(super) fn has_pod_template(&self) -> bool {
-        matches!(self.api_version, "apps/v1" | "batch/v1") && self.name != "ControllerRevision"
+        (matches!(self.api_version, "apps/v1" | "batch/v1") && self.name != "ControllerRevision")
             || matches!(self.name, "Pod" | "ReplicationController")
     }
 

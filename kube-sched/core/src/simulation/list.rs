@@ -25,7 +25,11 @@ impl Objects {
 
         for kind in KINDS {
             let Err(error) = objects.list_kind(client, kind).await else { continue };
-            match status_code(&error).filter(|_| !matches!(kind.name, "Node" | "Pod")) {
+            if matches!(kind.name, "Node" | "Pod") {
+                return Err(error);
+            }
+            match status_code(&error) {
+                // The cluster does not serve this kind.
                 Some(404) => {}
                 Some(403) => {
                     objects.warnings.add("resources that may not be listed are missing", kind.plural)

@@ -1,5 +1,6 @@
 //! Builds a simulation from objects.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
@@ -52,7 +53,9 @@ impl Simulation {
         simulation.find_orphaned_daemon_pods(objects);
         simulation.expand(&workloads)?;
         simulation.add_daemon_pods(&new_nodes);
-        budgets.iter().try_for_each(|budget| simulation.load_budget(budget))?;
+        for budget in &budgets {
+            simulation.load_budget(budget)?;
+        }
         Ok(simulation)
     }
 
@@ -62,13 +65,15 @@ impl Simulation {
             return;
         }
 
-        let is_orphaned = |pod: &PodInfo| {
-            controller(pod).is_some_and(|owner| {
-                owner.kind == "DaemonSet" && !objects.contains("DaemonSet", pod.namespace(), &owner.name)
-            })
-        };
-        let orphans =
-            self.all_pods().filter(|pod| is_orphaned(pod)).map(|pod| Arc::clone(&pod.key)).collect();
+        let mut orphans = BTreeSet::new();
+        for pod in self.all_pods() {
+            if let Some(owner) = controller(pod)
+                && owner.kind == "DaemonSet"
+                && !objects.contains("DaemonSet", pod.namespace(), &owner.name)
+            {
+                orphans.insert(Arc::clone(&pod.key));
+            }
+        }
         Arc::make_mut(&mut self.catalog).orphaned_daemon_pods = orphans;
     }
 
@@ -83,6 +88,7 @@ impl Simulation {
     }
 }
 
+/// The state while objects are loaded. Its methods are the loaders that [`KINDS`](super::kinds::KINDS) names.
 #[derive(Default)]
 pub(super) struct Loader {
     simulation: Simulation,
@@ -127,13 +133,9 @@ impl Loader {
 
     pub(super) fn validating_webhook(&mut self, object: &Object) -> Result<(), Error> {
         let whole: Value = object.decode()?;
-        let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-        let rules = list(&whole["webhooks"]).into_iter().flat_map(|webhook| list(&webhook["rules"]));
-        let mut resources = rules.flat_map(|rule| list(&rule["resources"]));
-
-        if resources
-            .any(|name| name.as_str().is_some_and(|name| name.starts_with("pods") || name.starts_with('*')))
-        {
+        let rules = items(&whole["webhooks"]).iter().flat_map(|webhook| items(&webhook["rules"]));
+        let mut resources = rules.flat_map(|rule| items(&rule["resources"])).filter_map(Value::as_str);
+        if resources.any(|name| name.starts_with("pods") || name.starts_with('*')) {
             self.warn("validating webhooks are not called for new pods and evictions", &object.name);
         }
         Ok(())
@@ -204,7 +206,9 @@ impl Loader {
             self.warn("replacement pods ignore the nodeName of their template", &workload.to_string());
         }
 
-        let expands = !(object.is_stored && self.has_stored_pods || belongs_to_deployment(object)?);
+        // The input already has the pods of a stored workload, and a Deployment stands for its ReplicaSets.
+        let has_its_pods = object.is_stored && self.has_stored_pods;
+        let expands = !has_its_pods && !belongs_to_deployment(object)?;
         if !expands && !workload.is_daemon_set() {
             return Ok(());
         }
@@ -220,7 +224,9 @@ impl Loader {
         if workload.is_daemon_set() {
             self.catalog().daemons.push((workload.clone(), prototype));
         }
-        self.workloads.extend(expands.then_some(workload));
+        if expands {
+            self.workloads.push(workload);
+        }
         Ok(())
     }
 
@@ -316,6 +322,10 @@ impl Loader {
     }
 }
 
+fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
 fn belongs_to_deployment(object: &Object) -> Result<bool, Error> {
     let whole: Value = object.decode()?;
     Ok(whole["metadata"]["ownerReferences"][0]["kind"] == "Deployment")
@@ -328,7 +338,10 @@ fn host_of_claimed(volume: &PersistentVolume) -> Option<&String> {
     let [term] = &spec.node_affinity.as_ref()?.required.as_ref()?.node_selector_terms[..] else {
         return None;
     };
-    let requirements = term.match_expressions.iter().flatten().filter(|it| it.operator == "In");
-    let [host] = requirements.max_by_key(|it| it.key == HOSTNAME)?.values.as_deref()? else { return None };
+    let requirements =
+        term.match_expressions.iter().flatten().filter(|requirement| requirement.operator == "In");
+    // The hostname label is preferred to any other key.
+    let requirement = requirements.max_by_key(|requirement| requirement.key == HOSTNAME)?;
+    let [host] = requirement.values.as_deref()? else { return None };
     Some(host)
 }

@@ -32,6 +32,7 @@ impl Simulation {
     /// [`Error::UnknownNode`] if `like` does not exist.
     pub fn add_node_like(&mut self, like: &str, name: &str) -> Result<Vec<Placement>, Error> {
         let mut node = Arc::unwrap_or_clone(self.node_info(like)?);
+        // A drain sets the limit to zero, and remembers the old one.
         if node.allocatable.base.pods == 0 {
             node.allocatable.base.pods = self.pod_limits.get(&node.name).copied().unwrap_or_default();
         }
@@ -63,8 +64,11 @@ impl Simulation {
         self.node_info(name)?;
         for pod in self.pods_on(name) {
             self.remove(&pod.key);
-            let new = if is_tied_to_node(&pod) { None } else { self.disrupt(&pod) };
-            self.add_pending(new);
+            if !is_tied_to_node(&pod)
+                && let Some(replacement) = self.disrupt(&pod)
+            {
+                self.add_pending([replacement]);
+            }
         }
 
         Arc::make_mut(&mut self.pending).retain(|pod| pod.node_name.as_deref() != Some(name));
@@ -107,15 +111,16 @@ impl Simulation {
 
     /// Returns the pod that a DaemonSet would create for a node, restricted to it by `node_name`.
     pub(super) fn missing_daemon_pod(&self, daemon: &PodInfo, node: NodeView<'_>) -> Option<PodInfo> {
-        let is_of_set = |pod: &Arc<PodInfo>| {
+        let has_pod = node.pods().iter().any(|pod| {
             pod.namespace() == daemon.namespace()
                 && controller(pod)
                     .is_some_and(|owner| owner.kind == "DaemonSet" && owner.name == daemon.name())
-        };
-        if node.pods().iter().any(is_of_set) {
+        });
+        if has_pod {
             return None;
         }
 
+        // The DaemonSet controller goes by affinity and taints alone, and leaves the rest to the scheduler.
         let empty = Profile {
             scheduler_name: String::new(),
             plugins: Vec::new(),

@@ -62,11 +62,7 @@ impl Objects {
     /// The minor versions of the nodes' kubelets. The control plane is at least as new as the newest.
     #[must_use]
     pub fn kubelet_minor_versions(&self) -> BTreeSet<u32> {
-        let minor = |node: Value| {
-            let version = node["status"]["nodeInfo"]["kubeletVersion"].as_str()?;
-            version.split('.').nth(1)?.parse().ok()
-        };
-        self.of_kind("Node", "").filter_map(minor).collect()
+        self.of_kind("Node", "").filter_map(|node| kubelet_minor_version(&node)).collect()
     }
 
     /// Returns the objects of a kind in a namespace, or in all if `namespace` is empty.
@@ -94,7 +90,8 @@ impl Objects {
     #[must_use]
     pub fn has_stored(&self, kind: &str) -> bool {
         let position = position_of(kind);
-        self.all.range((position, String::new())..(position + 1, String::new())).any(|(_, it)| it.is_stored)
+        let mut of_kind = self.all.range((position, String::new())..(position + 1, String::new()));
+        of_kind.any(|(_, object)| object.is_stored)
     }
 
     /// Adds an object, or the items of a list. Kinds that do not matter to scheduling are skipped.
@@ -109,7 +106,10 @@ impl Objects {
 
         if kind.ends_with("List") && object.get("items").is_some() {
             let Value::Array(items) = object["items"].take() else { return Ok(()) };
-            return items.into_iter().try_for_each(|item| self.insert_item(&version, &kind, item));
+            for item in items {
+                self.insert_item(&version, &kind, item)?;
+            }
+            return Ok(());
         }
 
         match KINDS.iter().position(|known| known.name == kind && known.api_version == version) {
@@ -162,7 +162,8 @@ impl Objects {
         let loses_state = !object.is_stored && object.kind.has_assigned_state();
         if loses_state && self.all.get(&key).is_some_and(|old| old.is_stored) {
             let name = format!("{} {}", object.kind.name, object.name);
-            return self.warnings.add("manifests of objects that already exist are ignored", &name);
+            self.warnings.add("manifests of objects that already exist are ignored", &name);
+            return;
         }
         self.all.insert(key, object);
     }
@@ -186,9 +187,10 @@ impl Object {
         let names =
             ObjectMeta { name: field("name"), generate_name: field("generateName"), ..ObjectMeta::default() };
         let name = require_name(kind.name, &names)?;
-        let namespace = match kind.is_namespaced() {
-            true => field("namespace").unwrap_or_else(|| default_namespace.to_owned()),
-            false => DEFAULT_NAMESPACE.to_owned(),
+        let namespace = if kind.is_namespaced() {
+            field("namespace").unwrap_or_else(|| default_namespace.to_owned())
+        } else {
+            DEFAULT_NAMESPACE.to_owned()
         };
         let is_stored = field("resourceVersion").is_some();
 
@@ -224,6 +226,12 @@ impl Object {
     pub(super) fn rejected(&self, reason: impl Display) -> Error {
         Error::rejected(self.kind.name, &self.name, reason.to_string())
     }
+}
+
+/// Returns 35 for a node whose kubelet has the version `v1.35.2`.
+fn kubelet_minor_version(node: &Value) -> Option<u32> {
+    let version = node["status"]["nodeInfo"]["kubeletVersion"].as_str()?;
+    version.split('.').nth(1)?.parse().ok()
 }
 
 /// Returns the position of a kind in [`KINDS`], or one that no object has.

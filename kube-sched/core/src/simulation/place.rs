@@ -50,11 +50,13 @@ impl Simulation {
 
     /// Places a pod instead of the placed one of its name, and undoes that if it finds no node.
     pub(super) fn try_place(&mut self, pod: &PodInfo) -> Placement {
-        let attempt = |simulation: &mut Self| {
-            simulation.remove_placed(&pod.key);
-            simulation.run_cycles(pod)
-        };
-        let placement = self.undo_unless(attempt, |placement| placement.node.is_some());
+        let placement = self.undo_unless(
+            |simulation| {
+                simulation.remove_placed(&pod.key);
+                simulation.run_cycles(pod)
+            },
+            |placement| placement.node.is_some(),
+        );
         if placement.node.is_some() {
             return placement;
         }
@@ -65,8 +67,9 @@ impl Simulation {
 
     pub(super) fn replace_victims(&mut self, placement: &Placement) {
         for victim in &placement.victims {
-            let new = self.disrupt(victim);
-            self.add_pending(new);
+            if let Some(replacement) = self.disrupt(victim) {
+                self.add_pending([replacement]);
+            }
         }
     }
 
@@ -105,6 +108,7 @@ impl Simulation {
         self.snapshot_mut().remove_pod(key);
         self.record(Undo::RestorePod { pod: Arc::clone(&pod), position });
         self.count_healthy(&pod, -1);
+        // Removing an absent key would still copy a shared shard.
         if self.unhealthy.get(key).is_some() {
             self.unhealthy.remove(key);
         }
@@ -143,9 +147,11 @@ impl Simulation {
         let queued: HashSet<_> = moves.queue.iter().map(|pod| Arc::clone(&pod.key)).collect();
         self.add_pending(moves.queue.drain(..));
 
-        let exists = |key: &Arc<str>| queued.contains(key) || self.snapshot().pod(key).is_some();
-        let placements = std::mem::take(&mut moves.placements).into_values();
-        placements.filter(|placement| exists(&placement.pod.key)).collect()
+        let mut placements: Vec<_> = std::mem::take(&mut moves.placements).into_values().collect();
+        placements.retain(|Placement { pod, .. }| {
+            queued.contains(&pod.key) || self.snapshot().pod(&pod.key).is_some()
+        });
+        placements
     }
 
     /// Tries each queued pod and each victim's replacement once, and returns whether the cluster has changed.
@@ -249,7 +255,11 @@ impl Simulation {
         for _ in 0..MAX_ROUNDS {
             if let Some(preemption) = &decision.preemption {
                 let nominated = pod.nominated_to(self.snapshot().view(preemption.node).name());
-                victims.extend(preemption.victims.iter().filter_map(|key| self.remove(key)));
+                for key in &preemption.victims {
+                    if let Some(victim) = self.remove(key) {
+                        victims.push(victim);
+                    }
+                }
                 decision = self.decide(index, &nominated);
             } else if let Some(claim) = &decision.deallocation {
                 self.deallocate(claim);

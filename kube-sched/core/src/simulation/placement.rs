@@ -31,10 +31,10 @@ impl Placement {
     /// The reasons why the node with this name did not take the pod, including those that apply to all nodes.
     #[must_use]
     pub fn reasons_on(&self, node: &str) -> Vec<Reason> {
-        let applies = |rejection: &&Rejection| {
+        let applying = self.rejections.iter().filter(|rejection| {
             rejection.nodes.is_empty() || rejection.nodes.iter().any(|name| **name == *node)
-        };
-        self.rejections.iter().filter(applies).map(|rejection| rejection.reason.clone()).collect()
+        });
+        applying.map(|rejection| rejection.reason.clone()).collect()
     }
 
     pub(super) fn new(pod: Arc<PodInfo>) -> Self {
@@ -71,7 +71,9 @@ impl Placement {
             }
         }
 
-        self.victims.extend(results.remove(&self.pod.key).into_iter().flat_map(|earlier| earlier.victims));
+        if let Some(earlier) = results.remove(&self.pod.key) {
+            self.victims.extend(earlier.victims);
+        }
         results.insert(Arc::clone(&self.pod.key), self);
     }
 

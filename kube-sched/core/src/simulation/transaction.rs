@@ -76,7 +76,8 @@ impl Simulation {
         keep: impl FnOnce(&T) -> bool,
     ) -> T {
         // Only the writes of a control plane bypass the journal. Holding the storage makes the first write copy it all.
-        let storage = self.control_plane.is_some().then(|| Arc::clone(&self.engine.snapshot.storage));
+        let storage =
+            if self.control_plane.is_some() { Some(Arc::clone(&self.engine.snapshot.storage)) } else { None };
         let devices = Arc::clone(&self.engine.snapshot.devices);
         let seed = self.engine.rng.get_seed();
         let pending = Arc::clone(&self.pending);
@@ -96,6 +97,7 @@ impl Simulation {
             return result;
         }
 
+        // The counts come first, because undoing a budget's change publishes them.
         self.healthy_changes = healthy_changes;
         for undo in journal.into_iter().rev() {
             self.undo(undo);
@@ -118,7 +120,9 @@ impl Simulation {
         match undo {
             Undo::RemovePod(key) => snapshot.remove_pod(&key),
             Undo::RestorePod { pod, position } => snapshot.restore_pod(pod, position),
-            Undo::RestoreNode(node) => _ = snapshot.upsert_node(node),
+            Undo::RestoreNode(node) => {
+                snapshot.upsert_node(node);
+            }
             Undo::RemoveClaim(key) => snapshot.storage_mut().remove_claim(&key),
             Undo::RestoreClaim(claim) => snapshot.storage_mut().upsert_claim(Arc::unwrap_or_clone(claim)),
             Undo::RemoveVolume(name) => snapshot.storage_mut().remove_volume(&name),

@@ -31,8 +31,9 @@ impl Simulation {
         }
 
         // A stored PVC that is unbound has a cause that the simulation cannot see.
-        let is_new = |claim: &&Claim| !claim.is_bound() && !is_stored(&claim.object.metadata);
-        let new: Vec<_> = claims(self.snapshot(), pod).filter(is_new).cloned().collect();
+        let new = claims(self.snapshot(), pod)
+            .filter(|claim| !claim.is_bound() && !is_stored(&claim.object.metadata));
+        let new: Vec<_> = new.cloned().collect();
         for claim in &new {
             if claim.volume.is_some() || !is_delayed_binding(self.snapshot().storage(), claim) {
                 self.bind_immediately(claim);
@@ -97,11 +98,16 @@ impl Simulation {
         let drivers = &self.snapshot().storage().csi_node(node)?.spec.drivers;
         let driver = drivers.iter().find(|driver| driver.name == provisioner)?;
 
-        let requirement = |key: &String| {
+        let mut requirements = Vec::new();
+        for key in driver.topology_keys.iter().flatten() {
             let values = Some(vec![labels.get(key)?.clone()]);
-            Some(NodeSelectorRequirement { key: key.clone(), operator: "In".to_owned(), values })
-        };
-        driver.topology_keys.iter().flatten().map(requirement).collect()
+            requirements.push(NodeSelectorRequirement {
+                key: key.clone(),
+                operator: "In".to_owned(),
+                values,
+            });
+        }
+        Some(requirements)
     }
 
     fn provision(&mut self, claim: &Claim, topology: Vec<NodeSelectorRequirement>) {

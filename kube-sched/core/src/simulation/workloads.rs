@@ -40,6 +40,7 @@ impl WorkloadTemplate {
     pub(super) fn parse(object: &Object) -> Result<Self, Error> {
         let kind = object.kind.name;
         let whole: Value = object.decode()?;
+        // The object is read as JSON, since these kinds have the same fields under different types.
         let spec = whole.pointer("/spec/jobTemplate/spec").unwrap_or(&whole["spec"]);
         let template = if kind == "Pod" { &whole } else { &spec["template"] };
         if !template["spec"].is_object() {
@@ -96,14 +97,14 @@ impl WorkloadTemplate {
 
     /// A selector alone would not tell a workload from its renamed copy. A Deployment's ReplicaSet has a hash as its suffix.
     fn is_named_by(&self, owner: &OwnerReference) -> bool {
-        let suffix = owner.name.strip_prefix(self.pod.metadata.name.as_deref().unwrap_or_default());
-        let is_hash = |suffix: &str| suffix.strip_prefix('-').is_some_and(|hash| !hash.contains('-'));
-        match self.kind {
-            "Deployment" => {
-                owner.kind == "ReplicaSet" && suffix.is_some_and(|it| it.is_empty() || is_hash(it))
-            }
-            kind => owner.kind == kind && suffix == Some(""),
+        let name = self.pod.metadata.name.as_deref().unwrap_or_default();
+        if self.kind != "Deployment" {
+            return owner.kind == self.kind && owner.name == name;
         }
+
+        let Some(suffix) = owner.name.strip_prefix(name) else { return false };
+        let is_hash = suffix.strip_prefix('-').is_some_and(|hash| !hash.contains('-'));
+        owner.kind == "ReplicaSet" && (suffix.is_empty() || is_hash)
     }
 }
 
@@ -151,18 +152,23 @@ impl Replicas<'_> {
     fn draft(&mut self, simulation: &Simulation, pending: &HashSet<Arc<str>>) -> Option<PodInfo> {
         let snapshot = simulation.snapshot();
         if self.workload.is_daemon_set() {
-            return (self.next..snapshot.node_count()).find_map(|position| {
-                self.next = position + 1;
-                simulation.missing_daemon_pod(&self.prototype, snapshot.at_position(position))
-            });
+            while self.next < snapshot.node_count() {
+                let node = snapshot.at_position(self.next);
+                self.next += 1;
+                if let Some(pod) = simulation.missing_daemon_pod(&self.prototype, node) {
+                    return Some(pod);
+                }
+            }
+            return None;
         }
 
-        let is_free = |key: &String| snapshot.pod(key).is_none() && !pending.contains(key.as_str());
-        let key = (self.next..usize::MAX).find_map(|ordinal| {
-            self.next = ordinal + 1;
-            Some(format!("{}-{ordinal}", self.prototype.key)).filter(is_free)
-        })?;
-        Some(renamed(&self.prototype, key))
+        loop {
+            let key = format!("{}-{}", self.prototype.key, self.next);
+            self.next = self.next.checked_add(1)?;
+            if snapshot.pod(&key).is_none() && !pending.contains(key.as_str()) {
+                return Some(renamed(&self.prototype, key));
+            }
+        }
     }
 
     fn without_preemption(&mut self, mut pod: PodInfo) -> PodInfo {
@@ -278,9 +284,11 @@ pub(super) fn is_tied_to_node(pod: &PodInfo) -> bool {
 
 /// Returns the pod that a controller creates for a deleted one. A terminating pod counts as replaced already.
 pub(super) fn replacement(pod: &PodInfo) -> Option<Arc<PodInfo>> {
-    controller(pod).filter(|_| !pod.is_terminating())?;
+    if controller(pod).is_none() || pod.is_terminating() {
+        return None;
+    }
 
-    let node_name = pod.node_name.clone().filter(|_| is_tied_to_node(pod));
+    let node_name = if is_tied_to_node(pod) { pod.node_name.clone() } else { None };
     let mut new = PodInfo { node_name, phase: Phase::Pending, started: None, ..pod.clone() };
     if let Some(status) = &mut new.status {
         Arc::make_mut(status).nominated_node_name = None;
@@ -312,23 +320,28 @@ fn attach_claim(pod: &mut PodInfo, template: &PersistentVolumeClaim) -> Persiste
 }
 
 fn add_daemon_tolerations(spec: &mut PodSpec) {
-    let network = (spec.host_network == Some(true)).then_some("network-unavailable");
-    let toleration = |name| Toleration {
+    let tolerations = spec.tolerations.get_or_insert_default();
+    tolerations.extend(DAEMON_TOLERATIONS.map(node_toleration));
+    if spec.host_network == Some(true) {
+        tolerations.push(node_toleration("network-unavailable"));
+    }
+}
+
+fn node_toleration(name: &str) -> Toleration {
+    Toleration {
         key: Some(format!("node.kubernetes.io/{name}")),
         operator: Some("Exists".to_owned()),
         effect: Some("NoSchedule".to_owned()),
         ..Toleration::default()
-    };
-    spec.tolerations
-        .get_or_insert_default()
-        .extend(DAEMON_TOLERATIONS.into_iter().chain(network).map(toleration));
+    }
 }
 
 /// Returns how many pods a workload runs at a time.
 fn replicas(spec: &Value, status: &Value) -> Option<usize> {
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
-    let has_ended =
-        conditions.any(|it| it["status"] == "True" && (it["type"] == "Complete" || it["type"] == "Failed"));
+    let has_ended = conditions.any(|condition| {
+        condition["status"] == "True" && (condition["type"] == "Complete" || condition["type"] == "Failed")
+    });
     if has_ended || spec["suspend"] == true {
         return Some(0);
     }

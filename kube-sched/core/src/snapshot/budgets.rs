@@ -75,9 +75,14 @@ impl Snapshot {
         let mut disruptions: BTreeMap<(&str, &str), i64> = BTreeMap::new();
         let mut violations = Vec::with_capacity(pods.len());
         for pod in pods {
+            let Some(budgets) = self.budgets.get(pod.namespace()) else {
+                violations.push(false);
+                continue;
+            };
+
+            // The pod counts against all of its budgets, even after one has been violated.
             let mut violates = false;
-            for (name, budget) in self.budgets.get(pod.namespace()).iter().flat_map(|budgets| budgets.iter())
-            {
+            for (name, budget) in budgets.iter() {
                 if budget.covers(pod) && !budget.disrupted.contains(pod.name()) {
                     let disruptions = disruptions.entry((pod.namespace(), &**name)).or_default();
                     *disruptions += 1;

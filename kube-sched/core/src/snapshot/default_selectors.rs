@@ -13,6 +13,10 @@ use crate::terms::{
     spread_query,
 };
 
+/// The `maxSkew` of upstream's default constraints.
+const DEFAULT_HOST_SKEW: i64 = 3;
+const DEFAULT_ZONE_SKEW: i64 = 5;
+
 /// A kind of object that selects pods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum SelectingKind {
@@ -93,17 +97,25 @@ impl Snapshot {
         if self.default_selectors.count == 0 {
             return None;
         }
-        let services = self.default_selectors.services.candidates(pod);
-        let services = services.filter(|(namespace, _)| **namespace == *pod.namespace());
-        let selecting = services.map(|(_, query)| query).filter(|query| query.matches(pod.labels()));
-        let owners = pod.template.metadata.owner_references.iter().flatten();
-        let controller = owners.into_iter().find(|owner| owner.controller == Some(true)).and_then(|owner| {
-            let kind = SelectingKind::from_controller_kind(&owner.kind)?;
-            let key = format!("{}/{}", pod.namespace(), owner.name).into();
-            self.default_selectors.all.get(&(kind, key))
-        });
-        let query = selecting.chain(controller).fold(LabelQuery::default(), LabelQuery::and);
-        (!query.is_empty()).then_some(query)
+
+        let mut combined = LabelQuery::default();
+        for (namespace, query) in self.default_selectors.services.candidates(pod) {
+            if **namespace == *pod.namespace() && query.matches(pod.labels()) {
+                combined = combined.and(query);
+            }
+        }
+        if let Some(query) = self.controller_selector(pod) {
+            combined = combined.and(query);
+        }
+        if combined.is_empty() { None } else { Some(combined) }
+    }
+
+    fn controller_selector(&self, pod: &PodInfo) -> Option<&LabelQuery> {
+        let owners = pod.template.metadata.owner_references.as_ref()?;
+        let controller = owners.iter().find(|owner| owner.controller == Some(true))?;
+        let kind = SelectingKind::from_controller_kind(&controller.kind)?;
+        let key = format!("{}/{}", pod.namespace(), controller.name).into();
+        self.default_selectors.all.get(&(kind, key))
     }
 
     /// Returns the system default constraints, which spread the pods of one selector across hosts and zones.
@@ -111,17 +123,19 @@ impl Snapshot {
         let Some(query) = self.default_query(pod) else { return Vec::new() };
         let itself = query.matches(pod.labels());
         let query = spread_query(pod.namespace(), Some(query));
-        let constraint = |(topology, max_skew): (&str, i64)| SpreadConstraint {
-            query: Arc::clone(&query),
+        let by_host = SpreadConstraint {
+            query,
             itself,
-            topology: topology.into(),
-            max_skew,
+            topology: HOSTNAME.into(),
+            max_skew: DEFAULT_HOST_SKEW,
             hard: false,
             min_domains: 1,
             node_affinity: NodeInclusionPolicy::Honor,
             node_taints: NodeInclusionPolicy::Ignore,
         };
-        [(HOSTNAME, 3), (ZONE, 5)].map(constraint).into()
+        let by_zone =
+            SpreadConstraint { topology: ZONE.into(), max_skew: DEFAULT_ZONE_SKEW, ..by_host.clone() };
+        vec![by_host, by_zone]
     }
 
     /// Returns the keys of the per-domain pod counts that a pod's default spread constraints need.

@@ -35,8 +35,13 @@ impl TopologyDomains {
             self.values.release(u32::try_from(slot).unwrap_or(u32::MAX));
             self.node_count -= 1;
         }
-        self.node_count += usize::from(value.is_some());
-        *self.slots.make_mut(node.index()) = value.map_or(0, |value| self.values.acquire(&value) + 1);
+
+        let mut slot = 0;
+        if let Some(value) = value {
+            slot = self.values.acquire(&value) + 1;
+            self.node_count += 1;
+        }
+        *self.slots.make_mut(node.index()) = slot;
     }
 }
 
@@ -90,15 +95,20 @@ impl Snapshot {
     /// Moves a node and its pods' counts to the domains of its new labels; `new` is `None` for a deleted node.
     pub(super) fn update_node_domains(&mut self, id: NodeId, new: Option<&NodeInfo>) {
         let old = self.infos.get(id.index()).cloned().flatten();
-        let moves = |topology: &TopologyDomains| {
-            let value = |info: Option<&NodeInfo>| info.and_then(|info| topology_value(info, &topology.key));
-            topology.ref_count > 0 && value(old.as_deref()) != value(new)
-        };
-        let moved: Vec<_> =
-            (0..self.topologies.len()).filter(|index| moves(&self.topologies[*index])).collect();
+        let mut moved = Vec::new();
+        for (index, topology) in
+            self.topologies.iter().enumerate().filter(|(_, topology)| topology.ref_count > 0)
+        {
+            let before = old.as_deref().and_then(|info| topology_value(info, &topology.key));
+            let after = new.and_then(|info| topology_value(info, &topology.key));
+            if before != after {
+                moved.push(index);
+            }
+        }
         if moved.is_empty() {
             return;
         }
+
         self.with_recount(&[id], |snapshot| {
             for topology in moved {
                 let topology = &mut Arc::make_mut(&mut snapshot.topologies)[topology];

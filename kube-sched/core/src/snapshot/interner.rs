@@ -9,6 +9,7 @@ use super::map::CowMap;
 #[derive(Debug)]
 pub(crate) struct Interner<T> {
     ids: CowMap<T, u32>,
+    /// The value and reference count of each ID.
     values: ChunkedCowVec<Option<(T, u32)>>,
     free: ChunkedCowVec<u32>,
 }

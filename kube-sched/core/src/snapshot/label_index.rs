@@ -30,18 +30,17 @@ impl PodLabelIndex {
     pub(super) fn remove(&mut self, node: NodeId, pod: &PodInfo) {
         self.change(node, pod, |entry| match entry {
             Entry::Occupied(mut entry) if *entry.get() > 1 => *entry.get_mut() -= 1,
-            Entry::Occupied(entry) => _ = entry.remove(),
+            Entry::Occupied(entry) => {
+                entry.remove();
+            }
             Entry::Vacant(_) => {}
         });
     }
 
     fn change(&mut self, node: NodeId, pod: &PodInfo, change: impl Fn(Entry<'_, NodeId, u32>)) {
-        for label in pod
-            .labels()
-            .into_iter()
-            .flatten()
-            .map(|(key, value)| label_hash((Some(pod.namespace()), key, value)))
-        {
+        let Some(labels) = pod.labels() else { return };
+        for (key, value) in labels {
+            let label = label_hash((Some(pod.namespace()), key, value));
             let mut nodes = self.0.remove(&label).unwrap_or_default();
             change(Arc::make_mut(&mut nodes).entry(node));
             if !nodes.is_empty() {

@@ -32,7 +32,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::{Node, Pod, Taint};
 
 use self::topology_labels::copy_topology_labels;
 use crate::Error;
@@ -192,7 +192,8 @@ impl Snapshot {
             snapshot.upsert_node(Arc::new(info));
         }
         for pod in pods {
-            let (mut pod, is_new) = (ensure_admitted(pod.clone())?, !is_stored(&pod.metadata));
+            let is_new = !is_stored(&pod.metadata);
+            let mut pod = ensure_admitted(pod.clone())?;
             if is_new {
                 copy_topology_labels(&mut pod, &snapshot);
             }
@@ -316,10 +317,10 @@ impl Snapshot {
     }
 
     /// Returns each distinct list of node taints, in the order of their interned IDs.
-    pub(crate) fn taint_sets(&self) -> impl Iterator<Item = &[k8s_openapi::api::core::v1::Taint]> {
-        let number = |id| u32::try_from(id).unwrap_or(u32::MAX);
-        (0..self.taints.id_bound())
-            .map(move |id| self.taints.value(number(id)).map_or(&[][..], TaintSet::taints))
+    pub(crate) fn taint_sets(&self) -> impl Iterator<Item = &[Taint]> {
+        // A free ID counts as an empty list, so that the positions are the IDs.
+        let ids = (0..).take(self.taints.id_bound());
+        ids.map(|id| self.taints.value(id).map_or(&[][..], TaintSet::taints))
     }
 
     /// Returns an exclusive upper bound on the IDs of the interned taint lists.

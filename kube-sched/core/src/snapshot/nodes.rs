@@ -38,25 +38,25 @@ impl Snapshot {
         self.update_node_domains(id, Some(&node));
         self.mark_changed(id);
         self.node_properties_stamp = next_stamp();
+
         if self.infos.get(index).is_some_and(Option::is_some) {
             self.release_interned(id);
         } else {
             *self.position.make_mut(index) = u32::try_from(self.order.len()).unwrap_or(u32::MAX);
             self.order.push(id);
         }
-        let mut labels: Vec<_> = node
-            .labels
-            .iter()
-            .map(|(key, value)| {
-                (
-                    self.label_keys.acquire(&key.as_str().into()),
-                    self.label_values.acquire(&value.as_str().into()),
-                )
-            })
-            .collect();
+
+        // The labels are sorted by their keys' IDs, for binary search.
+        let mut labels = Vec::with_capacity(node.labels.len());
+        for (key, value) in &node.labels {
+            let key = self.label_keys.acquire(&key.as_str().into());
+            let value = self.label_values.acquire(&value.as_str().into());
+            labels.push((key, value));
+        }
         labels.sort_unstable();
         *self.labels.make_mut(index) = Arc::from(labels);
         *self.taint_sets.make_mut(index) = self.taints.acquire(&TaintSet(Arc::new(node.taints.clone())));
+
         for (image, size) in &node.images {
             // As in upstream, the image size reported by the first node is used if nodes disagree.
             let (size, nodes) = self.images.get(image).copied().unwrap_or((*size, 0));
@@ -75,12 +75,15 @@ impl Snapshot {
         if self.infos.get(index).is_none_or(Option::is_none) {
             return;
         }
+
         self.update_node_domains(id, None);
         self.mark_changed(id);
         self.node_properties_stamp = next_stamp();
         self.release_interned(id);
         *self.infos.make_mut(index) = None;
         *self.allocatable.make_mut(index) = Default::default();
+
+        // The last node in the order takes the removed one's position.
         let position = self.position.at(index) as usize;
         if let Some(last) = self.order.pop()
             && last != id

@@ -20,11 +20,12 @@ impl Snapshot {
     ///
     /// A pod that is not bound changes nothing while it is assumed, and is forgotten otherwise.
     pub fn upsert_pod(&mut self, pod: Arc<PodInfo>) {
-        let bound = pod.node_name.clone().filter(|_| !pod.is_finished());
-        match bound {
-            Some(node) => self.assign_pod(pod, node, false),
-            None if self.is_assumed(&pod.key) && !pod.is_finished() => {}
-            None => self.remove_pod(&pod.key),
+        if pod.is_finished() {
+            self.remove_pod(&pod.key);
+        } else if let Some(node) = pod.node_name.clone() {
+            self.assign_pod(pod, node, false);
+        } else if !self.is_assumed(&pod.key) {
+            self.remove_pod(&pod.key);
         }
     }
 
@@ -49,7 +50,9 @@ impl Snapshot {
     pub fn remove_pod(&mut self, key: &str) {
         if let Some(assigned) = self.pods_by_key.remove(key) {
             self.assigned -= 1;
-            self.assumed -= usize::from(assigned.assumed);
+            if assigned.assumed {
+                self.assumed -= 1;
+            }
             self.unassign_pod(&assigned);
         }
     }
@@ -123,8 +126,8 @@ impl Snapshot {
 
     /// Whether this pod is nominated to the node, in which case results cached for equivalent pods do not apply.
     pub(crate) fn is_nominated(&self, pod: &PodInfo, node: NodeId) -> bool {
-        let nominated = || self.nominated_nodes.get(&pod.key);
-        self.nominations > 0 && nominated().is_some_and(|name| **name == *self.view(node).name())
+        self.nominations > 0
+            && self.nominated_nodes.get(&pod.key).is_some_and(|name| **name == *self.view(node).name())
     }
 
     /// Invalidates the cached results of the named node, after its nominations have changed.
@@ -163,6 +166,7 @@ impl Snapshot {
         } else {
             pods.retain(|other| other.key != pod.key);
         }
+
         if pod.template.host_ports.is_empty() {
             return;
         }
@@ -181,11 +185,11 @@ impl Snapshot {
 
     fn assign_pod(&mut self, pod: Arc<PodInfo>, node_name: Arc<str>, assumed: bool) {
         self.withdraw_nomination(&pod.key);
-        let old = self.pods_by_key.get(&pod.key);
-        if let Some(old) =
-            old.filter(|old| old.node_name == node_name && is_counted_alike(&old.pod, &pod)).cloned()
+        if let Some(old) = self.pods_by_key.get(&pod.key)
+            && old.node_name == node_name
+            && is_counted_alike(&old.pod, &pod)
         {
-            self.replace_pod(old, pod, assumed);
+            self.replace_pod(old.clone(), pod, assumed);
             return;
         }
 
@@ -197,7 +201,9 @@ impl Snapshot {
         self.update_node_usage(node, &pod, 1);
         self.label_index.add(node, &pod);
         self.assigned += 1;
-        self.assumed += usize::from(assumed);
+        if assumed {
+            self.assumed += 1;
+        }
         self.pods_by_key
             .insert(Arc::clone(&pod.key), AssignedPod { node, node_name, pod, assumed, tally_refs: holds });
     }
@@ -208,8 +214,12 @@ impl Snapshot {
         self.update_node_usage(old.node, &old.pod, -1);
         self.update_node_usage(old.node, &pod, 1);
 
-        self.assumed -= usize::from(old.assumed);
-        self.assumed += usize::from(assumed);
+        if old.assumed {
+            self.assumed -= 1;
+        }
+        if assumed {
+            self.assumed += 1;
+        }
         self.pods_by_key.insert(Arc::clone(&pod.key), AssignedPod { pod, assumed, ..old });
     }
 
@@ -226,12 +236,15 @@ impl Snapshot {
         keys.map(|(key, weight)| (self.acquire_tally(key), weight)).collect()
     }
 
-    fn unassign_pod(&mut self, AssignedPod { node, node_name, pod, tally_refs: holds, .. }: &AssignedPod) {
+    fn unassign_pod(&mut self, assigned: &AssignedPod) {
+        let AssignedPod { node, node_name, pod, tally_refs, .. } = assigned;
         self.mark_changed(*node);
-        self.tally_pod(*node, pod, holds, -1);
+        self.tally_pod(*node, pod, tally_refs, -1);
         self.update_node_usage(*node, pod, -1);
         self.label_index.remove(*node, pod);
-        holds.iter().for_each(|(id, _)| self.release_tally(*id));
+        for (id, _) in tally_refs.iter() {
+            self.release_tally(*id);
+        }
         self.free_if_empty(*node, node_name);
     }
 

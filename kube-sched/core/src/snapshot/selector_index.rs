@@ -41,10 +41,17 @@ impl<T: Clone + PartialEq> SelectorIndex<T> {
 
     /// Returns the values whose selectors may match a pod, each once.
     pub(super) fn candidates<'a>(&'a self, pod: &PodInfo) -> impl Iterator<Item = &'a T> + use<'a, T> {
-        let labels = pod.labels().into_iter().flatten().flat_map(|(key, value)| {
-            [Some(pod.namespace()), None].map(|namespace| label_hash((namespace, key, value)))
-        });
-        let mut labels: Vec<u64> = labels.filter(|label| !self.values(*label).is_empty()).collect();
+        let mut labels = Vec::new();
+        for (key, value) in pod.labels().into_iter().flatten() {
+            // A selector requires its label either in one namespace or in any.
+            for namespace in [Some(pod.namespace()), None] {
+                let label = label_hash((namespace, key, value));
+                if !self.values(label).is_empty() {
+                    labels.push(label);
+                }
+            }
+        }
+
         labels.sort_unstable();
         labels.dedup();
         labels.into_iter().flat_map(|label| self.values(label)).chain(self.unindexed.iter())

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{NodeSelector, ObjectReference, PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::{CSIDriver, CSINode, CSIStorageCapacity, StorageClass};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::Snapshot;
 use crate::defaults::{default_name, default_namespaced_name, is_stored};
@@ -54,15 +55,15 @@ impl Claim {
         let metadata = &object.metadata;
         let spec = object.spec.as_ref();
         let annotation = |name: &str| metadata.annotations.as_ref()?.get(name).cloned();
-        let requests = spec.and_then(|s| s.resources.as_ref()).and_then(|r| r.requests.as_ref());
+        let requests = spec.and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
         Self {
             key: namespaced_key(metadata.namespace.as_deref(), metadata.name.as_deref()),
             class: annotation(BETA_STORAGE_CLASS)
                 .or_else(|| spec?.storage_class_name.clone())
                 .unwrap_or_default(),
-            volume: spec.and_then(|s| s.volume_name.clone()).filter(|name| !name.is_empty()),
+            volume: spec.and_then(|spec| spec.volume_name.clone()).filter(|name| !name.is_empty()),
             selected_node: annotation(SELECTED_NODE),
-            size: requests.and_then(|r| r.get("storage")).and_then(|q| value(&q.0).ok()).unwrap_or_default(),
+            size: requests.and_then(storage_bytes).unwrap_or_default(),
             object,
         }
     }
@@ -135,12 +136,12 @@ impl Volume {
         let metadata = &object.metadata;
         let spec = object.spec.as_ref();
         let beta = metadata.annotations.as_ref().and_then(|all| all.get(BETA_STORAGE_CLASS)).cloned();
-        let capacity = spec.and_then(|s| s.capacity.as_ref()).and_then(|c| c.get("storage"));
+        let capacity = spec.and_then(|spec| spec.capacity.as_ref());
         Self {
             name: metadata.name.as_deref().unwrap_or_default().into(),
             class: beta.or_else(|| spec?.storage_class_name.clone()).unwrap_or_default(),
-            capacity: capacity.and_then(|q| value(&q.0).ok()).unwrap_or_default(),
-            affinity: spec.and_then(|s| s.node_affinity.as_ref()).and_then(|a| a.required.clone()),
+            capacity: capacity.and_then(storage_bytes).unwrap_or_default(),
+            affinity: spec.and_then(|spec| spec.node_affinity.as_ref()?.required.clone()),
             object,
         }
     }
@@ -237,7 +238,7 @@ impl Storage {
     pub fn upsert_volume(&mut self, mut volume: PersistentVolume) {
         default_name(&mut volume.metadata);
         let volume = Volume::parse(Arc::new(volume));
-        self.remove_volume(&volume.name.clone());
+        self.remove_volume(&volume.name);
         self.by_class.entry(volume.class.clone()).or_default().insert(Arc::clone(&volume.name));
         self.volumes.insert(Arc::clone(&volume.name), volume);
     }
@@ -258,8 +259,9 @@ impl Storage {
         default_name(&mut class.metadata);
         let name = class.metadata.name.clone().unwrap_or_default();
         if is_default_class(&class) {
-            let classless = self.claims.values_mut().filter(|claim| claim.needs_default_class());
-            classless.for_each(|claim| claim.set_class(&name));
+            for claim in self.claims.values_mut().filter(|claim| claim.needs_default_class()) {
+                claim.set_class(&name);
+            }
         }
         self.classes.insert(name, Arc::new(class));
     }
@@ -395,6 +397,11 @@ impl Snapshot {
     pub fn storage_mut(&mut self) -> &mut Storage {
         Arc::make_mut(&mut self.storage)
     }
+}
+
+/// Returns the `storage` of a resource list, unless it is missing or malformed.
+fn storage_bytes(list: &BTreeMap<String, Quantity>) -> Option<i64> {
+    value(&list.get("storage")?.0).ok()
 }
 
 fn is_default_class(class: &StorageClass) -> bool {

@@ -123,7 +123,8 @@ impl TopologyDomainPodCounts {
 
     /// Returns the pod counters whose selectors may match a pod, without duplicates.
     fn candidates<'a>(&'a self, pod: &'a PodInfo) -> impl Iterator<Item = (u32, &'a Arc<PodDomainCounter>)> {
-        let ids = (self.all.len() > 0).then(|| self.index.candidates(pod));
+        // Most clusters have no counters, and then the pod's labels need not be hashed.
+        let ids = if self.all.len() > 0 { Some(self.index.candidates(pod)) } else { None };
         ids.into_iter().flatten().filter_map(|id| Some((*id, self.get(*id)?)))
     }
 }
@@ -131,14 +132,19 @@ impl TopologyDomainPodCounts {
 impl Snapshot {
     /// Whether a query matches an assigned or pending pod.
     pub(crate) fn query_matches(&self, query: &PodQuery, pod: &PodInfo) -> bool {
+        if query.only_staying && pod.is_terminating() {
+            return false;
+        }
+
+        // A namespace that the snapshot lacks still has the label with its name.
         let namespace = pod.namespace();
         let implicit = OnceCell::new();
-        let labels = || match self.namespaces.get(namespace) {
-            Some(labels) => Some(&**labels),
-            None => Some(implicit.get_or_init(|| BTreeMap::from([name_label(namespace)]))),
-        };
-        !(query.only_staying && pod.is_terminating())
-            && query.terms.iter().all(|term| term.matches(namespace, pod.labels(), labels))
+        query.terms.iter().all(|term| {
+            term.matches(namespace, pod.labels(), || match self.namespaces.get(namespace) {
+                Some(labels) => Some(&**labels),
+                None => Some(implicit.get_or_init(|| BTreeMap::from([name_label(namespace)]))),
+            })
+        })
     }
 
     /// Returns the per-domain pod counts for `key`, if the snapshot maintains them.
@@ -151,10 +157,10 @@ impl Snapshot {
     /// Returns the pod count of each topology domain for `key`, in no particular order. The snapshot must
     /// maintain these counts.
     pub(crate) fn domain_counts(&self, key: &TallyKey) -> Vec<i64> {
-        let tally = self.tallies.ids.get(key).and_then(|id| self.tallies.get(*id));
-        let Some((tally, topology)) = tally.and_then(|t| Some((t, self.topologies.get(t.topology)?))) else {
+        let Some(tally) = self.tallies.ids.get(key).and_then(|id| self.tallies.get(*id)) else {
             return Vec::new();
         };
+        let Some(topology) = self.topologies.get(tally.topology) else { return Vec::new() };
         topology.values.ids_in_use().map(|slot| tally.counts.at(slot as usize)).collect()
     }
 
@@ -182,15 +188,15 @@ impl Snapshot {
     ) -> Vec<WeightedDomainSums> {
         let mut sums = Vec::new();
         for (_, tally) in self.tallies.candidates(pod) {
-            let factor = if tally.total == 0 && tally.key.role != TopologyCountKind::Inclined {
-                0
-            } else {
-                factor(tally.key.role)
-            };
-            if factor != 0
-                && tally.key.role != TopologyCountKind::Matching
-                && self.query_matches(&tally.key.query, pod)
-            {
+            // Preferred terms of opposite signs may cancel out in the total, but not in each domain.
+            let role = tally.key.role;
+            let is_empty = tally.total == 0 && role != TopologyCountKind::Inclined;
+            if is_empty || role == TopologyCountKind::Matching {
+                continue;
+            }
+
+            let factor = factor(role);
+            if factor != 0 && self.query_matches(&tally.key.query, pod) {
                 self.add_to(&mut sums, tally, factor);
             }
         }
@@ -237,6 +243,7 @@ impl Snapshot {
             }
             return id;
         }
+
         let topology = self.acquire_topology(&key.topology);
         let mut tally = PodDomainCounter {
             key: key.clone(),
@@ -245,15 +252,19 @@ impl Snapshot {
             counts: ChunkedCowVec::default(),
             total: 0,
         };
+        // The other kinds count the pods that hold the counter, and there are none yet.
         if key.role == TopologyCountKind::Matching {
             self.count_from_scratch(&mut tally);
         }
+
         let fresh = u32::try_from(self.tallies.all.len()).unwrap_or(u32::MAX);
         let id = self.tallies.free.pop().unwrap_or(fresh);
         *self.tallies.all.make_mut(id as usize) = Some(Arc::new(tally));
         self.tallies.ids.insert(key.clone(), id);
         self.tallies.index.insert(key.query.required_labels(), id);
-        self.tallies.namespace_selector_count += usize::from(key.query.has_namespace_selector());
+        if key.query.has_namespace_selector() {
+            self.tallies.namespace_selector_count += 1;
+        }
         id
     }
 
@@ -286,12 +297,15 @@ impl Snapshot {
             }
             return;
         }
+
         let key = slot.key.clone();
         let topology = slot.topology;
         *self.tallies.all.make_mut(id as usize) = None;
         self.tallies.ids.remove(&key);
         self.tallies.index.remove(key.query.required_labels(), &id);
-        self.tallies.namespace_selector_count -= usize::from(key.query.has_namespace_selector());
+        if key.query.has_namespace_selector() {
+            self.tallies.namespace_selector_count -= 1;
+        }
         self.tallies.free.push(id);
         self.release_topology(topology);
     }
@@ -307,32 +321,40 @@ impl Snapshot {
             })
             .map(|(id, _)| id)
             .collect();
-        let own = own.iter().filter(|(_, weight)| *weight != 0).copied();
-        for (id, weight) in matching.into_iter().map(|id| (id, 1)).chain(own) {
-            let Some(topology) = self.tallies.get(id).map(|tally| tally.topology) else { continue };
-            let Some(slot) = self.topologies.get(topology).and_then(|topology| topology.domain_of(node))
-            else {
-                continue;
-            };
-            if let Some(tally) = self.tallies.all.make_mut(id as usize) {
-                let tally = Arc::make_mut(tally);
-                *tally.counts.make_mut(slot) += weight * sign;
-                tally.total += weight * sign;
-            }
+        for id in matching {
+            self.add_to_tally(id, node, sign);
+        }
+        for (id, weight) in own.iter().filter(|(_, weight)| *weight != 0) {
+            self.add_to_tally(*id, node, weight * sign);
+        }
+    }
+
+    /// Adds `change` to a counter in the domain of `node`, if the node has the topology key.
+    fn add_to_tally(&mut self, id: u32, node: NodeId, change: i64) {
+        let Some(tally) = self.tallies.get(id) else { return };
+        let Some(slot) = self.topologies.get(tally.topology).and_then(|topology| topology.domain_of(node))
+        else {
+            return;
+        };
+        if let Some(tally) = self.tallies.all.make_mut(id as usize) {
+            let tally = Arc::make_mut(tally);
+            *tally.counts.make_mut(slot) += change;
+            tally.total += change;
         }
     }
 
     /// Removes the pods of `nodes` from the per-domain counters, applies `change`, and adds them back.
     pub(super) fn with_recount(&mut self, nodes: &[NodeId], change: impl FnOnce(&mut Self)) {
-        let pods: Vec<_> = nodes
-            .iter()
-            .flat_map(|node| self.pods.get(node.index()).into_iter().flat_map(|pods| pods.iter()))
-            .filter_map(|pod| self.pods_by_key.get(&pod.key))
-            .map(|assigned| (assigned.node, Arc::clone(&assigned.pod), Arc::clone(&assigned.tally_refs)))
-            .collect();
-        pods.iter().for_each(|(node, pod, holds)| self.tally_pod(*node, pod, holds, -1));
+        let pods = nodes.iter().flat_map(|node| self.view(*node).pods());
+        let pods: Vec<_> = pods.filter_map(|pod| self.pods_by_key.get(&pod.key)).cloned().collect();
+
+        for assigned in &pods {
+            self.tally_pod(assigned.node, &assigned.pod, &assigned.tally_refs, -1);
+        }
         change(self);
-        pods.iter().for_each(|(node, pod, holds)| self.tally_pod(*node, pod, holds, 1));
+        for assigned in &pods {
+            self.tally_pod(assigned.node, &assigned.pod, &assigned.tally_refs, 1);
+        }
     }
 
     /// Adds or replaces a namespace's labels, for matching namespace selectors. The label
@@ -360,16 +382,14 @@ impl Snapshot {
     }
 
     fn change_namespace(&mut self, name: &str, change: impl FnOnce(&mut Self)) {
-        let has_namespace = |pods: &Vec<Arc<PodInfo>>| pods.iter().any(|pod| pod.namespace() == name);
         let mut nodes = Vec::new();
         // Unless some term has a `namespaceSelector`, no pod count depends on namespace labels.
         if self.tallies.namespace_selector_count > 0 {
-            let indices = 0..self.infos.len();
-            nodes.extend(
-                indices
-                    .filter(|index| self.pods.get(*index).is_some_and(|pods| has_namespace(pods)))
-                    .map(|index| NodeId(u32::try_from(index).unwrap_or(u32::MAX))),
-            );
+            for node in (0..).take(self.slot_bound()).map(NodeId) {
+                if self.view(node).pods().iter().any(|pod| pod.namespace() == name) {
+                    nodes.push(node);
+                }
+            }
         }
         self.with_recount(&nodes, change);
     }

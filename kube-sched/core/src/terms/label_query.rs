@@ -20,32 +20,28 @@ enum LabelRequirement {
 impl LabelRequirement {
     fn parse(requirement: &LabelSelectorRequirement) -> Option<Self> {
         let key = requirement.key.as_str().into();
-        let values = || {
-            let mut values: Vec<Arc<str>> =
-                requirement.values.iter().flatten().map(|value| value.as_str().into()).collect();
-            values.sort_unstable();
-            values.dedup();
-            values
-        };
-        Some(match requirement.operator.as_str() {
-            "In" => Self::In(key, values()),
-            "NotIn" => Self::NotIn(key, values()),
-            "Exists" => Self::Exists(key),
-            "DoesNotExist" => Self::Absent(key),
-            _ => return None,
-        })
+        let mut values: Vec<Arc<str>> =
+            requirement.values.iter().flatten().map(|value| value.as_str().into()).collect();
+        values.sort_unstable();
+        values.dedup();
+
+        match requirement.operator.as_str() {
+            "In" => Some(Self::In(key, values)),
+            "NotIn" => Some(Self::NotIn(key, values)),
+            "Exists" => Some(Self::Exists(key)),
+            "DoesNotExist" => Some(Self::Absent(key)),
+            _ => None,
+        }
     }
 
     fn matches(&self, labels: Option<&LabelMap>) -> bool {
-        let value = |key: &str| labels.and_then(|labels| labels.get(key)).map(String::as_str);
-        let has = |key: &str, values: &[Arc<str>]| {
-            value(key).is_some_and(|value| values.iter().any(|other| **other == *value))
-        };
-        match self {
-            Self::In(key, values) => has(key, values),
-            Self::NotIn(key, values) => !has(key, values),
-            Self::Exists(key) => value(key).is_some(),
-            Self::Absent(key) => value(key).is_none(),
+        let (Self::In(key, _) | Self::NotIn(key, _) | Self::Exists(key) | Self::Absent(key)) = self;
+        let value = labels.and_then(|labels| labels.get(&**key));
+        match (self, value) {
+            (Self::In(_, values), Some(value)) => values.iter().any(|other| **other == **value),
+            (Self::NotIn(_, values), Some(value)) => values.iter().all(|other| **other != **value),
+            (Self::Exists(_), Some(_)) | (Self::NotIn(..) | Self::Absent(_), None) => true,
+            (Self::Absent(_), Some(_)) | (Self::In(..) | Self::Exists(_), None) => false,
         }
     }
 }
@@ -60,11 +56,13 @@ impl LabelQuery {
     #[must_use]
     pub(crate) fn parse(selector: Option<&LabelSelector>) -> Option<Self> {
         let selector = selector?;
-        let equal = selector.match_labels.iter().flatten();
-        let equal = equal
-            .map(|(key, value)| Some(LabelRequirement::In(key.as_str().into(), vec![value.as_str().into()])));
-        let rest = selector.match_expressions.iter().flatten().map(LabelRequirement::parse);
-        let mut query = Self(equal.chain(rest).collect::<Option<_>>()?);
+        let mut query = Self::default();
+        for (key, value) in selector.match_labels.iter().flatten() {
+            query.0.push(LabelRequirement::In(key.as_str().into(), vec![value.as_str().into()]));
+        }
+        for expression in selector.match_expressions.iter().flatten() {
+            query.0.push(LabelRequirement::parse(expression)?);
+        }
         query.normalize();
         Some(query)
     }
@@ -89,20 +87,22 @@ impl LabelQuery {
     pub(crate) fn with_keys(mut self, keys: &[String], labels: Option<&LabelMap>, same: bool) -> Self {
         for key in keys {
             let Some(value) = labels.and_then(|labels| labels.get(key)) else { continue };
-            let named = |requirement: &LabelRequirement| match requirement {
+            let has_key = self.0.iter().any(|requirement| match requirement {
                 LabelRequirement::In(other, _) => same && **other == **key,
                 LabelRequirement::NotIn(other, _) => !same && **other == **key,
                 _ => false,
-            };
-            if !self.0.iter().any(named) {
-                let key = key.as_str().into();
-                let values = vec![value.as_str().into()];
-                self.0.push(if same {
-                    LabelRequirement::In(key, values)
-                } else {
-                    LabelRequirement::NotIn(key, values)
-                });
+            });
+            if has_key {
+                continue;
             }
+
+            let key = key.as_str().into();
+            let values = vec![value.as_str().into()];
+            self.0.push(if same {
+                LabelRequirement::In(key, values)
+            } else {
+                LabelRequirement::NotIn(key, values)
+            });
         }
         self.normalize();
         self

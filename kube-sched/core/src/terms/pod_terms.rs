@@ -74,6 +74,16 @@ pub(crate) enum NodeInclusionPolicy {
     Ignore,
 }
 
+impl NodeInclusionPolicy {
+    fn parse(text: Option<&str>) -> Option<Self> {
+        match text? {
+            "Honor" => Some(Self::Honor),
+            "Ignore" => Some(Self::Ignore),
+            _ => None,
+        }
+    }
+}
+
 /// A topology spread constraint.
 #[doc(alias = "TopologySpreadConstraint")]
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,11 +115,6 @@ impl SpreadConstraint {
         query: Option<LabelQuery>,
         itself: bool,
     ) -> Self {
-        let policy = |text: Option<&str>, default| match text {
-            Some("Honor") => NodeInclusionPolicy::Honor,
-            Some("Ignore") => NodeInclusionPolicy::Ignore,
-            _ => default,
-        };
         Self {
             query: spread_query(namespace, query),
             itself,
@@ -117,8 +122,10 @@ impl SpreadConstraint {
             max_skew: constraint.max_skew.into(),
             hard: constraint.when_unsatisfiable == "DoNotSchedule",
             min_domains: constraint.min_domains.unwrap_or(1).into(),
-            node_affinity: policy(constraint.node_affinity_policy.as_deref(), NodeInclusionPolicy::Honor),
-            node_taints: policy(constraint.node_taints_policy.as_deref(), NodeInclusionPolicy::Ignore),
+            node_affinity: NodeInclusionPolicy::parse(constraint.node_affinity_policy.as_deref())
+                .unwrap_or(NodeInclusionPolicy::Honor),
+            node_taints: NodeInclusionPolicy::parse(constraint.node_taints_policy.as_deref())
+                .unwrap_or(NodeInclusionPolicy::Ignore),
         }
     }
 
@@ -187,18 +194,16 @@ impl PodTerms {
             terms.add_constraint(pod, constraint);
         }
         terms.tallies = terms.required_tallies();
-        (!terms.tallies.is_empty()).then_some(terms)
+        if terms.tallies.is_empty() { None } else { Some(terms) }
     }
 
     /// Returns the keys of the per-domain pod counts for checking required affinity, one for each term's
     /// topology key.
     pub(crate) fn company_tallies(&self) -> impl Iterator<Item = TallyKey> {
-        let tally = |query: &Arc<PodQuery>, term: &AffinityTerm| TallyKey {
-            query: Arc::clone(query),
-            topology: Arc::clone(&term.topology),
-            role: TopologyCountKind::Matching,
-        };
-        self.company.iter().flat_map(move |query| self.affinity.iter().map(move |term| tally(query, term)))
+        self.affinity.iter().filter_map(|term| {
+            let query = Arc::clone(self.company.as_ref()?);
+            Some(TallyKey { query, topology: Arc::clone(&term.topology), role: TopologyCountKind::Matching })
+        })
     }
 
     fn add_constraint(&mut self, pod: &Pod, constraint: &TopologySpreadConstraint) {
@@ -252,61 +257,60 @@ fn namespace_of(pod: &Pod) -> &str {
 }
 
 fn parse_affinity(pod: &Pod, affinity: &Affinity) -> PodTerms {
-    let pod_affinity = affinity.pod_affinity.as_ref();
-    let anti_affinity = affinity.pod_anti_affinity.as_ref();
-    let required = |terms: Option<&Vec<PodAffinityTerm>>| {
-        terms.into_iter().flatten().map(|term| parse(pod, term)).collect()
-    };
-    let weighted = |terms: Option<&Vec<WeightedPodAffinityTerm>>, sign: i64| {
-        let parse = |term: &WeightedPodAffinityTerm| WeightedTerm {
-            term: parse(pod, &term.pod_affinity_term),
-            weight: i64::from(term.weight) * sign,
-        };
-        terms.into_iter().flatten().map(parse).filter(|term| term.weight != 0).collect::<Vec<_>>()
-    };
-    let affinity: Vec<AffinityTerm> =
-        required(pod_affinity.and_then(|a| a.required_during_scheduling_ignored_during_execution.as_ref()));
-    let mut preferred = weighted(
-        pod_affinity.and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_ref()),
-        1,
-    );
-    preferred.extend(weighted(
-        anti_affinity.and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_ref()),
-        -1,
-    ));
-    let company = (!affinity.is_empty()).then(|| {
-        let mut terms: Vec<_> = affinity.iter().flat_map(|term| term.query.terms.iter().cloned()).collect();
-        terms.sort_unstable();
-        terms.dedup();
-        Arc::new(PodQuery { terms, only_staying: false })
-    });
-    PodTerms {
-        company,
-        affinity,
-        anti_affinity: required(
-            anti_affinity.and_then(|a| a.required_during_scheduling_ignored_during_execution.as_ref()),
-        ),
-        preferred,
-        ..PodTerms::default()
+    let mut terms = PodTerms::default();
+    if let Some(attraction) = &affinity.pod_affinity {
+        terms.affinity =
+            parse_required(pod, attraction.required_during_scheduling_ignored_during_execution.as_deref());
+        terms.preferred =
+            parse_preferred(pod, attraction.preferred_during_scheduling_ignored_during_execution.as_deref());
     }
+    if let Some(repulsion) = &affinity.pod_anti_affinity {
+        terms.anti_affinity =
+            parse_required(pod, repulsion.required_during_scheduling_ignored_during_execution.as_deref());
+        for preferred in
+            parse_preferred(pod, repulsion.preferred_during_scheduling_ignored_during_execution.as_deref())
+        {
+            terms.preferred.push(WeightedTerm { weight: -preferred.weight, ..preferred });
+        }
+    }
+
+    // As in upstream, required affinity counts only the pods that match all of its terms.
+    if !terms.affinity.is_empty() {
+        let mut selectors: Vec<_> =
+            terms.affinity.iter().flat_map(|term| term.query.terms.iter().cloned()).collect();
+        selectors.sort_unstable();
+        selectors.dedup();
+        terms.company = Some(Arc::new(PodQuery { terms: selectors, only_staying: false }));
+    }
+    terms
+}
+
+fn parse_required(pod: &Pod, terms: Option<&[PodAffinityTerm]>) -> Vec<AffinityTerm> {
+    terms.unwrap_or_default().iter().map(|term| parse(pod, term)).collect()
+}
+
+fn parse_preferred(pod: &Pod, terms: Option<&[WeightedPodAffinityTerm]>) -> Vec<WeightedTerm> {
+    let weighted = terms.unwrap_or_default().iter().filter(|term| term.weight != 0);
+    weighted
+        .map(|term| WeightedTerm { term: parse(pod, &term.pod_affinity_term), weight: term.weight.into() })
+        .collect()
 }
 
 fn parse(pod: &Pod, term: &PodAffinityTerm) -> AffinityTerm {
     let labels = pod.metadata.labels.as_ref();
-    let keys = |keys: &Option<Vec<String>>| keys.clone().unwrap_or_default();
-    let query = LabelQuery::parse(term.label_selector.as_ref()).map(|query| {
-        query.with_keys(&keys(&term.match_label_keys), labels, true).with_keys(
-            &keys(&term.mismatch_label_keys),
-            labels,
-            false,
-        )
-    });
+    let match_keys = term.match_label_keys.as_deref().unwrap_or_default();
+    let mismatch_keys = term.mismatch_label_keys.as_deref().unwrap_or_default();
+    let query = LabelQuery::parse(term.label_selector.as_ref())
+        .map(|query| query.with_keys(match_keys, labels, true).with_keys(mismatch_keys, labels, false));
+
+    // A term that names no namespace in either way means the pod's own.
     let mut namespaces: Vec<Arc<str>> =
         term.namespaces.iter().flatten().map(|name| name.as_str().into()).collect();
     if namespaces.is_empty() && term.namespace_selector.is_none() {
         namespaces.push(namespace_of(pod).into());
     }
     namespaces.sort_unstable();
+
     let namespace_query = LabelQuery::parse(term.namespace_selector.as_ref());
     let pod_term = NamespacedPodSelector { namespaces, namespace_query, labels: query };
     AffinityTerm {

@@ -22,8 +22,7 @@ fn decode_error(plugin: &str, reason: String) -> Error {
 
 /// Returns `Error::PluginArgs` if there are any validation errors.
 pub(super) fn errors_to_result(plugin: &str, errors: FieldErrors) -> Result<(), Error> {
-    let to_error = |errors| Error::PluginArgs { plugin: plugin.to_owned(), complaints: errors };
-    errors.into_result().map_err(to_error)
+    errors.into_result().map_err(|complaints| Error::PluginArgs { plugin: plugin.to_owned(), complaints })
 }
 
 /// Decodes arguments strictly: a field that is not in `fields` is rejected rather than silently ignored.
@@ -36,10 +35,10 @@ pub(super) fn decode<T: DeserializeOwned + Default>(
         return Ok(T::default());
     }
     let object = args.as_object().ok_or_else(|| decode_error(plugin, "not an object".to_owned()))?;
-    let is_known =
-        |field: &&String| matches!(field.as_str(), "apiVersion" | "kind") || fields.contains(&field.as_str());
-    if let Some(field) = object.keys().find(|field| !is_known(field)) {
-        return Err(decode_error(plugin, format!("strict decoding error: unknown field {field:?}")));
+    for field in object.keys() {
+        if !matches!(field.as_str(), "apiVersion" | "kind") && !fields.contains(&field.as_str()) {
+            return Err(decode_error(plugin, format!("strict decoding error: unknown field {field:?}")));
+        }
     }
     T::deserialize(args).map_err(|error| decode_error(plugin, error.to_string()))
 }

@@ -25,18 +25,28 @@ pub(in crate::plugins) fn check_shape(
     errors: &mut FieldErrors,
 ) {
     if shape.is_empty() {
-        return errors.required(path, "at least one point must be specified");
+        errors.required(path, "at least one point must be specified");
+        return;
     }
-    let unsorted = shape.windows(2).position(|pair| pair[0].utilization >= pair[1].utilization);
-    if let Some((index, point)) = unsorted.and_then(|before| Some((before + 1, shape.get(before + 1)?))) {
+
+    // Only the first point that is out of order is reported.
+    if let Some(index) =
+        (1..shape.len()).find(|&index| shape[index - 1].utilization >= shape[index].utilization)
+    {
         let field = format!("{path}[{index}].utilization");
-        errors.invalid(field, point.utilization, "values must be sorted in increasing order");
+        errors.invalid(field, shape[index].utilization, "values must be sorted in increasing order");
     }
-    for (index, UtilizationShapePoint { utilization, score }) in shape.iter().enumerate() {
-        for (name, value, max) in [("utilization", *utilization, 100), ("score", *score, 10)] {
-            let reason = format_args!("not in valid range [0, {max}]");
-            let is_invalid = !(0..=max).contains(&value);
-            errors.invalid_if(is_invalid, format_args!("{path}[{index}].{name}"), value, reason);
+
+    for (index, point) in shape.iter().enumerate() {
+        if !(0..=100).contains(&point.utilization) {
+            errors.invalid(
+                format_args!("{path}[{index}].utilization"),
+                point.utilization,
+                "not in valid range [0, 100]",
+            );
+        }
+        if !(0..=10).contains(&point.score) {
+            errors.invalid(format_args!("{path}[{index}].score"), point.score, "not in valid range [0, 10]");
         }
     }
 }

@@ -20,6 +20,8 @@ use crate::plugins::args::{decode, errors_to_result};
 const COST_PER_SECOND: u64 = 20_000_000;
 /// The default `filterTimeout` in seconds, as in upstream.
 const DEFAULT_FILTER_TIMEOUT_SECS: u64 = 10;
+/// The default `bindingTimeout`, as in upstream.
+const DEFAULT_BINDING_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The feature gates that `featureGates` accepts.
 const FEATURE_GATES: [&str; 2] = ["DRADeviceTaints", "DRAPartitionableDevices"];
@@ -90,7 +92,7 @@ impl Default for DynamicResources {
         Self {
             features: DeviceFeatures { device_taints: true, partitionable_devices: true },
             budget: DEFAULT_FILTER_TIMEOUT_SECS * COST_PER_SECOND,
-            binding_timeout: Duration::from_secs(600),
+            binding_timeout: DEFAULT_BINDING_TIMEOUT,
             selectors: Arc::new(SelectorCache::new(Arc::new(BuiltinSelectors))),
         }
     }

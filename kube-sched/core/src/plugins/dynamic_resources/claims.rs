@@ -5,6 +5,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::PodResourceClaim;
 use k8s_openapi::api::resource::v1::{AllocationResult, DeviceRequestAllocationResult, ResourceClaim};
 
+use crate::framework::{Reason, Status};
 use crate::pod::PodInfo;
 use crate::snapshot::Devices;
 
@@ -17,6 +18,27 @@ struct ClaimReference {
     owned: bool,
 }
 
+/// The reasons why a pod's claims make it unschedulable, worded as upstream's.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ClaimError {
+    #[error("pod \"{pod}\": ResourceClaim not created yet")]
+    NotCreated { pod: Arc<str> },
+    #[error("pod \"{pod}\", spec.resourceClaim {entry:?}: none of the supported fields are set")]
+    NoSource { pod: Arc<str>, entry: String },
+    #[error("could not find resource claim {key:?}")]
+    NotFound { key: String },
+    #[error("resourceclaim {name:?} is being deleted")]
+    Deleting { name: String },
+    #[error("ResourceClaim {key} was not created for pod {pod} (pod is not owner)")]
+    NotOwned { key: String, pod: Arc<str> },
+}
+
+impl From<ClaimError> for Status {
+    fn from(error: ClaimError) -> Self {
+        Self::unresolvable(Reason::device(error.to_string()))
+    }
+}
+
 fn references(pod: &PodInfo) -> &[PodResourceClaim] {
     pod.spec().and_then(|spec| spec.resource_claims.as_deref()).unwrap_or_default()
 }
@@ -27,26 +49,26 @@ pub(super) fn has_claims(pod: &PodInfo) -> bool {
 }
 
 /// Resolves an entry of `spec.resourceClaims`; `None` if the pod's status says that no claim is needed.
-fn resolve_reference(pod: &PodInfo, reference: &PodResourceClaim) -> Result<Option<ClaimReference>, String> {
-    let to_reference =
-        |name: &str, owned| Some(ClaimReference { key: format!("{}/{name}", pod.namespace()), owned });
-    match (&reference.resource_claim_name, &reference.resource_claim_template_name) {
-        (Some(name), _) => Ok(to_reference(name, false)),
-        (None, Some(_)) => {
-            let status = pod.status.as_ref().and_then(|status| status.resource_claim_statuses.as_deref());
-            let generated = status.unwrap_or_default().iter().find(|status| status.name == reference.name);
-            match generated {
-                Some(status) => {
-                    Ok(status.resource_claim_name.as_deref().and_then(|name| to_reference(name, true)))
-                }
-                None => Err(format!("pod \"{}\": ResourceClaim not created yet", pod.key)),
-            }
-        }
-        (None, None) => Err(format!(
-            "pod \"{}\", spec.resourceClaim {:?}: none of the supported fields are set",
-            pod.key, reference.name
-        )),
+fn resolve_reference(
+    pod: &PodInfo,
+    reference: &PodResourceClaim,
+) -> Result<Option<ClaimReference>, ClaimError> {
+    let namespace = pod.namespace();
+    if let Some(name) = &reference.resource_claim_name {
+        return Ok(Some(ClaimReference { key: format!("{namespace}/{name}"), owned: false }));
     }
+    if reference.resource_claim_template_name.is_none() {
+        return Err(ClaimError::NoSource { pod: pod.key.clone(), entry: reference.name.clone() });
+    }
+
+    // The controller that generates a claim from its template records the name in the pod's status.
+    let statuses = pod.status.as_ref().and_then(|status| status.resource_claim_statuses.as_deref());
+    let Some(status) = statuses.unwrap_or_default().iter().find(|status| status.name == reference.name)
+    else {
+        return Err(ClaimError::NotCreated { pod: pod.key.clone() });
+    };
+    let Some(name) = &status.resource_claim_name else { return Ok(None) };
+    Ok(Some(ClaimReference { key: format!("{namespace}/{name}"), owned: true }))
 }
 
 /// Whether the pod uses the claim `namespace/name`.
@@ -59,21 +81,17 @@ pub(super) fn uses(pod: &PodInfo, claim: &str) -> bool {
 pub(super) fn pod_claims<'a>(
     pod: &PodInfo,
     devices: &'a Devices,
-) -> Result<Vec<&'a Arc<ResourceClaim>>, String> {
+) -> Result<Vec<&'a Arc<ResourceClaim>>, ClaimError> {
     let mut claims = Vec::new();
     for reference in references(pod) {
         let Some(ClaimReference { key, owned }) = resolve_reference(pod, reference)? else { continue };
-        let claim = devices.claim(&key).ok_or_else(|| format!("could not find resource claim {key:?}"))?;
-        let name = key.rsplit('/').next().unwrap_or_default();
+        let Some(claim) = devices.claim(&key) else { return Err(ClaimError::NotFound { key }) };
         if claim.metadata.deletion_timestamp.is_some() {
-            return Err(format!("resourceclaim {name:?} is being deleted"));
+            return Err(ClaimError::Deleting { name: key.rsplit('/').next().unwrap_or_default().to_owned() });
         }
         let mut owners = claim.metadata.owner_references.iter().flatten();
         if owned && !owners.any(|owner| owner.controller == Some(true) && *owner.uid == *pod.uid) {
-            return Err(format!(
-                "ResourceClaim {key} was not created for pod {} (pod is not owner)",
-                pod.key
-            ));
+            return Err(ClaimError::NotOwned { key, pod: pod.key.clone() });
         }
         claims.push(claim);
     }
@@ -92,8 +110,7 @@ pub(super) fn results(allocation: &AllocationResult) -> impl Iterator<Item = &De
 
 /// Whether any allocated device has binding conditions.
 pub(super) fn has_binding_conditions(allocation: Option<&AllocationResult>) -> bool {
-    allocation
-        .into_iter()
-        .flat_map(results)
-        .any(|result| result.binding_conditions.iter().flatten().count() > 0)
+    let Some(allocation) = allocation else { return false };
+    results(allocation)
+        .any(|result| result.binding_conditions.as_ref().is_some_and(|names| !names.is_empty()))
 }

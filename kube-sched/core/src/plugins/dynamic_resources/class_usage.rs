@@ -38,11 +38,14 @@ impl<'a> ClassDevices<'a> {
                 let is_per_device = slice.reachable == DeviceNodeAccess::PerDevice;
                 let is_accessible = slice.reachable.is_reachable_from(node);
                 for device in &slice.devices {
-                    if (is_accessible || is_per_device && device.reachable.is_reachable_from(node))
-                        && self.selects(device)?
-                    {
-                        total += 1;
-                        allocated += i64::from(taken.is_some_and(|taken| taken.contains_key(&device.name)));
+                    let is_reachable =
+                        is_accessible || (is_per_device && device.reachable.is_reachable_from(node));
+                    if !is_reachable || !self.selects(device)? {
+                        continue;
+                    }
+                    total += 1;
+                    if taken.is_some_and(|taken| taken.contains_key(&device.name)) {
+                        allocated += 1;
                     }
                 }
             }

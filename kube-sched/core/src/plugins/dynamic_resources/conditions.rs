@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::resource::v1::ResourceClaim;
+use k8s_openapi::api::resource::v1::{DeviceRequestAllocationResult, ResourceClaim};
 use kube::Client;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -13,28 +13,44 @@ use crate::pod::PodInfo;
 use crate::request::{UntypedApi, decode};
 use crate::snapshot::{PlannedClaim, allocation, claim_key};
 
-/// The minimum and maximum interval for polling a claim.
-const POLL_INTERVAL_RANGE: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Whether all binding conditions are met. Fails if the claim was deallocated or a binding failure condition
-/// is true.
-fn is_ready(claim: &ResourceClaim) -> Result<bool, &'static str> {
-    let mut is_ready = true;
-    for result in results(allocation(claim).ok_or("got deallocated in the meantime")?) {
-        let reported = claim.status.iter().flat_map(|status| status.devices.iter().flatten());
-        let own = reported.filter(|one| {
-            (&one.driver, &one.pool, &one.device, &one.share_id)
-                == (&result.driver, &result.pool, &result.device, &result.share_id)
-        });
-        let conditions = own.flat_map(|one| one.conditions.iter().flatten());
-        let is_true =
-            |name: &String| conditions.clone().any(|one| one.type_ == *name && one.status == "True");
-        if result.binding_failure_conditions.iter().flatten().any(is_true) {
-            return Err("failed to bind");
+/// The state of a claim's binding conditions.
+enum Readiness {
+    Ready,
+    Waiting,
+    Deallocated,
+    /// A binding failure condition is true.
+    Failed,
+}
+
+fn readiness(claim: &ResourceClaim) -> Readiness {
+    let Some(allocation) = allocation(claim) else { return Readiness::Deallocated };
+
+    let mut readiness = Readiness::Ready;
+    for result in results(allocation) {
+        if result.binding_failure_conditions.iter().flatten().any(|name| is_true(claim, result, name)) {
+            return Readiness::Failed;
         }
-        is_ready &= result.binding_conditions.iter().flatten().all(is_true);
+        if !result.binding_conditions.iter().flatten().all(|name| is_true(claim, result, name)) {
+            readiness = Readiness::Waiting;
+        }
     }
-    Ok(is_ready)
+    readiness
+}
+
+/// Whether the driver reports the condition `name` as true for an allocated device.
+fn is_true(claim: &ResourceClaim, result: &DeviceRequestAllocationResult, name: &str) -> bool {
+    let reported = claim.status.as_ref().and_then(|status| status.devices.as_deref()).unwrap_or_default();
+    let of_device = reported.iter().filter(|status| {
+        status.driver == result.driver
+            && status.pool == result.pool
+            && status.device == result.device
+            && status.share_id == result.share_id
+    });
+    let mut conditions = of_device.flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == name && condition.status == "True")
 }
 
 /// Waits until a claim's binding conditions are met. On failure or timeout it removes the pod from the
@@ -48,6 +64,7 @@ pub(super) async fn wait_until_met(
     if !has_binding_conditions(planned.allocation.as_ref().or(allocation(&planned.claim))) {
         return Ok(());
     }
+
     let key = claim_key(&planned.claim);
     let claims = UntypedApi::device_claims(client, pod.namespace());
     let start = Instant::now();
@@ -55,15 +72,17 @@ pub(super) async fn wait_until_met(
     let failed = |error| Error::from_api(&key, error);
     loop {
         let claim = claims.get(name).await.and_then(|text| decode::<ResourceClaim>(&text)).map_err(failed)?;
-        let reason = match is_ready(&claim) {
-            Ok(true) => return Ok(()),
-            Ok(false) if Instant::now() < deadline => {
-                sleep((start.elapsed() / 2).clamp(POLL_INTERVAL_RANGE[0], POLL_INTERVAL_RANGE[1])).await;
+        let reason = match readiness(&claim) {
+            Readiness::Ready => return Ok(()),
+            Readiness::Waiting if Instant::now() < deadline => {
+                sleep((start.elapsed() / 2).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
                 continue;
             }
-            Ok(false) => "binding timeout",
-            Err(reason) => reason,
+            Readiness::Waiting => "binding timeout",
+            Readiness::Deallocated => "got deallocated in the meantime",
+            Readiness::Failed => "failed to bind",
         };
+
         claims.merge_patch_status(name, release_patch(&claim, pod)).await.map_err(failed)?;
         return Err(Error::Claims(format!("claim {key} {reason}")));
     }
@@ -73,9 +92,10 @@ pub(super) async fn wait_until_met(
 fn release_patch(claim: &ResourceClaim, pod: &PodInfo) -> serde_json::Value {
     let reserved = claim.status.iter().flat_map(|status| status.reserved_for.iter().flatten());
     let others: Vec<_> = reserved.filter(|consumer| *consumer.uid != *pod.uid).collect();
-    let status = match others.is_empty() {
-        true => json!({"allocation": null, "devices": null, "reservedFor": null}),
-        false => json!({"reservedFor": others}),
+    let status = if others.is_empty() {
+        json!({"allocation": null, "devices": null, "reservedFor": null})
+    } else {
+        json!({"reservedFor": others})
     };
     json!({"metadata": {"resourceVersion": claim.metadata.resource_version}, "status": status})
 }

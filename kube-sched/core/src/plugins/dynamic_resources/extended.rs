@@ -45,13 +45,17 @@ fn claim_name(pod: &PodInfo) -> String {
 
 /// Returns the `namespace/name` key of the pod's claim, or `None` if the pod requests no extended resources.
 pub(super) fn claim_key_of(pod: &PodInfo) -> Option<String> {
-    (!pod.requests.extended.is_empty()).then(|| format!("{}/{}", pod.namespace(), claim_name(pod)))
+    if pod.requests.extended.is_empty() {
+        return None;
+    }
+    Some(format!("{}/{}", pod.namespace(), claim_name(pod)))
 }
 
 /// Returns the claim that an earlier, failed attempt to bind the pod has left behind.
 pub(super) fn stale_claim<'a>(snapshot: &'a Snapshot, pod: &PodInfo) -> Option<&'a Arc<ResourceClaim>> {
     let claim = snapshot.devices().claim(&claim_key_of(pod)?)?;
-    extended_claim_owner(claim).filter(|(_, uid)| *uid == &*pod.uid).map(|_| claim)
+    let (_, owner_uid) = extended_claim_owner(claim)?;
+    if owner_uid == &*pod.uid { Some(claim) } else { None }
 }
 
 /// The ResourceClaim for a pod's extended resources on one node, and the pod status that refers to it.
@@ -65,14 +69,15 @@ impl ExtendedResourceClaim {
     /// Returns `None` if the node advertises all the resources itself.
     pub(super) fn for_node(snapshot: &Snapshot, pod: &PodInfo, node: &NodeInfo) -> Option<Self> {
         let mut requests = DeviceRequests::default();
-        for (resource, class) in
-            from_classes(snapshot, pod).filter(|(name, _)| node.allocatable.get(name) == 0)
-        {
-            requests.add_resource(&container_needs(pod, resource), resource, class);
+        for (resource, class) in from_classes(snapshot, pod) {
+            if node.allocatable.get(resource) == 0 {
+                requests.add_resource(&container_needs(pod, resource), resource, class);
+            }
         }
         if requests.mappings.is_empty() {
             return None;
         }
+
         let devices = DeviceClaim {
             requests: Some(requests.by_name.into_values().collect()),
             ..DeviceClaim::default()
@@ -112,17 +117,26 @@ struct ContainerNeed<'a> {
 fn container_needs<'a>(pod: &'a PodInfo, resource: &str) -> Vec<ContainerNeed<'a>> {
     let Some(spec) = pod.spec() else { return Vec::new() };
     let init = spec.init_containers.as_deref().unwrap_or_default();
-    let need = |(index, container): (usize, &'a Container)| {
-        let requests = container.resources.as_ref()?.requests.as_ref()?;
-        let (position, (_, amount)) = requests.iter().enumerate().find(|(_, (name, _))| *name == resource)?;
-        Some(ContainerNeed {
+
+    let mut needs = Vec::new();
+    for (index, container) in init.iter().chain(&spec.containers).enumerate() {
+        let Some((position, count)) = find_request(container, resource) else { continue };
+        needs.push(ContainerNeed {
             container: &container.name,
             request: format!("container-{index}-request-{position}"),
-            count: value(&amount.0).ok().filter(|count| *count > 0)?,
+            count,
             is_short_lived: index < init.len() && container.restart_policy.as_deref() != Some("Always"),
-        })
-    };
-    init.iter().chain(&spec.containers).enumerate().filter_map(need).collect()
+        });
+    }
+    needs
+}
+
+/// Returns the position of a resource among a container's requests, and its amount if that is positive.
+fn find_request(container: &Container, resource: &str) -> Option<(usize, i64)> {
+    let requests = container.resources.as_ref()?.requests.as_ref()?;
+    let position = requests.keys().position(|name| name == resource)?;
+    let count = value(&requests.get(resource)?.0).ok().filter(|count| *count > 0)?;
+    Some((position, count))
 }
 
 /// A claim's requests, and the containers that use them.
@@ -140,16 +154,23 @@ impl DeviceRequests {
             self.add_request(&need.request, class, need.count);
             self.add_mapping(need.container, resource, &need.request);
         }
+
         let mut shortfalls = Vec::new();
         for (index, need) in needs.iter().enumerate().filter(|(_, need)| need.is_short_lived) {
             let mut missing = need.count;
-            let mut lenders = needs[index..].iter().filter(|later| !later.is_short_lived);
-            while let Some(lender) = lenders.next().filter(|_| missing > 0) {
+            for lender in needs[index..].iter().filter(|later| !later.is_short_lived) {
+                if missing <= 0 {
+                    break;
+                }
                 self.add_mapping(need.container, resource, &lender.request);
                 missing -= lender.count;
             }
-            shortfalls.extend((missing > 0).then_some((need, missing)));
+            if missing > 0 {
+                shortfalls.push((need, missing));
+            }
         }
+
+        // Of equal shortfalls, the first names the request.
         let Some((largest, count)) = shortfalls.iter().rev().max_by_key(|(_, missing)| *missing) else {
             return;
         };

@@ -37,16 +37,18 @@ impl<'a> PodResourceClaims<'a> {
         snapshot: &'a Snapshot,
         pod: &'a PodInfo,
     ) -> Result<Option<Self>, Status> {
-        let all = claims::pod_claims(pod, snapshot.devices())
-            .map_err(Reason::device)
-            .map_err(Status::unresolvable)?;
+        let devices = snapshot.devices();
+        let all = claims::pod_claims(pod, devices)?;
         if all.is_empty() && !extended::uses_classes(snapshot, pod) {
             return Ok(None);
         }
-        let devices = snapshot.devices();
-        let features = plugin.features;
-        let new = || Allocator::new(devices, unallocated(&all), &plugin.selectors, features, plugin.budget);
-        let allocator = unallocated(&all).next().map(|_| new()).transpose().map_err(failure_status)?;
+
+        let mut allocator = None;
+        if unallocated(&all).next().is_some() {
+            let new =
+                Allocator::new(devices, unallocated(&all), &plugin.selectors, plugin.features, plugin.budget);
+            allocator = Some(new.map_err(failure_status)?);
+        }
         Ok(Some(Self { plugin, snapshot, pod, all, allocator, extended_budget: plugin.budget }))
     }
 
@@ -66,10 +68,13 @@ impl<'a> PodResourceClaims<'a> {
         node: &NodeInfo,
         extended: Option<&ExtendedResourceClaim>,
     ) -> Result<Vec<AllocationResult>, Status> {
-        match self.search(extended, |allocator| allocator.allocate(node))? {
-            Some(None) => Err(Status::unresolvable(Reason::device(CANNOT_ALLOCATE))),
-            found => self.check_accessible(node).map(|()| found.flatten().unwrap_or_default()),
-        }
+        let allocations = match self.search(extended, |allocator| allocator.allocate(node))? {
+            Some(Some(allocations)) => allocations,
+            Some(None) => return Err(Status::unresolvable(Reason::device(CANNOT_ALLOCATE))),
+            None => Vec::new(),
+        };
+        self.check_accessible(node)?;
+        Ok(allocations)
     }
 
     /// Runs an allocator for the unallocated claims and `extended`; returns `None` if there is nothing to allocate.
@@ -81,6 +86,8 @@ impl<'a> PodResourceClaims<'a> {
         let Some(extended) = extended else {
             return self.allocator.as_mut().map(run).transpose().map_err(failure_status);
         };
+
+        // The claim for extended resources differs from node to node, so it needs an allocator of its own.
         let mut claims: Vec<&ResourceClaim> = unallocated(&self.all).collect();
         claims.push(&extended.claim);
         let DynamicResources { selectors, features, .. } = self.plugin;
@@ -93,10 +100,10 @@ impl<'a> PodResourceClaims<'a> {
     }
 
     fn check_accessible(&self, node: &NodeInfo) -> Result<(), Status> {
-        match self.all.iter().any(|claim| is_unavailable_on(claim, node)) {
-            true => Err(Status::unresolvable(Reason::device(CLAIM_UNAVAILABLE))),
-            false => Ok(()),
+        if self.all.iter().any(|claim| is_unavailable_on(claim, node)) {
+            return Err(Status::unresolvable(Reason::device(CLAIM_UNAVAILABLE)));
         }
+        Ok(())
     }
 }
 

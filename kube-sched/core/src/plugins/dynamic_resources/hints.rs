@@ -1,5 +1,7 @@
 //! Queueing hints for pods that the `DynamicResources` plugin rejected.
 
+use k8s_openapi::api::core::v1::PodResourceClaimStatus;
+
 use super::{DynamicResources, claims, extended};
 use crate::framework::{ClusterEvent, EventKind, Hint, QueueingHints};
 use crate::pod::PodInfo;
@@ -19,10 +21,6 @@ impl QueueingHints for DynamicResources {
     }
 
     fn hint(&self, pod: &PodInfo, event: &ClusterEvent) -> Hint {
-        let statuses = |pod: &PodInfo| {
-            let status = pod.status.as_ref();
-            status.and_then(|status| status.resource_claim_statuses.clone())
-        };
         let should_queue = match event {
             ClusterEvent::NodeUpdated { old, new } => {
                 old.labels != new.labels || old.allocatable.extended != new.allocatable.extended
@@ -34,7 +32,9 @@ impl QueueingHints for DynamicResources {
                     && (claims::uses(pod, key)
                         || extended::claim_key_of(pod).is_some_and(|own| *own == **key))
             }
-            ClusterEvent::PodUpdated { old, new } => new.uid == pod.uid && statuses(old) != statuses(new),
+            ClusterEvent::PodUpdated { old, new } => {
+                new.uid == pod.uid && claim_statuses(old) != claim_statuses(new)
+            }
             // A removed pod's claims are deallocated by the controller, but its in-flight allocations are
             // released immediately.
             ClusterEvent::PodRemoved(other) => {
@@ -48,4 +48,8 @@ impl QueueingHints for DynamicResources {
         };
         if should_queue { Hint::Queue } else { Hint::Skip }
     }
+}
+
+fn claim_statuses(pod: &PodInfo) -> Option<&[PodResourceClaimStatus]> {
+    pod.status.as_ref()?.resource_claim_statuses.as_deref()
 }

@@ -15,36 +15,35 @@ use crate::snapshot::allocation;
 
 impl PostFilter for DynamicResources {
     fn post_filter(&self, cycle: &Cycle<'_>, _: &Profile, refused: &[NodeStatus]) -> PostFilterOutcome {
-        let needs_deletion = |claim: &&Arc<ResourceClaim>| {
-            claim.metadata.deletion_timestamp.is_none() || allocation(claim).is_some()
-        };
-        if let Some(claim) = extended::stale_claim(cycle.snapshot, cycle.pod).filter(needs_deletion) {
+        // A stale claim that is terminating and deallocated goes away by itself.
+        if let Some(claim) = extended::stale_claim(cycle.snapshot, cycle.pod)
+            && (claim.metadata.deletion_timestamp.is_none() || allocation(claim).is_some())
+        {
             let reasons = vec!["deletion of ResourceClaim completed".into()];
             return PostFilterOutcome::Deallocate { claim: Arc::clone(claim), reasons };
         }
-        let claims = claims::pod_claims(cycle.pod, cycle.snapshot.devices()).unwrap_or_default();
-        let ineligible = |reason: &'static str| PostFilterOutcome::Ineligible(vec![reason.into()]);
+
         // If PreFilter failed, upstream has no claims in its cycle state and reports `no new claims to deallocate`.
+        let claims = claims::pod_claims(cycle.pod, cycle.snapshot.devices()).unwrap_or_default();
         let needs_devices = !claims.is_empty() || extended::uses_classes(cycle.snapshot, cycle.pod);
         if !needs_devices || self.pre_filter(cycle).is_err() {
-            return ineligible("no new claims to deallocate");
+            return PostFilterOutcome::Ineligible(vec!["no new claims to deallocate".into()]);
         }
+
+        let unavailable = Reason::device(CLAIM_UNAVAILABLE);
         let ours = refused.iter().filter(|refused| {
-            refused.plugin == self.name()
-                && refused.status.reasons().contains(&Reason::device(CLAIM_UNAVAILABLE))
+            refused.plugin == self.name() && refused.status.reasons().contains(&unavailable)
         });
         let nodes: Vec<_> = ours.filter_map(|refused| cycle.snapshot.view(refused.node).info()).collect();
-        let is_blocking = |claim: &&&Arc<ResourceClaim>| {
-            has_no_other_consumers(claim, cycle.pod)
+        for claim in claims {
+            if has_no_other_consumers(claim, cycle.pod)
                 && nodes.iter().any(|node| is_unavailable_on(claim, node))
-        };
-        match claims.iter().find(is_blocking) {
-            Some(claim) => PostFilterOutcome::Deallocate {
-                claim: Arc::clone(claim),
-                reasons: vec!["deallocation of ResourceClaim completed".into()],
-            },
-            None => ineligible("still not schedulable"),
+            {
+                let reasons = vec!["deallocation of ResourceClaim completed".into()];
+                return PostFilterOutcome::Deallocate { claim: Arc::clone(claim), reasons };
+            }
         }
+        PostFilterOutcome::Ineligible(vec!["still not schedulable".into()])
     }
 }
 

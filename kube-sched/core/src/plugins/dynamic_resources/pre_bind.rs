@@ -36,20 +36,23 @@ async fn bind_claims(
 ) -> Result<(), Error> {
     let extended = plan.extended_resources.as_ref();
     for planned in &plan.claims {
-        if extended
-            .is_some_and(|status| planned.claim.metadata.name.as_ref() == Some(&status.resource_claim_name))
-        {
-            bind_claim(client, &create_claim(client, planned, pod).await?, pod).await?;
+        let name = planned.claim.metadata.name.as_ref();
+        if extended.is_some_and(|status| name == Some(&status.resource_claim_name)) {
+            // So far this claim exists only in the plan.
+            let created = create_claim(client, planned, pod).await?;
+            bind_claim(client, &created, pod).await?;
         } else {
             bind_claim(client, planned, pod).await?;
         }
     }
+
     if let Some(status) = extended {
         let patch =
             json!({"metadata": {"uid": &*pod.uid}, "status": {"extendedResourceClaimStatus": status}});
         let patched = UntypedApi::pods(client, pod.namespace()).merge_patch_status(pod.name(), patch).await;
         patched.map_err(|error| Error::from_api(&pod.key, error))?;
     }
+
     let deadline = Instant::now() + timeout;
     for planned in &plan.claims {
         conditions::wait_until_met(client, planned, pod, deadline).await?;
@@ -79,6 +82,7 @@ async fn bind_claim(client: &Client, planned: &PlannedClaim, pod: &PodInfo) -> R
             Err(Error::Conflict(_)) if attempt < MAX_ATTEMPTS => {}
             outcome => return outcome,
         }
+
         let latest = claims.get(name).await.and_then(|text| decode::<ResourceClaim>(&text));
         claim = latest.map_err(|error| Error::from_api(&key, error))?;
         if claim.metadata.uid != planned.claim.metadata.uid {
@@ -104,12 +108,15 @@ async fn patch_claim(
     if claims::is_reserved_for(claim, pod) {
         return Ok(());
     }
+
     let mut version = claim.metadata.resource_version.clone();
     let mut status = json!({"reservedFor": reserved_for_with_pod(claim, pod)});
     if let Some(planned) = &planned.allocation {
         if allocation(claim).is_some() {
             return Err(Error::Claims(format!("claim {key} got allocated elsewhere in the meantime")));
         }
+
+        // A status update cannot change the metadata, so the finalizer takes a request of its own.
         let finalizers = claim.metadata.finalizers.as_deref().unwrap_or_default();
         if !finalizers.iter().any(|finalizer| finalizer == FINALIZER) {
             let all: Vec<_> = finalizers.iter().map(String::as_str).chain([FINALIZER]).collect();
@@ -122,6 +129,7 @@ async fn patch_claim(
         }
         status["allocation"] = json!(planned);
     }
+
     let patch = json!({"metadata": {"resourceVersion": version}, "status": status});
     let response = claims.merge_patch_status(name, patch).await.map_err(failed)?;
     // Once the claim's status is written, its devices stay allocated even if binding the pod fails.

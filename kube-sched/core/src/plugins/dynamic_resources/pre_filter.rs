@@ -9,26 +9,23 @@ use crate::snapshot::{Devices, GateView, allocation, claim_key, device_claim};
 
 impl PreEnqueue for DynamicResources {
     fn pre_enqueue(&self, pod: &PodInfo, view: &GateView) -> Result<(), Status> {
-        claims::pod_claims(pod, view.devices())
-            .map(drop)
-            .map_err(Reason::device)
-            .map_err(Status::unresolvable)
+        claims::pod_claims(pod, view.devices())?;
+        Ok(())
     }
 }
 
 impl PreFilter for DynamicResources {
     fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<FeasibleNodes, Status> {
         let devices = cycle.snapshot.devices();
-        for claim in
-            claims::pod_claims(cycle.pod, devices).map_err(Reason::device).map_err(Status::unresolvable)?
-        {
+        for claim in claims::pod_claims(cycle.pod, devices)? {
             if allocation(claim).is_none() {
                 check_allocatable(claim, devices)?;
             }
         }
+
         // The claim of an earlier attempt may request the wrong devices for the next node, so it has to go first.
-        if extended::claim_key_of(cycle.pod)
-            .is_some_and(|key| devices.is_pending(&key) || devices.claim(&key).is_some())
+        if let Some(key) = extended::claim_key_of(cycle.pod)
+            && (devices.is_pending(&key) || devices.claim(&key).is_some())
         {
             return Err(Status::unresolvable(Reason::device("cannot schedule extended resource claim")));
         }
@@ -43,27 +40,37 @@ fn check_allocatable(claim: &ResourceClaim, devices: &Devices) -> Result<(), Sta
         let reason = format!("resource claim {key} is in the process of being allocated");
         return Err(Status::unresolvable(Reason::device(reason)));
     }
-    let requests = device_claim(claim).into_iter().flat_map(|devices| devices.requests.iter().flatten());
-    requests.into_iter().try_for_each(|request| check_classes_exist(&key, request, devices))
+
+    for request in device_claim(claim).and_then(|spec| spec.requests.as_deref()).unwrap_or_default() {
+        check_classes_exist(&key, request, devices)?;
+    }
+    Ok(())
 }
 
 fn check_classes_exist(claim: &str, request: &DeviceRequest, devices: &Devices) -> Result<(), Status> {
-    let exists = |class: &str, request: &str| match class {
-        "" => Err(Status::error(format!("request {request}: unsupported request type"))),
-        class if devices.class(class).is_none() => Err(Status::unresolvable(Reason::device(format!(
-            "request {request}: device class {class} does not exist"
-        )))),
-        _ => Ok(()),
-    };
     if let Some(exactly) = &request.exactly {
-        return exists(&exactly.device_class_name, &request.name);
+        return check_class_exists(&exactly.device_class_name, &request.name, devices);
     }
-    let alternatives = request.first_available.as_deref().unwrap_or_default();
-    if alternatives.is_empty() {
+
+    let subrequests = request.first_available.as_deref().unwrap_or_default();
+    if subrequests.is_empty() {
         let reason = format!("resource claim {claim}, request {}: unknown request type", request.name);
         return Err(Status::unresolvable(Reason::device(reason)));
     }
-    let mut named =
-        alternatives.iter().map(|sub| (&sub.device_class_name, format!("{}/{}", request.name, sub.name)));
-    named.try_for_each(|(class, name)| exists(class, &name))
+    for subrequest in subrequests {
+        let name = format!("{}/{}", request.name, subrequest.name);
+        check_class_exists(&subrequest.device_class_name, &name, devices)?;
+    }
+    Ok(())
+}
+
+fn check_class_exists(class: &str, request: &str, devices: &Devices) -> Result<(), Status> {
+    if class.is_empty() {
+        return Err(Status::error(format!("request {request}: unsupported request type")));
+    }
+    if devices.class(class).is_none() {
+        let reason = format!("request {request}: device class {class} does not exist");
+        return Err(Status::unresolvable(Reason::device(reason)));
+    }
+    Ok(())
 }

@@ -35,6 +35,8 @@ fn plan_allocations(
     let Some(node) = snapshot.node(binding.node).and_then(|view| view.info()) else {
         return Err(Status::error("claim allocation not found for node"));
     };
+
+    // The allocations come in the order of the unallocated claims, followed by that for extended resources.
     let extended = ExtendedResourceClaim::for_node(snapshot, binding.pod, node);
     let mut allocations = claims.allocate(node, extended.as_ref())?.into_iter();
     let mut plan = DevicePlan::default();

@@ -16,7 +16,9 @@ impl Score for DynamicResources {
             return None;
         }
         let claims = PodResourceClaims::for_pod(self, cycle.snapshot, cycle.pod).ok()??;
-        claims.allocator.as_ref().filter(|allocator| allocator.has_alternatives())?;
+        if !claims.allocator.as_ref()?.has_alternatives() {
+            return None;
+        }
         Some(Box::new(PrioritizedListScorer { snapshot: cycle.snapshot, claims }))
     }
 }
@@ -24,8 +26,10 @@ impl Score for DynamicResources {
 impl NodeScore for PrioritizedListScorer<'_> {
     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]) {
         for (node, score) in nodes.iter().zip(scores) {
-            let both = self.claims.allocator.as_mut().zip(self.snapshot.view(*node).info());
-            *score = both.map_or(0, |(allocator, node)| allocator.score(node));
+            *score = match (&mut self.claims.allocator, self.snapshot.view(*node).info()) {
+                (Some(allocator), Some(node)) => allocator.score(node),
+                _ => 0,
+            };
         }
     }
 

@@ -88,7 +88,7 @@ fn missing_group_message(reference: &WorkloadReference) -> String {
 
 impl PreEnqueue for GangScheduling {
     fn pre_enqueue(&self, pod: &PodInfo, view: &GateView) -> Result<(), Status> {
-        let Some((reference, gang)) = reference(pod).zip(GangKey::of(pod)) else { return Ok(()) };
+        let (Some(reference), Some(gang)) = (reference(pod), GangKey::of(pod)) else { return Ok(()) };
         let required = min_count(view.gangs(), pod, &reference).map_err(|missing| {
             Status::unresolvable(match missing {
                 // The grammar mistake in this rejection message is intentional, to match upstream.
@@ -109,7 +109,7 @@ impl PreEnqueue for GangScheduling {
 impl Permit for GangScheduling {
     fn permit(&self, snapshot: &Snapshot, binding: &Binding<'_>) -> Result<PermitDecision, Status> {
         let pod = binding.pod;
-        let Some((reference, gang)) = reference(pod).zip(GangKey::of(pod)) else {
+        let (Some(reference), Some(gang)) = (reference(pod), GangKey::of(pod)) else {
             return Ok(PermitDecision::Allow);
         };
         let required = min_count(snapshot.gangs(), pod, &reference).map_err(|missing| {
@@ -124,6 +124,7 @@ impl Permit for GangScheduling {
             })
         })?;
         let Some(required) = required else { return Ok(PermitDecision::Allow) };
+
         // The pod being scheduled counts towards `minCount` too, although it is not yet assumed in the snapshot.
         let others = snapshot.gangs().members(&gang).filter(|key| ***key != *pod.key);
         let assigned: Vec<Arc<str>> = others.filter(|key| snapshot.pod(key).is_some()).cloned().collect();

@@ -66,8 +66,11 @@ fn check_names(resources: &[String], groups: &[String], errors: &mut FieldErrors
         }
     }
     for (index, name) in groups.iter().enumerate() {
-        let slash = name.contains('/').then(|| "resource group name can't contain '/'".to_owned());
-        for message in slash.into_iter().chain(names::label_key(name)) {
+        let mut messages = names::label_key(name);
+        if name.contains('/') {
+            messages.insert(0, "resource group name can't contain '/'".to_owned());
+        }
+        for message in messages {
             errors.invalid(format_args!("ignoredResourceGroups[{index}]"), format_args!("{name:?}"), message);
         }
     }
@@ -81,15 +84,20 @@ impl ScoringStrategyArgs {
         }
         for (index, ResourceWeight { name, weight }) in resources.iter_mut().enumerate() {
             // An unset weight defaults to 1.
-            *weight = if *weight == 0 { 1 } else { *weight };
-            let reason = format_args!("resource weight of {name} not in valid range (0, 100]");
-            let field = format_args!("scoringStrategy.resources[{index}].weight");
-            errors.invalid_if(!(1..=100).contains(weight), field, *weight, reason);
+            if *weight == 0 {
+                *weight = 1;
+            }
+            if !(1..=100).contains(weight) {
+                let reason = format!("resource weight of {name} not in valid range (0, 100]");
+                errors.invalid(format_args!("scoringStrategy.resources[{index}].weight"), *weight, reason);
+            }
         }
+
         let shape = self.requested_to_capacity_ratio.map(|ratio| ratio.shape);
         if let Some(shape) = &shape {
             check_shape("scoringStrategy.shape", shape, errors);
         }
+
         let strategy = match (self.kind.as_str(), shape) {
             (LEAST_ALLOCATED, _) => ScoringStrategy::LeastAllocated,
             (MOST_ALLOCATED, _) => ScoringStrategy::MostAllocated,
@@ -100,7 +108,9 @@ impl ScoringStrategyArgs {
                     errors.required("scoringStrategy.requestedToCapacityRatio", "");
                 }
                 let points = shape.unwrap_or_default().into_iter();
-                ScoringStrategy::RequestedToCapacityRatio(points.map(|p| (p.utilization, p.score)).collect())
+                ScoringStrategy::RequestedToCapacityRatio(
+                    points.map(|point| (point.utilization, point.score)).collect(),
+                )
             }
             (other, _) => {
                 errors.unsupported(

@@ -40,24 +40,31 @@ impl NodeFilter for ResourceFitFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         let total = node.allocatable();
         let used = node.requested();
-        let fits =
-            |request: i64, total: i64, used: i64| request == 0 || request <= total.saturating_sub(used);
-        let base = fits(1, total.pods, used.pods)
+        let base_fits = fits(1, total.pods, used.pods)
             && fits(self.base.milli_cpu, total.milli_cpu, used.milli_cpu)
             && fits(self.base.memory, total.memory, used.memory)
             && fits(self.base.ephemeral_storage, total.ephemeral_storage, used.ephemeral_storage);
-        let rest = || {
-            self.extended_on(node).all(|(name, request)| {
-                let (total, used) = node.extended(name);
-                fits(*request, total, used)
-            })
-        };
-        if base && rest() { Ok(()) } else { Err(self.rejection_status(node)) }
+        if !base_fits {
+            return Err(self.rejection_status(node));
+        }
+
+        for (name, request) in self.extended_on(node) {
+            let (total, used) = node.extended(name);
+            if !fits(*request, total, used) {
+                return Err(self.rejection_status(node));
+            }
+        }
+        Ok(())
     }
 
     fn reach(&self) -> ResultDependencies {
         ResultDependencies::Node
     }
+}
+
+/// Whether a request fits into what is free. A request of zero fits even an overcommitted node.
+fn fits(request: i64, total: i64, used: i64) -> bool {
+    request == 0 || request <= total.saturating_sub(used)
 }
 
 impl<'a> ResourceFitFilter<'a> {
@@ -75,28 +82,26 @@ impl<'a> ResourceFitFilter<'a> {
         let used = node.requested();
         let Amounts { milli_cpu, memory, ephemeral_storage, .. } = self.base;
         let base = [
-            ("cpu", milli_cpu, total.milli_cpu, used.milli_cpu),
-            ("memory", memory, total.memory, used.memory),
-            ("ephemeral-storage", ephemeral_storage, total.ephemeral_storage, used.ephemeral_storage),
+            ("pods", fits(1, total.pods, used.pods)),
+            ("cpu", fits(milli_cpu, total.milli_cpu, used.milli_cpu)),
+            ("memory", fits(memory, total.memory, used.memory)),
+            ("ephemeral-storage", fits(ephemeral_storage, total.ephemeral_storage, used.ephemeral_storage)),
         ];
-        let is_insufficient =
-            |(request, total, used): (i64, i64, i64)| request > 0 && request > total.saturating_sub(used);
-        let extended = self.extended_on(node).filter_map(|(name, request)| {
+        let base = base.into_iter().filter(|(_, fits)| !fits).map(|(name, _)| Reason::insufficient(name));
+        let extended = self.extended_on(node).filter(|(name, request)| {
             let (total, used) = node.extended(name);
-            is_insufficient((*request, total, used)).then(|| Reason::insufficient((*name).to_owned()))
+            !fits(*request, total, used)
         });
-        let insufficient =
-            base.into_iter().filter(|(_, request, total, used)| is_insufficient((*request, *total, *used)));
-        let too_many_pods = (used.pods + 1 > total.pods).then(|| Reason::insufficient("pods"));
-        let reasons = too_many_pods
-            .into_iter()
-            .chain(insufficient.map(|(name, ..)| Reason::insufficient(name)))
-            .chain(extended);
-        let unresolvable = base.iter().any(|(_, request, total, _)| request > total)
+        let reasons = base.chain(extended.map(|(name, _)| Reason::insufficient((*name).to_owned())));
+
+        // Preemption cannot help a pod that would not fit on the empty node.
+        let exceeds_allocatable = milli_cpu > total.milli_cpu
+            || memory > total.memory
+            || ephemeral_storage > total.ephemeral_storage
             || self.extended_on(node).any(|(name, request)| *request > node.extended(name).0);
-        let code = if unresolvable { Code::Unresolvable } else { Code::Unschedulable };
-        // The generic fallback reason should be unreachable: the comparisons that rejected the node also
-        // produce a specific reason.
+        let code = if exceeds_allocatable { Code::Unresolvable } else { Code::Unschedulable };
+
+        // The fallback is unreachable: the comparison that rejected the node also yields a reason.
         Status::from_reasons(code, reasons).unwrap_or_else(|| Status::new(code, "Insufficient resources"))
     }
 }

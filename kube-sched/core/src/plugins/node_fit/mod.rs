@@ -12,7 +12,7 @@ mod tests;
 use crate::framework::Plugin;
 
 pub(crate) use strategy::{ResourceWeight, ScoringStrategy};
-pub(super) use strategy::{ScoredResource, cpu_and_memory, interpolate};
+pub(super) use strategy::{ScoredResource, Usage, cpu_and_memory, interpolate};
 
 /// Rejects nodes without enough free resources, and scores the others by their utilization with the pod added.
 #[derive(Debug, Clone, PartialEq, Eq)]

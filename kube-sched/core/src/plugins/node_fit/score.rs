@@ -31,20 +31,22 @@ impl Score for NodeResourcesFit {
 /// Returns the incoming pod's requests for scoring. Upstream ignores pod-level requests for the incoming pod,
 /// although it counts them for existing pods.
 fn scoring_requests(pod: &PodInfo) -> Amounts {
-    match pod.spec().is_some_and(|spec| spec.resources.is_some()) {
-        true => {
-            nonzero_requests_of_containers(&pod.to_object()).map_or(pod.nonzero, |requests| requests.base)
-        }
-        false => pod.nonzero,
+    if pod.spec().is_some_and(|spec| spec.resources.is_some())
+        && let Ok(requests) = nonzero_requests_of_containers(&pod.to_object())
+    {
+        return requests.base;
     }
+    pod.nonzero
 }
 
 impl NodeScore for ResourceAllocationScorer<'_> {
     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]) {
         for (node, score) in nodes.iter().zip(scores) {
             let view = self.snapshot.view(*node);
-            let usage =
-                self.resources.iter().map(|(weight, resource)| (*weight, resource.usage_on(view, true)));
+            let usage = self
+                .resources
+                .iter()
+                .map(|(weight, resource)| (*weight, resource.usage_on(view, view.nonzero_requested())));
             *score = self.strategy.weighted_score(usage);
         }
     }

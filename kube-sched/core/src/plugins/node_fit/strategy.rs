@@ -25,6 +25,14 @@ pub(crate) fn cpu_and_memory() -> Vec<ResourceWeight> {
     ["cpu", "memory"].map(|name| ResourceWeight { name: name.to_owned(), weight: 1 }).into()
 }
 
+/// The use of one resource on a node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Usage {
+    pub(crate) requested: i64,
+    /// The allocatable amount, which is zero if the node lacks the resource.
+    pub(crate) capacity: i64,
+}
+
 /// The scoring strategy of `NodeResourcesFit`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) enum ScoringStrategy {
@@ -57,12 +65,12 @@ impl ScoringStrategy {
         clippy::cast_precision_loss,
         reason = "a mean of scores is small"
     )]
-    pub(super) fn weighted_score(&self, usage: impl Iterator<Item = (i64, (i64, i64))>) -> i64 {
+    pub(super) fn weighted_score(&self, weighted_usage: impl Iterator<Item = (i64, Usage)>) -> i64 {
         let shaped = matches!(self, Self::RequestedToCapacityRatio(_));
         let mut sum = 0;
         let mut weights = 0;
-        for (weight, (requested, capacity)) in usage.filter(|(_, (_, capacity))| *capacity != 0) {
-            let score = self.resource_score(requested, capacity);
+        for (weight, usage) in weighted_usage.filter(|(_, usage)| usage.capacity != 0) {
+            let score = self.resource_score(usage.requested, usage.capacity);
             if !shaped || score > 0 {
                 sum += score * weight;
                 weights += weight;
@@ -101,16 +109,15 @@ impl<'a> ScoredResource<'a> {
     /// extended resource that the pod does not request.
     pub(crate) fn new(name: &'a str, cycle: &Cycle<'a>, base: Amounts) -> Option<Self> {
         let pod = cycle.pod;
-        Some(match name {
-            "cpu" => Self::Cpu(base.milli_cpu),
-            "memory" => Self::Memory(base.memory),
-            "ephemeral-storage" => Self::Ephemeral(pod.requests.base.ephemeral_storage),
-            name => Self::Extended(
-                name,
-                Some(pod.requests.get(name)).filter(|amount| *amount != 0)?,
-                ClassDevices::of_resource(cycle.snapshot, name),
-            ),
-        })
+        match name {
+            "cpu" => Some(Self::Cpu(base.milli_cpu)),
+            "memory" => Some(Self::Memory(base.memory)),
+            "ephemeral-storage" => Some(Self::Ephemeral(pod.requests.base.ephemeral_storage)),
+            name => match pod.requests.get(name) {
+                0 => None,
+                amount => Some(Self::Extended(name, amount, ClassDevices::of_resource(cycle.snapshot, name))),
+            },
+        }
     }
 
     /// The amount that the pod requests.
@@ -123,26 +130,29 @@ impl<'a> ScoredResource<'a> {
         }
     }
 
-    /// Returns the node's requested amount including the pod, and its allocatable amount.
-    pub(crate) fn usage_on(&self, node: NodeView<'_>, use_nonzero: bool) -> (i64, i64) {
-        let used = if use_nonzero { node.nonzero_requested() } else { node.requested() };
+    /// Returns the node's usage with the pod added. `used` has the CPU and memory of the pods that are there.
+    pub(crate) fn usage_on(&self, node: NodeView<'_>, used: Amounts) -> Usage {
         let total = node.allocatable();
-        let (used, total) = match *self {
-            Self::Cpu(_) => (used.milli_cpu, total.milli_cpu),
-            Self::Memory(_) => (used.memory, total.memory),
-            Self::Ephemeral(_) => (node.requested().ephemeral_storage, total.ephemeral_storage),
-            Self::Extended(name, _, ref devices) => {
-                let advertised = node.extended(name);
-                let devices = devices.as_ref().filter(|_| advertised.0 == 0);
-                let (total, used) =
-                    devices.and_then(|devices| devices.count_on(node.info()?)).unwrap_or(advertised);
-                (used, total)
+        let (capacity, used) = match self {
+            Self::Cpu(_) => (total.milli_cpu, used.milli_cpu),
+            Self::Memory(_) => (total.memory, used.memory),
+            Self::Ephemeral(_) => (total.ephemeral_storage, node.requested().ephemeral_storage),
+            Self::Extended(name, _, devices) => {
+                let (advertised, used) = node.extended(name);
+                if advertised == 0
+                    && let Some(devices) = devices
+                    && let Some(counts) = node.info().and_then(|node| devices.count_on(node))
+                {
+                    counts
+                } else {
+                    (advertised, used)
+                }
             }
         };
 
         // A pod that requests exabytes saturates the node's sum, which is too low once that pod has gone. A score out
         // of range would fail the cycles of other pods.
-        (used.max(0).saturating_add(self.pod_request()), total)
+        Usage { requested: used.max(0).saturating_add(self.pod_request()), capacity }
     }
 
     /// Returns what a score over these resources depends on. Devices are allocated without a change to any node.

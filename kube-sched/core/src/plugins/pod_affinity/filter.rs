@@ -21,17 +21,23 @@ struct PodAffinityFilter {
 
 impl Filter for InterPodAffinity {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
-        let mut filter = cycle
-            .pod
-            .terms()
-            .map_or_else(PodAffinityFilter::default, |terms| compile_pod_terms(cycle, terms));
-        filter.existing_anti_affinity_counts = cycle
-            .snapshot
-            .sum_existing_pod_terms(cycle.pod, |role| i64::from(role == TopologyCountKind::Repelled));
-        let none = filter.affinity_counts.is_empty()
+        let mut filter = match cycle.pod.terms() {
+            Some(terms) => compile_pod_terms(cycle, terms),
+            None => PodAffinityFilter::default(),
+        };
+        filter.existing_anti_affinity_counts =
+            cycle.snapshot.sum_existing_pod_terms(cycle.pod, |role| match role {
+                TopologyCountKind::Repelled => 1,
+                TopologyCountKind::Matching | TopologyCountKind::Attracted | TopologyCountKind::Inclined => 0,
+            });
+
+        if filter.affinity_counts.is_empty()
             && filter.anti_affinity_counts.is_empty()
-            && filter.existing_anti_affinity_counts.is_empty();
-        (!none).then(|| Box::new(filter) as Box<dyn NodeFilter>)
+            && filter.existing_anti_affinity_counts.is_empty()
+        {
+            return None;
+        }
+        Some(Box::new(filter))
     }
 }
 
@@ -43,12 +49,12 @@ fn compile_pod_terms(cycle: &Cycle<'_>, terms: &PodTerms) -> PodAffinityFilter {
     // is assigned, so compute missing counts in a copy of the snapshot.
     let fork = cycle.snapshot.fork_with_tallies(affinity_counts.iter().chain(&anti_affinity_keys));
     let snapshot: &Snapshot = fork.as_ref().unwrap_or(cycle.snapshot);
+
     let affinity_counts: Vec<_> = affinity_counts.iter().filter_map(|key| snapshot.counts(key)).collect();
-    let no_matches = affinity_counts.iter().all(|counts| counts.total() == 0);
-    let matches_self =
-        || terms.company.as_ref().is_some_and(|query| snapshot.query_matches(query, cycle.pod));
+    let is_first_in_group = affinity_counts.iter().all(|counts| counts.total() == 0)
+        && terms.company.as_ref().is_some_and(|query| snapshot.query_matches(query, cycle.pod));
     PodAffinityFilter {
-        is_first_in_group: no_matches && matches_self(),
+        is_first_in_group,
         affinity_counts,
         anti_affinity_counts: anti_affinity_keys.iter().filter_map(|key| snapshot.counts(key)).collect(),
         existing_anti_affinity_counts: Vec::new(),
@@ -61,6 +67,7 @@ impl PodAffinityFilter {
         for counts in &self.affinity_counts {
             match counts.at(node.id()) {
                 Some(count) => all_terms_match &= count > 0,
+                // Even the first pod of a group needs a node that has the topology key.
                 None => return false,
             }
         }

@@ -10,9 +10,8 @@ use crate::terms::PodQuery;
 /// selectors are assumed to match.
 fn may_select(query: &PodQuery, pod: &PodInfo) -> bool {
     query.terms.iter().all(|term| {
-        let by_labels = || term.labels.as_ref().is_some_and(|labels| labels.matches(pod.labels()));
         if term.namespace_query.is_some() {
-            by_labels()
+            term.labels.as_ref().is_some_and(|labels| labels.matches(pod.labels()))
         } else {
             term.matches(pod.namespace(), pod.labels(), || None)
         }
@@ -26,16 +25,16 @@ fn matches_affinity(pod: &PodInfo, other: &PodInfo) -> bool {
 
 /// Whether a required anti-affinity term of either pod may match the other.
 fn matches_anti_affinity(pod: &PodInfo, other: &PodInfo) -> bool {
-    let avoids = |pod: &PodInfo, other: &PodInfo| {
-        let mut terms = pod.terms().into_iter().flat_map(|terms| &terms.anti_affinity);
-        terms.any(|term| may_select(&term.query, other))
-    };
-    avoids(pod, other) || avoids(other, pod)
+    may_avoid(pod, other) || may_avoid(other, pod)
+}
+
+fn may_avoid(pod: &PodInfo, other: &PodInfo) -> bool {
+    pod.terms().is_some_and(|terms| terms.anti_affinity.iter().any(|term| may_select(&term.query, other)))
 }
 
 fn has_topology_keys(pod: &PodInfo, node: &NodeInfo) -> bool {
-    let mut affinity = pod.terms().into_iter().flat_map(|terms| &terms.affinity);
-    affinity.all(|term| node.labels.contains_key(&*term.topology))
+    pod.terms()
+        .is_none_or(|terms| terms.affinity.iter().all(|term| node.labels.contains_key(&*term.topology)))
 }
 
 impl QueueingHints for InterPodAffinity {

@@ -14,11 +14,15 @@ impl Score for InterPodAffinity {
         if self.ignore_preferred_terms_of_existing_pods && preferred.is_empty() {
             return None;
         }
+
+        // The terms of existing pods that match the incoming one.
         let mut domain_scores = cycle.snapshot.sum_existing_pod_terms(cycle.pod, |role| match role {
             TopologyCountKind::Attracted => self.hard_pod_affinity_weight,
             TopologyCountKind::Inclined => 1,
             TopologyCountKind::Matching | TopologyCountKind::Repelled => 0,
         });
+
+        // The incoming pod's own terms. The snapshot counts their matches only once a pod with them is assigned.
         let keys: Vec<_> = preferred
             .iter()
             .map(|term| (term.term.tally(TopologyCountKind::Matching), term.weight))
@@ -28,7 +32,11 @@ impl Score for InterPodAffinity {
         for (key, weight) in &keys {
             snapshot.add_tally(&mut domain_scores, key, *weight);
         }
-        (!domain_scores.is_empty()).then(|| Box::new(PodAffinityScorer(domain_scores)) as Box<dyn NodeScore>)
+
+        if domain_scores.is_empty() {
+            return None;
+        }
+        Some(Box::new(PodAffinityScorer(domain_scores)))
     }
 }
 

@@ -45,11 +45,11 @@ impl DryRunCache {
         if stamp.is_none() || entry.as_ref().is_none_or(|entry| entry.stamp != stamp) {
             *entry = None;
         }
-        let evaluate = || {
+        let entry = entry.get_or_insert_with(|| {
             let (outcome, depends_on_node_alone) = run.evaluate(node);
-            CachedDryRun { stamp: stamp.filter(|_| depends_on_node_alone), outcome }
-        };
-        &entry.get_or_insert_with(evaluate).outcome
+            CachedDryRun { stamp: if depends_on_node_alone { stamp } else { None }, outcome }
+        });
+        &entry.outcome
     }
 
     fn outcome(&self, node: NodeId) -> Option<&DryRunResult> {

@@ -52,14 +52,13 @@ impl PreemptionCandidate {
 /// Computes a candidate's cost. If all else is equal, victims that started later are preferred.
 fn cost(victims: &[Arc<PodInfo>], violations: usize) -> PreemptionCost {
     let highest = victims.first().map_or(i32::MIN, |victim| victim.priority);
-    // Offset priorities to be non-negative, so that many victims with negative priority do not look cheap.
-    let shifted = |victim: &Arc<PodInfo>| i64::from(victim.priority) + i64::from(i32::MAX) + 1;
     let important = victims.iter().filter(|victim| victim.priority == highest);
     let earliest = important.map(|victim| start_time(victim)).min().unwrap_or(Timestamp::MAX);
     PreemptionCost {
         violations,
         highest_priority: highest,
-        priority_sum: victims.iter().map(shifted).sum(),
+        // Priorities are shifted to be non-negative, so that many victims with a negative one do not look cheap.
+        priority_sum: victims.iter().map(|victim| i64::from(victim.priority) - i64::from(i32::MIN)).sum(),
         victim_count: victims.len(),
         earliest_start: Reverse(earliest),
     }

@@ -31,7 +31,10 @@ impl<'a> PreemptionDryRun<'a> {
     /// cannot be reused for equivalent pods.
     pub(super) fn stamp(&self, node: NodeId) -> Option<u64> {
         let snapshot = self.cycle.snapshot;
-        (!snapshot.is_nominated(self.cycle.pod, node)).then(|| snapshot.view(node).stamp())
+        if snapshot.is_nominated(self.cycle.pod, node) {
+            return None;
+        }
+        Some(snapshot.view(node).stamp())
     }
 
     /// Runs the preemption dry run on a node. Also returns whether the result depends only on that node.
@@ -56,16 +59,28 @@ impl<'a> PreemptionDryRun<'a> {
         if lower_priority.is_empty() {
             return Err(Status::unresolvable("No preemption victims found for incoming pod"));
         }
+
+        // If the pod does not fit even without all of them, no selection will do.
         let extent = self.extent(node);
-        lower_priority.iter().for_each(|pod| self.fork.suspend(node, pod, extent));
+        for pod in &lower_priority {
+            self.fork.suspend(node, pod, extent);
+        }
         if let Err(status) = self.fits(node) {
-            lower_priority.iter().for_each(|pod| self.fork.resume(node, pod, extent));
+            self.restore(node, &lower_priority, extent);
             return Err(status);
         }
+
         lower_priority.sort_by_key(|pod| importance_key(pod));
         let candidate = self.reprieve(node, lower_priority, extent);
-        candidate.victims().iter().for_each(|pod| self.fork.resume(node, pod, extent));
+        self.restore(node, candidate.victims(), extent);
         Ok(candidate)
+    }
+
+    /// Puts suspended pods back, which leaves the copy ready for the next node.
+    fn restore(&mut self, node: NodeId, pods: &[Arc<PodInfo>], extent: DryRunUpdateScope) {
+        for pod in pods {
+            self.fork.resume(node, pod, extent);
+        }
     }
 
     /// Reprieves as many of the removed pods as possible: first those whose eviction would violate a PDB,
@@ -77,22 +92,20 @@ impl<'a> PreemptionDryRun<'a> {
         extent: DryRunUpdateScope,
     ) -> PreemptionCandidate {
         let violates = self.cycle.snapshot.pdb_violations(&suspended);
-        let pods_where = |violating: bool| {
-            let pods = suspended.iter().zip(&violates).filter(move |(_, violates)| **violates == violating);
-            pods.map(|(pod, _)| pod)
-        };
         let mut victims = Vec::new();
-        for pod in pods_where(true) {
-            if !self.try_reprieve(node, pod, extent) {
+        for (pod, &violates) in suspended.iter().zip(&violates) {
+            if violates && !self.try_reprieve(node, pod, extent) {
                 victims.push(Arc::clone(pod));
             }
         }
         let violations = victims.len();
-        for pod in pods_where(false) {
-            if !self.try_reprieve(node, pod, extent) {
+        for (pod, &violates) in suspended.iter().zip(&violates) {
+            if !violates && !self.try_reprieve(node, pod, extent) {
                 victims.push(Arc::clone(pod));
             }
         }
+
+        // Each pass keeps the order of importance, but the two together do not.
         if violations > 0 {
             victims.sort_by_key(|pod| importance_key(pod));
         }
@@ -115,18 +128,18 @@ impl<'a> PreemptionDryRun<'a> {
         let mut no_observer = ();
         let observer = &mut ObserverHandle::new(&mut no_observer);
         self.filters.check_node_local(view, observer).map_err(|(_, status)| status)?;
+
+        // Filters that count pods in other places than this node have to see the victims gone.
         let cycle = Cycle { snapshot: &self.fork, pod };
         if let Some(mut wide) = self.filters.compile_cluster_wide(&cycle, self.profile) {
             wide.check(view, observer).map_err(|(_, status)| status)?;
         }
-        match self.fork.with_nominated(pod, view) {
-            Some(fork) => {
-                let cycle = Cycle { snapshot: &fork, pod };
-                let mut filters = CompiledFilters::compile(&cycle, self.profile, observer);
-                self.used_cluster_state |= filters.has_cluster_wide();
-                filters.check(fork.view(node), observer).map_err(|(_, status)| status)
-            }
-            None => Ok(()),
-        }
+
+        // The pod must also leave room for those that are nominated to this node.
+        let Some(fork) = self.fork.with_nominated(pod, view) else { return Ok(()) };
+        let cycle = Cycle { snapshot: &fork, pod };
+        let mut filters = CompiledFilters::compile(&cycle, self.profile, observer);
+        self.used_cluster_state |= filters.has_cluster_wide();
+        filters.check(fork.view(node), observer).map_err(|(_, status)| status)
     }
 }

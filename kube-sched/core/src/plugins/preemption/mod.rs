@@ -7,8 +7,6 @@ mod dry_run;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
-
 use serde::Deserialize;
 
 use crate::Error;
@@ -58,25 +56,28 @@ impl DefaultPreemption {
     /// [`Error::PluginArgs`] for unknown fields, numbers out of range, and when `minCandidateNodesPercentage`
     /// and `minCandidateNodesAbsolute` are both zero.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
-        let fields = &["minCandidateNodesPercentage", "minCandidateNodesAbsolute"];
-        let DefaultPreemptionArgs {
-            min_candidate_nodes_percentage: percentage,
-            min_candidate_nodes_absolute: absolute,
-        } = decode(Self::NAME, args, fields)?;
-        let mut errors = FieldErrors::default();
+        const PERCENTAGE: &str = "minCandidateNodesPercentage";
+        const ABSOLUTE: &str = "minCandidateNodesAbsolute";
+        let args: DefaultPreemptionArgs = decode(Self::NAME, args, &[PERCENTAGE, ABSOLUTE])?;
         let default = Self::default();
-        let percentage = percentage.unwrap_or(default.min_candidate_nodes_percentage.into());
-        let absolute = absolute.unwrap_or(default.min_candidate_nodes_absolute.into());
-        let first = "minCandidateNodesPercentage";
-        let second = "minCandidateNodesAbsolute";
-        let it = &mut errors;
-        it.invalid_if(!(0..=100).contains(&percentage), first, percentage, "not in valid range [0, 100]");
-        it.invalid_if(absolute < 0, second, absolute, "not in valid range [0, inf)");
-        if (percentage, absolute) == (0, 0) {
-            it.invalid(first, 0, format_args!("cannot be zero at the same time as {second}"));
-            it.invalid(second, 0, format_args!("cannot be zero at the same time as {first}"));
+        let percentage =
+            args.min_candidate_nodes_percentage.unwrap_or(default.min_candidate_nodes_percentage.into());
+        let absolute =
+            args.min_candidate_nodes_absolute.unwrap_or(default.min_candidate_nodes_absolute.into());
+
+        let mut errors = FieldErrors::default();
+        if !(0..=100).contains(&percentage) {
+            errors.invalid(PERCENTAGE, percentage, "not in valid range [0, 100]");
+        }
+        if absolute < 0 {
+            errors.invalid(ABSOLUTE, absolute, "not in valid range [0, inf)");
+        }
+        if percentage == 0 && absolute == 0 {
+            errors.invalid(PERCENTAGE, 0, format_args!("cannot be zero at the same time as {ABSOLUTE}"));
+            errors.invalid(ABSOLUTE, 0, format_args!("cannot be zero at the same time as {PERCENTAGE}"));
         }
         errors_to_result(Self::NAME, errors)?;
+
         Ok(Self {
             min_candidate_nodes_percentage: u8::try_from(percentage).unwrap_or(u8::MAX),
             min_candidate_nodes_absolute: u32::try_from(absolute).unwrap_or(u32::MAX),
@@ -157,6 +158,7 @@ impl DefaultPreemption {
         let potential_nodes = refused.iter().filter(|refused| refused.status.code == Code::Unschedulable);
         let mut run = PreemptionDryRun::new(cycle, profile);
         cache.refresh(cycle.snapshot);
+
         let mut evaluated = DryRunNodeResults { candidates: Vec::new(), failed: Vec::new() };
         let mut has_non_violating = false;
         for NodeStatus { node, .. } in potential_nodes {
@@ -181,13 +183,16 @@ fn ineligibility_reason(cycle: &Cycle<'_>, refused: &[NodeStatus]) -> Option<&'s
     if policy == Some("Never") {
         return Some("not eligible due to preemptionPolicy=Never.");
     }
+
+    // A pod whose earlier victims are still terminating waits for them, unless that node has become useless to it.
     let node = cycle.snapshot.node(cycle.pod.nominated_node()?)?;
-    let unresolvable =
-        |refused: &NodeStatus| refused.node == node.id() && refused.status.code == Code::Unresolvable;
-    let is_preempted =
-        |pod: &Arc<PodInfo>| pod.priority < cycle.pod.priority && is_terminating_by_preemption(pod);
-    (!refused.iter().any(unresolvable) && node.pods().iter().any(is_preempted))
-        .then_some("not eligible due to a terminating pod on the nominated node.")
+    if refused.iter().any(|refused| refused.node == node.id() && refused.status.code == Code::Unresolvable) {
+        return None;
+    }
+    if node.pods().iter().any(|pod| pod.priority < cycle.pod.priority && is_terminating_by_preemption(pod)) {
+        return Some("not eligible due to a terminating pod on the nominated node.");
+    }
+    None
 }
 
 /// Whether a pod is terminating because it was preempted.
@@ -195,7 +200,9 @@ fn is_terminating_by_preemption(pod: &PodInfo) -> bool {
     let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let mut preempted = conditions.filter(|condition| condition.type_ == "DisruptionTarget");
     pod.is_terminating()
-        && preempted.any(|c| c.status == "True" && c.reason.as_deref() == Some("PreemptionByScheduler"))
+        && preempted.any(|condition| {
+            condition.status == "True" && condition.reason.as_deref() == Some("PreemptionByScheduler")
+        })
 }
 
 /// Summarizes in upstream's wording why preemption failed on all nodes.

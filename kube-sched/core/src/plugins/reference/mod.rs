@@ -148,11 +148,17 @@ impl ReferenceCluster {
                     total += i64::from(weight);
                 }
             };
-            affinity(pod).1.iter().for_each(|t| add(pod, &t.pod_affinity_term, other, t.weight));
-            anti_affinity(pod).1.iter().for_each(|t| add(pod, &t.pod_affinity_term, other, -t.weight));
-            affinity(other).1.iter().for_each(|t| add(other, &t.pod_affinity_term, pod, t.weight));
-            anti_affinity(other).1.iter().for_each(|t| add(other, &t.pod_affinity_term, pod, -t.weight));
-            affinity(other).0.iter().for_each(|term| add(other, term, pod, 1));
+            for (owner, target) in [(pod, other), (other, pod)] {
+                for weighted in affinity(owner).1 {
+                    add(owner, &weighted.pod_affinity_term, target, weighted.weight);
+                }
+                for weighted in anti_affinity(owner).1 {
+                    add(owner, &weighted.pod_affinity_term, target, -weighted.weight);
+                }
+            }
+            for term in affinity(other).0 {
+                add(other, &term, pod, 1);
+            }
         }
         total
     }

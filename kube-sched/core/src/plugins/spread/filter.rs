@@ -13,14 +13,15 @@ struct MaxPodsPerDomain {
 }
 
 impl MaxPodsPerDomain {
-    fn new(
-        constraint: &SpreadConstraint,
-        DomainPodCounts { counts, min_count, domains }: DomainPodCounts,
-    ) -> Self {
+    fn new(constraint: &SpreadConstraint, domain_counts: DomainPodCounts) -> Self {
+        let DomainPodCounts { counts, min_count, domains } = domain_counts;
         let has_min_domains = i64::try_from(domains).unwrap_or(i64::MAX) >= constraint.min_domains;
         // Without any eligible topology domain, there can be no skew.
         let min_count = if has_min_domains { min_count.unwrap_or(i64::from(i32::MAX)) } else { 0 };
-        Self { counts, max_count: constraint.max_skew + min_count - i64::from(constraint.itself) }
+
+        // A pod that matches its own selector adds one to the domain that it enters.
+        let incoming = i64::from(constraint.itself);
+        Self { counts, max_count: constraint.max_skew + min_count - incoming }
     }
 }
 
@@ -29,15 +30,20 @@ struct TopologySpreadFilter(Vec<MaxPodsPerDomain>);
 impl Filter for PodTopologySpread {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
         let constraints = self.constraints(cycle, true)?;
+
+        // The snapshot counts a constraint's matches only once a pod with it is assigned. A copy counts the others.
         let keys: Vec<_> = constraints.list.iter().flat_map(SpreadConstraint::tallies).collect();
         let fork = cycle.snapshot.fork_with_tallies(&keys);
         let snapshot = fork.as_ref().unwrap_or(cycle.snapshot);
+
         let inclusion = NodeInclusionPolicies::new(cycle, snapshot, &constraints);
-        let limit = |constraint| {
-            let domain_counts = inclusion.count_domains(snapshot, &constraints, constraint)?;
-            Some(MaxPodsPerDomain::new(constraint, domain_counts))
-        };
-        Some(Box::new(TopologySpreadFilter(constraints.list.iter().filter_map(limit).collect())))
+        let mut limits = Vec::new();
+        for constraint in constraints.list.iter() {
+            if let Some(domain_counts) = inclusion.count_domains(snapshot, &constraints, constraint) {
+                limits.push(MaxPodsPerDomain::new(constraint, domain_counts));
+            }
+        }
+        Some(Box::new(TopologySpreadFilter(limits)))
     }
 }
 

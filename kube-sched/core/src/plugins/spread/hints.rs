@@ -12,12 +12,13 @@ fn hard_constraints(pod: &PodInfo) -> impl Iterator<Item = &SpreadConstraint> {
 
 /// Whether `other` may count towards one of the pod's `DoNotSchedule` constraints.
 fn affects_spread(pod: &PodInfo, other: &PodInfo) -> bool {
-    let matches = |constraint: &SpreadConstraint| {
-        let mut terms = constraint.query.terms.iter();
-        terms.all(|term| term.matches(other.namespace(), other.labels(), || None))
-    };
     // Default constraints depend on Service selectors, which the event does not carry, so assume a match.
-    hard_constraints(pod).next().is_none() || hard_constraints(pod).any(matches)
+    if hard_constraints(pod).next().is_none() {
+        return true;
+    }
+    hard_constraints(pod).any(|constraint| {
+        constraint.query.terms.iter().all(|term| term.matches(other.namespace(), other.labels(), || None))
+    })
 }
 
 fn has_topology_keys(pod: &PodInfo, node: &NodeInfo) -> bool {

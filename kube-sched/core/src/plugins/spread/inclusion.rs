@@ -4,7 +4,7 @@ use super::SpreadConstraints;
 use crate::framework::Cycle;
 use crate::plugins::node_affinity::RequiredNodeAffinity;
 use crate::plugins::taints::find_untolerated_taint;
-use crate::snapshot::{ChunkedCowVec, NodeView, Snapshot, TopologyPodCounts};
+use crate::snapshot::{ChunkedCowVec, NodeId, NodeView, Snapshot, TopologyPodCounts};
 use crate::terms::{NodeInclusionPolicy, SpreadConstraint};
 
 /// Decides, by `nodeAffinityPolicy` and `nodeTaintsPolicy`, whether a node counts towards a constraint.
@@ -24,19 +24,37 @@ pub(super) struct DomainPodCounts {
     pub(super) domains: usize,
 }
 
+/// The topology keys that a node must have to count for a pod's constraints, as each node's slot for each key.
+pub(super) struct TopologyKeys(Vec<ChunkedCowVec<u32>>);
+
+impl TopologyKeys {
+    pub(super) fn new(snapshot: &Snapshot, constraints: &SpreadConstraints<'_>) -> Self {
+        if constraints.allows_missing_keys {
+            return Self(Vec::new());
+        }
+        let domains = constraints.list.iter().filter_map(|constraint| snapshot.domains(&constraint.topology));
+        Self(domains.map(|(slots, _)| slots).collect())
+    }
+
+    pub(super) fn are_on(&self, node: NodeId) -> bool {
+        self.0.iter().all(|slots| slots.at(node.index()) > 0)
+    }
+}
+
 impl<'a> NodeInclusionPolicies<'a> {
     /// Prepares the node inclusion policies of the pod's spread constraints. `snapshot` must maintain the
     /// matching pod counts of all these constraints.
     pub(super) fn new(cycle: &Cycle<'a>, snapshot: &Snapshot, constraints: &SpreadConstraints<'_>) -> Self {
-        let tolerations = cycle.pod.tolerations();
-        let reads_taints = constraints.list.iter().any(|c| c.node_taints == NodeInclusionPolicy::Honor);
-        let sets = cycle.snapshot.taint_sets().take(if reads_taints { usize::MAX } else { 0 });
-        let is_missing = |c: &SpreadConstraint| !snapshot.covers_all_nodes(&c.topology);
-        Self {
-            node_affinity: RequiredNodeAffinity::for_pod(cycle),
-            tolerated: sets.map(|taints| find_untolerated_taint(tolerations, taints).is_none()).collect(),
-            has_missing_keys: !constraints.allows_missing_keys && constraints.list.iter().any(is_missing),
+        let mut tolerated = Vec::new();
+        if constraints.list.iter().any(|constraint| constraint.node_taints == NodeInclusionPolicy::Honor) {
+            let tolerations = cycle.pod.tolerations();
+            let sets = cycle.snapshot.taint_sets();
+            tolerated = sets.map(|taints| find_untolerated_taint(tolerations, taints).is_none()).collect();
         }
+
+        let has_missing_keys = !constraints.allows_missing_keys
+            && constraints.list.iter().any(|constraint| !snapshot.covers_all_nodes(&constraint.topology));
+        Self { node_affinity: RequiredNodeAffinity::for_pod(cycle), tolerated, has_missing_keys }
     }
 
     /// Whether every node is eligible for `constraint`.
@@ -48,10 +66,14 @@ impl<'a> NodeInclusionPolicies<'a> {
     }
 
     fn includes(&self, constraint: &SpreadConstraint, node: NodeView<'_>) -> bool {
-        let matches_affinity = || self.node_affinity.as_ref().is_none_or(|affinity| affinity.matches(node));
-        let tolerated = || self.tolerated.get(node.taint_set() as usize) != Some(&false);
-        (constraint.node_affinity == NodeInclusionPolicy::Ignore || matches_affinity())
-            && (constraint.node_taints == NodeInclusionPolicy::Ignore || tolerated())
+        if constraint.node_affinity == NodeInclusionPolicy::Honor
+            && let Some(affinity) = &self.node_affinity
+            && !affinity.matches(node)
+        {
+            return false;
+        }
+        constraint.node_taints == NodeInclusionPolicy::Ignore
+            || self.tolerated.get(node.taint_set() as usize) != Some(&false)
     }
 
     /// Counts the matching pods per domain for one constraint.
@@ -72,16 +94,10 @@ impl<'a> NodeInclusionPolicies<'a> {
         constraints: &SpreadConstraints<'_>,
         constraint: &SpreadConstraint,
     ) -> Option<TopologyPodCounts> {
+        // The candidates are looked up lazily, since they are not needed if all nodes are eligible.
         let nodes = std::iter::once_with(|| snapshot.candidate_nodes(&constraint.query)).flatten();
-        Some(
-            self.count_domains_over(
-                nodes.map(|node| snapshot.view(node)),
-                snapshot,
-                constraints,
-                constraint,
-            )?
-            .counts,
-        )
+        let nodes = nodes.map(|node| snapshot.view(node));
+        Some(self.count_domains_over(nodes, snapshot, constraints, constraint)?.counts)
     }
 
     fn count_domains_over<'s>(
@@ -91,9 +107,10 @@ impl<'a> NodeInclusionPolicies<'a> {
         constraints: &SpreadConstraints<'_>,
         constraint: &SpreadConstraint,
     ) -> Option<DomainPodCounts> {
+        // The snapshot's own counts cover all nodes.
         if self.includes_all_nodes(constraint) {
             let key = constraint.by_domain();
-            let counts = snapshot.counts(&constraint.by_domain())?;
+            let counts = snapshot.counts(&key)?;
             let by_domain = snapshot.domain_counts(&key);
             return Some(DomainPodCounts {
                 counts,
@@ -101,24 +118,25 @@ impl<'a> NodeInclusionPolicies<'a> {
                 domains: by_domain.len(),
             });
         }
-        let topologies: Vec<_> =
-            constraints.list.iter().filter_map(|c| Some(snapshot.domains(&c.topology)?.0)).collect();
-        let has_all_keys = |node: NodeView<'_>| {
-            constraints.allows_missing_keys || topologies.iter().all(|slots| slots.at(node.id().index()) > 0)
-        };
+
+        // A domain stays `None` unless it has an eligible node. A node's slot is its domain plus one, or 0 for none.
+        let keys = TopologyKeys::new(snapshot, constraints);
         let (slots, bound) = snapshot.domains(&constraint.topology)?;
         let by_node = snapshot.counts(&constraint.by_node())?;
         let mut by_domain: Vec<Option<i64>> = vec![None; bound];
-        for node in nodes.filter(|node| has_all_keys(*node) && self.includes(constraint, *node)) {
+        for node in nodes.filter(|node| keys.are_on(node.id()) && self.includes(constraint, *node)) {
             let domain = (slots.at(node.id().index()) as usize).checked_sub(1);
             if let Some(count) = domain.and_then(|domain| by_domain.get_mut(domain)) {
                 *count = Some(count.unwrap_or_default() + by_node.at(node.id()).unwrap_or_default());
             }
         }
+
         let min_count = by_domain.iter().flatten().copied().min();
         let domains = by_domain.iter().flatten().count();
         let mut counts = ChunkedCowVec::default();
-        by_domain.iter().for_each(|count| counts.push(count.unwrap_or_default()));
+        for count in by_domain {
+            counts.push(count.unwrap_or_default());
+        }
         Some(DomainPodCounts { counts: TopologyPodCounts::new(slots, counts), min_count, domains })
     }
 }

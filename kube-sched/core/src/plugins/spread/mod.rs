@@ -76,9 +76,9 @@ impl PodTopologySpread {
                 Defaulting::List
             }
         };
-        let excess = defaulting_type == Defaulting::System && !default_constraints.is_empty();
-        let reason = "when .defaultConstraints are not empty";
-        errors.invalid_if(excess, "defaultingType", "\"System\"", reason);
+        if defaulting_type == Defaulting::System && !default_constraints.is_empty() {
+            errors.invalid("defaultingType", "\"System\"", "when .defaultConstraints are not empty");
+        }
         check_constraints(&default_constraints, &mut errors);
         errors_to_result(Self::NAME, errors)?;
         Ok(Self { default_constraints, defaulting_type })
@@ -88,12 +88,19 @@ impl PodTopologySpread {
     fn constraints<'a>(&self, cycle: &Cycle<'a>, hard: bool) -> Option<SpreadConstraints<'a>> {
         let own = cycle.pod.terms().map_or(&[][..], |terms| &terms.spread);
         let list = if own.is_empty() { Cow::Owned(self.defaults(cycle)) } else { Cow::Borrowed(own) };
+
+        // Most pods have constraints of only one kind, which need no copy.
         let list = match list {
-            Cow::Borrowed(list) if list.iter().all(|c| c.hard == hard) => Cow::Borrowed(list),
-            list => Cow::Owned(list.iter().filter(|c| c.hard == hard).cloned().collect()),
+            Cow::Borrowed(list) if list.iter().all(|constraint| constraint.hard == hard) => {
+                Cow::Borrowed(list)
+            }
+            list => Cow::Owned(list.iter().filter(|constraint| constraint.hard == hard).cloned().collect()),
         };
+        if list.is_empty() {
+            return None;
+        }
         let allows_missing_keys = own.is_empty() && self.defaulting_type == Defaulting::System;
-        (!list.is_empty()).then_some(SpreadConstraints { list, allows_missing_keys })
+        Some(SpreadConstraints { list, allows_missing_keys })
     }
 
     fn defaults(&self, cycle: &Cycle<'_>) -> Vec<SpreadConstraint> {
@@ -103,13 +110,15 @@ impl PodTopologySpread {
         let namespace = cycle.pod.namespace();
         let labels = cycle.pod.labels();
         let Some(query) = cycle.snapshot.default_query(cycle.pod) else { return Vec::new() };
-        let parse = |constraint: &TopologySpreadConstraint| {
+
+        let mut constraints = Vec::new();
+        for constraint in &self.default_constraints {
             let keys = constraint.match_label_keys.as_deref().unwrap_or_default();
             let query = query.clone().with_keys(keys, labels, true);
             let self_match = query.matches(labels);
-            SpreadConstraint::parse(constraint, namespace, Some(query), self_match)
-        };
-        self.default_constraints.iter().map(parse).collect()
+            constraints.push(SpreadConstraint::parse(constraint, namespace, Some(query), self_match));
+        }
+        constraints
     }
 }
 
@@ -120,12 +129,15 @@ fn check_constraints(constraints: &[TopologySpreadConstraint], errors: &mut Fiel
         let skew = constraint.max_skew;
         let key = &constraint.topology_key;
         let action = constraint.when_unsatisfiable.as_str();
-        errors.invalid_if(skew <= 0, format_args!("{path}.maxSkew"), skew, "not in valid range (0, inf)");
-        match key.as_str() {
-            "" => errors.required(format_args!("{path}.topologyKey"), "can not be empty"),
-            key => names::label_key(key).iter().for_each(|message| {
+        if skew <= 0 {
+            errors.invalid(format_args!("{path}.maxSkew"), skew, "not in valid range (0, inf)");
+        }
+        if key.is_empty() {
+            errors.required(format_args!("{path}.topologyKey"), "can not be empty");
+        } else {
+            for message in names::label_key(key) {
                 errors.invalid(format_args!("{path}.topologyKey"), format_args!("{key:?}"), message);
-            }),
+            }
         }
         match action {
             "DoNotSchedule" | "ScheduleAnyway" => {}
@@ -140,10 +152,8 @@ fn check_constraints(constraints: &[TopologySpreadConstraint], errors: &mut Fiel
             let detail = "constraint must not define a selector, as they deduced for each pod";
             errors.forbidden(format_args!("{path}.labelSelector"), detail);
         }
-        let same = |other: &TopologySpreadConstraint| {
-            other.topology_key == *key && other.when_unsatisfiable == action
-        };
-        if constraints.iter().take(index).any(same) {
+        let earlier = &constraints[..index];
+        if earlier.iter().any(|other| other.topology_key == *key && other.when_unsatisfiable == action) {
             errors.duplicate(&path, format_args!("\"{{{key}, {action}}}\""));
         }
     }

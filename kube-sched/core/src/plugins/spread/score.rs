@@ -1,9 +1,9 @@
 //! The `PodTopologySpread` Score, for `ScheduleAnyway` constraints.
 
-use super::inclusion::NodeInclusionPolicies;
-use super::{PodTopologySpread, SpreadConstraints};
+use super::PodTopologySpread;
+use super::inclusion::{NodeInclusionPolicies, TopologyKeys};
 use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Score};
-use crate::snapshot::{NodeId, Snapshot, TopologyPodCounts};
+use crate::snapshot::{NodeId, TopologyPodCounts};
 use crate::terms::{HOSTNAME, SpreadConstraint};
 
 /// The scoring inputs of one constraint.
@@ -32,43 +32,34 @@ impl Score for PodTopologySpread {
         let fork = cycle.snapshot.fork_with_tallies(&keys);
         let snapshot = fork.as_ref().unwrap_or(cycle.snapshot);
         let inclusion = NodeInclusionPolicies::new(cycle, snapshot, &constraints);
-        let scorable = scorable_nodes(snapshot, &constraints, feasible);
-        let cost = |constraint: &SpreadConstraint| {
-            let membership = snapshot.counts(&constraint.by_domain())?;
+
+        let required_keys = TopologyKeys::new(snapshot, &constraints);
+        let scorable: Vec<NodeId> =
+            feasible.iter().copied().filter(|node| required_keys.are_on(*node)).collect();
+
+        let mut list = Vec::new();
+        for constraint in constraints.list.iter() {
+            let Some(membership) = snapshot.counts(&constraint.by_domain()) else { continue };
+            // For the hostname, every node is a domain of its own.
             let (counts, domains) = if *constraint.topology == *HOSTNAME {
-                (snapshot.counts(&constraint.by_node())?, scorable.len())
+                (snapshot.counts(&constraint.by_node()), scorable.len())
             } else {
-                let domains = count_domains(&membership, &scorable);
-                (inclusion.counts(snapshot, &constraints, constraint)?, domains)
+                (inclusion.counts(snapshot, &constraints, constraint), count_domains(&membership, &scorable))
             };
-            Some(ConstraintScoringInputs {
+            let Some(counts) = counts else { continue };
+            list.push(ConstraintScoringInputs {
                 membership,
                 counts,
                 weight: topology_weight(domains),
                 max_skew: constraint.max_skew,
-            })
-        };
-        let list = constraints.list.iter().filter_map(cost).collect();
+            });
+        }
         Some(Box::new(TopologySpreadScorer {
             list,
             allows_missing_keys: constraints.allows_missing_keys,
             ignored: Vec::new(),
         }))
     }
-}
-
-/// Returns the feasible nodes that have all topology keys, or all feasible nodes if the keys are not required.
-fn scorable_nodes(
-    snapshot: &Snapshot,
-    constraints: &SpreadConstraints<'_>,
-    feasible: &[NodeId],
-) -> Vec<NodeId> {
-    let topologies: Vec<_> =
-        constraints.list.iter().filter_map(|c| Some(snapshot.domains(&c.topology)?.0)).collect();
-    let has_all_keys = |node: &&NodeId| {
-        constraints.allows_missing_keys || topologies.iter().all(|slots| slots.at(node.index()) > 0)
-    };
-    feasible.iter().filter(has_all_keys).copied().collect()
 }
 
 /// Counts the domains that the nodes are in. As in upstream, nodes without the topology key form one extra domain.
@@ -125,10 +116,12 @@ impl NodeScore for TopologySpreadScorer {
                 *ignored = true;
             }
         }
-        let scored =
-            || scores.iter().zip(&ignored).filter(|(_, ignored)| !**ignored).map(|(score, _)| *score);
-        let min = scored().min().unwrap_or_default();
-        let max = scored().max().unwrap_or_default();
+
+        let scored = scores.iter().zip(&ignored).filter(|(_, ignored)| !**ignored).map(|(score, _)| *score);
+        let min = scored.clone().min().unwrap_or_default();
+        let max = scored.max().unwrap_or_default();
+
+        // The raw scores are costs, so the scale is reversed.
         for (score, ignored) in scores.iter_mut().zip(&ignored) {
             *score = match (ignored, max) {
                 (true, _) => 0,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::matching::{ProvisionError, check_provisionable, find_matching_volume, is_delayed_binding};
-use super::{PvcReference, pvc_references, storage_hint};
+use super::{PvcReference, pvc_references, storage_hint, unresolvable};
 use crate::Error;
 use crate::field_error::FieldErrors;
 use crate::framework::{
@@ -52,24 +52,23 @@ impl VolumeBinding {
         let VolumeBindingArgs { bind_timeout_seconds, shape } =
             decode(Self::NAME, args, &["bindTimeoutSeconds", "shape"])?;
         let mut errors = FieldErrors::default();
-        let negative = bind_timeout_seconds.filter(|seconds| *seconds < 0);
-        if let Some(seconds) = negative {
-            let reason = "invalid BindTimeoutSeconds, should not be a negative value";
-            errors.invalid("bindTimeoutSeconds", seconds, reason);
+        let mut plugin = Self::default();
+        if let Some(seconds) = bind_timeout_seconds {
+            if seconds < 0 {
+                let reason = "invalid BindTimeoutSeconds, should not be a negative value";
+                errors.invalid("bindTimeoutSeconds", seconds, reason);
+            }
+            plugin.timeout = Duration::from_secs(seconds.unsigned_abs());
         }
-        let shape = shape.filter(|shape| !shape.is_empty());
-        if let Some(shape) = &shape {
-            check_shape("shape", shape, &mut errors);
+        if let Some(shape) = shape
+            && !shape.is_empty()
+        {
+            check_shape("shape", &shape, &mut errors);
+            plugin.shape = shape.iter().map(|point| (point.utilization, point.score)).collect();
         }
+
         errors_to_result(Self::NAME, errors)?;
-        let defaults = Self::default();
-        Ok(Self {
-            timeout: bind_timeout_seconds
-                .map_or(defaults.timeout, |seconds| Duration::from_secs(seconds.unsigned_abs())),
-            shape: shape.map_or(defaults.shape, |shape| {
-                shape.iter().map(|point| (point.utilization, point.score)).collect()
-            }),
-        })
+        Ok(plugin)
     }
 }
 
@@ -97,48 +96,51 @@ impl PreFilter for VolumeBinding {
     fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<FeasibleNodes, Status> {
         let storage = cycle.snapshot.storage();
         for reference in pvc_references(cycle.pod) {
-            check_claim(storage, cycle.pod, &reference)
-                .map_err(Reason::volume)
-                .map_err(Status::unresolvable)?;
+            check_claim(storage, cycle.pod, &reference)?;
         }
-        let immediate = |claim: &&Claim| {
-            !claim.is_bound() && (claim.volume.is_some() || !is_delayed_binding(storage, claim))
-        };
-        match super::claims(cycle.snapshot, cycle.pod).find(immediate) {
-            Some(_) => {
-                Err(Status::unresolvable(Reason::volume("pod has unbound immediate PersistentVolumeClaims")))
+
+        // Only the PV controller can bind these, and it does so without a node.
+        for claim in super::claims(cycle.snapshot, cycle.pod) {
+            if !claim.is_bound() && (claim.volume.is_some() || !is_delayed_binding(storage, claim)) {
+                return Err(unresolvable("pod has unbound immediate PersistentVolumeClaims"));
             }
-            None => Ok(FeasibleNodes::All),
         }
+        Ok(FeasibleNodes::All)
     }
 }
 
 /// Checks that a PVC exists, is neither lost nor being deleted, and is owned by the pod if it is ephemeral.
-fn check_claim(storage: &Storage, pod: &PodInfo, reference: &PvcReference) -> Result<(), String> {
+fn check_claim(storage: &Storage, pod: &PodInfo, reference: &PvcReference) -> Result<(), Status> {
     let name = reference.name();
     let Some(claim) = storage.claim(&reference.key) else {
-        return Err(if reference.ephemeral {
+        return Err(unresolvable(if reference.ephemeral {
             format!("waiting for ephemeral volume controller to create the persistentvolumeclaim {name:?}")
         } else {
             format!("persistentvolumeclaim {name:?} not found")
-        });
+        }));
     };
-    let volume = claim.volume.as_deref().unwrap_or_default();
+
     if claim.is_lost() {
-        return Err(format!(
+        let volume = claim.volume.as_deref().unwrap_or_default();
+        return Err(unresolvable(format!(
             "persistentvolumeclaim {name:?} bound to non-existent persistentvolume {volume:?}"
-        ));
+        )));
     }
     if claim.object.metadata.deletion_timestamp.is_some() {
-        return Err(format!("persistentvolumeclaim {name:?} is being deleted"));
+        return Err(unresolvable(format!("persistentvolumeclaim {name:?} is being deleted")));
     }
     if claim.size == 0 && has_malformed_size(claim) {
-        return Err(format!("persistentvolumeclaim {name:?} requests an invalid quantity of storage"));
+        return Err(unresolvable(format!(
+            "persistentvolumeclaim {name:?} requests an invalid quantity of storage"
+        )));
     }
+
     let mut owners = claim.object.metadata.owner_references.iter().flatten();
-    let mut owned = || owners.any(|owner| owner.controller == Some(true) && *owner.uid == *pod.uid);
-    if reference.ephemeral && !owned() {
-        return Err(format!("PVC {} was not created for pod {} (pod is not owner)", reference.key, pod.key));
+    if reference.ephemeral && !owners.any(|owner| owner.controller == Some(true) && *owner.uid == *pod.uid) {
+        return Err(unresolvable(format!(
+            "PVC {} was not created for pod {} (pod is not owner)",
+            reference.key, pod.key
+        )));
     }
     Ok(())
 }
@@ -161,9 +163,11 @@ impl<'a> PodVolumeClaims<'a> {
     pub(super) fn for_pod(snapshot: &'a Snapshot, pod: &PodInfo) -> Option<Self> {
         let (bound, mut unbound): (Vec<_>, Vec<_>) =
             super::claims(snapshot, pod).partition(|claim| claim.is_bound());
+        if bound.is_empty() && unbound.is_empty() {
+            return None;
+        }
         unbound.sort_by_key(|claim| claim.size);
-        let any = !bound.is_empty() || !unbound.is_empty();
-        any.then_some(Self { storage: snapshot.storage(), bound, unbound })
+        Some(Self { storage: snapshot.storage(), bound, unbound })
     }
 
     pub(super) fn has_unbound(&self) -> bool {
@@ -174,28 +178,34 @@ impl<'a> PodVolumeClaims<'a> {
     pub(super) fn plan(&self, node: NodeView<'_>) -> Result<PodVolumeBindings, Status> {
         let bound_conflict = self.check_bound_claims(node);
         let plan = self.match_unbound(node);
-        let reasons = bound_conflict.into_iter().chain(plan.as_ref().err().copied()).map(Reason::volume);
+        // A node may fail for both kinds of PVC, and then the status has both reasons.
+        let reasons =
+            [bound_conflict, plan.as_ref().err().copied()].into_iter().flatten().map(Reason::volume);
         match Status::from_reasons(Code::Unresolvable, reasons) {
             Some(status) => Err(status),
             None => Ok(plan.unwrap_or_default()),
         }
     }
 
+    /// Returns the reason why the node cannot use one of the bound PVs, if any.
     fn check_bound_claims(&self, node: NodeView<'_>) -> Option<&'static str> {
-        let labels = node.info().map(|info| &info.labels)?;
-        self.bound.iter().find_map(|claim| {
-            let Some(volume) = self.storage.volume(claim.volume.as_deref()?) else {
-                return Some(REASON_PV_NOT_EXIST);
-            };
-            (!volume.reachable_from(labels)).then_some(REASON_NODE_CONFLICT)
-        })
+        let labels = &node.info()?.labels;
+        for name in self.bound.iter().filter_map(|claim| claim.volume.as_deref()) {
+            let Some(volume) = self.storage.volume(name) else { return Some(REASON_PV_NOT_EXIST) };
+            if !volume.reachable_from(labels) {
+                return Some(REASON_NODE_CONFLICT);
+            }
+        }
+        None
     }
 
+    /// Finds a PV for each unbound PVC, or plans to provision one. The error is the reason that the pod's status gives.
     fn match_unbound(&self, node: NodeView<'_>) -> Result<PodVolumeBindings, &'static str> {
         let mut plan = PodVolumeBindings::default();
         let Some(info) = node.info() else { return Ok(plan) };
         for claim in &self.unbound {
             match &claim.selected_node {
+                // An earlier attempt has started provisioning for that node.
                 Some(selected) if selected != node.name() => return Err(REASON_BIND_CONFLICT),
                 Some(_) => plan.provisions.push((*claim).clone()),
                 None => match find_matching_volume(self.storage, claim, &info.labels, &plan.bindings) {
@@ -204,6 +214,7 @@ impl<'a> PodVolumeClaims<'a> {
                 },
             }
         }
+
         for claim in &plan.provisions {
             check_provisionable(self.storage, claim, &info.labels).map_err(|error| match error {
                 ProvisionError::Unavailable => REASON_BIND_CONFLICT,
@@ -228,10 +239,9 @@ impl NodeFilter for PodVolumeClaims<'_> {
 
 impl Reserve for VolumeBinding {
     fn reserve(&self, snapshot: &mut Snapshot, binding: &Binding<'_>) -> Result<(), Status> {
-        let plan = match (PodVolumeClaims::for_pod(snapshot, binding.pod), snapshot.node(binding.node)) {
-            (Some(claims), Some(node)) => claims.plan(node)?,
-            _ => return Ok(()),
-        };
+        let Some(claims) = PodVolumeClaims::for_pod(snapshot, binding.pod) else { return Ok(()) };
+        let Some(node) = snapshot.node(binding.node) else { return Ok(()) };
+        let plan = claims.plan(node)?;
         if !plan.is_empty() {
             snapshot.storage_mut().set_plan(binding.pod.key.clone(), binding.node, plan);
         }

@@ -7,7 +7,7 @@ use crate::framework::{
     ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, Reason, Status,
 };
 use crate::pod::PodInfo;
-use crate::snapshot::{NodeView, Snapshot, Storage};
+use crate::snapshot::{Claim, NodeView, Snapshot, Storage};
 
 const REASON_MAX_VOLUME_COUNT: &str = "node(s) exceed max volume count";
 
@@ -24,23 +24,31 @@ impl Plugin for NodeVolumeLimits {
     crate::takes_part!(Filter, QueueingHints);
 }
 
-/// A CSI driver name and a unique volume ID.
-type CsiAttachment = (String, String);
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct CsiAttachment {
+    driver: String,
+    /// The volume's handle, or the key of a PVC that has no volume yet.
+    volume: String,
+}
+
+impl CsiAttachment {
+    fn of(storage: &Storage, claim: &Claim) -> Option<Self> {
+        if let Some(volume) = claim.volume.as_ref().and_then(|name| storage.volume(name)) {
+            let csi = volume.object.spec.as_ref()?.csi.as_ref()?;
+            return Some(Self { driver: csi.driver.clone(), volume: csi.volume_handle.clone() });
+        }
+
+        // If the PVC's PV is not in the snapshot, it counts as a volume that is still to be provisioned.
+        let class = storage.class(&claim.class)?;
+        Some(Self { driver: class.provisioner.clone(), volume: claim.key.to_string() })
+    }
+}
 
 /// Returns the CSI volumes that a node must attach for the pod: bound PVs, and those to be provisioned for
 /// its PVCs.
 fn attachments(storage: &Storage, pod: &PodInfo) -> Vec<CsiAttachment> {
-    let to_attachment = |claim: &crate::snapshot::Claim| -> Option<CsiAttachment> {
-        // If the PVC's PV is not in the snapshot, it counts as a volume that is still to be provisioned.
-        if let Some(volume) = claim.volume.as_ref().and_then(|name| storage.volume(name)) {
-            let csi = volume.object.spec.as_ref()?.csi.as_ref()?;
-            return Some((csi.driver.clone(), csi.volume_handle.clone()));
-        }
-        let class = storage.class(&claim.class)?;
-        Some((class.provisioner.clone(), claim.key.to_string()))
-    };
-    let mut attachments: Vec<_> =
-        pvc_references(pod).filter_map(|reference| to_attachment(storage.claim(&reference.key)?)).collect();
+    let claims = pvc_references(pod).filter_map(|reference| storage.claim(&reference.key));
+    let mut attachments: Vec<_> = claims.filter_map(|claim| CsiAttachment::of(storage, claim)).collect();
     attachments.sort_unstable();
     attachments.dedup();
     attachments
@@ -66,9 +74,10 @@ struct VolumeLimitsFilter<'a> {
 impl Filter for NodeVolumeLimits {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
         let pod_volumes = attachments(cycle.snapshot.storage(), cycle.pod);
-        (!pod_volumes.is_empty()).then(|| {
-            Box::new(VolumeLimitsFilter { snapshot: cycle.snapshot, pod_volumes }) as Box<dyn NodeFilter>
-        })
+        if pod_volumes.is_empty() {
+            return None;
+        }
+        Some(Box::new(VolumeLimitsFilter { snapshot: cycle.snapshot, pod_volumes }))
     }
 }
 
@@ -77,23 +86,24 @@ impl NodeFilter for VolumeLimitsFilter<'_> {
         let storage = self.snapshot.storage();
         let drivers =
             storage.csi_node(node.name()).map(|csi| csi.spec.drivers.as_slice()).unwrap_or_default();
-        let is_missing = |name: &str| {
-            storage.csi_driver(name).is_some_and(is_required)
-                && drivers.iter().all(|driver| driver.name != name)
-        };
-        if let Some((driver, _)) = self.pod_volumes.iter().find(|(driver, _)| is_missing(driver)) {
-            return Err(Status::unschedulable(Reason::volume(format!(
-                "{driver} CSI driver is not installed on the node"
-            ))));
+        for CsiAttachment { driver, .. } in &self.pod_volumes {
+            if storage.csi_driver(driver).is_some_and(is_required)
+                && drivers.iter().all(|installed| installed.name != *driver)
+            {
+                let reason = format!("{driver} CSI driver is not installed on the node");
+                return Err(Status::unschedulable(Reason::volume(reason)));
+            }
         }
+
         let limits: Vec<_> = drivers
             .iter()
             .filter_map(|driver| Some((driver.name.as_str(), driver.allocatable.as_ref()?.count?)))
-            .filter(|(name, _)| self.pod_volumes.iter().any(|(driver, _)| driver == name))
+            .filter(|(name, _)| self.pod_volumes.iter().any(|volume| volume.driver == *name))
             .collect();
         if limits.is_empty() {
             return Ok(());
         }
+
         // A volume shared by several pods is attached only once.
         let mut attached: Vec<CsiAttachment> = Vec::new();
         for volume in node.pods().iter().flat_map(|pod| attachments(storage, pod)) {
@@ -101,14 +111,20 @@ impl NodeFilter for VolumeLimitsFilter<'_> {
                 attached.push(volume);
             }
         }
-        let full = limits.iter().any(|(driver, limit)| {
-            let of_driver = |(name, _): &&CsiAttachment| name == driver;
-            let new =
-                self.pod_volumes.iter().filter(of_driver).filter(|volume| !attached.contains(volume)).count();
-            let after = attached.iter().filter(of_driver).count() + new;
-            new > 0 && after > usize::try_from(*limit).unwrap_or_default()
-        });
-        if full { Err(Status::unschedulable(Reason::volume(REASON_MAX_VOLUME_COUNT))) } else { Ok(()) }
+
+        for (driver, limit) in limits {
+            let existing = attached.iter().filter(|volume| volume.driver == driver).count();
+            let new = self
+                .pod_volumes
+                .iter()
+                .filter(|volume| volume.driver == driver && !attached.contains(volume))
+                .count();
+            // A pod that attaches nothing new fits even a node that is over its limit.
+            if new > 0 && existing + new > usize::try_from(limit).unwrap_or_default() {
+                return Err(Status::unschedulable(Reason::volume(REASON_MAX_VOLUME_COUNT)));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -29,16 +29,15 @@ pub(super) fn find_matching_volume<'a>(
     labels: &NodeLabels,
     chosen: &[(Claim, Volume)],
 ) -> Option<&'a Volume> {
-    let taken = |volume: &Volume| {
-        chosen.iter().any(|(_, other)| other.name == volume.name) || storage.is_planned(&volume.name)
-    };
-    let suitable =
-        storage.volumes_of(&claim.class).filter(|volume| satisfies_claim(claim, volume) && !taken(volume));
     let mut best: Option<&Volume> = None;
-    for volume in suitable {
+    for volume in storage.volumes_of(&claim.class).filter(|volume| satisfies_claim(claim, volume)) {
+        if chosen.iter().any(|(_, other)| other.name == volume.name) || storage.is_planned(&volume.name) {
+            continue;
+        }
         match volume.claim() {
+            // A PVC gets its pre-bound PV or none.
             Some(reference) if is_prebound_to(reference, claim) => {
-                return volume.reachable_from(labels).then_some(volume);
+                return if volume.reachable_from(labels) { Some(volume) } else { None };
             }
             Some(_) => {}
             None => {
@@ -55,29 +54,31 @@ pub(super) fn find_matching_volume<'a>(
 
 /// Finds the PV that the PV controller would bind to a PVC that waits for no pod.
 pub(crate) fn find_immediate_volume<'a>(storage: &'a Storage, claim: &Claim) -> Option<&'a Volume> {
-    let is_free = |volume: &Volume| match volume.claim() {
-        Some(reference) => is_prebound_to(reference, claim),
-        None => is_available(volume),
-    };
-
     storage
         .volumes_of(&claim.class)
         .filter(|volume| claim.volume.as_deref().is_none_or(|name| *name == *volume.name))
-        .filter(|volume| is_free(volume) && satisfies_claim(claim, volume))
+        .filter(|volume| is_free_for(claim, volume) && satisfies_claim(claim, volume))
         .min_by_key(|volume| (volume.claim().is_none(), rank(storage, claim, volume)))
 }
 
-/// Orders the PVs for a PVC, the best first.
+fn is_free_for(claim: &Claim, volume: &Volume) -> bool {
+    match volume.claim() {
+        Some(reference) => is_prebound_to(reference, claim),
+        None => is_available(volume),
+    }
+}
+
+/// Orders the PVs for a PVC, the smallest first. A simulation's seed decides between those of one size.
 fn rank(storage: &Storage, claim: &Claim, volume: &Volume) -> impl Ord + use<> {
-    let hash =
-        |seed| BuildHasherDefault::<DefaultHasher>::default().hash_one((seed, &claim.key, &volume.name));
-    (volume.capacity, storage.tie_break_seed.map(hash))
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    let tie_break = storage.tie_break_seed.map(|seed| hasher.hash_one((seed, &claim.key, &volume.name)));
+    (volume.capacity, tie_break)
 }
 
 /// Whether the PV satisfies the PVC's spec, ignoring node affinity.
 fn satisfies_claim(claim: &Claim, volume: &Volume) -> bool {
     let (Some(claim_spec), Some(spec)) = (&claim.object.spec, &volume.object.spec) else { return false };
-    let mode = |mode: &Option<String>| mode.clone().unwrap_or_else(|| "Filesystem".to_owned());
+    let requested_mode = claim_spec.volume_mode.as_deref().unwrap_or("Filesystem");
     let offered = spec.access_modes.as_deref().unwrap_or_default();
     let selected = claim_spec
         .selector
@@ -85,7 +86,7 @@ fn satisfies_claim(claim: &Claim, volume: &Volume) -> bool {
         .is_none_or(|selector| labels_match(Some(selector), volume.object.metadata.labels.as_ref()));
     volume.object.metadata.deletion_timestamp.is_none()
         && volume.capacity >= claim.size
-        && mode(&claim_spec.volume_mode) == mode(&spec.volume_mode)
+        && requested_mode == spec.volume_mode.as_deref().unwrap_or("Filesystem")
         && claim_spec.volume_attributes_class_name == spec.volume_attributes_class_name
         && claim.access_modes().iter().all(|mode| offered.contains(mode))
         && selected
@@ -137,19 +138,28 @@ pub(super) fn check_provisionable(
 fn topology_matches(term: &TopologySelectorTerm, labels: &NodeLabels) -> bool {
     let requirements = term.match_label_expressions.as_deref().unwrap_or_default();
     !requirements.is_empty()
-        && requirements.iter().all(|r| labels.get(&r.key).is_some_and(|value| r.values.contains(value)))
+        && requirements.iter().all(|requirement| {
+            labels.get(&requirement.key).is_some_and(|value| requirement.values.contains(value))
+        })
 }
 
 /// Whether the CSI driver has enough storage capacity for the node; true if it does not report capacity.
 fn has_enough_capacity(storage: &Storage, claim: &Claim, class: &StorageClass, labels: &NodeLabels) -> bool {
     let driver = storage.csi_driver(&class.provisioner);
     let reports = driver.and_then(|driver| driver.spec.storage_capacity).unwrap_or_default();
+    if !reports || claim.size == 0 {
+        return true;
+    }
+
     let name = class.metadata.name.as_deref().unwrap_or_default();
-    let fits = |capacity: &CSIStorageCapacity| {
-        let limit = capacity.maximum_volume_size.as_ref().or(capacity.capacity.as_ref());
+    storage.capacities().any(|capacity| {
         capacity.storage_class_name == name
-            && limit.and_then(|limit| value(&limit.0).ok()).is_some_and(|limit| limit >= claim.size)
+            && largest_volume(capacity).is_some_and(|limit| limit >= claim.size)
             && labels_match(capacity.node_topology.as_ref(), Some(labels))
-    };
-    !reports || claim.size == 0 || storage.capacities().any(fits)
+    })
+}
+
+fn largest_volume(capacity: &CSIStorageCapacity) -> Option<i64> {
+    let limit = capacity.maximum_volume_size.as_ref().or(capacity.capacity.as_ref())?;
+    value(&limit.0).ok()
 }

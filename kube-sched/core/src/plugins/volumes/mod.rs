@@ -19,7 +19,7 @@ pub(crate) use zone::VolumeZone;
 
 use k8s_openapi::api::core::v1::Volume as PodVolume;
 
-use crate::framework::{ClusterEvent, Hint};
+use crate::framework::{ClusterEvent, Hint, Reason, Status, Text};
 use crate::pod::PodInfo;
 use crate::snapshot::{Claim, Snapshot};
 
@@ -59,6 +59,11 @@ pub(crate) fn pvc_references(pod: &PodInfo) -> impl Iterator<Item = PvcReference
 /// Returns the pod's PVCs that exist in the snapshot.
 pub(crate) fn claims<'a>(snapshot: &'a Snapshot, pod: &PodInfo) -> impl Iterator<Item = &'a Claim> {
     pvc_references(pod).filter_map(|reference| snapshot.storage().claim(&reference.key))
+}
+
+/// Rejects a pod for a reason that preemption cannot remove.
+fn unresolvable(reason: impl Into<Text>) -> Status {
+    Status::unresolvable(Reason::volume(reason))
 }
 
 /// Returns the queueing hint for a storage event: any change may make the pod schedulable, except a change of

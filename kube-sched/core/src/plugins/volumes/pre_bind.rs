@@ -17,9 +17,10 @@ use crate::framework::{Binding, PreBind};
 use crate::request::{MAX_ATTEMPTS, UntypedApi, decode};
 use crate::snapshot::{Claim, PodVolumeBindings, SELECTED_NODE, Storage, Volume};
 
-/// The minimum and maximum interval for polling a PVC that is being bound. A local PV binds in milliseconds;
-/// upstream always polls once per second.
-const POLL_INTERVAL_RANGE: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
+/// The bounds of the interval for polling a PVC that is being bound. A local PV binds in milliseconds; upstream always
+/// polls once per second.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[async_trait]
 impl PreBind for VolumeBinding {
@@ -42,6 +43,8 @@ async fn bind_volumes(
     for claim in &plan.provisions {
         select_node(client, claim, node).await?;
     }
+
+    // All requests go out before the first wait, so that the volumes are prepared in parallel.
     let deadline = Instant::now() + timeout;
     for (claim, _) in &plan.bindings {
         wait_until_bound(client, claim, None, deadline).await?;
@@ -58,36 +61,49 @@ async fn set_claim_ref(client: &Client, claim: &Claim, volume: &Volume) -> Resul
     let seen = &*volume.object;
     let patch = json!({
         "metadata": {"annotations": {"pv.kubernetes.io/bound-by-controller": "yes"}},
-        "spec": {"claimRef": {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": metadata.namespace, "name": metadata.name,
-            "uid": metadata.uid, "resourceVersion": metadata.resource_version}},
+        "spec": {
+            "claimRef": {
+                "apiVersion": "v1",
+                "kind": "PersistentVolumeClaim",
+                "namespace": metadata.namespace,
+                "name": metadata.name,
+                "uid": metadata.uid,
+                "resourceVersion": metadata.resource_version,
+            },
+        },
     });
-    let judge = |latest: &PersistentVolume| {
-        let owner = latest.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref()?.uid.as_ref());
-        if owner.is_some() && owner == metadata.uid.as_ref() {
-            PatchNeed::Applied
-        } else if latest.spec == seen.spec && latest.metadata.labels == seen.metadata.labels {
-            PatchNeed::Needed
-        } else {
-            PatchNeed::Outdated
-        }
-    };
-    patch_while_needed(&UntypedApi::volumes(client), &volume.name, seen, patch, judge).await
+    let api = UntypedApi::volumes(client);
+    patch_while_needed(&api, &volume.name, seen, patch, |latest| judge_volume(claim, seen, latest)).await
+}
+
+fn judge_volume(claim: &Claim, seen: &PersistentVolume, latest: &PersistentVolume) -> PatchNeed {
+    let owner = latest.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref()?.uid.as_ref());
+    if owner.is_some() && owner == claim.object.metadata.uid.as_ref() {
+        PatchNeed::Applied
+    } else if latest.spec == seen.spec && latest.metadata.labels == seen.metadata.labels {
+        PatchNeed::Needed
+    } else {
+        PatchNeed::Outdated
+    }
 }
 
 /// Sets the PVC's selected-node annotation, which triggers provisioning for that node.
 async fn select_node(client: &Client, claim: &Claim, node: &str) -> Result<(), Error> {
     let patch = json!({"metadata": {"annotations": {SELECTED_NODE: node}}});
-    let judge = |latest: &PersistentVolumeClaim| match latest
-        .metadata
-        .annotations
-        .as_ref()
-        .and_then(|all| all.get(SELECTED_NODE))
-    {
+    let seen = &*claim.object;
+    patch_while_needed(&pvc_api(client, claim), &claim.key, seen, patch, |latest| {
+        judge_claim(node, seen, latest)
+    })
+    .await
+}
+
+fn judge_claim(node: &str, seen: &PersistentVolumeClaim, latest: &PersistentVolumeClaim) -> PatchNeed {
+    let annotations = latest.metadata.annotations.as_ref();
+    match annotations.and_then(|annotations| annotations.get(SELECTED_NODE)) {
         Some(selected) if selected == node => PatchNeed::Applied,
-        None if latest.spec == claim.object.spec => PatchNeed::Needed,
+        None if latest.spec == seen.spec => PatchNeed::Needed,
         _ => PatchNeed::Outdated,
-    };
-    patch_while_needed(&pvc_api(client, claim), &claim.key, &*claim.object, patch, judge).await
+    }
 }
 
 /// How one version of an object relates to a planned patch.
@@ -112,14 +128,16 @@ async fn patch_while_needed<K: Metadata<Ty = ObjectMeta> + DeserializeOwned + Cl
     let failed = |error| Error::from_api(key, error);
     for _ in 0..MAX_ATTEMPTS {
         let metadata = latest.metadata();
-        let is_live = metadata.uid == seen.metadata().uid && metadata.deletion_timestamp.is_none();
-        match judge(&latest) {
-            PatchNeed::Applied if is_live => return Ok(()),
-            PatchNeed::Needed if is_live => {
-                patch["metadata"]["resourceVersion"] = json!(metadata.resource_version)
-            }
-            _ => break,
+        if metadata.uid != seen.metadata().uid || metadata.deletion_timestamp.is_some() {
+            break;
         }
+        match judge(&latest) {
+            PatchNeed::Applied => return Ok(()),
+            PatchNeed::Outdated => break,
+            PatchNeed::Needed => {}
+        }
+
+        patch["metadata"]["resourceVersion"] = json!(metadata.resource_version);
         match api.merge_patch(name, patch.clone()).await.map_err(failed) {
             Err(Error::Conflict(_)) => {}
             outcome => return outcome,
@@ -139,10 +157,12 @@ async fn wait_until_bound(
     let api = pvc_api(client, claim);
     let start = Instant::now();
     loop {
+        // A `Storage` of its own parses the PVC as the snapshot does.
         let object = api.get(claim.name()).await.and_then(|text| decode(&text));
         let mut storage = Storage::default();
         storage.upsert_claim(object.map_err(|error| Error::from_api(&claim.key, error))?);
         let Some(latest) = storage.claim(&claim.key) else { return Err(Error::Gone(claim.key.to_string())) };
+
         if latest.is_bound() {
             return Ok(());
         }
@@ -152,7 +172,7 @@ async fn wait_until_bound(
         if Instant::now() >= deadline {
             return Err(Error::Volumes("context deadline exceeded".to_owned()));
         }
-        sleep((start.elapsed() / 2).clamp(POLL_INTERVAL_RANGE[0], POLL_INTERVAL_RANGE[1])).await;
+        sleep((start.elapsed() / 2).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
     }
 }
 

@@ -36,38 +36,44 @@ struct VolumeRestrictionsFilter<'a> {
 
 impl Filter for VolumeRestrictions {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
-        let exclusive: Vec<_> = claims(cycle.snapshot, cycle.pod)
-            .filter(|claim| claim.access_modes().iter().any(|mode| mode == "ReadWriteOncePod"))
-            .map(|claim| &*claim.key)
-            .collect();
-        let others =
-            || cycle.snapshot.nodes().flat_map(|node| node.pods()).filter(|pod| pod.key != cycle.pod.key);
-        let in_use = !exclusive.is_empty()
-            && others()
-                .any(|pod| pvc_references(pod).any(|reference| exclusive.contains(&reference.key.as_str())));
+        let in_use = is_exclusive_claim_in_use(cycle);
         let has_disks = volumes_of(cycle.pod).iter().any(is_disk);
-        (in_use || has_disks).then(|| {
-            Box::new(VolumeRestrictionsFilter { pod: cycle.pod, in_use, has_disks }) as Box<dyn NodeFilter>
-        })
+        if !in_use && !has_disks {
+            return None;
+        }
+        Some(Box::new(VolumeRestrictionsFilter { pod: cycle.pod, in_use, has_disks }))
     }
+}
+
+/// Whether any other pod in the cluster uses one of the pod's `ReadWriteOncePod` PVCs.
+fn is_exclusive_claim_in_use(cycle: &Cycle<'_>) -> bool {
+    let exclusive: Vec<_> = claims(cycle.snapshot, cycle.pod)
+        .filter(|claim| claim.access_modes().iter().any(|mode| mode == "ReadWriteOncePod"))
+        .map(|claim| &*claim.key)
+        .collect();
+    if exclusive.is_empty() {
+        return false;
+    }
+
+    let mut others =
+        cycle.snapshot.nodes().flat_map(|node| node.pods()).filter(|pod| pod.key != cycle.pod.key);
+    others.any(|pod| pvc_references(pod).any(|reference| exclusive.contains(&reference.key.as_str())))
 }
 
 impl NodeFilter for VolumeRestrictionsFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
-        let conflict = |other: &PodInfo| {
-            volumes_of(self.pod)
-                .iter()
-                .any(|ours| volumes_of(other).iter().any(|theirs| is_disk_conflict(ours, theirs)))
-        };
-        if self.has_disks && node.pods().iter().any(|other| conflict(other)) {
+        if self.has_disks && node.pods().iter().any(|other| have_disk_conflict(self.pod, other)) {
             return Err(Status::unschedulable(Reason::volume(REASON_DISK_CONFLICT)));
         }
         if self.in_use {
-            Err(Status::unschedulable(Reason::volume(REASON_READ_WRITE_ONCE_POD)))
-        } else {
-            Ok(())
+            return Err(Status::unschedulable(Reason::volume(REASON_READ_WRITE_ONCE_POD)));
         }
+        Ok(())
     }
+}
+
+fn have_disk_conflict(pod: &PodInfo, other: &PodInfo) -> bool {
+    volumes_of(pod).iter().any(|ours| volumes_of(other).iter().any(|theirs| is_disk_conflict(ours, theirs)))
 }
 
 fn is_disk(volume: &PodVolume) -> bool {
@@ -108,10 +114,7 @@ impl QueueingHints for VolumeRestrictions {
             ClusterEvent::PodRemoved(removed) => {
                 let shares =
                     pvc_references(pod).any(|ours| pvc_references(removed).any(|theirs| ours == theirs));
-                let conflicts = || {
-                    volumes_of(pod).iter().any(|a| volumes_of(removed).iter().any(|b| is_disk_conflict(a, b)))
-                };
-                shares || conflicts()
+                shares || have_disk_conflict(pod, removed)
             }
             event => storage_hint(pod, event).is_none_or(|hint| hint == Hint::Queue),
         };

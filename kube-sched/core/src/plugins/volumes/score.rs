@@ -17,6 +17,20 @@ struct StorageCapacityScorer<'a> {
     shape: &'a [(i64, i64)],
 }
 
+/// The bytes that a pod requests of one StorageClass, and those that the node offers.
+#[derive(Default)]
+struct ClassUsage {
+    requested: i128,
+    capacity: i128,
+}
+
+impl ClassUsage {
+    fn percent(&self) -> i64 {
+        let percent = (self.requested * 100).checked_div(self.capacity).unwrap_or(100);
+        percent.clamp(0, 100) as i64
+    }
+}
+
 impl Score for VolumeBinding {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, _: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
         if !cycle.snapshot.is_at_least(37) {
@@ -41,20 +55,24 @@ impl StorageCapacityScorer<'_> {
     /// dynamic provisioning otherwise.
     fn score_node(&self, node: NodeView<'_>) -> Option<i64> {
         let plan = self.claims.plan(node).ok()?;
-        let mut classes = BTreeMap::<&str, (i128, i128)>::new();
+        let mut classes = BTreeMap::<&str, ClassUsage>::new();
         for (claim, volume) in &plan.bindings {
-            let (requested, capacity) = classes.entry(&claim.class).or_default();
-            *requested += i128::from(claim.size);
-            *capacity += i128::from(volume.capacity);
+            let usage = classes.entry(&claim.class).or_default();
+            usage.requested += i128::from(claim.size);
+            usage.capacity += i128::from(volume.capacity);
         }
-        for claim in plan.provisions.iter().filter(|_| plan.bindings.is_empty()) {
-            let free = || (0, self.available_capacity(&claim.class, node).into());
-            classes.entry(&claim.class).or_insert_with(free).0 += i128::from(claim.size);
+        if plan.bindings.is_empty() {
+            for claim in &plan.provisions {
+                let usage = classes.entry(&claim.class).or_insert_with(|| ClassUsage {
+                    requested: 0,
+                    capacity: self.available_capacity(&claim.class, node).into(),
+                });
+                usage.requested += i128::from(claim.size);
+            }
         }
-        let percent =
-            |(requested, capacity): &(i128, i128)| (requested * 100).checked_div(*capacity).unwrap_or(100);
-        let scores =
-            classes.values().map(|class| interpolate(self.shape, percent(class).clamp(0, 100) as i64));
+
+        // The mean is rounded to the nearest integer.
+        let scores = classes.values().map(|usage| interpolate(self.shape, usage.percent()));
         let count = i64::try_from(classes.len()).ok()?;
         (scores.sum::<i64>() + count / 2).checked_div(count)
     }

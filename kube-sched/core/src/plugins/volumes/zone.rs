@@ -1,19 +1,40 @@
 //! The `VolumeZone` plugin: a PV with a zone or region label is accessible only from there.
 
-use super::{claims, matching::is_delayed_binding, storage_hint};
+use std::collections::BTreeMap;
+
+use super::matching::is_delayed_binding;
+use super::{claims, storage_hint, unresolvable};
 use crate::framework::{
     ClusterEvent, Cycle, EventKind, FeasibleNodes, Filter, Hint, NodeFilter, Plugin, PreFilter,
-    QueueingHints, Reason, Status,
+    QueueingHints, Status,
 };
 use crate::pod::PodInfo;
 use crate::snapshot::NodeView;
 
 const REASON_ZONE_CONFLICT: &str = "node(s) had no available volume zone";
-/// The zone and region labels, each paired with its deprecated beta name.
-const TOPOLOGY_LABELS: [(&str, &str); 2] = [
-    ("topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"),
-    ("topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region"),
+const TOPOLOGY_LABELS: [TopologyLabel; 2] = [
+    TopologyLabel {
+        name: "topology.kubernetes.io/zone",
+        beta_name: "failure-domain.beta.kubernetes.io/zone",
+    },
+    TopologyLabel {
+        name: "topology.kubernetes.io/region",
+        beta_name: "failure-domain.beta.kubernetes.io/region",
+    },
 ];
+
+/// A label that also has a deprecated name.
+#[derive(Clone, Copy)]
+struct TopologyLabel {
+    name: &'static str,
+    beta_name: &'static str,
+}
+
+impl TopologyLabel {
+    fn value_in(self, labels: &BTreeMap<String, String>) -> Option<&str> {
+        labels.get(self.name).or_else(|| labels.get(self.beta_name)).map(String::as_str)
+    }
+}
 
 /// Rejects nodes outside the zone or region that a bound PV is labelled with.
 #[derive(Debug, Clone, Copy)]
@@ -33,14 +54,10 @@ impl PreFilter for VolumeZone {
         for claim in claims(cycle.snapshot, cycle.pod) {
             match claim.volume.as_deref() {
                 Some(volume) if storage.volume(volume).is_none() => {
-                    return Err(Status::unresolvable(Reason::volume(format!(
-                        "persistentvolume {volume:?} not found"
-                    ))));
+                    return Err(unresolvable(format!("persistentvolume {volume:?} not found")));
                 }
                 None if claim.class.is_empty() && !is_delayed_binding(storage, claim) => {
-                    return Err(Status::unresolvable(Reason::volume(
-                        "PersistentVolumeClaim had no pv name and storageClass name",
-                    )));
+                    return Err(unresolvable("PersistentVolumeClaim had no pv name and storageClass name"));
                 }
                 _ => {}
             }
@@ -49,8 +66,8 @@ impl PreFilter for VolumeZone {
     }
 }
 
-/// Filters nodes by PV topology. Each entry is a label, its beta name, and the allowed values.
-struct VolumeZoneFilter<'a>(Vec<(&'static str, &'static str, Vec<&'a str>)>);
+/// Filters nodes by PV topology. Each entry is a label of one PV, and the values that it allows.
+struct VolumeZoneFilter<'a>(Vec<(TopologyLabel, Vec<&'a str>)>);
 
 impl Filter for VolumeZone {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
@@ -59,33 +76,35 @@ impl Filter for VolumeZone {
             claims(cycle.snapshot, cycle.pod).filter_map(|claim| storage.volume(claim.volume.as_deref()?));
         let mut zones = Vec::new();
         for labels in volumes.filter_map(|volume| volume.object.metadata.labels.as_ref()) {
-            for (label, beta_label) in TOPOLOGY_LABELS {
+            for label in TOPOLOGY_LABELS {
                 // A multi-zone PV lists its zones separated by `__`.
-                let value = labels.get(label).or_else(|| labels.get(beta_label));
-                zones.extend(value.map(|value| (label, beta_label, value.split("__").collect())));
+                if let Some(value) = label.value_in(labels) {
+                    zones.push((label, value.split("__").collect()));
+                }
             }
         }
-        (!zones.is_empty()).then(|| Box::new(VolumeZoneFilter(zones)) as Box<dyn NodeFilter>)
+
+        if zones.is_empty() {
+            return None;
+        }
+        Some(Box::new(VolumeZoneFilter(zones)))
     }
 }
 
 impl NodeFilter for VolumeZoneFilter<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         let Some(info) = node.info() else { return Ok(()) };
-        let node_label =
-            |label: &str, beta_label: &str| info.labels.get(label).or_else(|| info.labels.get(beta_label));
-        if TOPOLOGY_LABELS.iter().all(|(label, beta_label)| node_label(label, beta_label).is_none()) {
-            // A node without zone or region labels passes, as in a cluster without zones.
+        // A node without zone or region labels passes, as in a cluster without zones.
+        if TOPOLOGY_LABELS.iter().all(|label| label.value_in(&info.labels).is_none()) {
             return Ok(());
         }
-        let is_allowed = |(label, beta_label, values): &(&str, &str, Vec<&str>)| {
-            node_label(label, beta_label).is_some_and(|value| values.contains(&value.as_str()))
-        };
-        if self.0.iter().all(is_allowed) {
-            Ok(())
-        } else {
-            Err(Status::unresolvable(Reason::volume(REASON_ZONE_CONFLICT)))
+
+        for (label, allowed) in &self.0 {
+            if !label.value_in(&info.labels).is_some_and(|value| allowed.contains(&value)) {
+                return Err(unresolvable(REASON_ZONE_CONFLICT));
+            }
         }
+        Ok(())
     }
 }
 

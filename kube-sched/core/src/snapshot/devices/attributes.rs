@@ -22,9 +22,16 @@ pub struct DeviceFacts {
 /// Attributes or capacities by domain and identifier. Unqualified names belong to the driver's domain.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DeviceAttributeMap {
-    entries: Vec<(Arc<str>, Arc<str>, DeviceAttributeValue)>,
+    entries: Vec<AttributeEntry>,
     /// The request policies, if these are the capacities of a device with `allowMultipleAllocations`.
     consumable: Option<Box<[ConsumableCapacity]>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct AttributeEntry {
+    domain: Arc<str>,
+    id: Arc<str>,
+    value: DeviceAttributeValue,
 }
 
 /// The value of a device attribute or capacity.
@@ -51,26 +58,16 @@ impl DeviceFacts {
     pub fn parse(driver: &Arc<str>, device: &Device) -> Self {
         let attributes =
             device.attributes.iter().flatten().map(|(name, value)| (name.as_str(), parse_attribute(value)));
-        let capacity = device.capacity.iter().flatten().map(|(name, capacity)| {
-            (
-                name.as_str(),
-                parse_nanos(&capacity.value.0)
-                    .map_or(DeviceAttributeValue::Unknown, DeviceAttributeValue::Quantity),
-            )
-        });
-        let consumable = (device.allow_multiple_allocations == Some(true)).then(|| {
-            device
-                .capacity
-                .iter()
-                .flatten()
-                .map(|(name, capacity)| ConsumableCapacity::parse(name, capacity))
-                .collect()
-        });
-        Self {
-            driver: Arc::clone(driver),
-            attributes: DeviceAttributeMap::new(driver, attributes),
-            capacity: DeviceAttributeMap { consumable, ..DeviceAttributeMap::new(driver, capacity) },
+        let capacities = device.capacity.iter().flatten();
+        let amounts =
+            capacities.clone().map(|(name, capacity)| (name.as_str(), parse_capacity(&capacity.value.0)));
+
+        let mut capacity = DeviceAttributeMap::new(driver, amounts);
+        if device.allow_multiple_allocations == Some(true) {
+            let consumable = capacities.map(|(name, capacity)| ConsumableCapacity::parse(name, capacity));
+            capacity.consumable = Some(consumable.collect());
         }
+        Self { driver: Arc::clone(driver), attributes: DeviceAttributeMap::new(driver, attributes), capacity }
     }
 
     /// Whether several requests can share the device (`allowMultipleAllocations`).
@@ -86,14 +83,21 @@ impl DeviceFacts {
 }
 
 fn parse_attribute(attribute: &DeviceAttribute) -> DeviceAttributeValue {
-    let DeviceAttribute { bool, int, string, version, .. } = attribute;
-    match (int, bool, string, version) {
-        (Some(value), ..) => DeviceAttributeValue::Int(*value),
-        (_, Some(value), ..) => DeviceAttributeValue::Bool(*value),
-        (_, _, Some(value), _) => DeviceAttributeValue::Text(value.as_str().into()),
-        (.., Some(value)) => DeviceAttributeValue::Version(value.as_str().into()),
-        _ => DeviceAttributeValue::Unknown,
+    if let Some(value) = attribute.int {
+        DeviceAttributeValue::Int(value)
+    } else if let Some(value) = attribute.bool {
+        DeviceAttributeValue::Bool(value)
+    } else if let Some(value) = &attribute.string {
+        DeviceAttributeValue::Text(value.as_str().into())
+    } else if let Some(value) = &attribute.version {
+        DeviceAttributeValue::Version(value.as_str().into())
+    } else {
+        DeviceAttributeValue::Unknown
     }
+}
+
+fn parse_capacity(text: &str) -> DeviceAttributeValue {
+    parse_nanos(text).map_or(DeviceAttributeValue::Unknown, DeviceAttributeValue::Quantity)
 }
 
 impl DeviceAttributeMap {
@@ -102,15 +106,16 @@ impl DeviceAttributeMap {
         let mut plain = Vec::new();
         // Intern the domains of the attribute names: there are few, and they repeat often.
         let mut domains: BTreeMap<&str, Arc<str>> = BTreeMap::new();
-        for (name, fact) in facts {
+        for (name, value) in facts {
             match name.split_once('/') {
                 Some((domain, id)) => {
                     let domain = domains.entry(domain).or_insert_with(|| domain.into());
-                    qualified.push((Arc::clone(domain), id.into(), fact));
+                    qualified.push(AttributeEntry { domain: Arc::clone(domain), id: id.into(), value });
                 }
-                None => plain.push((Arc::clone(driver), name.into(), fact)),
+                None => plain.push(AttributeEntry { domain: Arc::clone(driver), id: name.into(), value }),
             }
         }
+
         // A name qualified with the driver's domain takes precedence over the unqualified name.
         qualified.append(&mut plain);
         Self { entries: qualified, consumable: None }
@@ -119,21 +124,23 @@ impl DeviceAttributeMap {
     /// Looks up an attribute or capacity by domain and identifier.
     #[must_use]
     pub fn find(&self, domain: &str, id: &str) -> Option<&DeviceAttributeValue> {
-        self.entries.iter().find(|(d, i, _)| **i == *id && **d == *domain).map(|(.., fact)| fact)
+        let entry = self.entries.iter().find(|entry| *entry.id == *id && *entry.domain == *domain)?;
+        Some(&entry.value)
     }
 
     /// The distinct domains that have attributes or capacities.
     pub fn domains(&self) -> impl Iterator<Item = Arc<str>> {
-        let seen_before = |index: usize, domain: &str| {
-            self.entries.iter().take(index).any(|(other, ..)| **other == *domain)
-        };
-        let domains =
-            self.entries.iter().enumerate().filter(move |(index, (domain, ..))| !seen_before(*index, domain));
-        domains.map(|(_, (domain, ..))| Arc::clone(domain))
+        let mut domains = Vec::new();
+        for entry in &self.entries {
+            if !domains.contains(&entry.domain) {
+                domains.push(Arc::clone(&entry.domain));
+            }
+        }
+        domains.into_iter()
     }
 
     /// The identifiers of the attributes or capacities in a domain.
     pub fn ids(&self, domain: &str) -> impl Iterator<Item = Arc<str>> {
-        self.entries.iter().filter(move |(other, ..)| **other == *domain).map(|(_, id, _)| Arc::clone(id))
+        self.entries.iter().filter(move |entry| *entry.domain == *domain).map(|entry| Arc::clone(&entry.id))
     }
 }

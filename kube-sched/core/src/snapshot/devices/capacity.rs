@@ -55,11 +55,12 @@ impl ConsumableCapacity {
             ValidAmounts::Any => Some(requested).filter(|amount| amount.nanos() >= 0),
             ValidAmounts::Values(values) => values.iter().copied().filter(|value| *value >= requested).min(),
             ValidAmounts::Range { min, max, step } => {
+                // The valid amounts are `min` plus a multiple of `step`.
                 let amount = requested.max(*min);
                 let step = step.map_or(1, Quantity::nanos);
                 let padding = (min.nanos() - amount.nanos()).rem_euclid(step);
-                Some(amount.with_nanos(amount.nanos() + padding))
-                    .filter(|amount| max.is_none_or(|max| *amount <= max))
+                let rounded = amount.with_nanos(amount.nanos() + padding);
+                if max.is_some_and(|max| rounded > max) { None } else { Some(rounded) }
             }
         }
     }

@@ -43,11 +43,12 @@ impl Snapshot {
     pub(crate) fn class_of_extended_resource(&self, resource: &str) -> Option<&str> {
         let classes = &self.devices.classes.by_name;
         if let Some(name) = resource.strip_prefix(IMPLICIT_PREFIX) {
-            return classes
-                .get_key_value(name)
-                .filter(|_| self.is_at_least(36))
-                .map(|(name, _)| name.as_str());
+            if !self.is_at_least(36) {
+                return None;
+            }
+            return classes.get_key_value(name).map(|(name, _)| name.as_str());
         }
+
         let providers = classes.iter().filter(|(_, class)| {
             class_spec(class).and_then(|spec| spec.extended_resource_name.as_deref()) == Some(resource)
         });
@@ -63,7 +64,9 @@ impl Snapshot {
 
 /// Returns the name and UID of the pod for whose extended resources a claim was created.
 pub fn extended_claim_owner(claim: &ResourceClaim) -> Option<(&str, &str)> {
-    claim.metadata.annotations.as_ref()?.get(EXTENDED_CLAIM_ANNOTATION).filter(|value| *value == "true")?;
+    if claim.metadata.annotations.as_ref()?.get(EXTENDED_CLAIM_ANNOTATION)? != "true" {
+        return None;
+    }
     let owner =
         claim.metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))?;
     Some((owner.name.as_str(), owner.uid.as_str()))

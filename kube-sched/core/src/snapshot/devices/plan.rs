@@ -52,14 +52,17 @@ impl PendingAllocation {
     /// as the write.
     pub(super) fn is_superseded_by(&self, claim: &ResourceClaim) -> bool {
         let allocated = claim.status.as_ref().is_some_and(|status| status.allocation.is_some());
-        let number = |version: &str| version.parse::<u64>().ok();
-        let seen = claim.metadata.resource_version.as_deref().and_then(number);
+        let is_recreated = self.uid.is_some() && claim.metadata.uid != self.uid;
+        allocated || is_recreated || self.is_write_observed(claim)
+    }
+
+    fn is_write_observed(&self, claim: &ResourceClaim) -> bool {
         // Comparing resourceVersions numerically is allowed since Kubernetes 1.35.
-        let newer = self
-            .written
-            .get()
-            .and_then(|version| number(version))
-            .is_some_and(|written| seen >= Some(written));
-        allocated || newer || (self.uid.is_some() && claim.metadata.uid != self.uid)
+        let Some(Ok(written)) = self.written.get().map(|version| version.parse::<u64>()) else {
+            return false;
+        };
+        let observed =
+            claim.metadata.resource_version.as_deref().and_then(|version| version.parse::<u64>().ok());
+        observed.is_some_and(|observed| observed >= written)
     }
 }

@@ -5,9 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::NodeSelector;
-use k8s_openapi::api::resource::v1::{
-    CounterSet, Device as DeviceObject, DeviceCounterConsumption, DeviceTaint, ResourceSlice,
-};
+use k8s_openapi::api::resource::v1::{Counter, Device as DeviceObject, DeviceTaint, ResourceSlice};
 use kube_api_values::quantity::parse_nanos;
 
 use super::attributes::DeviceFacts;
@@ -46,11 +44,16 @@ pub(crate) enum DeviceNodeAccess {
 
 impl DeviceNodeAccess {
     fn new(node: Option<&String>, all: Option<bool>, selector: Option<&NodeSelector>) -> Self {
-        match (node.filter(|name| !name.is_empty()), all, selector) {
-            (Some(name), ..) => Self::Node(name.as_str().into()),
-            (_, Some(true), _) => Self::Everywhere,
-            (.., Some(selector)) => Self::Selector(Arc::new(selector.clone())),
-            _ => Self::Unknown,
+        if let Some(name) = node
+            && !name.is_empty()
+        {
+            Self::Node(name.as_str().into())
+        } else if all == Some(true) {
+            Self::Everywhere
+        } else if let Some(selector) = selector {
+            Self::Selector(Arc::new(selector.clone()))
+        } else {
+            Self::Unknown
         }
     }
 
@@ -93,13 +96,11 @@ pub(crate) struct Device {
 
 impl Device {
     fn parse(driver: &Arc<str>, device: &DeviceObject) -> Self {
-        let consumes = |consumption: &DeviceCounterConsumption| {
-            let set: Arc<str> = consumption.counter_set.as_str().into();
-            let counters = consumption.counters.iter();
-            counters
-                .map(|(name, c)| ((Arc::clone(&set), name.as_str().into()), parse_counter(&c.value.0)))
-                .collect::<Vec<_>>()
-        };
+        let mut consumes = Counters::new();
+        for consumption in device.consumes_counters.iter().flatten() {
+            add_counters(&mut consumes, &consumption.counter_set, &consumption.counters);
+        }
+
         Self {
             name: device.name.as_str().into(),
             facts: DeviceFacts::parse(driver, device),
@@ -109,15 +110,19 @@ impl Device {
                 device.node_selector.as_ref(),
             ),
             taints: device.taints.clone().unwrap_or_default(),
-            consumes: device.consumes_counters.iter().flatten().flat_map(consumes).collect(),
+            consumes,
             has_binding_conditions: device.binding_conditions.as_ref().is_some_and(|all| !all.is_empty()),
         }
     }
 }
 
-/// Parses a counter value. A malformed quantity, which the API server would reject, counts as zero.
-fn parse_counter(text: &str) -> i128 {
-    parse_nanos(text).unwrap_or_default()
+/// Adds the counters of one set. A malformed quantity, which the API server would reject, counts as zero.
+fn add_counters(all: &mut Counters, set: &str, counters: &BTreeMap<String, Counter>) {
+    let set: Arc<str> = set.into();
+    for (name, counter) in counters {
+        let amount = parse_nanos(&counter.value.0).unwrap_or_default();
+        all.insert((Arc::clone(&set), name.as_str().into()), amount);
+    }
 }
 
 /// A parsed ResourceSlice.
@@ -150,13 +155,11 @@ impl Slice {
             DeviceNodeAccess::new(spec.node_name.as_ref(), spec.all_nodes, spec.node_selector.as_ref());
         let per_device =
             reachable == DeviceNodeAccess::Unknown && spec.per_device_node_selection == Some(true);
-        let counters = |set: &CounterSet| {
-            let name: Arc<str> = set.name.as_str().into();
-            let counters = set.counters.iter();
-            counters
-                .map(|(c, value)| ((Arc::clone(&name), c.as_str().into()), parse_counter(&value.value.0)))
-                .collect::<Vec<_>>()
-        };
+        let mut counters = Counters::new();
+        for set in spec.shared_counters.iter().flatten() {
+            add_counters(&mut counters, &set.name, &set.counters);
+        }
+
         Self {
             name: slice.metadata.name.as_deref().unwrap_or_default().into(),
             pool: PoolId { driver: Arc::clone(&driver), name: spec.pool.name.as_str().into() },
@@ -164,7 +167,7 @@ impl Slice {
             count: spec.pool.resource_slice_count,
             reachable: if per_device { DeviceNodeAccess::PerDevice } else { reachable },
             devices: spec.devices.iter().flatten().map(|device| Device::parse(&driver, device)).collect(),
-            counters: spec.shared_counters.iter().flatten().flat_map(counters).collect(),
+            counters,
         }
     }
 }
@@ -229,11 +232,9 @@ impl Pool {
     fn refresh(&mut self) {
         self.newest = self.slices.values().map(|slice| slice.generation).max().unwrap_or_default();
         let found = i64::try_from(self.slices().count()).unwrap_or(i64::MAX);
-        let complete = self.slices().next().is_none_or(|slice| slice.count == found);
-        let fault = self.find_duplicate_device().map(|name| format!("duplicate device name {name}"));
-        let counters = self.slices().flat_map(|slice| slice.counters.clone()).collect();
-        self.complete = complete;
-        self.fault = fault;
-        self.counters = counters;
+        let expected = self.slices().next().map_or(found, |slice| slice.count);
+        self.complete = found == expected;
+        self.fault = self.find_duplicate_device().map(|name| format!("duplicate device name {name}"));
+        self.counters = self.slices().flat_map(|slice| slice.counters.clone()).collect();
     }
 }

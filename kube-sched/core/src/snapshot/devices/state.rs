@@ -82,6 +82,7 @@ impl Devices {
         if self.pending.get(&*key).is_some_and(|pending| pending.is_superseded_by(&claim)) {
             self.clear_pending(&key);
         }
+
         let claim = Arc::new(claim);
         let old = self.claims.insert(Arc::clone(&key), Arc::clone(&claim));
         self.adjust_usage(allocation(&claim), 1);
@@ -123,7 +124,8 @@ impl Devices {
             default_name(&mut slice.to_mut().metadata);
         }
         let slice = Arc::new(Slice::parse(&slice));
-        self.remove_slice(&slice.name.clone());
+        self.remove_slice(&slice.name);
+
         let mut pool = self.pools.remove(&slice.pool).unwrap_or_default();
         Arc::make_mut(&mut pool).insert(Arc::clone(&slice));
         self.pools.insert(slice.pool.clone(), pool);
@@ -145,19 +147,14 @@ impl Devices {
         }
     }
 
+    /// Adds `change` to the count of the slice's pool, in the index of its node or in that of the shared pools.
     fn index(&mut self, slice: &Slice, change: isize) {
-        let count = |pools: &mut SliceCountsByPool| {
-            let slices = pools.entry(slice.pool.clone()).or_default();
-            *slices = slices.saturating_add_signed(change);
-            if *slices == 0 {
-                pools.remove(&slice.pool);
-            }
-        };
         let DeviceNodeAccess::Node(node) = &slice.reachable else {
-            return count(Arc::make_mut(&mut self.shared));
+            adjust_slice_count(Arc::make_mut(&mut self.shared), &slice.pool, change);
+            return;
         };
         let mut pools = self.local.remove(node).unwrap_or_default();
-        count(Arc::make_mut(&mut pools));
+        adjust_slice_count(Arc::make_mut(&mut pools), &slice.pool, change);
         if !pools.is_empty() {
             self.local.insert(Arc::clone(node), pools);
         }
@@ -227,8 +224,7 @@ impl Devices {
         let Some(plan) = self.plans.remove(pod) else { return };
         for planned in &plan.claims {
             let key = claim_key(&planned.claim);
-            let ours = |pending: &PendingAllocation| *pending.pod == *pod && !pending.is_written();
-            if self.pending.get(&*key).is_some_and(ours) {
+            if self.pending.get(&*key).is_some_and(|pending| *pending.pod == *pod && !pending.is_written()) {
                 self.clear_pending(&key);
             }
         }
@@ -272,5 +268,13 @@ impl Devices {
         if !ref_counts.is_empty() {
             self.allocated.insert(device.pool, ref_counts);
         }
+    }
+}
+
+fn adjust_slice_count(pools: &mut SliceCountsByPool, pool: &PoolId, change: isize) {
+    let slices = pools.entry(pool.clone()).or_default();
+    *slices = slices.saturating_add_signed(change);
+    if *slices == 0 {
+        pools.remove(pool);
     }
 }

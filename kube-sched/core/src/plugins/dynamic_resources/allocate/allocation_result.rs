@@ -10,6 +10,7 @@ use k8s_openapi::api::resource::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::super::DeviceFeatures;
+use super::AllocationError;
 use super::requests::{ParsedClaim, RequestAlternative};
 use crate::selector::single_node_selector;
 use crate::snapshot::{Device, DeviceNodeAccess, PoolId, Slice, class_spec, device_claim};
@@ -24,45 +25,59 @@ pub(super) struct DeviceChoice {
 }
 
 /// A selected device, with its pool and ResourceSlice.
-pub(super) type ChosenDevice<'a> = (DeviceChoice, &'a PoolId, &'a Slice, &'a Device);
+pub(super) struct ChosenDevice<'a> {
+    pub(super) choice: DeviceChoice,
+    pub(super) pool: &'a PoolId,
+    pub(super) slice: &'a Slice,
+    pub(super) device: &'a Device,
+}
 
+/// Builds a claim's result. `selected` has the index of the subrequest that was selected for each request.
 pub(super) fn build_result(
     claim: &ParsedClaim<'_>,
     selected: &[usize],
     chosen: &[ChosenDevice<'_>],
     features: DeviceFeatures,
-) -> Result<AllocationResult, String> {
-    let results = chosen.iter().filter_map(|(choice, pool, _, device)| {
-        let alternative = claim.requests.get(choice.request)?.alternatives.get(choice.alternative)?;
-        let tolerations = (features.device_taints && !alternative.tolerations.is_empty())
-            .then_some(alternative.tolerations);
-        Some(DeviceRequestAllocationResult {
-            request: alternative.name(),
-            driver: pool.driver.to_string(),
-            pool: pool.name.to_string(),
-            device: device.name.to_string(),
-            admin_access: alternative.admin_access.then_some(true),
-            tolerations: tolerations.map(<[_]>::to_vec),
-            share_id: device
-                .facts
-                .allows_multiple_allocations()
-                .then(|| share_id(claim, alternative, pool, device)),
-            consumed_capacity: Some(consumed_capacity(alternative, device)).filter(|all| !all.is_empty()),
-            ..DeviceRequestAllocationResult::default()
-        })
-    });
-    let results: Vec<_> = results.collect();
+) -> Result<AllocationResult, AllocationError> {
+    let results: Vec<_> = chosen.iter().filter_map(|chosen| device_result(claim, chosen, features)).collect();
     let config = configuration(claim, selected);
     let devices = DeviceAllocationResult {
         results: Some(results).filter(|all| !all.is_empty()),
         config: Some(config).filter(|all| !all.is_empty()),
     };
-    let error_message = |reason| format!("create NodeSelector for claim {}: {reason}", claim.key);
     Ok(AllocationResult {
         allocation_timestamp: None,
         devices: Some(devices),
-        node_selector: node_selector(chosen).map_err(error_message)?,
+        node_selector: node_selector(claim, chosen)?,
     })
+}
+
+fn device_result(
+    claim: &ParsedClaim<'_>,
+    chosen: &ChosenDevice<'_>,
+    features: DeviceFeatures,
+) -> Option<DeviceRequestAllocationResult> {
+    let ChosenDevice { choice, pool, device, .. } = chosen;
+    let alternative = claim.requests.get(choice.request)?.alternatives.get(choice.alternative)?;
+    let mut result = DeviceRequestAllocationResult {
+        request: alternative.name(),
+        driver: pool.driver.to_string(),
+        pool: pool.name.to_string(),
+        device: device.name.to_string(),
+        consumed_capacity: Some(consumed_capacity(alternative, device)).filter(|all| !all.is_empty()),
+        ..DeviceRequestAllocationResult::default()
+    };
+
+    if alternative.admin_access {
+        result.admin_access = Some(true);
+    }
+    if features.device_taints && !alternative.tolerations.is_empty() {
+        result.tolerations = Some(alternative.tolerations.to_vec());
+    }
+    if device.facts.allows_multiple_allocations() {
+        result.share_id = Some(share_id(claim, alternative, pool, device));
+    }
+    Some(result)
 }
 
 /// Returns a UUID that tells this allocation of a shared device from all others. It is derived from the claim's
@@ -77,6 +92,8 @@ fn share_id(
     let mut hasher = DefaultHasher::new();
     (&claim.key, &metadata.uid, &metadata.resource_version, request.name(), pool, &device.name)
         .hash(&mut hasher);
+
+    // The digits 4 and 8 are the version and the variant of a random UUID.
     let hex = format!("{:032x}", fastrand::Rng::with_seed(hasher.finish()).u128(..));
     format!("{}-{}-4{}-8{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
 }
@@ -94,28 +111,29 @@ fn configuration(claim: &ParsedClaim<'_>, selected: &[usize]) -> Vec<DeviceAlloc
     let alternatives = claim.requests.iter().zip(selected);
     let alternatives: Vec<_> =
         alternatives.filter_map(|(request, index)| request.alternatives.get(*index)).collect();
-    let mut requests_of: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    let class_of =
-        |alternative: &RequestAlternative<'_>| alternative.class.metadata.name.clone().unwrap_or_default();
-    let names: Vec<_> = alternatives.iter().map(|alternative| class_of(alternative)).collect();
-    for (name, alternative) in names.iter().zip(&alternatives) {
-        requests_of.entry(name).or_default().push(alternative.name());
+
+    let mut requests_by_class: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for alternative in &alternatives {
+        requests_by_class.entry(alternative.class_name()).or_default().push(alternative.name());
     }
     let mut all = Vec::new();
-    for (name, alternative) in names.iter().zip(&alternatives) {
-        let Some(requests) = requests_of.remove(name.as_str()) else { continue };
-        all.extend(
-            class_spec(alternative.class).into_iter().flat_map(|spec| spec.config.iter().flatten()).map(
-                |config| DeviceAllocationConfiguration {
-                    opaque: config.opaque.clone(),
-                    requests: Some(requests.clone()),
-                    source: "FromClass".to_owned(),
-                },
-            ),
-        );
+    for alternative in &alternatives {
+        // Removing the entry lists each class once, at its first use.
+        let Some(requests) = requests_by_class.remove(alternative.class_name()) else { continue };
+        for config in
+            class_spec(alternative.class).and_then(|spec| spec.config.as_deref()).unwrap_or_default()
+        {
+            all.push(DeviceAllocationConfiguration {
+                opaque: config.opaque.clone(),
+                requests: Some(requests.clone()),
+                source: "FromClass".to_owned(),
+            });
+        }
     }
-    let config = device_claim(claim.claim).into_iter().flat_map(|devices| devices.config.iter().flatten());
-    all.extend(config.flat_map(|config| {
+
+    for config in device_claim(claim.claim).and_then(|devices| devices.config.as_deref()).unwrap_or_default()
+    {
+        // An entry that names requests appears once for each of them that was selected.
         let requests = config.requests.as_deref().unwrap_or_default();
         let uses = alternatives.iter().filter(|alternative| alternative.is_named_in(requests)).count();
         let times = if requests.is_empty() { 1 } else { uses };
@@ -124,15 +142,18 @@ fn configuration(claim: &ParsedClaim<'_>, selected: &[usize]) -> Vec<DeviceAlloc
             requests: config.requests.clone(),
             source: "FromClaim".to_owned(),
         };
-        std::iter::repeat_n(entry, times)
-    }));
+        all.extend(std::iter::repeat_n(entry, times));
+    }
     all
 }
 
 /// Returns the selector for the nodes that can access all of the devices; `None` if every node can.
-fn node_selector(chosen: &[ChosenDevice<'_>]) -> Result<Option<NodeSelector>, String> {
+fn node_selector(
+    claim: &ParsedClaim<'_>,
+    chosen: &[ChosenDevice<'_>],
+) -> Result<Option<NodeSelector>, AllocationError> {
     let mut all = NodeSelectorTerm::default();
-    for (_, _, slice, device) in chosen {
+    for ChosenDevice { slice, device, .. } in chosen {
         let reachable =
             if slice.reachable == DeviceNodeAccess::PerDevice { &device.reachable } else { &slice.reachable };
         let selector = match reachable {
@@ -147,12 +168,19 @@ fn node_selector(chosen: &[ChosenDevice<'_>]) -> Result<Option<NodeSelector>, St
                 add_requirements(&mut all.match_expressions, term.match_expressions.as_deref());
             }
             terms => {
-                return Err(format!("unsupported ResourceSlice.NodeSelector with {} terms", terms.len()));
+                return Err(AllocationError::Fatal(format!(
+                    "create NodeSelector for claim {}: unsupported ResourceSlice.NodeSelector with {} terms",
+                    claim.key,
+                    terms.len()
+                )));
             }
         }
     }
-    let any = all.match_fields.is_some() || all.match_expressions.is_some();
-    Ok(any.then(|| NodeSelector { node_selector_terms: vec![all] }))
+
+    if all.match_fields.is_none() && all.match_expressions.is_none() {
+        return Ok(None);
+    }
+    Ok(Some(NodeSelector { node_selector_terms: vec![all] }))
 }
 
 /// Appends the node selector requirements that are not in `all` yet, ignoring the order of their values.
@@ -160,20 +188,20 @@ fn add_requirements(
     all: &mut Option<Vec<NodeSelectorRequirement>>,
     more: Option<&[NodeSelectorRequirement]>,
 ) {
-    let sorted = |requirement: &NodeSelectorRequirement| {
-        let mut values = requirement.values.clone().unwrap_or_default();
-        values.sort_unstable();
-        values
-    };
     for requirement in more.unwrap_or_default() {
         let all = all.get_or_insert_default();
-        let same = |other: &NodeSelectorRequirement| {
-            other.key == requirement.key
-                && other.operator == requirement.operator
-                && sorted(other) == sorted(requirement)
-        };
-        if !all.iter().any(same) {
+        if !all.iter().any(|other| is_same_requirement(other, requirement)) {
             all.push(requirement.clone());
         }
     }
+}
+
+fn is_same_requirement(left: &NodeSelectorRequirement, right: &NodeSelectorRequirement) -> bool {
+    left.key == right.key && left.operator == right.operator && sorted_values(left) == sorted_values(right)
+}
+
+fn sorted_values(requirement: &NodeSelectorRequirement) -> Vec<&String> {
+    let mut values: Vec<_> = requirement.values.iter().flatten().collect();
+    values.sort_unstable();
+    values
 }

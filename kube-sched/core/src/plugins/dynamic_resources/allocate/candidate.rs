@@ -42,25 +42,38 @@ pub(super) fn gather<'a>(
         let index = pools.len();
         for slice in pool.slices() {
             let Some(accessible) = accessible_devices(slice, features, node) else { continue };
+
+            // A pool is added with its first slice that applies to the node.
             if pools.len() == index {
-                let counts = features.partitionable_devices && !pool.counters().is_empty();
-                pools.push(PoolWithCounters {
-                    id,
-                    pool,
-                    counters: counts.then(|| AvailableCounters::new(pool, taken)),
-                });
+                let mut counters = None;
+                if features.partitionable_devices && !pool.counters().is_empty() {
+                    counters = Some(AvailableCounters::new(pool, taken));
+                }
+                pools.push(PoolWithCounters { id, pool, counters });
             }
-            candidates.extend(accessible.into_iter().map(|device: &'a Device| {
-                let shared = device.facts.allows_multiple_allocations().then(|| {
+
+            candidates.reserve(accessible.len());
+            for device in accessible {
+                let mut shared = None;
+                if device.facts.allows_multiple_allocations() {
                     let shares = devices.shares_of(&DeviceId { pool: id.clone(), name: device.name.clone() });
-                    SharedDevice::new(device.facts.consumable_capacities(), shares)
-                });
+                    shared = Some(SharedDevice::new(device.facts.consumable_capacities(), shares));
+                }
+                // An allocation that is not a share holds the whole device.
                 let claims = taken.and_then(|taken| taken.get(&device.name)).copied().unwrap_or(0);
                 let allocated = claims > shared.as_ref().map_or(0, SharedDevice::shares);
-                CandidateDevice { pool: index, slice, device, allocated, holders: 0, shared }
-            }));
+                candidates.push(CandidateDevice {
+                    pool: index,
+                    slice,
+                    device,
+                    allocated,
+                    holders: 0,
+                    shared,
+                });
+            }
         }
     }
+
     // Prefer devices without binding conditions, which the pod would have to wait for.
     candidates.sort_by_key(|candidate| candidate.device.has_binding_conditions);
     (pools, candidates)
@@ -123,28 +136,37 @@ fn accessible_devices<'a>(
     features: DeviceFeatures,
     node: &NodeInfo,
 ) -> Option<Vec<&'a Device>> {
-    if slice.reachable != DeviceNodeAccess::PerDevice {
-        return slice.reachable.is_reachable_from(node).then(|| slice.devices.iter().collect());
+    if slice.reachable.is_reachable_from(node) && slice.reachable != DeviceNodeAccess::PerDevice {
+        return Some(slice.devices.iter().collect());
     }
-    let accessible = slice.devices.iter().filter(|device| device.reachable.is_reachable_from(node));
-    let accessible: Vec<_> = accessible.filter(|_| features.partitionable_devices).collect();
-    (!accessible.is_empty()).then_some(accessible)
+    if slice.reachable != DeviceNodeAccess::PerDevice || !features.partitionable_devices {
+        return None;
+    }
+
+    let accessible: Vec<_> =
+        slice.devices.iter().filter(|device| device.reachable.is_reachable_from(node)).collect();
+    if accessible.is_empty() { None } else { Some(accessible) }
 }
 
 pub(super) fn tolerates_all(taints: &[DeviceTaint], tolerations: &[DeviceToleration]) -> bool {
-    let blocking = taints.iter().filter(|taint| matches!(taint.effect.as_str(), "NoSchedule" | "NoExecute"));
-    blocking.into_iter().all(|taint| tolerations.iter().any(|toleration| tolerates(toleration, taint)))
+    let mut blocking =
+        taints.iter().filter(|taint| matches!(taint.effect.as_str(), "NoSchedule" | "NoExecute"));
+    blocking.all(|taint| tolerations.iter().any(|toleration| tolerates(toleration, taint)))
 }
 
 fn tolerates(toleration: &DeviceToleration, taint: &DeviceTaint) -> bool {
-    let matches =
-        |expected: Option<&String>, actual: &str| expected.is_none_or(|w| w.is_empty() || w == actual);
-    let value = |value: Option<&String>| value.cloned().unwrap_or_default();
-    matches(toleration.effect.as_ref(), &taint.effect)
-        && matches(toleration.key.as_ref(), &taint.key)
-        && match toleration.operator.as_deref().unwrap_or_default() {
-            "" | "Equal" => value(toleration.value.as_ref()) == value(taint.value.as_ref()),
-            "Exists" => true,
-            _ => false,
+    // An empty effect or key matches all.
+    let effect = toleration.effect.as_deref().unwrap_or_default();
+    let key = toleration.key.as_deref().unwrap_or_default();
+    if (!effect.is_empty() && effect != taint.effect) || (!key.is_empty() && key != taint.key) {
+        return false;
+    }
+
+    match toleration.operator.as_deref().unwrap_or_default() {
+        "" | "Equal" => {
+            toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default()
         }
+        "Exists" => true,
+        _ => false,
+    }
 }

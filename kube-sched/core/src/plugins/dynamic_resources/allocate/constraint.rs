@@ -41,12 +41,16 @@ pub(super) struct AllocatedAttributeValues<'d>(Vec<&'d DeviceAttributeValue>);
 impl<'d> AllocatedAttributeValues<'d> {
     /// Adds a device if the constraint still holds with it, and returns whether it does.
     pub(super) fn try_push(&mut self, constraint: &AttributeConstraint<'_>, device: &'d DeviceFacts) -> bool {
-        let Some(value) = constraint.value(device).filter(|value| **value != DeviceAttributeValue::Unknown)
-        else {
-            return false;
+        let value = match constraint.value(device) {
+            None | Some(DeviceAttributeValue::Unknown) => return false,
+            Some(value) => value,
         };
-        let holds = self.0.is_empty() || self.0.contains(&value) != constraint.is_distinct;
-        self.0.extend(holds.then_some(value));
+
+        let is_known = self.0.contains(&value);
+        let holds = if constraint.is_distinct { !is_known } else { is_known || self.0.is_empty() };
+        if holds {
+            self.0.push(value);
+        }
         holds
     }
 

@@ -12,18 +12,14 @@ pub(super) struct AvailableCounters(Counters);
 impl AvailableCounters {
     /// Subtracts the consumption of the allocated devices from the pool's counters.
     pub(super) fn new(pool: &Pool, allocated: Option<&BTreeMap<Arc<str>, u32>>) -> Self {
-        let mut available = pool.counters().clone();
-        let devices = pool.slices().flat_map(|slice| &slice.devices);
-        for device in
-            devices.filter(|device| allocated.is_some_and(|allocated| allocated.contains_key(&device.name)))
-        {
-            for (name, amount) in &device.consumes {
-                if let Some(available) = available.get_mut(name) {
-                    *available = available.saturating_sub(*amount);
-                }
+        let mut available = Self(pool.counters().clone());
+        let Some(allocated) = allocated else { return available };
+        for device in pool.slices().flat_map(|slice| &slice.devices) {
+            if allocated.contains_key(&device.name) {
+                available.consume(device);
             }
         }
-        Self(available)
+        available
     }
 
     /// Subtracts a device's consumption from the pool's shared counters if enough of each remains, and
@@ -34,19 +30,23 @@ impl AvailableCounters {
             .iter()
             .all(|(name, amount)| self.0.get(name).is_some_and(|available| available >= amount));
         if enough {
-            self.adjust(device, -1);
+            self.consume(device);
         }
         enough
     }
 
     pub(super) fn release(&mut self, device: &Device) {
-        self.adjust(device, 1);
-    }
-
-    fn adjust(&mut self, device: &Device, sign: i128) {
         for (name, amount) in &device.consumes {
             if let Some(available) = self.0.get_mut(name) {
-                *available = available.saturating_add(amount.saturating_mul(sign));
+                *available = available.saturating_add(*amount);
+            }
+        }
+    }
+
+    fn consume(&mut self, device: &Device) {
+        for (name, amount) in &device.consumes {
+            if let Some(available) = self.0.get_mut(name) {
+                *available = available.saturating_sub(*amount);
             }
         }
     }

@@ -33,8 +33,10 @@ use search::DeviceSearch;
 
 /// The maximum number of devices that can be allocated to one claim.
 pub(super) const MAX_RESULTS: usize = 32;
+/// The maximum number of subrequests in a `firstAvailable` list.
+const MAX_SUBREQUESTS: usize = 8;
 
-/// An error that aborts the search for devices.
+/// An error that aborts the search for devices. Its text is what the pod's status says, worded as upstream's.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum AllocationError {
     /// A claim or DeviceClass is invalid.
@@ -63,13 +65,12 @@ impl<'a> Allocator<'a> {
         features: DeviceFeatures,
         budget: u64,
     ) -> Result<Self, AllocationError> {
-        let mut alternatives = 0;
-        let claims = claims
-            .into_iter()
-            .map(|claim| ParsedClaim::new(claim, devices, selectors, &mut alternatives))
-            .collect::<Result<_, _>>()
-            .map_err(AllocationError::Fatal)?;
-        Ok(Self { devices, claims, features, budget })
+        let mut next_index = 0;
+        let mut parsed = Vec::new();
+        for claim in claims {
+            parsed.push(ParsedClaim::new(claim, devices, selectors, &mut next_index)?);
+        }
+        Ok(Self { devices, claims: parsed, features, budget })
     }
 
     /// The part of the search budget that has not been spent.
@@ -100,7 +101,7 @@ impl<'a> Allocator<'a> {
     pub(super) fn score(&mut self, node: &NodeInfo) -> i64 {
         let Ok(Some(search)) = self.search(node) else { return 0 };
         let selected = search.selected().filter(|(alternative, _)| alternative.subrequest.is_some());
-        selected.map(|(_, index)| i64::try_from(8_usize.saturating_sub(index)).unwrap_or(0)).sum()
+        selected.map(|(_, index)| i64::try_from(MAX_SUBREQUESTS.saturating_sub(index)).unwrap_or(0)).sum()
     }
 
     /// Runs the search on a node, and returns its final state if it found a solution.
@@ -109,6 +110,10 @@ impl<'a> Allocator<'a> {
         if search.run()? {
             return Ok(Some(search));
         }
-        search.invalid_pool_error().map_or(Ok(None), |reason| Err(AllocationError::OnNode(reason)))
+        // The devices of an invalid pool might have been enough.
+        if search.has_invalid_pool() {
+            return Err(AllocationError::OnNode("invalid resource pools were encountered".to_owned()));
+        }
+        Ok(None)
     }
 }

@@ -136,7 +136,9 @@ impl AllocationProblem {
         let mut nodes: BTreeMap<Option<i64>, usize> = BTreeMap::new();
         for (request, (_, devices)) in requests.iter().enumerate() {
             if constrained.is_empty() || constrained.contains(&request) {
-                devices.iter().for_each(|device| *nodes.entry(self.devices[*device].numa).or_default() += 1);
+                for device in devices {
+                    *nodes.entry(self.devices[*device].numa).or_default() += 1;
+                }
             }
         }
         nodes.is_empty() || nodes.len() == 1 && !nodes.contains_key(&None)

@@ -7,6 +7,7 @@ use k8s_openapi::api::resource::v1::{
 use kube_api_values::quantity::{Quantity, parse_nanos};
 
 use super::super::selector::{CompiledSelector, SelectorCache};
+use super::AllocationError;
 use super::constraint::AttributeConstraint;
 use crate::snapshot::{
     ConsumableCapacity, DeviceAttributeValue, DeviceFacts, Devices, claim_key, class_spec, device_claim,
@@ -59,6 +60,8 @@ struct NamedSelector {
 
 /// The fields common to `ExactDeviceRequest` and `DeviceSubRequest`.
 struct DeviceRequestFields<'a> {
+    request: &'a str,
+    subrequest: Option<&'a str>,
     class: &'a str,
     selectors: &'a [Selector],
     mode: Option<&'a str>,
@@ -69,38 +72,46 @@ struct DeviceRequestFields<'a> {
 }
 
 impl<'a> ParsedClaim<'a> {
+    /// Parses a claim. Its alternatives are numbered from `next_index`, which is advanced past them.
     pub(super) fn new(
         claim: &'a ResourceClaim,
         devices: &'a Devices,
         selectors: &SelectorCache,
-        alternatives: &mut usize,
-    ) -> Result<Self, String> {
+        next_index: &mut usize,
+    ) -> Result<Self, AllocationError> {
         let key = claim_key(claim).to_string();
         let spec = device_claim(claim);
+
         let mut requests = Vec::new();
-        for request in spec.and_then(|devices| devices.requests.as_deref()).unwrap_or_default() {
-            let alternatives = request_fields(request).into_iter().map(|(sub, fields)| {
-                let number = *alternatives;
-                *alternatives += 1;
-                RequestAlternative::new((&key, number), (&request.name, sub), &fields, devices, selectors)
-            });
-            requests.push(ParsedDeviceRequest { alternatives: alternatives.collect::<Result<_, _>>()? });
+        for request in spec.and_then(|spec| spec.requests.as_deref()).unwrap_or_default() {
+            let mut alternatives = Vec::new();
+            for fields in request_fields(request) {
+                alternatives.push(RequestAlternative::new(&key, *next_index, &fields, devices, selectors)?);
+                *next_index += 1;
+            }
+            requests.push(ParsedDeviceRequest { alternatives });
         }
-        let constraints = spec.and_then(|devices| devices.constraints.as_deref()).unwrap_or_default();
-        let unsupported = |number: usize| {
-            format!("claim {key}, constraint #{number}: empty constraint (unsupported constraint type?)")
-        };
-        let constraints = constraints.iter().enumerate();
-        let constraints =
-            constraints.map(|(number, c)| AttributeConstraint::new(c).ok_or_else(|| unsupported(number)));
-        let constraints = constraints.collect::<Result<_, _>>()?;
+
+        let mut constraints = Vec::new();
+        let listed = spec.and_then(|spec| spec.constraints.as_deref()).unwrap_or_default();
+        for (index, constraint) in listed.iter().enumerate() {
+            let Some(constraint) = AttributeConstraint::new(constraint) else {
+                return Err(AllocationError::Fatal(format!(
+                    "claim {key}, constraint #{index}: empty constraint (unsupported constraint type?)"
+                )));
+            };
+            constraints.push(constraint);
+        }
         Ok(Self { key, claim, requests, constraints })
     }
 }
 
-fn request_fields(request: &DeviceRequest) -> Vec<(Option<&str>, DeviceRequestFields<'_>)> {
+/// Returns the fields of a request's `exactly`, or else those of each of its subrequests.
+fn request_fields(request: &DeviceRequest) -> Vec<DeviceRequestFields<'_>> {
     if let Some(exactly) = &request.exactly {
-        let fields = DeviceRequestFields {
+        return vec![DeviceRequestFields {
+            request: &request.name,
+            subrequest: None,
             class: &exactly.device_class_name,
             selectors: exactly.selectors.as_deref().unwrap_or_default(),
             mode: exactly.allocation_mode.as_deref(),
@@ -108,83 +119,94 @@ fn request_fields(request: &DeviceRequest) -> Vec<(Option<&str>, DeviceRequestFi
             admin_access: exactly.admin_access == Some(true),
             tolerations: exactly.tolerations.as_deref().unwrap_or_default(),
             capacity: exactly.capacity.as_ref(),
-        };
-        return vec![(None, fields)];
+        }];
     }
-    let subrequests = request.first_available.iter().flatten();
-    let subrequest = subrequests.map(|sub| {
-        let fields = DeviceRequestFields {
-            class: &sub.device_class_name,
-            selectors: sub.selectors.as_deref().unwrap_or_default(),
-            mode: sub.allocation_mode.as_deref(),
-            count: sub.count,
-            admin_access: false,
-            tolerations: sub.tolerations.as_deref().unwrap_or_default(),
-            capacity: sub.capacity.as_ref(),
-        };
-        (Some(sub.name.as_str()), fields)
+
+    let subrequests = request.first_available.iter().flatten().map(|subrequest| DeviceRequestFields {
+        request: &request.name,
+        subrequest: Some(&subrequest.name),
+        class: &subrequest.device_class_name,
+        selectors: subrequest.selectors.as_deref().unwrap_or_default(),
+        mode: subrequest.allocation_mode.as_deref(),
+        count: subrequest.count,
+        admin_access: false,
+        tolerations: subrequest.tolerations.as_deref().unwrap_or_default(),
+        capacity: subrequest.capacity.as_ref(),
     });
-    subrequest.collect()
+    subrequests.collect()
+}
+
+/// Compiles the CEL selectors of a class or a claim, which `owner` names.
+fn compile_selectors(owner: &str, selectors: &[Selector], cache: &SelectorCache) -> Vec<NamedSelector> {
+    let mut compiled = Vec::new();
+    for (index, selector) in selectors.iter().enumerate() {
+        if let Some(cel) = &selector.cel {
+            compiled.push(NamedSelector {
+                name: format!("{owner}: selector #{index}"),
+                selector: cache.get(&cel.expression),
+            });
+        }
+    }
+    compiled
 }
 
 impl<'a> RequestAlternative<'a> {
     fn new(
-        (claim, number): (&str, usize),
-        (request, sub): (&'a str, Option<&'a str>),
+        claim: &str,
+        index: usize,
         fields: &DeviceRequestFields<'a>,
         devices: &'a Devices,
-        selectors: &SelectorCache,
-    ) -> Result<Self, String> {
-        let name = sub.unwrap_or(request);
-        let error_message = |what: String| format!("claim {claim}, request {name}{what}");
+        cache: &SelectorCache,
+    ) -> Result<Self, AllocationError> {
+        let name = fields.subrequest.unwrap_or(fields.request);
+        let invalid = |detail: &str| AllocationError::Fatal(format!("claim {claim}, request {name}{detail}"));
         if let Some(index) = fields.selectors.iter().position(|selector| selector.cel.is_none()) {
-            return Err(error_message(format!(
+            return Err(invalid(&format!(
                 ", selector #{index}: CEL expression empty (unsupported selector type?)"
             )));
         }
         if fields.class.is_empty() {
-            return Err(error_message(": missing device class name (unsupported request type?)".to_owned()));
+            return Err(invalid(": missing device class name (unsupported request type?)"));
         }
-        let class = devices.class(fields.class).ok_or_else(|| {
+        let Some(class) = devices.class(fields.class) else {
             let absent = format!("deviceclass.resource.k8s.io {:?} not found", fields.class);
-            error_message(format!(": could not retrieve device class {}: {absent}", fields.class))
-        })?;
-        let amount = match fields.mode {
+            return Err(invalid(&format!(": could not retrieve device class {}: {absent}", fields.class)));
+        };
+        let mode = match fields.mode {
             None | Some("" | "ExactCount") => AllocationMode::ExactCount(device_count(fields.count)),
             Some("All") => AllocationMode::All,
-            Some(mode) => return Err(error_message(format!(": unsupported count mode {mode}"))),
+            Some(mode) => return Err(invalid(&format!(": unsupported count mode {mode}"))),
         };
-        let compile_all = |owner: &str, all: &[Selector]| -> Vec<NamedSelector> {
-            let expressions =
-                all.iter().enumerate().filter_map(|(index, s)| Some((index, &s.cel.as_ref()?.expression)));
-            let named = expressions.map(|(index, expression)| NamedSelector {
-                name: format!("{owner}: selector #{index}"),
-                selector: selectors.get(expression),
-            });
-            named.collect()
-        };
+
+        // The class's selectors run first, so that the request's may rely on the attributes of that class.
         let class_name = class.metadata.name.as_deref().unwrap_or_default();
-        let mut all = compile_all(
-            &format!("class {class_name}"),
-            class_spec(class).and_then(|spec| spec.selectors.as_deref()).unwrap_or_default(),
-        );
-        all.extend(compile_all(&format!("claim {claim}"), fields.selectors));
+        let class_selectors =
+            class_spec(class).and_then(|spec| spec.selectors.as_deref()).unwrap_or_default();
+        let mut selectors = compile_selectors(&format!("class {class_name}"), class_selectors, cache);
+        selectors.extend(compile_selectors(&format!("claim {claim}"), fields.selectors, cache));
         Ok(Self {
-            index: number,
-            request,
-            subrequest: sub,
+            index,
+            request: fields.request,
+            subrequest: fields.subrequest,
             class,
-            mode: amount,
+            mode,
             admin_access: fields.admin_access,
             tolerations: fields.tolerations,
             capacity: fields.capacity,
-            selectors: all,
+            selectors,
         })
+    }
+
+    pub(super) fn class_name(&self) -> &'a str {
+        self.class.metadata.name.as_deref().unwrap_or_default()
     }
 
     /// The name in allocation results: `request` or `request/subrequest`.
     pub(super) fn name(&self) -> String {
-        self.subrequest.map_or_else(|| self.request.to_owned(), |sub| format!("{}/{sub}", self.request))
+        match self.subrequest {
+            Some(subrequest) => format!("{}/{subrequest}", self.request),
+            None => self.request.to_owned(),
+        }
     }
 
     /// The name in error messages: the subrequest's name, or else the request's.
@@ -198,16 +220,22 @@ impl<'a> RequestAlternative<'a> {
     }
 
     /// Whether a device matches the class's and the request's selectors, and has the requested capacity.
-    pub(super) fn matches(&self, device: &DeviceFacts, budget: &mut u64) -> Result<bool, String> {
+    pub(super) fn matches(&self, device: &DeviceFacts, budget: &mut u64) -> Result<bool, AllocationError> {
         for NamedSelector { name, selector } in &self.selectors {
-            let selector =
-                selector.as_ref().map_err(|error| format!("{name}: CEL compile error: {error}"))?;
-            if !selector
-                .matches(device, budget)
-                .map_err(|error| format!("{name}: CEL runtime error: {error}"))?
-            {
-                return Ok(false);
-            }
+            let reason = match selector {
+                Ok(selector) => match selector.matches(device, budget) {
+                    Ok(true) => continue,
+                    Ok(false) => return Ok(false),
+                    Err(error) => format!("{name}: CEL runtime error: {error}"),
+                },
+                Err(error) => format!("{name}: CEL compile error: {error}"),
+            };
+            // An evaluation that the search's budget has cut short is not the selector's fault.
+            return Err(if *budget == 0 {
+                AllocationError::BudgetExceeded
+            } else {
+                AllocationError::Fatal(reason)
+            });
         }
         Ok(self.has_capacity(device))
     }
@@ -227,15 +255,16 @@ impl<'a> RequestAlternative<'a> {
     }
 
     fn has_capacity(&self, device: &DeviceFacts) -> bool {
-        self.capacity.iter().flat_map(|capacity| capacity.requests.iter().flatten()).all(
-            |(name, requested)| {
-                let (domain, id) = qualified(device, name);
-                let Some(DeviceAttributeValue::Quantity(available)) = device.capacity.find(domain, id) else {
-                    return false;
-                };
-                parse_nanos(&requested.0).is_some_and(|requested| requested <= *available)
-            },
-        )
+        let Some(requests) = self.capacity.and_then(|capacity| capacity.requests.as_ref()) else {
+            return true;
+        };
+        requests.iter().all(|(name, requested)| {
+            let (domain, id) = qualified(device, name);
+            let Some(DeviceAttributeValue::Quantity(available)) = device.capacity.find(domain, id) else {
+                return false;
+            };
+            parse_nanos(&requested.0).is_some_and(|requested| requested <= *available)
+        })
     }
 }
 

@@ -3,7 +3,7 @@
 use k8s_openapi::api::resource::v1::AllocationResult;
 
 use super::super::DeviceFeatures;
-use super::allocation_result::{DeviceChoice, build_result};
+use super::allocation_result::{ChosenDevice, DeviceChoice, build_result};
 use super::candidate::{CandidateDevice, PoolWithCounters, gather, tolerates_all};
 use super::constraint::AllocatedAttributeValues;
 use super::requests::{AllocationMode, ParsedClaim, RequestAlternative};
@@ -58,8 +58,8 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         budget: &'s mut u64,
     ) -> Self {
         let (pools, candidates) = gather(devices, features, node);
-        let alternatives =
-            claims.iter().flat_map(|claim| &claim.requests).map(|r| r.alternatives.len()).sum::<usize>();
+        let requests = claims.iter().flat_map(|claim| &claim.requests);
+        let alternatives: usize = requests.map(|request| request.alternatives.len()).sum();
         Self {
             match_cache: vec![DeviceMatchResult::Unknown; alternatives * candidates.len()],
             all_matches: vec![Vec::new(); alternatives],
@@ -83,10 +83,8 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         self.allocate_request(0, 0)
     }
 
-    /// Returns the error to report for a failed search if any pool is invalid.
-    pub(super) fn invalid_pool_error(&self) -> Option<String> {
-        let faulty = self.pools.iter().any(|state| state.pool.fault().is_some());
-        faulty.then(|| "invalid resource pools were encountered".to_owned())
+    pub(super) fn has_invalid_pool(&self) -> bool {
+        self.pools.iter().any(|state| state.pool.fault().is_some())
     }
 
     /// Returns the selected subrequest of each request, with its index in the request.
@@ -98,17 +96,17 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
 
     /// Builds the allocation result of each claim.
     pub(super) fn results(&self) -> Result<Vec<AllocationResult>, AllocationError> {
-        let claims = self.claims.iter().zip(&self.chosen).zip(&self.selected);
-        let allocation =
-            |((parsed, chosen), selected): ((&ParsedClaim<'a>, &Vec<DeviceChoice>), &Vec<usize>)| {
-                let resolve = |choice: &DeviceChoice| {
-                    let candidate = self.candidates.get(choice.candidate)?;
-                    Some((*choice, self.pools.get(candidate.pool)?.id, candidate.slice, candidate.device))
-                };
-                let chosen: Vec<_> = chosen.iter().filter_map(resolve).collect();
-                build_result(parsed, selected, &chosen, self.features).map_err(AllocationError::Fatal)
-            };
-        claims.map(allocation).collect()
+        let mut results = Vec::with_capacity(self.claims.len());
+        for (index, claim) in self.claims.iter().enumerate() {
+            let chosen: Vec<_> = self.chosen[index].iter().map(|choice| self.resolve(*choice)).collect();
+            results.push(build_result(claim, &self.selected[index], &chosen, self.features)?);
+        }
+        Ok(results)
+    }
+
+    fn resolve(&self, choice: DeviceChoice) -> ChosenDevice<'a> {
+        let CandidateDevice { pool, slice, device, .. } = self.candidates[choice.candidate];
+        ChosenDevice { choice, pool: self.pools[pool].id, slice, device }
     }
 
     /// Resolves the requests with allocation mode `All`, and rejects claims that exceed the device limit.
@@ -136,11 +134,13 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         Ok(())
     }
 
+    /// Records the devices for a request with allocation mode `All`, and returns their number.
     fn find_all(
         &mut self,
         parsed: &ParsedClaim<'a>,
         alternative: &RequestAlternative<'a>,
     ) -> Result<usize, AllocationError> {
+        // "All" is undefined while the devices of any pool are not known for certain.
         for PoolWithCounters { id, pool, .. } in &self.pools {
             let state = match (pool.is_complete(), pool.fault()) {
                 (true, None) => continue,
@@ -152,6 +152,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
             let context = format!("claim {claim}, request {request}: asks for all devices");
             return Err(AllocationError::Fatal(format!("{context}, but resource pool {id} is {state}")));
         }
+
         let mut all = Vec::new();
         for candidate in 0..self.candidates.len() {
             if self.is_match(alternative, candidate)? && self.candidates[candidate].has_room(alternative) {
@@ -177,17 +178,14 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
             DeviceMatchResult::Mismatch => return Ok(false),
             DeviceMatchResult::Unknown => {}
         }
+
         let device = self.candidates[candidate].device;
         let pool = self.pools[self.candidates[candidate].pool].pool;
         // An incomplete pool may lack the allocated devices that consume its counters.
         let usable = (self.features.partitionable_devices || device.consumes.is_empty())
             && pool.is_complete()
             && pool.fault().is_none();
-        let is_match = usable
-            && alternative.matches(&device.facts, self.budget).map_err(|reason| match *self.budget {
-                0 => AllocationError::BudgetExceeded,
-                _ => AllocationError::Fatal(reason),
-            })?;
+        let is_match = usable && alternative.matches(&device.facts, self.budget)?;
         *verdict = if is_match { DeviceMatchResult::Match } else { DeviceMatchResult::Mismatch };
         Ok(is_match)
     }
@@ -208,10 +206,12 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
                 AllocationMode::ExactCount(count) => count,
                 AllocationMode::All => self.all_matches[alternative.index].len(),
             };
-            let none = alternative.mode == AllocationMode::All && amount == 0;
-            if none || self.chosen[claim].len() + amount > MAX_RESULTS {
+            // A request for all devices needs at least one.
+            let has_no_devices = alternative.mode == AllocationMode::All && amount == 0;
+            if has_no_devices || self.chosen[claim].len() + amount > MAX_RESULTS {
                 continue;
             }
+
             self.selected[claim][request] = index;
             let found = match alternative.mode {
                 AllocationMode::ExactCount(count) => self.allocate_count(indices, alternative, 0, count)?,
@@ -238,11 +238,12 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         // Stop early enough to leave candidate devices for the rest of this request's count.
         for candidate in from..(self.candidates.len() + 1).saturating_sub(missing) {
             self.charge(1)?;
-            let free = self.candidates[candidate].is_free(indices.claim, alternative);
-            if !free
+            if !self.candidates[candidate].is_free(indices.claim, alternative)
                 || !self.is_match(alternative, candidate)?
-                || !self.allocate_device(indices, alternative, candidate)?
             {
+                continue;
+            }
+            if !self.allocate_device(indices, alternative, candidate)? {
                 continue;
             }
             if self.allocate_count(indices, alternative, candidate + 1, missing - 1)? {
@@ -288,27 +289,30 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         if self.features.device_taints && !tolerates_all(&device.taints, alternative.tolerations) {
             return Ok(false);
         }
-        let counts = !device.consumes.is_empty() && !self.candidates[candidate].has_shares();
-        if counts && !self.pools[pool].counters.as_mut().is_some_and(|counters| counters.try_consume(device))
-        {
-            return Ok(false);
-        }
-        let parsed = &self.claims[indices.claim];
-        for (index, constraint) in parsed.constraints.iter().enumerate() {
-            let state = &mut self.constraint_states[indices.claim][index];
-            if constraint.applies_to(alternative) && !state.try_push(constraint, &device.facts) {
-                if alternative.mode == AllocationMode::All {
-                    return Err(AllocationError::Fatal(self.constraint_error(
-                        indices,
-                        alternative,
-                        candidate,
-                    )));
-                }
-                self.undo_constraints(indices, alternative, index);
-                self.release_counters(candidate);
+
+        // A shared device consumes its pool's counters only with its first share.
+        if !device.consumes.is_empty() && !self.candidates[candidate].has_shares() {
+            let Some(counters) = &mut self.pools[pool].counters else { return Ok(false) };
+            if !counters.try_consume(device) {
                 return Ok(false);
             }
         }
+
+        let parsed = &self.claims[indices.claim];
+        for (index, constraint) in parsed.constraints.iter().enumerate() {
+            let state = &mut self.constraint_states[indices.claim][index];
+            if !constraint.applies_to(alternative) || state.try_push(constraint, &device.facts) {
+                continue;
+            }
+            // A request for all devices cannot leave this one out.
+            if alternative.mode == AllocationMode::All {
+                return Err(self.constraint_error(indices, alternative, candidate));
+            }
+            self.undo_constraints(indices, alternative, index);
+            self.release_counters(candidate);
+            return Ok(false);
+        }
+
         self.candidates[candidate].take(indices.claim, alternative);
         self.chosen[indices.claim].push(DeviceChoice {
             candidate,
@@ -318,21 +322,21 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         Ok(true)
     }
 
-    /// The error message for a mode `All` request whose devices violate a constraint.
+    /// The error for a mode `All` request whose devices violate a constraint.
     fn constraint_error(
         &self,
         indices: DeviceSearchPosition,
         alternative: &RequestAlternative<'a>,
         candidate: usize,
-    ) -> String {
+    ) -> AllocationError {
         let claim = &self.claims[indices.claim].key;
         let request = alternative.short_name();
         let CandidateDevice { pool, device, .. } = &self.candidates[candidate];
         let pool = self.pools[*pool].id;
         let device = &device.name;
-        format!(
+        AllocationError::Fatal(format!(
             "claim {claim}, request {request}: cannot add device {pool}/{device} because a claim constraint would not be satisfied"
-        )
+        ))
     }
 
     fn deallocate_device(
@@ -365,8 +369,8 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
 
     fn release_counters(&mut self, candidate: usize) {
         let candidate = &self.candidates[candidate];
-        if let Some(counters) =
-            self.pools[candidate.pool].counters.as_mut().filter(|_| !candidate.has_shares())
+        if !candidate.has_shares()
+            && let Some(counters) = &mut self.pools[candidate.pool].counters
         {
             counters.release(candidate.device);
         }

@@ -13,9 +13,10 @@ pub(super) struct SharedDevice {
 
 impl SharedDevice {
     pub(super) fn new(capacities: &[ConsumableCapacity], existing: Option<&DeviceShares>) -> Self {
-        let consumed =
-            |name: &str| existing.and_then(|shares| shares.consumed.get(name)).copied().unwrap_or(0);
-        let remaining = capacities.iter().map(|capacity| capacity.total.nanos() - consumed(&capacity.name));
+        let remaining = capacities.iter().map(|capacity| {
+            let consumed = existing.and_then(|shares| shares.consumed.get(capacity.name.as_str()));
+            capacity.total.nanos() - consumed.copied().unwrap_or(0)
+        });
         Self { remaining: remaining.collect(), shares: existing.map_or(0, |shares| shares.count) }
     }
 

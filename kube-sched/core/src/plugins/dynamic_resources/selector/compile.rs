@@ -17,6 +17,7 @@ static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| Environment::for_de
 #[derive(Debug)]
 pub(super) struct CelSelector(Program);
 
+/// Compiles an expression. The error is CEL's message, which users see as it is.
 pub(super) fn compile(text: &str) -> Result<CelSelector, String> {
     ENVIRONMENT.parse(text).map(CelSelector).map_err(|error| error.message().to_owned())
 }
