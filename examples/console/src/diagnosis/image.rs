@@ -1,6 +1,7 @@
 //! Compares a container's image and pull policy with the images on the nodes.
 
 use k8s_openapi::api::core::v1::Node;
+use kube_api_values::image_reference::Reference;
 use kube_ctrl_informer::Field;
 
 use super::object::{EventExt, Metadata, PodExt, RedactedSecret, SpecAndStatus, Workload};
@@ -19,28 +20,12 @@ struct ImageName<'a> {
 
 impl<'a> ImageName<'a> {
     fn parse(image: &'a str) -> Self {
-        let (tagged, digest) = match image.split_once('@') {
-            Some((tagged, digest)) => (tagged, Some(digest)),
-            None => (image, None),
-        };
-
-        // A colon before a slash starts the registry's port, not a tag.
-        let (path, tag) = match tagged.rsplit_once(':') {
-            Some((path, tag)) if !tag.contains('/') => (path, tag),
-            _ => (tagged, "latest"),
-        };
-
-        let (registry, repository) = match path.split_once('/') {
-            Some((host, repository)) if host.contains(['.', ':']) || host == "localhost" => {
-                (host, repository)
-            }
-            _ => (DOCKER_HUB, path),
-        };
-
+        let reference = Reference::split(image);
+        let (registry, path) = reference.registry_and_path();
         Self {
-            registry,
-            repository: repository.trim_start_matches("library/"),
-            version: digest.unwrap_or(tag),
+            registry: registry.unwrap_or(DOCKER_HUB),
+            repository: path.trim_start_matches("library/"),
+            version: reference.digest.or(reference.tag).unwrap_or("latest"),
         }
     }
 

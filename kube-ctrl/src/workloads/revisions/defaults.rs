@@ -3,6 +3,7 @@
 
 use crate::workloads::zeros::without_zeros;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
+use kube_api_values::image_reference::Reference;
 use serde_json::{Map, Value, json};
 
 /// Whether `stored` equals `current`, except for missing fields that have their default in `current`.
@@ -73,10 +74,7 @@ fn default_value(parent: &str, name: &str, siblings: &Map<String, Value>) -> Opt
 
 /// Returns the default pull policy of an image, which is `Always` if its tag is `latest` or it has no tag or digest.
 fn pull_policy(image: &str) -> &'static str {
-    // A colon before the last slash belongs to the registry's port, not to a tag.
-    let name = image.rsplit('/').next().unwrap_or_default();
-    let is_latest = !name.contains(':') || name.ends_with(":latest") || name.contains(":latest@");
-    if is_latest { "Always" } else { "IfNotPresent" }
+    if Reference::split(image).is_latest() { "Always" } else { "IfNotPresent" }
 }
 
 #[cfg(test)]

@@ -8,11 +8,11 @@ mod credential;
 mod docker_config;
 mod keyring;
 mod plugins;
-mod reference;
 
 use std::{pin::pin, time::Duration};
 
 use jiff::SignedDuration;
+use kube_api_values::image_reference::{self, Reference};
 use kube_node_seam::progress::PullProgressObserver;
 use tokio::time::Instant;
 
@@ -87,14 +87,9 @@ pub(super) async fn ensure_image(
 /// Returns `Always` for `latest` and untagged images, and `IfNotPresent` otherwise. The API server normally
 /// sets this default.
 fn default_policy(image: &str) -> &'static str {
-    // A colon before the last slash belongs to the registry.
-    let last_segment = image.rsplit('/').next().unwrap_or(image);
-    if last_segment.contains('@') {
-        return "IfNotPresent";
-    }
-    match last_segment.split_once(':') {
-        None | Some((_, "latest")) => "Always",
-        Some(_) => "IfNotPresent",
+    match Reference::split(image) {
+        Reference { tag: None | Some("latest"), digest: None, .. } => "Always",
+        _ => "IfNotPresent",
     }
 }
 
@@ -108,7 +103,7 @@ async fn inspect(
 
     // An image that is present can be used under any name. Otherwise an invalid name is the more useful error.
     if !matches!(result, Ok(Some(_)))
-        && let Err(cause) = reference::validate(image)
+        && let Err(cause) = image_reference::validate(image)
     {
         let message = format!(
             "Failed to apply default image tag {image:?}: couldn't parse image name {image:?}: {cause}"
