@@ -12,10 +12,9 @@ use hyper::header::{CONNECTION, HOST, UPGRADE};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
-use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
-use super::session::authority;
+use super::session::StreamUrl;
 use super::spdy::{Headers, Reader, Session, Stream};
 use crate::{Error, Result};
 
@@ -49,9 +48,7 @@ impl fmt::Debug for PortForwardStream {
 /// [`Error::Stream`] if the URL is not of that form, the runtime is unreachable, or it does not support SPDY.
 #[doc(alias = "port_forward")]
 pub async fn forward(url: &str, port: u16) -> Result<PortForwardStream> {
-    let host = authority(url)?;
-    let tcp =
-        TcpStream::connect(host).await.map_err(|e| Error::stream(format!("connecting to {host}"), e))?;
+    let tcp = StreamUrl::parse(url)?.connect().await?;
     forward_over(tcp, url, port).await
 }
 
@@ -135,10 +132,9 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let context = || format!("upgrading {url}");
-    let host = authority(url)?;
-    let path = url.split_once(host).map_or("/", |(_, path)| path);
+    let StreamUrl { authority, path } = StreamUrl::parse(url)?;
     let request = Request::post(path)
-        .header(HOST, host)
+        .header(HOST, authority)
         .header(CONNECTION, "Upgrade")
         .header(UPGRADE, "SPDY/3.1")
         .header("x-stream-protocol-version", "portforward.k8s.io")

@@ -61,9 +61,7 @@ pub struct Session {
 /// # Errors
 /// [`Error::Stream`] if the URL is not of that form, the runtime is unreachable, or it does not support WebSocket.
 pub async fn open(url: &str) -> Result<Session> {
-    let host = authority(url)?;
-    let tcp =
-        TcpStream::connect(host).await.map_err(|e| Error::stream(format!("connecting to {host}"), e))?;
+    let tcp = StreamUrl::parse(url)?.connect().await?;
     open_over(tcp, url).await
 }
 
@@ -77,7 +75,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     // Only an `http` URL can be turned into a `ws` one.
-    authority(url)?;
+    StreamUrl::parse(url)?;
 
     let to_error = |error| Error::stream(format!("upgrading {url}"), error);
     let mut request = url.replacen("http", "ws", 1).into_client_request().map_err(to_error)?;
@@ -90,10 +88,32 @@ where
     Ok(spawn(socket, closes_stdin))
 }
 
-/// Returns the `HOST:PORT` of an `http` URL.
-pub(super) fn authority(url: &str) -> Result<&str> {
-    let authority = url.strip_prefix("http://").and_then(|rest| rest.split('/').next());
-    authority.ok_or_else(|| Error::Stream { context: format!("{url} is not an http URL"), source: None })
+/// The `http` URL of a session on the runtime's streaming server.
+pub(super) struct StreamUrl {
+    /// The server's `HOST:PORT`.
+    pub(super) authority: String,
+    /// The path, including any query.
+    pub(super) path: String,
+}
+
+impl StreamUrl {
+    pub(super) fn parse(url: &str) -> Result<Self> {
+        if let Ok(uri) = url.parse::<hyper::Uri>()
+            && uri.scheme_str() == Some("http")
+            && let Some(authority) = uri.authority()
+            && let Some(path) = uri.path_and_query()
+        {
+            return Ok(Self { authority: authority.to_string(), path: path.to_string() });
+        }
+        Err(Error::Stream { context: format!("{url} is not an http URL"), source: None })
+    }
+
+    pub(super) async fn connect(&self) -> Result<TcpStream> {
+        let authority = self.authority.as_str();
+        TcpStream::connect(authority)
+            .await
+            .map_err(|e| Error::stream(format!("connecting to {authority}"), e))
+    }
 }
 
 fn spawn<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(

@@ -74,9 +74,12 @@ pub(super) async fn open(url: &str, request: &ExecRequest) -> Result<ExecSession
 }
 
 async fn dial(url: &str) -> Result<(TcpStream, DisconnectOnDrop)> {
-    let address = url.strip_prefix("http://").and_then(|rest| rest.split('/').next());
-    let address =
-        address.ok_or_else(|| Error::Failed(format!("the runtime streams over {url}, not http")))?;
+    let uri = url.parse::<http::Uri>().ok().filter(|uri| uri.scheme_str() == Some("http"));
+    let Some(authority) = uri.as_ref().and_then(http::Uri::authority) else {
+        return Err(Error::Failed(format!("the runtime streams over {url}, not http")));
+    };
+
+    let address = authority.as_str();
     let io_error = || Error::io(format!("connect to the runtime's streaming server at {address}"));
     let stream = kube_shared_transport::connect(address).await.map_err(io_error())?;
     let stream = stream.into_std().map_err(io_error())?;
