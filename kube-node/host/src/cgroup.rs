@@ -32,6 +32,8 @@ pub use pressure::{Pressure, PsiData, PsiStats, SwapUsage};
 pub use usage::CgroupUsage;
 pub use weights::shares_to_weight;
 
+use crate::mount_table::{self, MountEntry};
+
 /// The cgroup hierarchies mounted on the host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CgroupHierarchies {
@@ -45,28 +47,28 @@ pub struct CgroupHierarchies {
 impl CgroupHierarchies {
     /// Detects the hierarchies from `/proc/self/mountinfo`. In a user namespace, only delegated ones count.
     pub fn detect() -> io::Result<Self> {
-        let mounted = Self::parse(&fs::read_to_string("/proc/self/mountinfo")?);
+        let mounted = Self::from_mounts(&mount_table::read_cgroups()?);
         Ok(if crate::user_namespace::is_nested() { mounted.writable() } else { mounted })
     }
 
+    /// Finds the hierarchies in the text of a `mountinfo` file.
     pub fn parse(mountinfo: &str) -> Self {
+        Self::from_mounts(&mount_table::parse(mountinfo.as_bytes()))
+    }
+
+    /// Finds the hierarchies among `mounts`. Of several mounts of one hierarchy, the first counts.
+    pub fn from_mounts(mounts: &[MountEntry]) -> Self {
         let mut hierarchies = Self::default();
-        for line in mountinfo.lines() {
-            let Some((left, right)) = line.split_once(" - ") else { continue };
-            let (Some(path), Some(kind)) = (left.split(' ').nth(4), right.split(' ').next()) else {
-                continue;
-            };
-            match kind {
+        for mount in mounts {
+            match mount.fs_type.as_str() {
                 "cgroup2" if hierarchies.v2.is_none() => {
-                    hierarchies.v2 = Some(PathBuf::from(path));
-                    hierarchies.is_namespace_root = left.split(' ').nth(3) == Some("/");
+                    hierarchies.v2 = Some(mount.point.clone());
+                    hierarchies.is_namespace_root = mount.root.as_os_str() == "/";
                 }
                 "cgroup" => {
-                    let options = right.split(' ').nth(2).unwrap_or_default();
-                    for option in
-                        options.split(',').filter(|option| !matches!(*option, "rw" | "ro" | "xattr"))
-                    {
-                        hierarchies.v1.entry(option.to_owned()).or_insert_with(|| PathBuf::from(path));
+                    let options = mount.fs_options.split(',');
+                    for controller in options.filter(|option| !matches!(*option, "rw" | "ro" | "xattr")) {
+                        hierarchies.v1.entry(controller.to_owned()).or_insert_with(|| mount.point.clone());
                     }
                 }
                 _ => {}

@@ -16,9 +16,13 @@ pub struct MountEntry {
     id: String,
     device: String,
     /// The mounted directory, as a path in its filesystem.
-    root: PathBuf,
+    pub(crate) root: PathBuf,
     /// The mount point.
     pub point: PathBuf,
+    /// The type of the filesystem, such as `ext4` or `cgroup2`.
+    pub fs_type: String,
+    /// The comma-separated options of the filesystem, as opposed to those of this mount.
+    pub(crate) fs_options: String,
     /// Whether mounts below this one propagate to and from its peers.
     pub is_shared: bool,
     /// Whether this mount receives the mounts of a master.
@@ -36,8 +40,20 @@ impl MountEntry {
 
 /// Returns all mounts, in the order of their creation.
 pub fn read() -> io::Result<Vec<MountEntry>> {
-    let table = fs::read("/proc/self/mountinfo")?;
-    Ok(table.split(|byte| *byte == b'\n').filter_map(parse_line).collect())
+    Ok(parse(&fs::read("/proc/self/mountinfo")?))
+}
+
+/// Returns the mounts of cgroup hierarchies. Each pod's shim needs them, so the other lines, whose number grows with
+/// the pods, are skipped before they are parsed.
+pub(crate) fn read_cgroups() -> io::Result<Vec<MountEntry>> {
+    let table = fs::read_to_string("/proc/self/mountinfo")?;
+    let lines = table.lines().filter(|line| line.contains(" - cgroup"));
+    Ok(lines.filter_map(|line| parse_line(line.as_bytes())).collect())
+}
+
+/// Parses the contents of a `mountinfo` file, and skips malformed lines.
+pub(crate) fn parse(table: &[u8]) -> Vec<MountEntry> {
+    table.split(|byte| *byte == b'\n').filter_map(parse_line).collect()
 }
 
 /// Returns the mount that `path` is on. It is found by ID, because the longest matching mount point may be
@@ -54,7 +70,15 @@ fn parse_line(line: &[u8]) -> Option<MountEntry> {
     let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
     let tags = fields.iter().skip(6).take_while(|field| **field != b"-");
     let has_tag = |name: &[u8]| tags.clone().any(|tag| tag.starts_with(name));
+
+    // A separator ends the optional tags. The filesystem's type, source and options follow it.
+    let mut filesystem = fields.iter().copied().skip_while(|field| *field != b"-").skip(1);
+    let fs_type = filesystem.next().unwrap_or_default();
+    let fs_options = filesystem.nth(1).unwrap_or_default();
+
     Some(MountEntry {
+        fs_type: String::from_utf8_lossy(fs_type).into_owned(),
+        fs_options: String::from_utf8_lossy(fs_options).into_owned(),
         id: String::from_utf8_lossy(fields.first()?).into_owned(),
         device: String::from_utf8_lossy(fields.get(2)?).into_owned(),
         root: unescape(fields.get(3)?),
@@ -100,6 +124,8 @@ mod tests {
                 device: "0:37".into(),
                 root: "/".into(),
                 point: r"/with blank\".into(),
+                fs_type: "tmpfs".into(),
+                fs_options: "rw".into(),
                 ..MountEntry::default()
             }
         );

@@ -55,6 +55,7 @@ impl From<RuntimeChoice> for RuntimeKind {
     }
 }
 
+/// Parses the value of `--store`. The error is the validation message for the user.
 impl FromStr for StoreChoice {
     type Err = String;
 
@@ -71,6 +72,7 @@ impl FromStr for StoreChoice {
     }
 }
 
+/// Parses the value of `--runtime`. The error is the validation message for the user.
 impl FromStr for RuntimeChoice {
     type Err = String;
 

@@ -1,3 +1,5 @@
+//! The backends that an embedding program supplies or decorates: store, container runtime and pod network.
+
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -146,6 +148,10 @@ impl CustomBackends {
 
     /// Rejects the options that a custom runtime would ignore.
     pub(crate) fn check_node(&self, node: &NodeConfig) -> Result<(), Failure> {
+        if !self.has_runtime() {
+            return Ok(());
+        }
+
         let options = [
             ("--runtime", node.runtime.is_some()),
             ("--cgroup-driver", node.cgroup_driver.is_some()),
@@ -157,12 +163,12 @@ impl CustomBackends {
             ("--cni-chaining", node.cni.is_chaining()),
             ("`wrap_network`", !self.network.is_empty()),
         ];
-        match options.into_iter().find(|(_, is_set)| *is_set && self.has_runtime()) {
-            Some((option, _)) => {
-                Err(format!("{option} has no effect: this program has a runtime of its own").into())
+        for (option, is_set) in options {
+            if is_set {
+                return Err(format!("{option} has no effect: this program has a runtime of its own").into());
             }
-            None => Ok(()),
         }
+        Ok(())
     }
 
     pub(crate) fn has_store(&self) -> bool {
@@ -186,10 +192,10 @@ impl CustomBackends {
             );
         }
 
-        match self.has_store() && control_plane.store != super::StoreChoice::Embedded {
-            true => Err("--store has no effect: this program has a store of its own".into()),
-            false => Ok(()),
+        if self.has_store() && control_plane.store != super::StoreChoice::Embedded {
+            return Err("--store has no effect: this program has a store of its own".into());
         }
+        Ok(())
     }
 }
 
@@ -211,6 +217,7 @@ pub(crate) struct OpenedRuntime {
     pub(crate) is_simulated: bool,
 }
 
+/// The functions that customize a value, in the order in which they apply.
 pub(crate) struct CustomizeFnChain<T>(Vec<BuilderCustomizer<T>>);
 
 impl<T> CustomizeFnChain<T> {

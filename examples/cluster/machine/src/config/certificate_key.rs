@@ -20,22 +20,21 @@ impl CertificateKey {
     /// Encrypts `text`. Returns the nonce, followed by the ciphertext and its tag.
     pub(crate) fn seal(&self, mut text: Vec<u8>) -> Result<Vec<u8>, Failure> {
         let nonce = random::<NONCE_LEN>()?;
-        let seal = |key: LessSafeKey| {
-            key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text).ok()
-        };
-        self.cipher().and_then(seal).ok_or("failed to encrypt the keys")?;
+        let cipher = self.cipher().ok_or("failed to encrypt the keys")?;
+
+        // ring's errors carry no information.
+        cipher
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text)
+            .map_err(|_| "failed to encrypt the keys")?;
         Ok([&nonce, text.as_slice()].concat())
     }
 
     /// Decrypts `sealed`. Returns `None` if it was encrypted with another key or has been tampered with.
     pub(crate) fn open(&self, mut sealed: Vec<u8>) -> Option<Vec<u8>> {
-        let (nonce, text) = sealed.split_first_chunk_mut()?;
-        Some(
-            self.cipher()?
-                .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), text)
-                .ok()?
-                .to_vec(),
-        )
+        let (nonce, ciphertext) = sealed.split_first_chunk_mut()?;
+        let nonce = Nonce::assume_unique_for_key(*nonce);
+        let text = self.cipher()?.open_in_place(nonce, Aad::empty(), ciphertext).ok()?;
+        Some(text.to_vec())
     }
 
     fn cipher(&self) -> Option<LessSafeKey> {
@@ -49,6 +48,7 @@ fn random<const N: usize>() -> Result<[u8; N], Failure> {
     Ok(bytes)
 }
 
+/// Parses the key's hexadecimal form. The error is the validation message for the user.
 impl FromStr for CertificateKey {
     type Err = &'static str;
 

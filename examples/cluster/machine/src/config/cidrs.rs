@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 
 use ipnet::{IpNet, Ipv4Net};
 
+/// The flags of the Service, pod and load balancer CIDRs, in the order of [`PrimaryCidrs`].
 pub(crate) const KINDS: [CidrFlagSpec; 3] = [
     CidrFlagSpec {
         flag: "service-cidr",
@@ -66,13 +67,14 @@ impl Default for ResolvedCidrs {
 
 impl From<&ClusterCidrs> for ResolvedCidrs {
     fn from(set: &ClusterCidrs) -> Self {
-        let primary = set.primary();
-        let [services, pods, load_balancers] =
-            std::array::from_fn(|n| primary[n].unwrap_or(KINDS[n].default));
-
-        let second_services = set.services.get(1).copied();
-        let second_pods = set.pods.get(1).copied();
-        Self { services, pods, load_balancers, second_services, second_pods }
+        let [services, pods, load_balancers] = KINDS;
+        Self {
+            services: set.services.first().copied().unwrap_or(services.default),
+            pods: set.pods.first().copied().unwrap_or(pods.default),
+            load_balancers: set.load_balancers.unwrap_or(load_balancers.default),
+            second_services: set.services.get(1).copied(),
+            second_pods: set.pods.get(1).copied(),
+        }
     }
 }
 
@@ -123,9 +125,11 @@ pub(crate) fn comma_separated(ranges: &[IpNet]) -> String {
 /// The Service, pod and load balancer CIDRs, in that order.
 pub(crate) type PrimaryCidrs = [IpNet; 3];
 
+/// A flag that sets one of the cluster's CIDRs.
 #[derive(Clone, Copy)]
 pub(crate) struct CidrFlagSpec {
     pub(crate) flag: &'static str,
+    /// The objects that get their addresses from the CIDR, as messages name them.
     pub(crate) users: &'static str,
     pub(crate) default: IpNet,
     /// The prefix length of a fallback CIDR that replaces the default.
@@ -134,6 +138,7 @@ pub(crate) struct CidrFlagSpec {
     pub(crate) is_immovable: bool,
 }
 
+/// Returns the CIDR `a.b.0.0/length`.
 pub(crate) const fn net(a: u8, b: u8, length: u8) -> IpNet {
     IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(a, b, 0, 0), length))
 }

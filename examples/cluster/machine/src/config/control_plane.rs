@@ -1,3 +1,5 @@
+//! The settings of the store and the API server.
+
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -5,6 +7,8 @@ use kube_api::auth::AuthorizationMode;
 use kube_cluster_programs::etcd::EtcdOptions;
 
 use super::StoreChoice;
+
+const DEFAULT_SECURE_PORT: u16 = 6443;
 
 /// The store and API server configuration of the machine that creates a cluster.
 #[derive(Clone, Debug)]
@@ -55,7 +59,7 @@ impl Default for ControlPlaneConfig {
 
 impl ControlPlaneConfig {
     pub(crate) fn secure_port(&self) -> u16 {
-        self.secure_port.unwrap_or(6443)
+        self.secure_port.unwrap_or(DEFAULT_SECURE_PORT)
     }
 
     pub(crate) fn authorization_modes(&self) -> Vec<AuthorizationMode> {

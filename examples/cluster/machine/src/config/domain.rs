@@ -10,26 +10,28 @@ pub(crate) const DEFAULT: &str = "cluster.local";
 /// Leaves room for `HOSTNAME.SERVICE.NAMESPACE.svc.`, with labels of 63 characters, in a name of 253.
 const MAX_LENGTH: usize = 57;
 
-/// Validates a cluster domain, and returns it in lowercase without a trailing dot.
+/// Validates a cluster domain, and returns it in lowercase without a trailing dot. The error is the validation message.
 pub fn parse(text: &str) -> Result<String, String> {
     let domain = node_name::parse(text.trim_suffix('.'))?;
-    match domain.len() <= MAX_LENGTH {
-        true => Ok(domain),
-        false => {
-            Err(format!("must be at most {MAX_LENGTH} characters, so that the names of pods fit below it"))
-        }
+    if domain.len() > MAX_LENGTH {
+        return Err(format!(
+            "must be at most {MAX_LENGTH} characters, so that the names of pods fit below it"
+        ));
     }
+    Ok(domain)
 }
 
-/// Rejects a machine that states another domain than the cluster has.
+/// Rejects a machine that states another domain than the cluster has. The error is the validation message.
 pub(crate) fn check_unchanged(declared: &DeclaredSettings, stored: &str) -> Result<(), String> {
-    match declared.get(SETTING).and_then(Value::as_str).filter(|declared| parse(declared) != parse(stored)) {
-        None => Ok(()),
-        Some(declared) => Err(format!(
+    if let Some(declared) = declared.get(SETTING).and_then(Value::as_str)
+        && parse(declared) != parse(stored)
+    {
+        return Err(format!(
             "--{SETTING} {declared}: this cluster's domain is {stored} and cannot change, since running pods, service \
              account tokens and certificates contain it; drop the flag, or create a new cluster"
-        )),
+        ));
     }
+    Ok(())
 }
 
 impl ResolvedSettings {
@@ -40,8 +42,10 @@ impl ResolvedSettings {
 
     /// Returns the kube-apiserver argument for the issuer of tokens, unless that is the default.
     pub(crate) fn issuer_argument(&self) -> Option<String> {
-        (self.cluster_domain != DEFAULT)
-            .then(|| format!("--service-account-issuer=https://{}", self.api_server_name()))
+        if self.cluster_domain == DEFAULT {
+            return None;
+        }
+        Some(format!("--service-account-issuer=https://{}", self.api_server_name()))
     }
 }
 

@@ -1,3 +1,5 @@
+//! The address and credentials with which a machine joins a cluster.
+
 use std::ffi::OsString;
 use std::time::Duration;
 

@@ -2,19 +2,25 @@
 
 use kube_cluster_compose::Failure;
 use kube_node::{EvictionHard, Settings, ShutdownPolicy};
-use serde::de::DeserializeOwned;
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::ResolvedSettings;
+use super::validation::InvalidSetting;
 
-pub(crate) const FIELDS: [&str; 6] = [
-    "evictionHard",
-    "imageGCHighThresholdPercent",
-    "imageGCLowThresholdPercent",
-    "shutdownGracePeriod",
-    "shutdownGracePeriodCriticalPods",
-    "systemReserved",
-];
+const EVICTION_HARD: &str = "evictionHard";
+const IMAGE_GC_HIGH: &str = "imageGCHighThresholdPercent";
+const IMAGE_GC_LOW: &str = "imageGCLowThresholdPercent";
+const GRACE_PERIOD: &str = "shutdownGracePeriod";
+const CRITICAL_GRACE_PERIOD: &str = "shutdownGracePeriodCriticalPods";
+const SYSTEM_RESERVED: &str = "systemReserved";
+
+/// The fields of the `KubeletConfiguration` that the cluster-wide settings determine.
+pub(crate) const FIELDS: [&str; 6] =
+    [EVICTION_HARD, IMAGE_GC_HIGH, IMAGE_GC_LOW, GRACE_PERIOD, CRITICAL_GRACE_PERIOD, SYSTEM_RESERVED];
+
+/// The percentage points between the high and the low threshold of image garbage collection.
+const IMAGE_GC_MARGIN: u8 = 5;
 
 const PID_SIGNAL: &str = "pid.available";
 
@@ -35,61 +41,71 @@ const RESERVED_FIELDS: [(&str, &str); 12] = [
 ];
 
 impl ResolvedSettings {
+    /// Returns the value of each of the [`FIELDS`].
     pub(crate) fn kubelet_fields(&self) -> Map<String, Value> {
         let high = self.image_gc_high_threshold;
         let grace = self.shutdown_grace_period.as_secs();
 
-        let values = [
-            json!(self.eviction_hard),
-            json!(high),
-            json!(high.saturating_sub(5)),
-            json!(format!("{grace}s")),
-            json!(format!("{}s", grace / 3)),
-            json!(self.system_reserved),
+        let fields = [
+            (EVICTION_HARD, json!(self.eviction_hard)),
+            (IMAGE_GC_HIGH, json!(high)),
+            (IMAGE_GC_LOW, json!(high.saturating_sub(IMAGE_GC_MARGIN))),
+            (GRACE_PERIOD, json!(format!("{grace}s"))),
+            // The last third of the period is reserved for critical pods.
+            (CRITICAL_GRACE_PERIOD, json!(format!("{}s", grace / 3))),
+            (SYSTEM_RESERVED, json!(self.system_reserved)),
         ];
-        FIELDS.map(String::from).into_iter().zip(values).collect()
+        fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
     /// Reads the settings from kubelet fields. Skips values that a kubelet would reject, so that one bad edit of
     /// the ConfigMap cannot stop every machine, and returns the names of their fields.
     pub(crate) fn read_kubelet_fields(&mut self, fields: &Map<String, Value>) -> Vec<&'static str> {
-        let [eviction, high, _, grace, _, reserved] = FIELDS.map(|name| (name, fields.get(name)));
-        let skipped = [
-            self.set_if_valid(eviction, |settings| &mut settings.eviction_hard),
-            self.set_if_valid(high, |settings| &mut settings.image_gc_high_threshold),
-            self.set_if_valid(grace, |settings| &mut settings.shutdown_grace_period),
-            self.set_if_valid(reserved, |settings| &mut settings.system_reserved),
-        ];
-        skipped.into_iter().filter_map(Result::err).collect()
+        let mut skipped = Vec::new();
+        for name in FIELDS {
+            let Some(value) = fields.get(name) else { continue };
+            match self.with_kubelet_field(name, value) {
+                Ok(changed) => *self = changed,
+                Err(_) => skipped.push(name),
+            }
+        }
+        skipped
     }
 
-    fn set_if_valid<T: DeserializeOwned>(
-        &mut self,
-        (name, value): (&'static str, Option<&Value>),
-        field: fn(&mut Self) -> &mut T,
-    ) -> Result<(), &'static str> {
-        let Some(value) = value else { return Ok(()) };
+    /// Returns these settings with one field changed, if a kubelet accepts the result.
+    fn with_kubelet_field(&self, name: &str, value: &Value) -> Result<Self, Failure> {
         let mut changed = self.clone();
-        *field(&mut changed) = T::deserialize(value).map_err(|_| name)?;
+        match name {
+            EVICTION_HARD => changed.eviction_hard = Deserialize::deserialize(value)?,
+            IMAGE_GC_HIGH => changed.image_gc_high_threshold = Deserialize::deserialize(value)?,
+            GRACE_PERIOD => changed.shutdown_grace_period = Deserialize::deserialize(value)?,
+            SYSTEM_RESERVED => changed.system_reserved = Deserialize::deserialize(value)?,
+            // The other fields are derived from these.
+            _ => return Ok(changed),
+        }
 
-        changed.kubelet_settings(&Value::Null).map_err(|_| name)?;
-        *self = changed;
-        Ok(())
+        changed.kubelet_settings(&Value::Null)?;
+        Ok(changed)
     }
 
     /// Gives each of the kubelet's settings to the kubelet's own parser, beside the defaults of the others.
-    pub(super) fn kubelet_checks(&self) -> [(&'static str, Result<(), String>); 4] {
-        let check =
-            |alone: Self| alone.kubelet_settings(&Value::Null).map(drop).map_err(|error| error.to_string());
+    pub(super) fn invalid_kubelet_settings(&self) -> Vec<InvalidSetting> {
         let Self { eviction_hard, image_gc_high_threshold, shutdown_grace_period, system_reserved, .. } =
             self.clone();
+        let isolated = [
+            ("eviction-hard", Self { eviction_hard, ..Self::default() }),
+            ("image-gc-high-threshold", Self { image_gc_high_threshold, ..Self::default() }),
+            ("shutdown-grace-period", Self { shutdown_grace_period, ..Self::default() }),
+            ("system-reserved", Self { system_reserved, ..Self::default() }),
+        ];
 
-        [
-            ("eviction-hard", check(Self { eviction_hard, ..Self::default() })),
-            ("image-gc-high-threshold", check(Self { image_gc_high_threshold, ..Self::default() })),
-            ("shutdown-grace-period", check(Self { shutdown_grace_period, ..Self::default() })),
-            ("system-reserved", check(Self { system_reserved, ..Self::default() })),
-        ]
+        let mut invalid = Vec::new();
+        for (name, settings) in isolated {
+            if let Err(error) = settings.kubelet_settings(&Value::Null) {
+                invalid.push(InvalidSetting::new(name, error.to_string()));
+            }
+        }
+        invalid
     }
 
     fn kubelet_settings(&self, overrides: &Value) -> Result<Settings, Failure> {
@@ -101,14 +117,14 @@ impl ResolvedSettings {
         if !self.eviction_hard.contains_key(PID_SIGNAL)
             && let Some(default) = EvictionHard::default().by_signal().get(PID_SIGNAL)
         {
-            document["evictionHard"][PID_SIGNAL] = json!(default);
+            document[EVICTION_HARD][PID_SIGNAL] = json!(default);
         }
 
-        overrides
-            .as_object()
-            .into_iter()
-            .flatten()
-            .for_each(|(field, value)| document[field] = value.clone());
+        if let Some(overrides) = overrides.as_object() {
+            for (field, value) in overrides {
+                document[field] = value.clone();
+            }
+        }
         Ok(Settings::from_yaml(&document.to_string())?)
     }
 
@@ -119,17 +135,18 @@ impl ResolvedSettings {
         overrides: &Value,
         config: &mut kube_node::Config,
     ) -> Result<(), Failure> {
-        if let Some((field, hint)) = RESERVED_FIELDS.iter().find(|(field, _)| overrides.get(field).is_some())
-        {
-            return Err(format!("--kubelet-arg: `cluster` sets {field} itself{hint}").into());
+        for (field, hint) in RESERVED_FIELDS {
+            if overrides.get(field).is_some() {
+                return Err(format!("--kubelet-arg: `cluster` sets {field} itself{hint}").into());
+            }
         }
 
-        let read = self.kubelet_settings(overrides)?;
-        read.ignored()
-            .iter()
-            .for_each(|(field, reason)| tracing::warn!("kubelet: {field} has no effect: {reason}"));
+        let settings = self.kubelet_settings(overrides)?;
+        for (field, reason) in settings.ignored() {
+            tracing::warn!("kubelet: {field} has no effect: {reason}");
+        }
 
-        let read = read.agent;
+        let read = settings.agent;
         let previous = config.clone();
         *config = kube_node::Config {
             cluster_dns: if read.cluster_dns.is_empty() {

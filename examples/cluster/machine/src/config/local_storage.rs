@@ -23,10 +23,13 @@ pub(crate) fn data_dir_of(dir: &Path) -> Option<&Path> {
 }
 
 /// Rejects a path that a PersistentVolume cannot name, or whose volumes other commands would move or delete.
+/// The error is the validation message.
 pub(crate) fn check(path: &Path, data_dir: &Path) -> Result<(), String> {
-    let cause = if path == default_path(data_dir) {
+    if path == default_path(data_dir) {
         return Ok(());
-    } else if path.to_str().is_none() || path.components().any(|part| part == Component::ParentDir) {
+    }
+
+    let cause = if path.to_str().is_none() || path.components().any(|part| part == Component::ParentDir) {
         "expected a path in UTF-8 and without `..`"
     } else if path.starts_with(data_dir) {
         "expected DATA_DIR/volumes, or a directory outside the data directory"

@@ -1,3 +1,5 @@
+//! The settings for certificates and backups.
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -5,6 +7,7 @@ use jiff::SignedDuration;
 use kube_cluster_backup::{Recipient, Schedule};
 use serde::{Deserialize, Serialize};
 
+const DEFAULT_METRICS_PORT: u16 = 10263;
 pub(crate) const S3_DISABLED_MESSAGE: &str = "built without S3: add --features s3 to cargo's command line";
 
 /// Settings for certificates and backups.
@@ -49,9 +52,15 @@ pub struct BackupTarget {
 impl MaintenanceConfig {
     /// Splits `--tls-san` into DNS names and IP addresses.
     pub(crate) fn sans(&self) -> (Vec<&str>, Vec<IpAddr>) {
-        let names = self.tls_san.iter().map(String::as_str);
-        let ips = names.clone().filter_map(|name| name.parse().ok()).collect();
-        (names.filter(|name| name.parse::<IpAddr>().is_err()).collect(), ips)
+        let mut names = Vec::new();
+        let mut ips = Vec::new();
+        for san in &self.tls_san {
+            match san.parse::<IpAddr>() {
+                Ok(ip) => ips.push(ip),
+                Err(_) => names.push(san.as_str()),
+            }
+        }
+        (names, ips)
     }
 
     pub(crate) fn backup_dir(&self, data_dir: &Path) -> PathBuf {
@@ -66,11 +75,11 @@ impl MaintenanceConfig {
     }
 
     pub(crate) fn metrics_address(&self) -> SocketAddr {
-        self.maintenance_metrics_address.unwrap_or((Ipv4Addr::LOCALHOST, 10263).into())
+        self.maintenance_metrics_address.unwrap_or((Ipv4Addr::LOCALHOST, DEFAULT_METRICS_PORT).into())
     }
 }
 
-/// Parses `--backup-s3-url`. Rejects every URL in a build without the `s3` feature.
+/// Parses `--backup-s3-url`. Rejects every URL in a build without the `s3` feature, with a validation message.
 pub fn parse_s3_url(text: &str) -> Result<String, &'static str> {
     if cfg!(feature = "s3") { Ok(text.to_owned()) } else { Err(S3_DISABLED_MESSAGE) }
 }

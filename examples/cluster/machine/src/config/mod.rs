@@ -110,20 +110,27 @@ impl MachineConfig {
     /// assert_eq!(config.validate().unwrap_err().kind(), ErrorKind::InvalidConfig);
     /// ```
     pub fn validate(&self) -> Result<(), Error> {
-        let invalid = self.normalized()?.invalid_settings().into_iter().next();
-        invalid.map_or(Ok(()), |setting| Err(Error::new(ErrorKind::InvalidConfig, setting)))
+        match self.normalized()?.invalid_settings().into_iter().next() {
+            Some(setting) => Err(Error::new(ErrorKind::InvalidConfig, setting)),
+            None => Ok(()),
+        }
     }
 
-    /// Returns the settings in the form that the command line's parsers produce, unless no release starts with them.
+    /// Returns the settings in the form that the command line's parsers produce. Fails only for values that every
+    /// release has rejected; `invalid_settings` reports the others.
     pub(crate) fn normalized(&self) -> Result<Self, Failure> {
         self.parse_values().with_kind(ErrorKind::InvalidConfig)
     }
 
     fn parse_values(&self) -> Result<Self, Failure> {
         let mut config = self.clone();
-        config.node.name = self.node.name.as_deref().map(node_name::parse).transpose()?;
-        let domain = self.cluster.cluster_domain.as_deref().map(domain::parse).transpose();
-        config.cluster.cluster_domain = domain.map_err(|cause| format!("--cluster-domain: {cause}"))?;
+        if let Some(name) = &mut config.node.name {
+            *name = node_name::parse(name)?;
+        }
+        if let Some(name) = &mut config.cluster.cluster_domain {
+            *name = domain::parse(name).map_err(|cause| format!("--cluster-domain: {cause}"))?;
+        }
+
         self.check_ip_families()?;
         config.roles = config.roles.normalized()?;
         local_storage::check(&config.local_storage_path(), &config.data_dir)?;

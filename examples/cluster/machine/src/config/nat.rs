@@ -9,28 +9,50 @@ use super::NodeConfig;
 pub(crate) const WORKERS_ONLY: &str =
     "--node-tunnel is for workers, since a control plane node must be reachable: use --node-tunnel=false";
 
+/// An invalid option for a node behind NAT.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NatError {
+    #[error("{}", WORKERS_ONLY)]
+    TunnelOnControlPlane,
+    #[error("--node-tunnel needs a --kubelet-port other than 0")]
+    TunnelWithoutKubeletPort,
+    #[error("--node-tunnel needs a node name that is valid in a certificate, unlike {name}")]
+    TunnelNodeName { name: String },
+    #[error("--node-external-ip: {text:?} is not a routable IP address")]
+    UnroutableIp { text: String },
+    #[error("--node-external-ip: expected one address, or one for IPv4 and one for IPv6")]
+    RepeatedIpFamily,
+}
+
 /// Rejects a tunnel that could not work.
-pub(crate) fn check_tunnel(node: &NodeConfig, name: &str, is_worker: bool) -> Result<(), String> {
-    match node.tunnel {
-        None | Some(false) => Ok(()),
-        _ if !is_worker => Err(WORKERS_ONLY.into()),
-        _ if node.kubelet_port == Some(0) => Err("--node-tunnel needs a --kubelet-port other than 0".into()),
-        _ if DnsName::try_from(name).is_err() => {
-            Err(format!("--node-tunnel needs a node name that is valid in a certificate, unlike {name}"))
-        }
-        _ => Ok(()),
+pub(crate) fn check_tunnel(node: &NodeConfig, name: &str, is_worker: bool) -> Result<(), NatError> {
+    if node.tunnel != Some(true) {
+        return Ok(());
     }
+
+    if !is_worker {
+        return Err(NatError::TunnelOnControlPlane);
+    }
+    if node.kubelet_port == Some(0) {
+        return Err(NatError::TunnelWithoutKubeletPort);
+    }
+    if DnsName::try_from(name).is_err() {
+        return Err(NatError::TunnelNodeName { name: name.to_owned() });
+    }
+    Ok(())
 }
 
 /// Validates the external IPs, and rewrites them in canonical form. An empty string clears a saved list.
-pub(super) fn normalize_external_ips(texts: &mut [String]) -> Result<(), String> {
+pub(super) fn normalize_external_ips(texts: &mut [String]) -> Result<(), NatError> {
     let mut seen = Vec::<IpAddr>::new();
 
     for text in texts.iter_mut().filter(|text| !text.is_empty()) {
-        let ip = text.parse().ok().map(|ip: IpAddr| ip.to_canonical()).filter(is_routable);
-        let ip = ip.ok_or_else(|| format!("--node-external-ip: {text:?} is not a routable IP address"))?;
+        let ip = match text.parse::<IpAddr>().map(|ip| ip.to_canonical()) {
+            Ok(ip) if is_routable(&ip) => ip,
+            _ => return Err(NatError::UnroutableIp { text: text.clone() }),
+        };
         if seen.iter().any(|other| other.is_ipv4() == ip.is_ipv4()) {
-            return Err("--node-external-ip: expected one address, or one for IPv4 and one for IPv6".into());
+            return Err(NatError::RepeatedIpFamily);
         }
 
         seen.push(ip);
@@ -71,8 +93,8 @@ mod tests {
         let node = |port| NodeConfig { tunnel: Some(true), kubelet_port: Some(port), ..Default::default() };
 
         check_tunnel(&node(10250), "a", true).unwrap();
-        assert_eq!(check_tunnel(&node(10250), "a", false).unwrap_err(), WORKERS_ONLY);
-        assert!(check_tunnel(&node(0), "a", true).unwrap_err().contains("--kubelet-port"));
-        assert!(check_tunnel(&node(10250), "192.0.2.1", true).unwrap_err().contains("node name"));
+        assert_eq!(check_tunnel(&node(10250), "a", false).unwrap_err().to_string(), WORKERS_ONLY);
+        assert!(check_tunnel(&node(0), "a", true).unwrap_err().to_string().contains("--kubelet-port"));
+        assert!(check_tunnel(&node(10250), "192.0.2.1", true).unwrap_err().to_string().contains("node name"));
     }
 }

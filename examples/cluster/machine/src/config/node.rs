@@ -1,3 +1,5 @@
+//! The settings of a machine's node: its name, addresses, runtime and network.
+
 use std::net::IpAddr;
 
 use kube_cluster_compose::Failure;

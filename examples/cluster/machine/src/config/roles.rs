@@ -58,35 +58,41 @@ impl ComponentOptions {
     /// Returns this configuration with unset values and empty lists taken from `previous`. A list with one
     /// empty string clears the previous list.
     pub(crate) fn or(&self, previous: Self) -> Self {
-        let or = |given: &Vec<String>, previous| if given.is_empty() { previous } else { given.clone() };
         Self {
             emulated_version: self.emulated_version.clone().or(previous.emulated_version),
             store_quota: self.store_quota.or(previous.store_quota),
             local_storage_path: self.local_storage_path.clone().or(previous.local_storage_path),
             metrics_bind_address: self.metrics_bind_address.or(previous.metrics_bind_address),
-            node_label: or(&self.node_label, previous.node_label),
-            node_taint: or(&self.node_taint, previous.node_taint),
-            node_external_ip: or(&self.node_external_ip, previous.node_external_ip),
-            kube_apiserver_arg: or(&self.kube_apiserver_arg, previous.kube_apiserver_arg),
-            kube_controller_manager_arg: or(
+            node_label: list_or(&self.node_label, previous.node_label),
+            node_taint: list_or(&self.node_taint, previous.node_taint),
+            node_external_ip: list_or(&self.node_external_ip, previous.node_external_ip),
+            kube_apiserver_arg: list_or(&self.kube_apiserver_arg, previous.kube_apiserver_arg),
+            kube_controller_manager_arg: list_or(
                 &self.kube_controller_manager_arg,
                 previous.kube_controller_manager_arg,
             ),
-            kube_scheduler_arg: or(&self.kube_scheduler_arg, previous.kube_scheduler_arg),
-            kubelet_arg: or(&self.kubelet_arg, previous.kubelet_arg),
-            kube_proxy_arg: or(&self.kube_proxy_arg, previous.kube_proxy_arg),
+            kube_scheduler_arg: list_or(&self.kube_scheduler_arg, previous.kube_scheduler_arg),
+            kubelet_arg: list_or(&self.kubelet_arg, previous.kubelet_arg),
+            kube_proxy_arg: list_or(&self.kube_proxy_arg, previous.kube_proxy_arg),
         }
     }
 
     /// Validates the options, and returns them with each argument as `--NAME=VALUE`.
     pub(super) fn normalized(mut self) -> Result<Self, Failure> {
-        self.emulated_version.as_deref().map(kube_apiserver::emulated_version).transpose()?;
-        self.node_label.iter().try_for_each(|label| labels::label(label).map(drop))?;
-        self.node_taint.iter().try_for_each(|taint| labels::taint(taint).map(drop))?;
+        if let Some(version) = &self.emulated_version {
+            kube_apiserver::emulated_version(version)?;
+        }
+        for label in &self.node_label {
+            labels::label(label)?;
+        }
+        for taint in &self.node_taint {
+            labels::taint(taint)?;
+        }
         super::nat::normalize_external_ips(&mut self.node_external_ip)?;
 
-        let path = self.local_storage_path.map(std::path::absolute).transpose();
-        self.local_storage_path = path.map_err(|error| format!("--local-storage-path: {error}"))?;
+        if let Some(path) = &mut self.local_storage_path {
+            *path = std::path::absolute(&*path).map_err(|error| format!("--local-storage-path: {error}"))?;
+        }
 
         let roles = [
             (API_SERVER, &mut self.kube_apiserver_arg),
@@ -119,13 +125,14 @@ impl ComponentOptions {
     /// Rejects arguments for control plane components, which a worker node does not run.
     pub(crate) fn check_worker(&self) -> Result<(), Failure> {
         let lists = [&self.kube_apiserver_arg, &self.kube_controller_manager_arg, &self.kube_scheduler_arg];
-        let version =
-            self.version_argument().or(self.store_quota.map(|bytes| format!("--store-quota={bytes}")));
-        let first = lists.into_iter().flatten().chain(&version).find(|argument| !argument.is_empty());
-        first.map_or(Ok(()), |argument| {
-            Err(ErrorKind::InvalidConfig
-                .because(format!("{argument} is for the control plane, and this machine is a worker")))
-        })
+        let listed = lists.into_iter().flatten().find(|argument| !argument.is_empty()).cloned();
+        let quota = self.store_quota.map(|bytes| format!("--store-quota={bytes}"));
+
+        if let Some(argument) = listed.or(self.version_argument()).or(quota) {
+            let message = format!("{argument} is for the control plane, and this machine is a worker");
+            return Err(ErrorKind::InvalidConfig.because(message));
+        }
+        Ok(())
     }
 
     pub(crate) fn version_argument(&self) -> Option<String> {
@@ -134,9 +141,11 @@ impl ComponentOptions {
 
     /// Returns the kube-apiserver arguments whose validity depends on the Kubernetes version.
     pub(crate) fn api_features(&self) -> Vec<String> {
-        let is_feature =
-            |argument: &&String| ["feature-gates", "runtime-config"].contains(&role::name(argument));
-        self.kube_apiserver_arg.iter().filter(is_feature).cloned().collect()
+        self.kube_apiserver_arg
+            .iter()
+            .filter(|argument| matches!(role::name(argument), "feature-gates" | "runtime-config"))
+            .cloned()
+            .collect()
     }
 
     pub(crate) fn has_taints(&self) -> bool {
@@ -149,13 +158,11 @@ impl ComponentOptions {
     }
 
     pub(crate) fn encryption_file(&self) -> Option<&std::path::Path> {
-        let is_encryption = |argument: &&String| role::name(argument) == "encryption-provider-config";
-        API_SERVER.file(self.kube_apiserver_arg.iter().rfind(is_encryption)?)
+        self.api_server_file("encryption-provider-config")
     }
 
     pub(crate) fn egress_selector_file(&self) -> Option<&std::path::Path> {
-        let is_selector = |argument: &&String| role::name(argument) == "egress-selector-config-file";
-        API_SERVER.file(self.kube_apiserver_arg.iter().rfind(is_selector)?)
+        self.api_server_file("egress-selector-config-file")
     }
 
     pub(crate) fn scheduler(&self) -> Result<scheduler::SchedulerFlags, Failure> {
@@ -165,4 +172,14 @@ impl ComponentOptions {
     pub(crate) fn kubelet(&self) -> Result<kubelet::KubeletOptions, Failure> {
         KUBELET.read(&self.kubelet_arg)
     }
+
+    /// Returns the file that the last kube-apiserver argument with this flag names.
+    fn api_server_file(&self, flag: &str) -> Option<&std::path::Path> {
+        let argument = self.kube_apiserver_arg.iter().rfind(|argument| role::name(argument) == flag)?;
+        API_SERVER.file(argument)
+    }
+}
+
+fn list_or(given: &[String], previous: Vec<String>) -> Vec<String> {
+    if given.is_empty() { previous } else { given.to_vec() }
 }

@@ -1,4 +1,6 @@
-//! The store's size limit.
+//! Validates the store's size limit. The errors are validation messages for the user.
+
+use kube_api_values::quantity::Quantity;
 
 /// The minimum quota. The default objects alone take about a megabyte.
 const MIN_BYTES: u64 = 4 << 20;
@@ -6,13 +8,12 @@ const EXPECTED: &str = "expected a size of at least 4Mi, such as 512Mi or 16Gi";
 
 /// Parses `--store-quota`.
 pub fn parse(text: &str) -> Result<u64, &'static str> {
-    let bytes = text
-        .parse::<kube_api_values::quantity::Quantity>()
-        .ok()
-        .and_then(|size| u64::try_from(size.value()).ok());
-    bytes.filter(|bytes| check(*bytes).is_ok()).ok_or(EXPECTED)
+    let size: Quantity = text.parse().map_err(|_| EXPECTED)?;
+    let bytes = u64::try_from(size.value()).map_err(|_| EXPECTED)?;
+    check(bytes)?;
+    Ok(bytes)
 }
 
-pub(super) fn check(bytes: u64) -> Result<(), String> {
-    if bytes >= MIN_BYTES { Ok(()) } else { Err(EXPECTED.into()) }
+pub(super) fn check(bytes: u64) -> Result<(), &'static str> {
+    if bytes >= MIN_BYTES { Ok(()) } else { Err(EXPECTED) }
 }

@@ -13,110 +13,144 @@ const HOSTNAME_LABEL: &str = "kubernetes.io/hostname=";
 /// The limit of a label's value.
 const MAX_NODE_NAME_LENGTH: usize = 63;
 
+/// A setting with an invalid value.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("--{name}: {cause}")]
 pub(crate) struct InvalidSetting {
+    /// The name of the setting's flag.
     pub(crate) name: &'static str,
+    /// The validation message, which is the error of each check in this module.
     pub(crate) cause: String,
 }
 
-type Check = (&'static str, Result<(), String>);
-
-fn failures(checks: impl IntoIterator<Item = Check>) -> Vec<InvalidSetting> {
-    let failure = |(name, result): Check| Some(InvalidSetting { name, cause: result.err()? });
-    checks.into_iter().filter_map(failure).collect()
-}
-
-fn require(condition: bool, cause: &str) -> Result<(), String> {
-    condition.ok_or_else(|| cause.to_owned())
+impl InvalidSetting {
+    pub(super) fn new(name: &'static str, cause: impl Into<String>) -> Self {
+        Self { name, cause: cause.into() }
+    }
 }
 
 impl MachineConfig {
+    /// Checks all settings, the cluster-wide ones first.
     pub(crate) fn invalid_settings(&self) -> Vec<InvalidSetting> {
         [self.settings().invalid_settings(), self.invalid_local_settings()].concat()
     }
 
     /// Checks the settings that are not cluster-wide.
     pub(crate) fn invalid_local_settings(&self) -> Vec<InvalidSetting> {
-        let maintenance = &self.maintenance;
-        let name = self.node.name.as_deref().map(str::to_lowercase);
+        let mut invalid = Vec::new();
 
-        let sans = maintenance.tls_san.iter().try_for_each(|name| parse_san(name).map(drop));
-        let s3_url = maintenance.target.backup_s3_url.as_deref().map(maintenance::parse_s3_url);
+        if let Some(name) = &self.node.name
+            && let Err(cause) = self.check_node_name(&name.to_lowercase())
+        {
+            invalid.push(InvalidSetting::new("node-name", cause));
+        }
+        if let Err(setting) = check_one_per_family("node-ip", self.node.ips.iter().copied()) {
+            invalid.push(setting);
+        }
 
-        failures([
-            ("node-name", name.map_or(Ok(()), |name| self.check_node_name(&name))),
-            ("node-ip", check_one_per_family(self.node.ips.iter().copied())),
-            ("tls-san", sans),
-            ("backup-interval", maintenance.backup_interval.map_or(Ok(()), check_backup_interval)),
-            ("backup-s3-url", s3_url.transpose().map(drop).map_err(Into::into)),
-            ("store-quota", self.roles.store_quota.map_or(Ok(()), store_quota::check)),
-        ])
+        if let Some(cause) = self.maintenance.tls_san.iter().find_map(|name| parse_san(name).err()) {
+            invalid.push(InvalidSetting::new("tls-san", cause));
+        }
+        if let Some(interval) = self.maintenance.backup_interval
+            && let Err(cause) = check_backup_interval(interval)
+        {
+            invalid.push(InvalidSetting::new("backup-interval", cause));
+        }
+        if let Some(url) = &self.maintenance.target.backup_s3_url
+            && let Err(cause) = maintenance::parse_s3_url(url)
+        {
+            invalid.push(InvalidSetting::new("backup-s3-url", cause));
+        }
+
+        if let Some(bytes) = self.roles.store_quota
+            && let Err(cause) = store_quota::check(bytes)
+        {
+            invalid.push(InvalidSetting::new("store-quota", cause));
+        }
+        invalid
     }
 
     /// Checks that each list of CIDRs has at most one per IP family.
     pub(super) fn check_ip_families(&self) -> Result<(), InvalidSetting> {
-        for (name, cidrs) in [("service-cidr", &self.ranges.services), ("cluster-cidr", &self.ranges.pods)] {
-            let checked = check_one_per_family(cidrs.iter().map(IpNet::addr));
-            checked.map_err(|cause| InvalidSetting { name, cause })?;
-        }
-        Ok(())
+        check_one_per_family("service-cidr", self.ranges.services.iter().map(IpNet::addr))?;
+        check_one_per_family("cluster-cidr", self.ranges.pods.iter().map(IpNet::addr))
     }
 
     /// Checks that a node can register under this name, which is also its host name label.
     pub(crate) fn check_node_name(&self, name: &str) -> Result<(), String> {
         let has_own_label = self.roles.node_label.iter().any(|label| label.starts_with(HOSTNAME_LABEL));
-        let is_valid = node_name::parse(name).is_ok_and(|parsed| parsed == name)
-            && (name.len() <= MAX_NODE_NAME_LENGTH || has_own_label);
+        if is_lowercase_dns_name(name) && (name.len() <= MAX_NODE_NAME_LENGTH || has_own_label) {
+            return Ok(());
+        }
 
         let rule = format!("at most {MAX_NODE_NAME_LENGTH} lowercase letters, digits, - and dots");
-        require(is_valid, &format!("{name:?} is not a valid node name ({rule})"))
+        Err(format!("{name:?} is not a valid node name ({rule})"))
     }
 }
 
 impl ResolvedSettings {
+    /// Checks the cluster-wide settings.
     pub(crate) fn invalid_settings(&self) -> Vec<InvalidSetting> {
-        let is_class = |name: &String| node_name::parse(name).is_ok_and(|parsed| parsed == *name);
-        let own = [
-            (
-                "ingress-class",
-                require(self.ingress_class.iter().all(is_class), "expected lowercase DNS names"),
-            ),
-            ("virtual-ip", self.virtual_ip.map_or(Ok(()), check_lan_address)),
-            ("load-balancer-range", self.load_balancer_range.map_or(Ok(()), check_ip_range)),
-        ];
-        failures(own.into_iter().chain(self.kubelet_checks()))
+        let mut invalid = Vec::new();
+
+        if !self.ingress_class.iter().all(|name| is_lowercase_dns_name(name)) {
+            invalid.push(InvalidSetting::new("ingress-class", "expected lowercase DNS names"));
+        }
+        if let Some(ip) = self.virtual_ip
+            && (ip.is_unspecified() || ip.is_loopback() || ip.is_multicast())
+        {
+            invalid.push(InvalidSetting::new("virtual-ip", format!("{ip} is not an address of a LAN")));
+        }
+        if let Some(range) = self.load_balancer_range
+            && let Err(cause) = check_ip_range(range)
+        {
+            invalid.push(InvalidSetting::new("load-balancer-range", cause));
+        }
+
+        invalid.extend(self.invalid_kubelet_settings());
+        invalid
     }
 }
 
-fn check_one_per_family(addresses: impl Iterator<Item = IpAddr>) -> Result<(), String> {
-    let (ipv4, ipv6): (Vec<_>, Vec<_>) = addresses.partition(IpAddr::is_ipv4);
-    require(ipv4.len() <= 1 && ipv6.len() <= 1, "expected one of each IP family")
-}
-
-fn check_lan_address(ip: IpAddr) -> Result<(), String> {
-    let is_special = ip.is_unspecified() || ip.is_loopback() || ip.is_multicast();
-    require(!is_special, &format!("{ip} is not an address of a LAN"))
-}
-
 /// Checks the first and the last address of `--load-balancer-range`.
-pub fn check_ip_range((first, last): (IpAddr, IpAddr)) -> Result<(), String> {
-    let is_ordered = first <= last && first.is_ipv4() == last.is_ipv4();
-    require(is_ordered, "expected a first and a last address of one IP family, in that order")
+pub fn check_ip_range(range: (IpAddr, IpAddr)) -> Result<(), String> {
+    let (first, last) = range;
+    if first > last || first.is_ipv4() != last.is_ipv4() {
+        return Err("expected a first and a last address of one IP family, in that order".to_owned());
+    }
+    Ok(())
 }
 
 /// Checks `--backup-interval`.
 pub fn check_backup_interval(interval: SignedDuration) -> Result<(), String> {
-    require(interval.is_zero() || interval.as_secs() > 0, "expected a duration such as 30m or 12h, or 0s")
+    if !interval.is_zero() && interval.as_secs() <= 0 {
+        return Err("expected a duration such as 30m or 12h, or 0s".to_owned());
+    }
+    Ok(())
 }
 
 /// Parses a name of `--tls-san`, and returns it in lowercase.
 pub fn parse_san(text: &str) -> Result<String, String> {
     let name = text.trim().trim_start_matches("*.");
-    let is_valid = name.parse::<IpAddr>().is_ok() || rustls::pki_types::DnsName::try_from(name).is_ok();
-
-    require(is_valid, "expected a DNS name or an IP address, without a scheme or port")?;
+    if name.parse::<IpAddr>().is_err() && rustls::pki_types::DnsName::try_from(name).is_err() {
+        return Err("expected a DNS name or an IP address, without a scheme or port".to_owned());
+    }
     Ok(text.trim().to_lowercase())
+}
+
+fn check_one_per_family(
+    setting: &'static str,
+    addresses: impl Iterator<Item = IpAddr>,
+) -> Result<(), InvalidSetting> {
+    let (ipv4, ipv6): (Vec<_>, Vec<_>) = addresses.partition(IpAddr::is_ipv4);
+    if ipv4.len() > 1 || ipv6.len() > 1 {
+        return Err(InvalidSetting::new(setting, "expected one of each IP family"));
+    }
+    Ok(())
+}
+
+fn is_lowercase_dns_name(name: &str) -> bool {
+    node_name::parse(name).is_ok_and(|parsed| parsed == name)
 }
 
 #[cfg(test)]

@@ -212,7 +212,7 @@ fn check_has_left(role: Result<MachineRole, Failure>) -> Result<(), Refusal> {
 async fn delete(dir: &Path, kept: &KeptData, reporter: &Reporter) -> Result<(), Failure> {
     let _lock = StateDir::lock(dir)?;
     let path = dir.canonicalize()?;
-    let mounts = std::fs::read("/proc/self/mounts")?;
+    let mounts = mount_points()?;
 
     let all = Removal::all(&path);
     for file in all.paths() {
@@ -235,12 +235,12 @@ async fn delete(dir: &Path, kept: &KeptData, reporter: &Reporter) -> Result<(), 
 
 /// Runs a removal in the canonical path `dir`, unless one of `mounts` is in the way. Returns what stays:
 /// the other entries, and the targets of symbolic links.
-fn delete_files(removal: &Removal, dir: &Path, mounts: &[u8]) -> Result<Vec<String>, Failure> {
+fn delete_files(removal: &Removal, dir: &Path, mounts: &[PathBuf]) -> Result<Vec<String>, Failure> {
     let paths: Vec<_> = removal.paths().collect();
 
     // The mounts that hold the data directory itself are not in the way.
-    for point in mount_points(mounts).filter(|point| !dir.starts_with(point)) {
-        if paths.iter().any(|path| point.starts_with(path) || path.starts_with(&point)) {
+    for point in mounts.iter().filter(|point| !dir.starts_with(point)) {
+        if paths.iter().any(|path| point.starts_with(path) || path.starts_with(point)) {
             let point = point.display();
             let cause =
                 format!("{point} is a mount point, so no data was deleted: unmount it, and run this again");
@@ -359,14 +359,14 @@ mod tests {
         std::os::unix::fs::symlink(&target, dir.path().join("store")).unwrap();
 
         for point in ["pki", "pki/ca.key"] {
-            let mounts = format!("/dev/sdb {}/{point} ext4 rw 0 0\n", dir.path().display());
-            let refusal = delete_files(&Removal::all(dir.path()), dir.path(), mounts.as_bytes()).unwrap_err();
+            let mounts = [dir.path().join(point)];
+            let refusal = delete_files(&Removal::all(dir.path()), dir.path(), &mounts).unwrap_err();
             assert!(
                 refusal.to_string().contains("is a mount point") && dir.path().join("node.json").exists()
             );
         }
 
-        let kept = delete_files(&Removal::all(dir.path()), dir.path(), b"").unwrap();
+        let kept = delete_files(&Removal::all(dir.path()), dir.path(), &[]).unwrap();
         assert_eq!(kept.last().map(Path::new), Some(&*target));
         assert!(target.join("00000001.log").exists() && !dir.path().join("store").exists());
     }

@@ -10,6 +10,7 @@ use std::process::Command;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
 use kube_node_host::cgroup::CgroupHierarchies;
+use kube_node_host::mount_table;
 use rustix::fs::{Access, access};
 
 use super::process::{Process, find_program, runtime_dir};
@@ -36,17 +37,22 @@ pub(super) fn delegate(holder: &Process, has_scope: bool) -> Option<String> {
     }
 
     let own = cgroup_of(&holder.proc_dir())?;
-    let delegated = match has_scope {
-        true => own,
-        false => {
-            own.ancestors().filter(|group| is_writable(group)).last()?.join(format!("kube-{}", holder.pid))
-        }
+    let delegated = if has_scope {
+        own
+    } else {
+        let top = own.ancestors().filter(|group| is_writable(group)).last()?;
+        top.join(format!("kube-{}", holder.pid))
     };
 
+    // In cgroup v2, a cgroup that has processes passes on no controllers.
     let leaf = directory(&delegated)?.join("holder");
     let moved =
         fs::create_dir_all(&leaf).and_then(|()| fs::write(leaf.join("cgroup.procs"), holder.pid.to_string()));
-    moved.ok().and(delegated.to_str()).map(str::to_owned)
+    if let Err(error) = moved {
+        tracing::debug!(%error, "failed to move the holder to {}, so the node has no cgroup", leaf.display());
+        return None;
+    }
+    delegated.to_str().map(str::to_owned)
 }
 
 /// Whether the children of this process can move to `group`, which takes write access to the common ancestor. An
@@ -56,21 +62,29 @@ pub(super) fn is_reachable(group: &str) -> bool {
     own.ancestors().find(|ancestor| Path::new(group).starts_with(ancestor)).is_some_and(is_writable)
 }
 
+/// Mounts `group` over the root of the cgroup v2 hierarchy.
 pub(super) fn mount_as_root(group: &str) -> Result<(), Failure> {
-    let (source, target) = directory(group.as_ref()).zip(directory("/".as_ref())).ok_or("no cgroup v2")?;
+    let (Some(source), Some(target)) = (directory(group.as_ref()), directory("/".as_ref())) else {
+        return Err("no cgroup v2".into());
+    };
     Ok(rustix::mount::mount_bind(source, target)?)
 }
 
 /// Removes a delegated cgroup, unless it still has processes. systemd removes its scopes itself.
 pub(crate) fn remove(group: Option<&str>) {
-    let _busy = group.map(|group| mounted().remove(group));
+    if let Some(group) = group
+        && let Err(error) = mounted().remove(group)
+    {
+        tracing::debug!(%error, "failed to remove the cgroup {group}, so it stays");
+    }
 }
 
 /// Returns all hierarchies. In a user namespace, `detect` leaves out those whose root is not writable.
 fn mounted() -> CgroupHierarchies {
-    CgroupHierarchies::parse(&fs::read_to_string("/proc/self/mountinfo").unwrap_or_default())
+    CgroupHierarchies::from_mounts(&mount_table::read().unwrap_or_default())
 }
 
+/// Returns the directory of `group` in the cgroup v2 hierarchy.
 pub(super) fn directory(group: &Path) -> Option<PathBuf> {
     Some(mounted().v2_root()?.join(group.strip_prefix("/").ok()?))
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use kube_cluster_compose::Failure;
 use kube_node::internal::shim::node::unshare_mounts_and_cgroups;
 use kube_node_host::cgroup::CgroupHierarchies;
-use kube_node_host::user_namespace;
+use kube_node_host::{mount_table, user_namespace};
 use rustix::fs::Mode;
 use rustix::io::retry_on_intr;
 use rustix::mount::mount_bind;
@@ -50,21 +50,27 @@ fn set_up(dir: &Path) -> Result<NodeLaunch, Failure> {
 
 /// Makes `group` the root of each hierarchy, in new cgroup and mount namespaces.
 fn enter_cgroup(group: &str) -> Result<(), Failure> {
-    let mounts = fs::read_to_string("/proc/self/mountinfo")?;
-    let usable = mounts.lines().filter(|line| !user_namespace::is_nested() || line.contains(" - cgroup2 "));
-    let hierarchies = CgroupHierarchies::parse(&Vec::from_iter(usable).join("\n"));
+    let mut mounts = mount_table::read()?;
+    if user_namespace::is_nested() {
+        // An ordinary user's cgroup is delegated only in the v2 hierarchy.
+        mounts.retain(|mount| mount.fs_type == "cgroup2");
+    }
+    let hierarchies = CgroupHierarchies::from_mounts(&mounts);
 
     hierarchies.remove(group)?;
     hierarchies.create(group)?;
     hierarchies.add_process(group, getpid())?;
     unshare_mounts_and_cgroups()?;
 
-    for root in hierarchies.v1_dirs(group).into_iter().map(|(root, _)| root).chain(hierarchies.v2_root()) {
+    for (root, _) in hierarchies.v1_dirs(group) {
         mount_bind(below(root, group), root)?;
     }
 
-    // In cgroup v2, a cgroup that has processes passes on no controllers.
-    if let Some(leaf) = hierarchies.v2_root().map(|root| root.join("init")) {
+    if let Some(root) = hierarchies.v2_root() {
+        mount_bind(below(root, group), root)?;
+
+        // In cgroup v2, a cgroup that has processes passes on no controllers.
+        let leaf = root.join("init");
         fs::create_dir(&leaf)?;
         fs::write(leaf.join("cgroup.procs"), "0")?;
     }
