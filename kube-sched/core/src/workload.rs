@@ -66,9 +66,15 @@ k8s_openapi::k8s_if_ge_1_36! {
 
     /// Copies `spec.workloadRef` from the pod's JSON into an annotation, because decoding drops the field.
     pub fn preserve_workload_ref(pod: &mut Pod, text: &str) {
-        let whole = text.contains("\"workloadRef\"").then(|| serde_json::from_str::<serde_json::Value>(text).ok());
-        if let Some(reference) = whole.flatten().as_ref().and_then(|whole| whole.pointer("/spec/workloadRef")) {
-            pod.metadata.annotations.get_or_insert_default().insert(WORKLOAD_REF_ANNOTATION.to_owned(), reference.to_string());
+        // Few pods have the field, so most are not parsed a second time.
+        if !text.contains("\"workloadRef\"") {
+            return;
+        }
+        if let Ok(whole) = serde_json::from_str::<serde_json::Value>(text)
+            && let Some(reference) = whole.pointer("/spec/workloadRef")
+        {
+            let annotations = pod.metadata.annotations.get_or_insert_default();
+            annotations.insert(WORKLOAD_REF_ANNOTATION.to_owned(), reference.to_string());
         }
     }
 }

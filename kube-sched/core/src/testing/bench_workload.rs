@@ -204,14 +204,17 @@ impl BenchWorkload {
     /// # Errors
     /// [`Error::Decode`] if a generated node is invalid.
     pub fn nodes(&self) -> Result<Vec<Node>, Error> {
-        let node = |number: usize| {
-            let resources = json!({"cpu": "4", "memory": "32Gi", "pods": "110"});
-            let labels =
-                json!({HOST: format!("node-{number}"), ZONE: format!("zone-{}", number % self.zones)});
-            json!({"metadata": {"name": format!("node-{number}"), "labels": labels},
-                "status": {"capacity": resources, "allocatable": resources}})
-        };
-        decode_all((0..self.nodes).map(node))
+        decode_all((0..self.nodes).map(|number| self.node(number)))
+    }
+
+    fn node(&self, number: usize) -> Value {
+        let name = format!("node-{number}");
+        let labels = json!({HOST: name, ZONE: format!("zone-{}", number % self.zones)});
+        let resources = json!({"cpu": "4", "memory": "32Gi", "pods": "110"});
+        json!({
+            "metadata": {"name": name, "labels": labels},
+            "status": {"capacity": resources, "allocatable": resources},
+        })
     }
 
     /// The names of the namespaces besides `default`, and their labels.
@@ -240,21 +243,18 @@ impl BenchWorkload {
 
 impl BenchPodGroup {
     fn pods(&self) -> Result<Vec<Pod>, Error> {
-        let labels = (self.labels)();
-        let more = (self.spec)();
-        let pod = |number: usize| {
-            let namespace = match self.namespace {
-                PodNamespaces::Single(name) => name.to_owned(),
-                PodNamespaces::RoundRobin(namespaces) => format!("ns-{}", number % namespaces),
-            };
-            let mut spec = json!({"containers": containers("100m")});
-            for (field, value) in more.as_object().into_iter().flatten() {
-                spec[field] = value.clone();
-            }
-            let name = format!("{}-{number}", self.prefix);
-            json!({"metadata": {"name": name, "namespace": namespace, "labels": labels}, "spec": spec})
+        decode_all((0..self.count).map(|number| self.pod(number)))
+    }
+
+    fn pod(&self, number: usize) -> Value {
+        let name = format!("{}-{number}", self.prefix);
+        let namespace = match self.namespace {
+            PodNamespaces::Single(name) => name.to_owned(),
+            PodNamespaces::RoundRobin(namespaces) => format!("ns-{}", number % namespaces),
         };
-        decode_all((0..self.count).map(pod))
+        let mut spec = json!({"containers": containers("100m")});
+        super::merge(&mut spec, (self.spec)());
+        json!({"metadata": {"name": name, "namespace": namespace, "labels": (self.labels)()}, "spec": spec})
     }
 }
 

@@ -91,7 +91,9 @@ impl WorkloadReplayState<'_> {
         self.reuse.recycle(decision);
         let node: Arc<str> = self.snapshot.view(preemption.node).name().into();
         self.snapshot.nominate(Arc::new(pod.clone()), Arc::clone(&node));
-        preemption.victims.iter().for_each(|victim| self.snapshot.remove_pod(victim));
+        for victim in &preemption.victims {
+            self.snapshot.remove_pod(victim);
+        }
         replayed.victims += preemption.victims.len();
         // Schedule the preemptor again with `nominatedNodeName` set, as it would come back from the API server.
         let decision = self.decide(&pod.nominated_to(&node), replayed);
