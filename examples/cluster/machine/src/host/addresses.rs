@@ -18,16 +18,21 @@ pub(crate) fn pin_node_ip(node: &LocalNode) {
 
 /// Returns the IP that the node would get if it started at this moment.
 pub(crate) fn select_node_ip(node: &LocalNode) -> IpAddr {
-    let ipv6 = node.ranges.services.addr().is_ipv6().then(host::find_node_ipv6).flatten();
+    let ipv6 = if node.ranges.services.addr().is_ipv6() { host::find_node_ipv6() } else { None };
     let found = ipv6.unwrap_or_else(host::find_node_ip);
+
+    // A pod has a loopback interface of its own, so it could not reach the node at such an address.
     if found.is_loopback() && node.runs_pods() { LoopbackFallbacks::ADDRESS } else { found }
 }
 
 /// Returns the host's current IP, if it has one that other machines can reach.
 pub(crate) fn detect_node_ip(node: &LocalNode) -> Option<IpAddr> {
-    let is_link_local = |address: &IpAddr| matches!(address, IpAddr::V4(address) if address.is_link_local());
-    Some(select_node_ip(node))
-        .filter(|found| !found.is_loopback() && *found != LoopbackFallbacks::ADDRESS && !is_link_local(found))
+    let found = select_node_ip(node);
+    let is_link_local = matches!(found, IpAddr::V4(address) if address.is_link_local());
+    if found.is_loopback() || found == LoopbackFallbacks::ADDRESS || is_link_local {
+        return None;
+    }
+    Some(found)
 }
 
 /// Returns the host's networks, excluding routes to pods when pod routing is managed externally.
@@ -35,8 +40,12 @@ pub(crate) fn host_networks(ranges: &ResolvedCidrs, mode: Mode) -> Result<HostNe
     let mut host = HostNetwork::read()?;
     host.networks.extend(rootless::host_networks());
 
-    let pods = ranges.cluster_cidrs();
-    let is_to_pods = |network: &Network| matches!(network, Network::Route(to, _) if pods.iter().any(|range| range.contains(to)));
-    host.networks.retain(|network| mode != Mode::None || !is_to_pods(network));
+    if mode == Mode::None {
+        let pods = ranges.cluster_cidrs();
+        host.networks.retain(|network| match network {
+            Network::Route(to, _) => !pods.iter().any(|range| range.contains(to)),
+            _ => true,
+        });
+    }
     Ok(host)
 }

@@ -18,6 +18,7 @@ use kube_node::internal::network::mesh::Mode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::directory::readable_entries;
 use super::pod_network::{INSTALL_RECORD_FILE, PodNetworkSpec};
 
 const PLUGIN_NAME: &str = "kube-pods";
@@ -49,7 +50,8 @@ impl CniPluginFiles {
 
 /// Runs the CNI plugin if this process was invoked by its script, or by the symlink of an earlier release.
 pub(crate) fn maybe_run() -> Option<ExitCode> {
-    let socket = match &Vec::from_iter(std::env::args_os())[..] {
+    let arguments: Vec<_> = std::env::args_os().collect();
+    let socket = match arguments.as_slice() {
         [_, name, socket] if name == PLUGIN_NAME => Some(PathBuf::from(socket)),
         [program, ..] if Path::new(program).ends_with(PLUGIN_NAME) => None,
         _ => return None,
@@ -58,7 +60,9 @@ pub(crate) fn maybe_run() -> Option<ExitCode> {
     // Multus passes on only the keys that it knows, except in `ADD`.
     let mut config: Value =
         serde_json::from_reader(io::stdin().lock().take(MAX_CONFIG_BYTES)).unwrap_or_default();
-    if let Some((fields, socket)) = config.as_object_mut().zip(socket) {
+    if let Some(socket) = socket
+        && let Some(fields) = config.as_object_mut()
+    {
         fields.entry("socket").or_insert(socket.to_string_lossy().into());
         fields.entry(DEL_WITHOUT_SERVER).or_insert(true.into());
     }
@@ -99,11 +103,16 @@ pub(crate) async fn reconcile(
 }
 
 fn desired_files(spec: &PodNetworkSpec, dirs: &RuntimeDirs) -> Option<CniPluginFiles> {
-    let (conf_dir, bin_dir) = dirs.conf_dir.as_ref().zip(dirs.bin_dirs.first())?;
-    let has_other = dirs.has_template || other_configs(conf_dir).next().is_some();
+    let conf_dir = dirs.conf_dir.as_ref()?;
+    let bin_dir = dirs.bin_dirs.first()?;
 
+    let has_other = dirs.has_template || other_configs(conf_dir).next().is_some();
     let is_replaced = spec.cni.is_on() || spec.mode == Mode::None || has_other;
-    (spec.cni.is_chaining() || !is_replaced).then(|| CniPluginFiles::new(conf_dir, bin_dir))
+    if is_replaced && !spec.cni.is_chaining() {
+        tracing::debug!("not installing the CNI plugin, because pods use another network");
+        return None;
+    }
+    Some(CniPluginFiles::new(conf_dir, bin_dir))
 }
 
 /// Installs the CNI plugin where the embedded runtime looks for it.
@@ -115,39 +124,49 @@ pub(crate) fn install_for_embedded(spec: &PodNetworkSpec) -> Result<(), Failure>
 
 /// Returns the configurations that an administrator may expect pods to use.
 pub(crate) fn unused_configs(spec: &PodNetworkSpec) -> Vec<PathBuf> {
-    let is_for_pods = |file: &PathBuf| {
-        let name = file.file_name().unwrap_or_default().to_string_lossy();
-        !OTHER_ENGINES.iter().any(|engine| name.contains(engine))
-    };
-
     let conf_dir = cni::config(&spec.cni, &spec.node.data_dir).conf_dir;
-    let mut files = Vec::from_iter(other_configs(&conf_dir).filter(is_for_pods));
+    let mut files: Vec<_> = other_configs(&conf_dir).filter(|file| !is_of_other_engine(file)).collect();
     files.sort();
     files
 }
 
-fn other_configs(conf_dir: &Path) -> impl Iterator<Item = PathBuf> {
-    let is_config =
-        |path: &Path| path.extension().is_some_and(|end| end == "conflist" || end == "conf" || end == "json");
+fn is_of_other_engine(config: &Path) -> bool {
+    let name = config.file_name().unwrap_or_default().to_string_lossy();
+    OTHER_ENGINES.iter().any(|engine| name.contains(engine))
+}
 
-    let files = fs::read_dir(conf_dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    files.filter(move |path| is_config(path) && !path.ends_with(CONFLIST))
+/// Returns the CNI configurations in `conf_dir`, except ours.
+fn other_configs(conf_dir: &Path) -> impl Iterator<Item = PathBuf> {
+    readable_entries(conf_dir)
+        .map(|entry| entry.path())
+        .filter(|path| is_cni_config(path) && !path.ends_with(CONFLIST))
+}
+
+fn is_cni_config(path: &Path) -> bool {
+    path.extension().is_some_and(|end| end == "conflist" || end == "conf" || end == "json")
 }
 
 /// Returns the conflist, with the plugins that others have added to the `installed` one.
 fn conflist_text(data_dir: &Path, flags: &CniOptions, installed: &str) -> String {
     let mut list = conflist(PLUGIN_NAME, &data_dir.join(SOCKET));
-    list["plugins"][0][DEL_WITHOUT_SERVER] = true.into();
-    list["plugins"][0]["capabilities"]["bandwidth"] = false.into();
-    if let Some(versions) = list["cniVersions"].as_array_mut().filter(|_| flags.is_chaining()) {
+    if flags.is_chaining()
+        && let Some(versions) = list["cniVersions"].as_array_mut()
+    {
         // A chain runs with one version, and older plugins fail at the `STATUS` of this one.
         versions.retain(|version| version != "1.1.0");
     }
 
+    let mut own = list["plugins"][0].take();
+    own[DEL_WITHOUT_SERVER] = true.into();
+    own["capabilities"]["bandwidth"] = false.into();
+
+    let mut plugins = vec![own];
     let installed: Value = serde_json::from_str(installed).unwrap_or_default();
-    let chained =
-        installed["plugins"].as_array().into_iter().flatten().filter(|it| it["type"] != PLUGIN_NAME);
-    list["plugins"] = [list["plugins"][0].take()].into_iter().chain(chained.cloned()).collect();
+    if let Some(chained) = installed["plugins"].as_array() {
+        plugins.extend(chained.iter().filter(|plugin| plugin["type"] != PLUGIN_NAME).cloned());
+    }
+
+    list["plugins"] = plugins.into();
     format!("{list:#}\n")
 }
 
@@ -200,8 +219,10 @@ pub(crate) fn uninstall(data_dir: &Path) -> Result<(), Failure> {
 }
 
 fn remove_if_exists(file: &Path) -> io::Result<()> {
-    fs::remove_file(file)
-        .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    match fs::remove_file(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
 }
 
 #[cfg(test)]

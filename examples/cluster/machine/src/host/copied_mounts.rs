@@ -31,7 +31,7 @@ pub(crate) fn clear(data_dir: &Path) {
     if recorded_original(data_dir).is_some()
         && let Err(error) = clear_unless_mounted(&data_dir.join("kubelet"))
     {
-        tracing::warn!(%error, "failed to empty the copied mount points");
+        tracing::warn!(%error, "failed to empty the copied mount points, so their pods may not start");
     }
 }
 

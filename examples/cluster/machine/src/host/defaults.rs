@@ -31,8 +31,15 @@ impl MachineConfig {
 
     /// Returns the node's primary IP address.
     pub fn node_ip(&self) -> IpAddr {
-        let ipv6 = || self.cidrs().services.addr().is_ipv6().then(host::node_ipv6).flatten();
-        self.node.ips.first().copied().or_else(ipv6).unwrap_or_else(host::node_ip)
+        if let Some(configured) = self.node.ips.first() {
+            return *configured;
+        }
+        if self.cidrs().services.addr().is_ipv6()
+            && let Some(ipv6) = host::node_ipv6()
+        {
+            return ipv6;
+        }
+        host::node_ip()
     }
 
     /// Returns the node's IP addresses, primary first. A dual-stack node has two, if the machine has an

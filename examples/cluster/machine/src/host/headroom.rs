@@ -10,29 +10,31 @@ pub(crate) struct Headroom {
     pub(crate) capacity: u64,
 }
 
+/// Measures the memory and the data directory's disk. A signal that cannot be read is left out.
 pub(crate) fn measure(data_dir: &Path) -> Vec<Headroom> {
-    memory().into_iter().chain(disk(data_dir)).collect()
+    [memory(), disk(data_dir)].into_iter().flatten().collect()
 }
 
 fn memory() -> Option<Headroom> {
-    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let bytes = |field: &str| {
-        let value = text.lines().find_map(|line| line.strip_prefix(field))?;
-        value.trim_end_matches("kB").trim().parse::<u64>().ok()?.checked_mul(1024)
-    };
+    let meminfo = std::fs::read_to_string("/proc/meminfo").ok()?;
     Some(Headroom {
         signal: "memory.available",
-        available: bytes("MemAvailable:")?,
-        capacity: bytes("MemTotal:")?,
+        available: meminfo_bytes(&meminfo, "MemAvailable:")?,
+        capacity: meminfo_bytes(&meminfo, "MemTotal:")?,
     })
+}
+
+fn meminfo_bytes(meminfo: &str, field: &str) -> Option<u64> {
+    let value = meminfo.lines().find_map(|line| line.strip_prefix(field))?;
+    let kibibytes: u64 = value.trim_end_matches("kB").trim().parse().ok()?;
+    kibibytes.checked_mul(1024)
 }
 
 fn disk(dir: &Path) -> Option<Headroom> {
     let space = rustix::fs::statvfs(dir).ok().filter(|space| space.f_blocks > 0)?;
-    let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
     Some(Headroom {
         signal: "nodefs.available",
-        available: bytes(space.f_bavail),
-        capacity: bytes(space.f_blocks),
+        available: space.f_bavail.saturating_mul(space.f_frsize),
+        capacity: space.f_blocks.saturating_mul(space.f_frsize),
     })
 }

@@ -51,13 +51,18 @@ impl LocalNode {
     /// Returns the node IPs, primary first. The second is detected at each call, because the host may get an
     /// address of that family at any time.
     pub(crate) fn ips(&self) -> Vec<IpAddr> {
-        let detect = || match self.ranges.second_services? {
+        match self.configured_second_ip.or_else(|| self.detect_second_ip()) {
+            Some(second) if second.is_ipv4() != self.ip.is_ipv4() => vec![self.ip, second],
+            _ => vec![self.ip],
+        }
+    }
+
+    /// Returns the host's address in the secondary IP family of a dual-stack cluster.
+    fn detect_second_ip(&self) -> Option<IpAddr> {
+        match self.ranges.second_services? {
             IpNet::V4(_) => Some(host::find_node_ip()).filter(|address| !address.is_loopback()),
             IpNet::V6(_) => host::find_node_ipv6(),
-        };
-        let second =
-            self.configured_second_ip.or_else(detect).filter(|second| second.is_ipv4() != self.ip.is_ipv4());
-        [self.ip].into_iter().chain(second).collect()
+        }
     }
 
     /// Whether the node IP is in the primary IP family, so that pods can reach it through a Service of that family.

@@ -18,6 +18,7 @@ use kube_cluster_programs::shell;
 use kube_cluster_programs::state_dir::{holder, is_other_file_for};
 use kube_shared_transport::host_network;
 
+use super::directory::readable_entries;
 use super::rootless::processes::processes;
 use super::{dns_standby, rootless};
 use crate::config::{MachineConfig, RuntimeChoice};
@@ -87,8 +88,13 @@ impl Neighbors {
 
     /// Returns the directory whose pods or pod network a cleanup of this one would hit.
     pub(crate) fn host_owner(&self) -> Option<PathBuf> {
-        let original = || recorded_original(&self.dir).filter(|_| !self.has_own_pods);
-        self.running_twin().or_else(|| self.real_cluster()).cloned().or_else(original)
+        if let Some(running) = self.running_twin().or_else(|| self.real_cluster()) {
+            return Some(running.clone());
+        }
+        if self.has_own_pods {
+            return None;
+        }
+        recorded_original(&self.dir)
     }
 
     /// Returns another directory that runs real containers in this network namespace.
@@ -115,11 +121,16 @@ impl Neighbors {
         if self.has_own_pods {
             return None;
         }
-        let is_twin = |other: &Path, usage: &Usage| {
-            (usage.has_pods && share_pods(&self.dir, other))
-                || (usage.shares_network && !is_simulated(other) && is_same_node(&self.dir, other))
-        };
-        self.others.iter().find(|(other, usage)| is_twin(other, usage)).map(|(other, _)| other)
+
+        for (other, usage) in &self.others {
+            if usage.has_pods && share_pods(&self.dir, other) {
+                return Some(other);
+            }
+            if usage.shares_network && !is_simulated(other) && is_same_node(&self.dir, other) {
+                return Some(other);
+            }
+        }
+        None
     }
 }
 
@@ -159,16 +170,16 @@ pub(crate) fn other_runtime_dir(machine: &MachineConfig) -> Option<PathBuf> {
         return None;
     }
 
-    // Pods that a stopped cluster has left matter only to a new one.
     let is_new = is_simulated(dir);
-    let conflicts = |(other, usage): &(PathBuf, Usage)| {
-        let is_active = holder(other).is_some() || (usage.has_pods && is_new);
-        let has_own_network = LastRuntime::read(other) == Some(LastRuntime::Rootless);
-        usage.shares_network && is_active && !has_own_network && !is_simulated(other)
-    };
-
-    let others = Neighbors::find(dir).except_runtime(&runtime).others;
-    others.into_iter().find(conflicts).map(|(other, _)| other)
+    for (other, usage) in Neighbors::find(dir).except_runtime(&runtime).others {
+        // Pods that a stopped cluster has left matter only to a new one.
+        let is_active = holder(&other).is_some() || (usage.has_pods && is_new);
+        let has_own_network = LastRuntime::read(&other) == Some(LastRuntime::Rootless);
+        if usage.shares_network && is_active && !has_own_network && !is_simulated(&other) {
+            return Some(other);
+        }
+    }
+    None
 }
 
 /// Fails if `dir` is a copy, and so must not act for the node. With `force`, it may if its original is not in use.
@@ -179,11 +190,15 @@ pub(crate) fn refuse_copy(dir: &Path, force: bool) -> Result<(), Refusal> {
     let Some(original) = neighbors.original() else { return Ok(()) };
     let is_in_use = neighbors.others.contains_key(&original) || holder(&original).is_some();
 
+    if force && !is_in_use {
+        return Ok(());
+    }
+
     let original = shell::quote(&original);
-    let remedy = match (is_in_use, force) {
-        (false, true) => return Ok(()),
-        (false, false) => "move the original away, or use --force".to_owned(),
-        (true, _) => format!("stop the original, and run `cluster --clean --data-dir {original}` first"),
+    let remedy = if is_in_use {
+        format!("stop the original, and run `cluster --clean --data-dir {original}` first")
+    } else {
+        "move the original away, or use --force".to_owned()
     };
 
     let text = format!(
@@ -196,8 +211,8 @@ pub(crate) fn refuse_copy(dir: &Path, force: bool) -> Result<(), Refusal> {
 /// Fails if a copy's state is its original's, because `cp -a` has copied a link instead of its target.
 fn refuse_shared_links(dir: &Path) -> Result<(), Refusal> {
     let Some(original) = recorded_original(dir) else { return Ok(()) };
-    let is_shared = |name: &&str| is_same_file(&dir.join(name), &original.join(name));
-    let Some(name) = WRITTEN_DIRS.into_iter().find(is_shared) else { return Ok(()) };
+    let shared = WRITTEN_DIRS.into_iter().find(|name| is_same_file(&dir.join(name), &original.join(name)));
+    let Some(name) = shared else { return Ok(()) };
 
     Err(Refusal::Final(format!(
         "{} is a copy of {}, and both have the same {name}; nothing was changed: replace {} by a copy of what it \
@@ -211,7 +226,12 @@ fn refuse_shared_links(dir: &Path) -> Result<(), Refusal> {
 /// Whether this is the host's path of the data directory of a named cluster's node.
 pub(crate) fn is_named_node(data_dir: &Path) -> bool {
     let data_dir = data_dir.canonicalize().unwrap_or_default();
-    let nodes = data_dir.ancestors().nth(4).filter(|_| data_dir.ends_with("var/lib/kube"));
+    if !data_dir.ends_with("var/lib/kube") {
+        return false;
+    }
+
+    // Such a path is `CLUSTER/nodes/NODE/var/lib/kube`.
+    let nodes = data_dir.ancestors().nth(4);
     nodes.is_some_and(|nodes| nodes.ends_with(NAMED_NODES) && nodes.with_file_name(NAMED_RECORD).is_file())
 }
 
@@ -219,7 +239,10 @@ pub(crate) fn is_named_node(data_dir: &Path) -> bool {
 pub(super) fn recorded_original(dir: &Path) -> Option<PathBuf> {
     let record = DataDirRecord::read(dir)?;
     let original = PathBuf::from(record.path);
-    (DataDirRecord::read(&original)?.id == record.id && !is_same_dir(&original, dir)).then_some(original)
+    if DataDirRecord::read(&original)?.id != record.id || is_same_dir(&original, dir) {
+        return None;
+    }
+    Some(original)
 }
 
 /// Returns the directories that shims, holders, DNS standbys and this user's lock holders refer to.
@@ -235,13 +258,17 @@ fn used_dirs() -> Vec<(PathBuf, Usage)> {
 
         match &command_line(&process)[..] {
             [program, .., config] if program == kube_node::internal::shim::PROGRAM_NAME => {
-                used.extend(shim_usage(&process, config.as_ref(), &interfaces));
+                let Some(usage) = shim_usage(&process, config.as_ref(), &interfaces) else { continue };
+                used.push(usage);
             }
             [_, role, dir] if role == rootless::HOLDER_ARGUMENT => {
                 used.push((dir.into(), Usage { has_pods: true, shares_network }));
             }
             [program, _, dir] if program == dns_standby::PROGRAM => {
-                used.extend((!is_other_file_for(&process, dir.as_ref())).then(|| (dir.into(), agent)));
+                if is_other_file_for(&process, dir.as_ref()) {
+                    continue;
+                }
+                used.push((dir.into(), agent));
             }
             _ if shares_network => used.extend(locked_dirs(&process).map(|dir| (dir, agent))),
             _ => {}
@@ -265,8 +292,7 @@ pub(super) fn command_line(process: &Path) -> Vec<OsString> {
 }
 
 pub(super) fn open_files(process: &Path) -> impl Iterator<Item = PathBuf> {
-    let descriptors = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
-    descriptors.filter_map(|descriptor| fs::read_link(descriptor.path()).ok())
+    readable_entries(&process.join("fd")).filter_map(|descriptor| fs::read_link(descriptor.path()).ok())
 }
 
 fn shim_usage(process: &Path, config: &Path, interfaces: &str) -> Option<(PathBuf, Usage)> {
@@ -296,24 +322,30 @@ fn is_simulated(dir: &Path) -> bool {
 }
 
 fn share_pods(one: &Path, other: &Path) -> bool {
-    let share_entry = |dir| generated_names(one, dir).iter().any(|name| other.join(dir).join(name).exists());
-    share_entry("sandboxes") || have_same_file(one, other, "rootless/holder.json")
+    let sandboxes = generated_names(one, "sandboxes");
+    let share_sandbox = sandboxes.iter().any(|name| other.join("sandboxes").join(name).exists());
+    share_sandbox || have_same_file(one, other, "rootless/holder.json")
 }
 
 fn is_same_node(one: &Path, other: &Path) -> bool {
-    let records = DataDirRecord::read(one).zip(DataDirRecord::read(other));
-    let keys = ["pki/kubelet.key", "kubelet/pki/kubelet-client-current.pem"];
-    match records {
-        Some((one, other)) => one.id == other.id,
-        None => keys.into_iter().any(|key| have_same_file(one, other, key)),
+    if let (Some(one), Some(other)) = (DataDirRecord::read(one), DataDirRecord::read(other)) {
+        return one.id == other.id;
+    }
+
+    // Without both records, the kubelet's private key identifies the node.
+    have_same_file(one, other, "pki/kubelet.key")
+        || have_same_file(one, other, "kubelet/pki/kubelet-client-current.pem")
+}
+
+/// Whether both directories have a file `name` with the same contents.
+fn have_same_file(one: &Path, other: &Path, name: &str) -> bool {
+    match (fs::read(one.join(name)), fs::read(other.join(name))) {
+        (Ok(one), Ok(other)) => one == other,
+        _ => false,
     }
 }
 
-fn have_same_file(one: &Path, other: &Path, name: &str) -> bool {
-    let contents = fs::read(one.join(name)).ok().zip(fs::read(other.join(name)).ok());
-    contents.is_some_and(|(one, other)| one == other)
-}
-
+/// Unlike [`is_same_file`], this is also true if neither directory exists.
 pub(super) fn is_same_dir(one: &Path, other: &Path) -> bool {
     let inode = |dir: &Path| dir.metadata().ok().map(|dir| (dir.dev(), dir.ino()));
     inode(one) == inode(other)

@@ -111,14 +111,16 @@ pub(crate) fn canonical_path(dir: &Path) -> Result<PathBuf, Failure> {
 
 fn refuse_running(process: &Path, dir: &Path) -> Result<(), Refusal> {
     let lock = dir.join("lock (deleted)");
-    match pid(process).filter(|_| open_files(process).any(|file| file == lock)) {
-        Some(pid) => Err(Refusal::Final(format!(
+    if let Some(pid) = pid(process)
+        && open_files(process).any(|file| file == lock)
+    {
+        return Err(Refusal::Final(format!(
             "the cluster of {} still runs; nothing was changed: stop process {} first",
             dir.display(),
             pid.as_raw_pid()
-        ))),
-        None => Ok(()),
+        )));
     }
+    Ok(())
 }
 
 /// Whether `dir` means the same in the mount namespace of `process`.
@@ -129,12 +131,18 @@ fn sees_same_dir(process: &Path, dir: &Path) -> bool {
 
 /// Returns the sandbox of a shim, if its files have been deleted from `dir`.
 fn deleted_sandbox(process: &Path, dir: &Path) -> Option<PathBuf> {
-    command_line(process).first().filter(|program| *program == kube_node::internal::shim::PROGRAM_NAME)?;
+    if command_line(process).first()? != kube_node::internal::shim::PROGRAM_NAME {
+        return None;
+    }
+
+    // A shim's stderr is its log. The kernel appends " (deleted)" to the link once that file is gone.
     let log = fs::read_link(process.join("fd/2")).ok()?;
     let sandbox = log.parent()?;
-
     let is_deleted = log.ends_with("shim.log (deleted)") && !sandbox.join("shim.json").exists();
-    (is_deleted && sandbox.parent()? == dir.join("sandboxes")).then(|| sandbox.to_owned())
+    if !is_deleted || sandbox.parent()? != dir.join("sandboxes") {
+        return None;
+    }
+    Some(sandbox.to_owned())
 }
 
 fn has_role(process: &Path, role: &str, dir: &Path) -> bool {
@@ -161,11 +169,17 @@ fn parent_cgroup(process: &Path, prefix: &str) -> Option<String> {
 
 /// Removes a cgroup unless it has other processes. A killed process takes a moment to leave it.
 async fn remove_cgroup(group: Option<String>) {
-    let Some((group, hierarchies)) = group.zip(CgroupHierarchies::detect().ok()) else { return };
-    for _ in 0..50 {
+    const ATTEMPTS: usize = 50;
+    const RETRY_DELAY: Duration = Duration::from_millis(10);
+
+    let Some(group) = group else { return };
+    let Ok(hierarchies) = CgroupHierarchies::detect() else { return };
+
+    for _ in 0..ATTEMPTS {
         if hierarchies.remove(&group).is_ok() {
             return;
         }
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
+    tracing::debug!("gave up removing the cgroup {group}");
 }

@@ -11,13 +11,23 @@ use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
 use rustix::mount::UnmountFlags;
 
+use super::directory::readable_entries;
 use crate::state::volume_dirs::owner::is_same_file;
 
 const POD_LOGS: &str = "/var/log/pods";
 const CONTAINER_LOGS: &str = "/var/log/containers";
-/// Each entry: a subdirectory of the data directory, its mount target, and the mode that it needs because the
-/// data directory's permissions do not protect the target.
-const MOUNTS: [(&str, &str, u32); 2] = [("kubelet", "/var/lib/kubelet", 0o700), ("logs", POD_LOGS, 0o750)];
+const MOUNTS: [StandardPath; 2] = [
+    StandardPath { name: "kubelet", target: "/var/lib/kubelet", mode: 0o700 },
+    StandardPath { name: "logs", target: POD_LOGS, mode: 0o750 },
+];
+
+/// A subdirectory of the data directory, and the path on which it is mounted.
+struct StandardPath {
+    name: &'static str,
+    target: &'static str,
+    /// The subdirectory's own mode. The data directory's permissions do not protect the target.
+    mode: u32,
+}
 
 /// Creates the bind mounts, only for the cluster in the default data directory. Leaves another kubelet's
 /// directories untouched.
@@ -26,7 +36,7 @@ pub(crate) fn mount(data_dir: &Path, progress: &Progress) {
         return;
     }
 
-    for (name, target, mode) in MOUNTS {
+    for StandardPath { name, target, mode } in MOUNTS {
         let source = data_dir.join(name);
         if let Err(error) = bind(&source, Path::new(target), mode) {
             progress.say(&format!(
@@ -59,16 +69,19 @@ pub(crate) fn configure(config: &mut kube_node::Config) {
     }
 }
 
+/// Removes this data directory's bind mounts, and the links to its containers' logs.
 pub(crate) fn unmount(data_dir: &Path) -> Result<(), Failure> {
     if is_same_file(&data_dir.join("logs"), Path::new(POD_LOGS)) {
-        let links = fs::read_dir(CONTAINER_LOGS).into_iter().flatten().flatten().map(|entry| entry.path());
-        links
-            .filter(|link| link.read_link().is_ok_and(|log| log.starts_with(POD_LOGS)))
-            .try_for_each(fs::remove_file)?;
+        for entry in readable_entries(Path::new(CONTAINER_LOGS)) {
+            let link = entry.path();
+            if link.read_link().is_ok_and(|log| log.starts_with(POD_LOGS)) {
+                fs::remove_file(link)?;
+            }
+        }
         let _unless_used = fs::remove_dir(CONTAINER_LOGS);
     }
 
-    for (name, target, _) in MOUNTS {
+    for StandardPath { name, target, .. } in MOUNTS {
         let is_mount = fs::symlink_metadata(target).is_ok_and(|target| target.is_dir());
         if is_mount
             && data_dir.join(name) != Path::new(target)
@@ -88,7 +101,7 @@ pub(crate) fn unmount_deleted(data_dir: &Path) {
         return;
     }
 
-    for (_, target, _) in MOUNTS {
+    for StandardPath { target, .. } in MOUNTS {
         if fs::symlink_metadata(target).is_ok_and(|source| source.nlink() == 0) {
             let _unless_mounted = rustix::mount::unmount(target, UnmountFlags::DETACH);
             let _unless_used = fs::remove_dir(target);
@@ -99,8 +112,8 @@ pub(crate) fn unmount_deleted(data_dir: &Path) {
 /// Whether `dir` contains any file, recursively. Empty directories do not count, because a
 /// `DirectoryOrCreate` hostPath leaves them behind.
 fn has_files(dir: &Path) -> bool {
-    let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.any(|entry| !entry.file_type().is_ok_and(|kind| kind.is_dir()) || has_files(&entry.path()))
+    readable_entries(dir)
+        .any(|entry| !entry.file_type().is_ok_and(|kind| kind.is_dir()) || has_files(&entry.path()))
 }
 
 #[cfg(test)]

@@ -1,18 +1,26 @@
+//! The demo application of a first start: a Deployment whose pods respond with their names, behind a Service.
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{Pod, Service};
-use kube::Client;
-use kube::api::{DynamicObject, ListParams};
+use k8s_openapi::api::core::v1::{Pod, PodStatus, Service};
+use kube::api::ListParams;
+use kube::{Api, Client};
 use kube_cluster_compose::{Failure, objects};
+use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::config::RuntimeKind;
+
+/// The time within which all replicas have to respond.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The name and `app` label of the demo's objects. It is not `demo`, because `kubectl apply` would merge a user's
 /// own objects of that name with these.
@@ -23,13 +31,14 @@ pub(super) const REPLICAS: usize = 3;
 /// Creates the demo's Deployment and Service unless they exist, and returns the Service's cluster IP.
 pub(super) async fn deploy(client: &Client, runtime: &RuntimeKind) -> Result<String, Failure> {
     objects::create(&objects::namespaced::<Deployment>(client, "default"), deployment(runtime)).await?;
-    let services = objects::namespaced::<Service>(client, "default");
-    objects::create(&services, service()).await?;
-    let service = services.get(NAME).await?;
-    let address = service.data.pointer("/spec/clusterIP").and_then(Value::as_str);
-    let address = address.ok_or("the demo's Service has no cluster IP")?;
+    objects::create(&objects::namespaced::<Service>(client, "default"), service()).await?;
+
+    let service = Api::<Service>::namespaced(client.clone(), "default").get(NAME).await?;
+    let address =
+        service.spec.and_then(|spec| spec.cluster_ip).ok_or("the demo's Service has no cluster IP")?;
+
     // Bracket an IPv6 address so that it can be the host of a URL.
-    Ok(if address.contains(':') { format!("[{address}]") } else { address.to_owned() })
+    Ok(if address.contains(':') { format!("[{address}]") } else { address })
 }
 
 fn deployment(runtime: &RuntimeKind) -> Value {
@@ -65,11 +74,11 @@ pub(super) async fn poll_all_replicas(
     address: &str,
     mut on_first_response: impl FnMut(),
 ) -> Result<BTreeSet<String>, Failure> {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + READY_TIMEOUT;
     let mut responded = BTreeSet::new();
 
     while responded.len() < REPLICAS {
-        match timeout(Duration::from_secs(1), fetch_pod_name(address)).await {
+        match timeout(REQUEST_TIMEOUT, fetch_pod_name(address)).await {
             // Check the pod name: another host, such as a catch-all gateway, may respond at this address.
             Ok(Ok(pod)) if is_demo_pod(client, &pod).await? => {
                 if responded.is_empty() {
@@ -84,14 +93,14 @@ pub(super) async fn poll_all_replicas(
                     format!("{count} of {REPLICAS} replicas answer at http://{address}/; {why}").into()
                 );
             }
-            _ => sleep(Duration::from_millis(20)).await,
+            _ => sleep(POLL_INTERVAL).await,
         }
     }
     Ok(responded)
 }
 
-async fn pods(client: &Client) -> Result<Vec<DynamicObject>, Failure> {
-    let pods = objects::namespaced::<Pod>(client, "default");
+async fn pods(client: &Client) -> Result<Vec<Pod>, Failure> {
+    let pods = Api::<Pod>::namespaced(client.clone(), "default");
     Ok(pods.list(&ListParams::default().labels(&format!("app={NAME}"))).await?.items)
 }
 
@@ -102,23 +111,28 @@ async fn is_demo_pod(client: &Client, name: &str) -> Result<bool, Failure> {
 /// Returns the distinct reasons why the demo pods are not ready.
 async fn not_ready_reasons(client: &Client) -> Result<String, Failure> {
     let pods = pods(client).await?;
-    let reasons: BTreeSet<String> = pods.iter().map(|pod| not_ready_reason(&pod.data["status"])).collect();
+    let reasons: BTreeSet<String> =
+        pods.into_iter().map(|pod| not_ready_reason(&pod.status.unwrap_or_default())).collect();
     Ok(reasons.into_iter().collect::<Vec<_>>().join("; "))
 }
 
 /// Returns why a pod is not ready: a container's waiting reason, or else the first condition that is `False`.
-fn not_ready_reason(status: &Value) -> String {
-    let entries = |field: &str| status[field].as_array().into_iter().flatten();
-    let waiting = entries("containerStatuses")
-        .map(|container| &container["state"]["waiting"])
-        .find(|waiting| waiting.is_object());
-    let unmet = || entries("conditions").find(|condition| condition["status"] == "False");
+fn not_ready_reason(status: &PodStatus) -> String {
+    let containers = status.container_statuses.items();
+    if let Some(waiting) = containers.iter().find_map(|container| container.state.as_ref()?.waiting.as_ref())
+    {
+        return join_reason(waiting.reason.as_deref(), waiting.message.as_deref());
+    }
 
-    let Some(cause) = waiting.or_else(unmet) else {
-        return status["phase"].as_str().unwrap_or_default().to_owned();
-    };
-    let parts = ["reason", "message"].into_iter().filter_map(|field| cause[field].as_str());
-    parts.collect::<Vec<_>>().join(": ")
+    if let Some(unmet) = status.conditions.items().iter().find(|condition| condition.status == "False") {
+        return join_reason(unmet.reason.as_deref(), unmet.message.as_deref());
+    }
+    status.phase.clone().unwrap_or_default()
+}
+
+fn join_reason(reason: Option<&str>, message: Option<&str>) -> String {
+    let parts: Vec<_> = [reason, message].into_iter().flatten().collect();
+    parts.join(": ")
 }
 
 /// Sends one request on a new connection, because a connection sticks to one pod. Returns the pod's name.
@@ -149,6 +163,8 @@ mod tests {
 
     #[test]
     fn not_ready_reason_reports_waiting_state_or_condition() {
+        let not_ready_reason =
+            |status: &Value| not_ready_reason(&serde_json::from_value(status.clone()).unwrap());
         let unplaced = json!([{"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "no nodes"}]);
         assert_eq!(
             not_ready_reason(&json!({"phase": "Pending", "conditions": unplaced})),

@@ -66,7 +66,9 @@ impl Driver {
             }
 
             // The machine has joined by now, and the token may have expired.
-            self.request = self.request.map(|_| JoinRequest::default());
+            if let Some(request) = &mut self.request {
+                *request = JoinRequest::default();
+            }
         };
 
         let cause = outcome.as_ref().err().map(|error| reach::explained(&**error));
@@ -96,7 +98,10 @@ impl Driver {
         };
 
         let restart = outcome.as_ref().err().and_then(|error| error.downcast_ref::<RestartRequest>());
-        if let Some(restart) = restart.filter(|it| it.reason.is_some() && !self.shutdown.is_cancelled()) {
+        if let Some(restart) = restart
+            && restart.reason.is_some()
+            && !self.shutdown.is_cancelled()
+        {
             self.owner.progress().say(&restart.to_string());
         }
 

@@ -124,9 +124,10 @@ async fn start(
             }
 
             let node = pending.provisional_node();
-            let store = match shares_store {
-                true => Some(start::open_store(&pending.store(), &node, lifecycle, progress).await?),
-                false => None,
+            let store = if shares_store {
+                Some(start::open_store(&pending.store(), &node, lifecycle, progress).await?)
+            } else {
+                None
             };
             let (machine, control_plane) =
                 start::start_control_plane(pending, store, lifecycle, supervisor, progress).await?;
@@ -151,9 +152,10 @@ impl JoinRequest {
     /// Requests a restart without the bootstrap token on the command line, because the token may stay valid
     /// long after the join. Called once the machine can start without the token.
     pub(crate) fn hide_token(&self) -> Result<(), Failure> {
-        self.restart_arguments
-            .clone()
-            .map_or(Ok(()), |arguments| Err(RestartRequest::with_arguments(arguments)))
+        match &self.restart_arguments {
+            Some(arguments) => Err(RestartRequest::with_arguments(arguments.clone())),
+            None => Ok(()),
+        }
     }
 }
 

@@ -45,6 +45,7 @@ impl Owner {
     }
 }
 
+/// The state of one run. It holds the store and the data directory's lock, which have to outlive the run's tasks.
 pub(super) struct Lifecycle {
     owner: Owner,
     data_dir: PathBuf,
@@ -154,10 +155,14 @@ impl Lifecycle {
         self.report_stopping();
 
         if self.shutdown.is_cancelled() {
-            stop_message.iter().for_each(|message| progress.say(message));
+            if let Some(message) = &stop_message {
+                progress.say(message);
+            }
             // Ignore errors from components that the shutdown interrupts.
             drop(supervisor.stop().await);
-            return stop_message.map(drop).ok_or_else(|| Interrupted.into());
+
+            let has_started = stop_message.is_some();
+            return if has_started { Ok(()) } else { Err(Interrupted.into()) };
         }
 
         let has_failed = supervisor.shutdown().is_cancelled();
@@ -182,11 +187,12 @@ impl Lifecycle {
         }
     }
 
-    fn report_ready(&self, RunningMachine { machine, assembly, .. }: &RunningMachine) {
+    fn report_ready(&self, running: &RunningMachine) {
         // With the in-process client, a watch that the caller keeps would hold the store open.
-        let client = match assembly.is_control_plane() {
-            true => static_pods::admin_client(&machine.control_plane.certificates),
-            false => assembly.admin_without_retries(),
+        let client = if running.assembly.is_control_plane() {
+            static_pods::admin_client(&running.machine.control_plane.certificates)
+        } else {
+            running.assembly.admin_without_retries()
         };
         self.health.announce(Vec::new());
         self.client.send_replace(Some(client));
@@ -199,24 +205,25 @@ impl Lifecycle {
 }
 
 /// Waits for a failure or for a change that requires a [`RestartRequest`].
-async fn wait_for_restart(
-    RunningMachine { machine, assembly, .. }: &RunningMachine,
-    health: &HealthBoard,
-) -> Failure {
-    let is_empty = machine.settings.sources.keeps_settings;
-    health.report(
-        Reason::ConfigEmpty,
-        is_empty.then(|| "the config file is empty, so its settings are kept".into()),
-    );
+async fn wait_for_restart(running: &RunningMachine, health: &HealthBoard) -> Failure {
+    let RunningMachine { machine, assembly, .. } = running;
+
+    let empty_config = if machine.settings.sources.keeps_settings {
+        Some("the config file is empty, so its settings are kept".into())
+    } else {
+        None
+    };
+    health.report(Reason::ConfigEmpty, empty_config);
     health.report(Reason::SettingInvalid, machine.invalid_settings.clone());
     dns::probe::start(&machine.node, health, assembly.supervisor());
 
-    let promoted = |()| "this machine is now one of several control plane nodes".to_owned();
     let rollouts =
         RolloutAgent::new(&machine.settings, &machine.health, health, &machine.node.kubelet.roles, assembly);
 
     let reason = tokio::select! {
-        result = ha::await_promotion(&machine.promotion) => result.map(promoted),
+        result = ha::await_promotion(&machine.promotion) => {
+            result.map(|()| "this machine is now one of several control plane nodes".to_owned())
+        }
         change = host_setup::wait_for_address_change(&machine.host.address) => Ok(change),
         change = maintenance::run(&machine.maintenance, health) => change,
         never = health::monitor(&machine.health, health, assembly.admin_without_retries()) => match never {},
@@ -224,5 +231,8 @@ async fn wait_for_restart(
         restart = version::follow(&machine.version, assembly) => Err(restart),
     };
 
-    reason.map_or_else(|error| error, RestartRequest::because)
+    match reason {
+        Ok(reason) => RestartRequest::because(reason),
+        Err(error) => error,
+    }
 }

@@ -23,18 +23,24 @@ pub(super) async fn remove_pods(data_dir: PathBuf, max_grace_seconds: OsString) 
 /// Enters the namespaces if the process was started for that. Returns an exit code if it was started for
 /// something else than running a machine, or has failed.
 pub(crate) fn maybe_run() -> Option<ExitCode> {
-    let argument = |index| std::env::args_os().nth(index).unwrap_or_default();
-    let role = argument(1);
-    let data_dir = PathBuf::from(argument(2));
-    let max_grace_seconds = argument(3);
+    let mut arguments = std::env::args_os().skip(1);
+    let role = arguments.next().unwrap_or_default();
+    let data_dir = PathBuf::from(arguments.next().unwrap_or_default());
+    let max_grace_seconds = arguments.next().unwrap_or_default();
 
     if role == rootless::HOLDER_ARGUMENT {
         return Some(hold::run(&data_dir));
     }
-    if let Err(error) = enter(&std::env::var(HOLDER_VARIABLE).ok()?) {
+
+    // Only a process that is to enter the namespaces has this variable.
+    let holder = std::env::var(HOLDER_VARIABLE).ok()?;
+    if let Err(error) = enter(&holder) {
         let error = format!("enter the namespaces of the rootless node: {error}");
         return Some(roles::main(|_| async move { Err(error.into()) }));
     }
 
-    (role == rootless::clean::ARGUMENT).then(|| roles::main(|_| remove_pods(data_dir, max_grace_seconds)))
+    if role == rootless::clean::ARGUMENT {
+        return Some(roles::main(|_| remove_pods(data_dir, max_grace_seconds)));
+    }
+    None
 }

@@ -49,7 +49,12 @@ async fn check(machine: &ResolvedMachine, admin: &Client, progress: &mut Progres
         demo_app::poll_all_replicas(admin, &address, || progress.ready("demo", "first answer")).await?;
     progress.ready("demo", &format!("answers through http://{address}/ from {}", summary::list(&pods)));
 
-    let Some(pod) = pods.first().filter(|_| machine.node.kubelet.port > 0) else { return Ok(()) };
+    // The rest of the check uses `exec`, which needs the kubelet's API.
+    if machine.node.kubelet.port == 0 {
+        return Ok(());
+    }
+
+    let Some(pod) = pods.first() else { return Ok(()) };
     let url = match cluster_dns::address(node) {
         Some(_) => format!("http://{}.default.svc.{}/", demo_app::NAME, machine.node.dns.cluster_domain),
         None => format!("http://{address}/"),

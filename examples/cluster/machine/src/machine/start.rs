@@ -246,9 +246,14 @@ async fn refuse_used_addresses(spec: &SettingsSpec) -> Result<(), Failure> {
         .with_kind(ErrorKind::AddressInUse)
 }
 
+/// Records in the cluster's identity whether its store is ephemeral.
 async fn publish_lifetime(handle: &ControlPlaneHandle, is_ephemeral: bool) {
-    let write = move |admin| identity::cluster::set_ephemeral(admin, is_ephemeral);
-    handle.assembly.reconcile_once("the cluster's identity", write).await;
+    handle
+        .assembly
+        .reconcile_once("the cluster's identity", move |admin| {
+            identity::cluster::set_ephemeral(admin, is_ephemeral)
+        })
+        .await;
 }
 
 /// Starts the components that need a running API server and node.

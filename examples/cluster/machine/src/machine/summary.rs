@@ -1,11 +1,14 @@
+//! The texts that a machine prints when it starts and stops.
+
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use k8s_openapi::api::core::v1::{Node, Pod, Service};
 use kube::api::{DynamicObject, ListParams, ObjectList};
-use kube::{Client, ResourceExt};
+use kube::{Api, Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::{host, kubeconfig};
+use kube_ctrl_informer::Field;
 use kube_shared_transport::host_network;
 
 use crate::config::store_spec::StoreSpec;
@@ -40,32 +43,33 @@ pub(super) async fn summary(machine: &ResolvedMachine, client: &Client) -> Resul
     let first = ListParams::default().limit(MAX_NAMES.into());
     let nodes = objects::all::<Node>(client).list(&first).await?;
     let pods = objects::all::<Pod>(client).list(&first).await?;
-    let services = objects::namespaced::<Service>(client, "default").list(&first).await?.items;
+    let services = Api::<Service>::namespaced(client.clone(), "default").list(&first).await?.items;
+    let version = client.apiserver_version().await?.git_version;
 
     let mut text = String::from("\n");
-    let _ = writeln!(text, "  version   {}", client.apiserver_version().await?.git_version);
-    let _ = writeln!(text, "  nodes     {}", format_page(&nodes));
-    let _ = writeln!(text, "  pods      {}", format_page(&pods));
+    writeln!(text, "  version   {version}")?;
+    writeln!(text, "  nodes     {}", format_page(&nodes))?;
+    writeln!(text, "  pods      {}", format_page(&pods))?;
 
-    for service in &services {
-        let spec = &service.data["spec"];
-        let ports = spec["ports"].as_array().into_iter().flatten();
-        let ports: Vec<_> = ports.map(|port| port["port"].to_string()).collect();
-        let address = spec["clusterIP"].as_str().unwrap_or_default();
-        let _ = writeln!(text, "  service   {} at {address}, port {}", service.name_any(), ports.join(", "));
+    for service in services {
+        let name = service.name_any();
+        let spec = service.spec.unwrap_or_default();
+        let ports: Vec<_> = spec.ports.items().iter().map(|port| port.port.to_string()).collect();
+        let address = spec.cluster_ip.unwrap_or_default();
+        writeln!(text, "  service   {name} at {address}, port {}", ports.join(", "))?;
     }
 
+    // The demo's image is made for the embedded runtime.
     let image = match &machine.node.local().runtime {
         RuntimeKind::Cri(_) | RuntimeKind::Custom => "IMAGE",
         RuntimeKind::Embedded | RuntimeKind::Fake => kube_cluster_programs::demo_image::NAME,
     };
 
-    let _ = write!(
-        text,
-        "\n{}\n  kubectl get nodes -o wide\n  kubectl get pods -A\n  kubectl create deployment web --image={image} --replicas=3\n\n  Ctrl-C stops the cluster{}",
-        kubeconfig::export_hint(&machine.control_plane.certificates.admin_kubeconfig),
-        shutdown_note(machine),
-    );
+    writeln!(text, "\n{}", kubeconfig::export_hint(&machine.control_plane.certificates.admin_kubeconfig))?;
+    writeln!(text, "  kubectl get nodes -o wide")?;
+    writeln!(text, "  kubectl get pods -A")?;
+    writeln!(text, "  kubectl create deployment web --image={image} --replicas=3")?;
+    write!(text, "\n  Ctrl-C stops the cluster{}", shutdown_note(machine))?;
     Ok(text)
 }
 

@@ -50,7 +50,7 @@ pub(super) async fn start(
         Err(error)
             if is_disk_full(&error) && joined::has_joined(&dir) && request.restart_arguments.is_none() =>
         {
-            tracing::warn!(%error, "failed to save the cluster's settings");
+            tracing::warn!(%error, "failed to save the cluster's settings, but the node starts with them");
         }
         written => written?,
     }
@@ -111,14 +111,16 @@ async fn follow_servers(
         servers.check_and_fail_over(&joined.others).await;
         joined.recovery = servers.epoch();
 
-        let save = |saved: &mut JoinRecord| {
+        if joined == before {
+            continue;
+        }
+
+        let updated = JoinRecord::update(&dir, |saved: &mut JoinRecord| {
             saved.others.clone_from(&joined.others);
             saved.recovery.clone_from(&joined.recovery);
-        };
-        if joined != before
-            && let Err(error) = JoinRecord::update(&dir, save)
-        {
-            tracing::warn!(%error, "failed to save the API server list");
+        });
+        if let Err(error) = updated {
+            tracing::warn!(%error, "failed to save the API server list, so a restart would use the earlier one");
         }
     }
 }

@@ -28,6 +28,8 @@ pub(crate) fn pressure(data_dir: &Path, cluster: &ResolvedSettings) -> Option<St
         .map(|finding| format!("{}; {}", finding.message, finding.remedy))
 }
 
+/// Returns a failure if the free space is below the kubelet's eviction threshold. Returns `None` if it is not, or if
+/// either value is unknown.
 pub(crate) fn check_eviction_threshold(
     data_dir: &Path,
     cluster: &ResolvedSettings,
@@ -35,7 +37,9 @@ pub(crate) fn check_eviction_threshold(
     let space = statvfs(nearest_existing_dir(data_dir)).ok()?;
     let mut config = kube_node::Config::default();
     cluster.apply_to_kubelet(&serde_json::json!({}), &mut config).ok()?;
-    let [free, size] = [space.f_bavail, space.f_blocks].map(|blocks| blocks.saturating_mul(space.f_frsize));
+
+    let free = space.f_bavail.saturating_mul(space.f_frsize);
+    let size = space.f_blocks.saturating_mul(space.f_frsize);
     let threshold = config.eviction_hard.disk_shortage(free, size)?;
 
     let message = format!(

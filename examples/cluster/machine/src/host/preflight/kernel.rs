@@ -23,17 +23,16 @@ fn release() -> String {
     rustix::system::uname().release().to_string_lossy().into_owned()
 }
 
+/// Checks the kernel's version and the modules that the machine's settings need.
 pub(crate) fn kernel(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
-    let is_simulated =
-        !host::is_root() && machine.runtime() == RuntimeChoice::Fake && !last_runtime::is_custom(machine);
-    let simulated = is_simulated.then(|| {
-        PreflightCheckResult::warning("containers would be simulated", "use --runtime rootless for real ones")
-    });
+    let checks = [version(), check_modules(machine, module_lookup(&release()))];
+    let mut problems: Vec<_> = checks.into_iter().flatten().collect();
 
-    PreflightCheckResult::problems_or_ok(
-        [version(), check_modules(machine, module_lookup(&release())), simulated].into_iter().flatten(),
-        format!("Linux {}", release()),
-    )
+    if !host::is_root() && machine.runtime() == RuntimeChoice::Fake && !last_runtime::is_custom(machine) {
+        let remedy = "use --runtime rootless for real ones";
+        problems.push(PreflightCheckResult::warning("containers would be simulated", remedy));
+    }
+    PreflightCheckResult::problems_or_ok(problems, format!("Linux {}", release()))
 }
 
 pub(super) fn version() -> Option<PreflightCheckResult> {
@@ -41,9 +40,13 @@ pub(super) fn version() -> Option<PreflightCheckResult> {
 }
 
 fn check_version(release: &str) -> Option<PreflightCheckResult> {
-    release.parse::<KernelVersion>().is_ok_and(|version| version < MIN_KERNEL_VERSION).then(|| {
-        PreflightCheckResult::failure(format!("Linux {release} is older than 5.13"), "install a newer kernel")
-    })
+    match release.parse::<KernelVersion>() {
+        Ok(version) if version < MIN_KERNEL_VERSION => {
+            let message = format!("Linux {release} is older than 5.13");
+            Some(PreflightCheckResult::failure(message, "install a newer kernel"))
+        }
+        _ => None,
+    }
 }
 
 /// Returns a test for whether the running kernel has a module, built in or loadable.
@@ -71,38 +74,46 @@ fn check_modules(
 ) -> Option<PreflightCheckResult> {
     let runtime = machine.runtime_kind();
     let runs_pods = runtime != RuntimeKind::Fake;
-    let mode = runs_pods.then_some(machine.settings().pod_network);
-    let has_service_rules = host::is_root() && machine.settings().has(BuiltinComponent::KubeProxy);
+    let settings = machine.settings();
+    let has_service_rules = host::is_root() && settings.has(BuiltinComponent::KubeProxy);
 
-    let modules = [
-        ("overlay", runtime == RuntimeKind::Embedded),
-        ("veth", runs_pods),
-        ("vxlan", mode == Some(Mode::Vxlan)),
-        ("wireguard", mode == Some(Mode::WireGuard)),
-    ];
-    let modules =
-        modules.into_iter().chain(NFTABLES_MODULES.map(|module| (module, runs_pods || has_service_rules)));
-    let required = modules.filter_map(|(module, is_used)| is_used.then_some(module));
-    let missing = Vec::from_iter(required.filter(|module| !is_available(module)));
-
-    let remedy = format!("install the modules of Linux {}, or reboot if the kernel was upgraded", release());
-    if !missing.is_empty() {
-        return Some(PreflightCheckResult::failure(
-            format!("missing modules: {}", missing.join(", ")),
-            remedy,
-        ));
+    let mut required = Vec::new();
+    if runtime == RuntimeKind::Embedded {
+        required.push("overlay");
+    }
+    if runs_pods {
+        required.push("veth");
+        match settings.pod_network {
+            Mode::Vxlan => required.push("vxlan"),
+            Mode::WireGuard => required.push("wireguard"),
+            _ => {}
+        }
+    }
+    if runs_pods || has_service_rules {
+        required.extend(NFTABLES_MODULES);
     }
 
-    let message = "without the module vxlan, pods reach other nodes only by direct routes";
-    (mode == Some(Mode::Auto) && !is_available("vxlan"))
-        .then(|| PreflightCheckResult::warning(message, remedy))
+    let missing: Vec<_> = required.into_iter().filter(|module| !is_available(module)).collect();
+    let remedy = format!("install the modules of Linux {}, or reboot if the kernel was upgraded", release());
+    if !missing.is_empty() {
+        let message = format!("missing modules: {}", missing.join(", "));
+        return Some(PreflightCheckResult::failure(message, remedy));
+    }
+
+    if runs_pods && settings.pod_network == Mode::Auto && !is_available("vxlan") {
+        let message = "without the module vxlan, pods reach other nodes only by direct routes";
+        return Some(PreflightCheckResult::warning(message, remedy));
+    }
+    None
 }
 
+/// Checks the controllers that enforce the limits of pods. In a user namespace, missing ones are only a warning.
 pub(crate) fn cgroups() -> Vec<PreflightCheckResult> {
     let hierarchies = CgroupHierarchies::detect().unwrap_or_default();
-    let problems = match user_namespace::is_nested() {
-        true => Vec::from_iter(undelegated_controllers().map(PreflightCheckResult::from)),
-        false => cgroup_failures(&hierarchies),
+    let problems = if user_namespace::is_nested() {
+        undelegated_controllers().into_iter().map(PreflightCheckResult::from).collect()
+    } else {
+        cgroup_failures(&hierarchies)
     };
     let version = if hierarchies.is_unified() { "v2" } else { "v1" };
     PreflightCheckResult::problems_or_ok(problems, format!("{version} with {}", LIMIT_CONTROLLERS.join(", ")))
@@ -127,7 +138,10 @@ pub(crate) fn unenforced_limits() -> Option<String> {
 }
 
 fn undelegated_controllers() -> Option<Limitation> {
-    let hierarchies = user_namespace::is_nested().then(CgroupHierarchies::detect)?.unwrap_or_default();
+    if !user_namespace::is_nested() {
+        return None;
+    }
+    let hierarchies = CgroupHierarchies::detect().unwrap_or_default();
     Limitation::cgroups(|name| hierarchies.has_controller(name))
 }
 

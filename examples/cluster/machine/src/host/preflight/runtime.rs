@@ -31,7 +31,7 @@ const REQUIRED_CAPABILITIES: CapabilitySet = CapabilitySet::SYS_ADMIN
 pub(crate) fn check_host(dir: &Path) -> Result<(), Failure> {
     let findings = kernel::version().into_iter().chain(probe(dir)).chain(kernel::cgroups());
     let failures = findings.filter(|finding| finding.level == Some(Severity::Error));
-    let texts = Vec::from_iter(failures.map(|finding| format!("{} ({})", finding.message, finding.remedy)));
+    let texts: Vec<_> = failures.map(|finding| format!("{} ({})", finding.message, finding.remedy)).collect();
     if texts.is_empty() {
         Ok(())
     } else {
@@ -74,18 +74,32 @@ fn probe(dir: &Path) -> Vec<PreflightCheckResult> {
     if let Some(missing) = missing_capabilities(effective) {
         return vec![missing];
     }
-    let scratch = tempfile::Builder::new().prefix(".probe").tempdir_in(dir).ok();
-    let overlay = scratch.and_then(|scratch| node::probe_overlay(scratch.path()).err());
-    let overlay = overlay.and_then(|error| overlay_failure(&error, dir, disk::unsupported_file_system(dir)));
-    overlay.into_iter().chain(node::probe_veth().err().and_then(|error| veth_failure(&error))).collect()
+
+    let mut failures = Vec::new();
+    // A disk without room for the scratch directory does not prove the host unfit.
+    if let Ok(scratch) = tempfile::Builder::new().prefix(".probe").tempdir_in(dir)
+        && let Err(error) = node::probe_overlay(scratch.path())
+        && let Some(failure) = overlay_failure(&error, dir, disk::unsupported_file_system(dir))
+    {
+        failures.push(failure);
+    }
+    if let Err(error) = node::probe_veth()
+        && let Some(failure) = veth_failure(&error)
+    {
+        failures.push(failure);
+    }
+    failures
 }
 
 fn missing_capabilities(effective: CapabilitySet) -> Option<PreflightCheckResult> {
     let missing = REQUIRED_CAPABILITIES.difference(effective);
-    let names = Vec::from_iter(missing.iter_names().map(|(name, _)| format!("CAP_{name}"))).join(", ");
+    if missing.is_empty() {
+        return None;
+    }
+
+    let names: Vec<_> = missing.iter_names().map(|(name, _)| format!("CAP_{name}")).collect();
     let remedy = "run as root with all capabilities; a container must be privileged";
-    (!missing.is_empty())
-        .then(|| PreflightCheckResult::failure(format!("this process lacks {names}"), remedy))
+    Some(PreflightCheckResult::failure(format!("this process lacks {}", names.join(", ")), remedy))
 }
 
 /// Only errors that prove the host unfit count. A node with a full disk must start, so that it can evict pods.

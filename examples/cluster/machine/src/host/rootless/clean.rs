@@ -18,9 +18,10 @@ pub(crate) const ARGUMENT: &str = "kube-rootless-clean";
 /// Whether the data directory has been used rootless since it was last cleaned. Root needs no namespaces to
 /// remove the files of stopped pods.
 pub(crate) fn has_state(data_dir: &Path) -> bool {
-    match host::is_root() {
-        true => Holder::find(data_dir).is_ok_and(|holder| holder.is_some()),
-        false => holder::record(data_dir).exists(),
+    if host::is_root() {
+        Holder::find(data_dir).is_ok_and(|holder| holder.is_some())
+    } else {
+        holder::record(data_dir).exists()
     }
 }
 

@@ -24,6 +24,8 @@ pub(crate) const HOLDER_VARIABLE: &str = "KUBE_ROOTLESS_HOLDER";
 
 static HOST_NETWORKS: OnceLock<Vec<Network>> = OnceLock::new();
 
+/// Enters the namespaces of `holder`, the value of [`HOLDER_VARIABLE`]. This takes two runs: the first enters the user,
+/// mount and IPC namespaces and re-executes the process, and the second enters the network namespace.
 pub(crate) fn enter(holder: &str) -> Result<(), Failure> {
     let holder: Process = serde_json::from_str(holder)?;
     let pidfd = holder.open().ok_or(EXITED)?;
@@ -51,10 +53,10 @@ pub(crate) fn host_networks() -> Vec<Network> {
 
 /// Returns this executable, which can serve as the holder and enter its namespaces.
 pub(super) fn program() -> Result<PathBuf, Failure> {
-    match helper_hook::is_installed() {
-        true => Ok(std::env::current_exe()?),
-        false => Err("a rootless node needs a program that starts with `machine::main`".into()),
+    if !helper_hook::is_installed() {
+        return Err("a rootless node needs a program that starts with `machine::main`".into());
     }
+    Ok(std::env::current_exe()?)
 }
 
 /// Returns a command that runs this executable in the holder's namespaces.
@@ -67,15 +69,18 @@ pub(super) fn command(holder: &Holder, mut command: Command) -> Command {
 /// Restarts this process in the holder's namespaces, from a cgroup out of which pods can reach theirs.
 pub(super) fn exec(holder: &Holder) -> Result<Infallible, Failure> {
     let program = program()?;
-    let launcher = match holder.cgroup.as_deref().filter(|group| !cgroup::is_reachable(group)) {
-        None => Command::new(&program),
-        Some(group) => in_reach_of(group, &program)?,
+    let launcher = match &holder.cgroup {
+        Some(group) if !cgroup::is_reachable(group) => in_reach_of(group, &program)?,
+        _ => Command::new(&program),
     };
     Err(command(holder, launcher).args(std::env::args_os().skip(1)).exec().into())
 }
 
-fn in_reach_of(group: &str, program: &Path) -> Result<Command, String> {
-    cgroup::in_scope(program, &[]).ok_or_else(|| {
-        format!("this session cannot reach the pods' cgroup {group}: log in as their user, or remove them with --clean")
-    })
+/// Returns a command that runs `program` in a systemd scope, from which its children can move to `group`.
+fn in_reach_of(group: &str, program: &Path) -> Result<Command, Failure> {
+    let Some(command) = cgroup::in_scope(program, &[]) else {
+        let remedy = "log in as their user, or remove them with --clean";
+        return Err(format!("this session cannot reach the pods' cgroup {group}: {remedy}").into());
+    };
+    Ok(command)
 }

@@ -37,9 +37,10 @@ pub(crate) fn become_root() -> Result<Option<String>, Failure> {
     }
 
     let cgroup = next_step()?;
-    Ok((!cgroup.is_empty()).then_some(cgroup))
+    Ok(if cgroup.is_empty() { None } else { Some(cgroup) })
 }
 
+/// Reports the failure of the current step to the parent, on one line.
 pub(crate) fn fail_step(error: &Failure) -> ExitCode {
     let _unread = writeln!(io::stdout(), "{}", error.to_string().replace('\n', " "));
     ExitCode::FAILURE

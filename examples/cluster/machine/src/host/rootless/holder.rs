@@ -77,9 +77,16 @@ impl StartingHolder {
         let program = entry::program()?;
         // By default, systemd would limit all pods together to 15 % of the PIDs.
         let scope = cgroup::in_scope(&program, &["--property=Delegate=yes", "--property=TasksMax=infinity"]);
-        let scoped = scope.and_then(|command| Self::spawn(command, role, dir).ok());
-        let has_scope = scoped.is_some();
-        let mut starting = scoped.map_or_else(|| Self::spawn(Command::new(&program), role, dir), Ok)?;
+        let scoped = scope.map(|command| Self::spawn(command, role, dir));
+        let has_scope = matches!(scoped, Some(Ok(_)));
+        let mut starting = match scoped {
+            Some(Ok(starting)) => starting,
+            Some(Err(error)) => {
+                tracing::debug!(%error, "failed to start the holder in a systemd scope, so it runs without one");
+                Self::spawn(Command::new(&program), role, dir)?
+            }
+            None => Self::spawn(Command::new(&program), role, dir)?,
+        };
 
         let process = Process::find(starting.child.id()).ok_or(EXITED)?;
         starting.cgroup = cgroup::delegate(&process, has_scope);
@@ -125,10 +132,13 @@ impl StartingHolder {
     fn receive(&mut self) -> Result<(), Failure> {
         let output = self.child.stdout.as_mut().ok_or("no pipe from the holder")?;
         let mut line = String::new();
-        match (BufReader::new(output).read_line(&mut line)?, line.trim()) {
-            (0, _) => Err(EXITED.into()),
-            (_, "") => Ok(()),
-            (_, error) => Err(error.into()),
+        if BufReader::new(output).read_line(&mut line)? == 0 {
+            return Err(EXITED.into());
+        }
+
+        match line.trim() {
+            "" => Ok(()),
+            error => Err(error.into()),
         }
     }
 }

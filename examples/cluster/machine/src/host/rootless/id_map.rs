@@ -32,7 +32,10 @@ pub(super) fn write(holder: &Process) -> Result<(), Failure> {
 
 /// Returns whether `helper` has written the map.
 fn map_range(helper: &str, file: &str, holder: &Process, own: u32) -> bool {
-    let Some((program, range)) = find_program(helper).zip(subordinate_range(file)) else { return false };
+    let Some(program) = find_program(helper) else { return false };
+    let Some(range) = subordinate_range(file) else { return false };
+
+    // After the PID, each mapping is the first ID inside, the first ID outside, and their number.
     let arguments = [holder.pid, 0, own, 1, 1, range.first, range.count].map(|number| number.to_string());
     let error = match Command::new(program).args(arguments).output() {
         Ok(output) if output.status.success() => return true,
@@ -40,7 +43,7 @@ fn map_range(helper: &str, file: &str, holder: &Process, own: u32) -> bool {
         Err(error) => error.to_string(),
     };
 
-    tracing::warn!(error, "{helper} failed");
+    tracing::warn!(error, "{helper} failed, so only root is mapped in containers");
     false
 }
 
@@ -61,14 +64,22 @@ fn subordinate_range(file: &str) -> Option<SubordinateRange> {
     largest_range(&fs::read_to_string(file).ok()?, [&uid, name.as_ref().unwrap_or(&uid)])
 }
 
+/// Returns the user's largest range in the text of `/etc/subuid` or `/etc/subgid`. `owners` are its UID and its name.
 fn largest_range(text: &str, owners: [&str; 2]) -> Option<SubordinateRange> {
-    let parse = |line: &str| match Vec::from_iter(line.trim().split(':'))[..] {
+    text.lines()
+        .filter_map(|line| parse_range(line, &owners))
+        .filter(|range| range.count > 0)
+        .max_by_key(|range| range.count)
+}
+
+fn parse_range(line: &str, owners: &[&str]) -> Option<SubordinateRange> {
+    let fields: Vec<_> = line.trim().split(':').collect();
+    match fields[..] {
         [owner, first, count] if owners.contains(&owner) => {
             Some(SubordinateRange { first: first.parse().ok()?, count: count.parse().ok()? })
         }
         _ => None,
-    };
-    text.lines().filter_map(parse).filter(|range| range.count > 0).max_by_key(|range| range.count)
+    }
 }
 
 #[cfg(test)]

@@ -9,12 +9,7 @@ use kube_node_host::user_namespace::UserNamespace;
 use super::holder::{Holder, StartingHolder};
 use super::{cgroup, id_map, pasta};
 
-/// The sysctls that forbid user namespaces: each with the value that does, and the remedy.
-const RESTRICTIONS: [(&str, &str, &str); 2] = [
-    ("user/max_user_namespaces", "0", "run `sudo sysctl user.max_user_namespaces=15000`"),
-    ("kernel/unprivileged_userns_clone", "0", "run `sudo sysctl kernel.unprivileged_userns_clone=1`"),
-];
-
+/// A feature that the node lacks, and what the user can do to get it.
 #[derive(Debug)]
 pub(crate) struct Limitation {
     pub(crate) message: String,
@@ -28,14 +23,17 @@ impl Limitation {
 
     /// Describes the limits that a node in a user namespace cannot enforce.
     pub(crate) fn cgroups(has_controller: impl Fn(&str) -> bool) -> Option<Self> {
-        let missing =
-            Vec::from_iter(LIMIT_CONTROLLERS.into_iter().filter(|name| !has_controller(name))).join(" ");
-        (!missing.is_empty()).then(|| {
-            Self::new(
-                format!("{} limits are not enforced", missing.replace(' ', ", ")),
-                format!("they need cgroup v2 and a login session with `Delegate={missing}` in user@.service, or a container that has these controllers"),
-            )
-        })
+        let missing: Vec<_> = LIMIT_CONTROLLERS.into_iter().filter(|name| !has_controller(name)).collect();
+        if missing.is_empty() {
+            return None;
+        }
+
+        let remedy = format!(
+            "they need cgroup v2 and a login session with `Delegate={}` in user@.service, or a container that \
+             has these controllers",
+            missing.join(" ")
+        );
+        Some(Self::new(format!("{} limits are not enforced", missing.join(", ")), remedy))
     }
 }
 
@@ -66,11 +64,16 @@ pub(crate) fn ids(namespace: Option<&UserNamespace>) -> Option<Limitation> {
 
 /// Like [`ids`], for a node that gets a new user namespace in the way that `restart` describes.
 pub(crate) fn ids_with_remedy(namespace: Option<&UserNamespace>, restart: &str) -> Option<Limitation> {
-    namespace.filter(|namespace| namespace.uids.last() == 0 || namespace.gids.last() == 0)?;
+    let namespace = namespace?;
+    let maps_only_root = namespace.uids.last() == 0 || namespace.gids.last() == 0;
+    if !maps_only_root {
+        return None;
+    }
 
-    let first = match id_map::has_helpers() {
-        true => "give your user a range in /etc/subuid and /etc/subgid",
-        false => "install newuidmap (package uidmap or shadow-utils)",
+    let first = if id_map::has_helpers() {
+        "give your user a range in /etc/subuid and /etc/subgid"
+    } else {
+        "install newuidmap (package uidmap or shadow-utils)"
     };
     Some(Limitation::new(
         "containers have no user but root, which most databases and web servers need",
@@ -89,10 +92,14 @@ pub(super) fn namespaces_denied(error: Failure) -> Failure {
 fn namespaces_remedy(program: &Path, sysctl: impl Fn(&str) -> Option<String>) -> String {
     let is_set = |name: &str, value: &str| sysctl(name).is_some_and(|set| set.trim() == value);
 
-    match RESTRICTIONS.iter().find(|(name, value, _)| is_set(name, value)) {
-        Some((.., remedy)) => (*remedy).to_owned(),
-        None if is_set("kernel/apparmor_restrict_unprivileged_userns", "1") => apparmor_remedy(program),
-        None => "run as root, or outside the container or sandbox that forbids them".to_owned(),
+    if is_set("user/max_user_namespaces", "0") {
+        "run `sudo sysctl user.max_user_namespaces=15000`".to_owned()
+    } else if is_set("kernel/unprivileged_userns_clone", "0") {
+        "run `sudo sysctl kernel.unprivileged_userns_clone=1`".to_owned()
+    } else if is_set("kernel/apparmor_restrict_unprivileged_userns", "1") {
+        apparmor_remedy(program)
+    } else {
+        "run as root, or outside the container or sandbox that forbids them".to_owned()
     }
 }
 
@@ -102,11 +109,15 @@ fn apparmor_remedy(program: &Path) -> String {
     let name = path.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
     let file = format!("/etc/apparmor.d/userns{name}");
 
-    let escape = |letter: char| match r#"\"*?[]{}^"#.contains(letter) {
-        true => format!("\\{letter}"),
-        false => letter.to_string().replace('\'', r"'\''"),
-    };
-    let pattern = String::from_iter(path.chars().map(escape));
+    // The path becomes a quoted AppArmor pattern, inside the shell's single quotes.
+    let mut pattern = String::new();
+    for letter in path.chars() {
+        match letter {
+            '\\' | '"' | '*' | '?' | '[' | ']' | '{' | '}' | '^' => pattern.extend(['\\', letter]),
+            '\'' => pattern.push_str(r"'\''"),
+            _ => pattern.push(letter),
+        }
+    }
     let profile =
         format!("abi <abi/4.0>, profile userns{name} \"{pattern}\" flags=(unconfined) {{ userns, }}");
 

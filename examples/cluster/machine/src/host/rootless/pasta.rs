@@ -60,8 +60,9 @@ pub(super) fn find() -> Result<PathBuf, Limitation> {
 
 async fn ensure_running(data_dir: &Path) -> Result<(), Limitation> {
     // The interface lasts as long as the process that has it open.
-    let has_interface = |socket: UdpSocket| rustix::net::netdevice::name_to_index(&socket, INTERFACE).is_ok();
-    if UdpSocket::bind("0.0.0.0:0").is_ok_and(has_interface) {
+    if let Ok(socket) = UdpSocket::bind("0.0.0.0:0")
+        && rustix::net::netdevice::name_to_index(&socket, INTERFACE).is_ok()
+    {
         return Ok(());
     }
 
@@ -79,12 +80,18 @@ async fn launch(program: PathBuf, netns: PathBuf) -> io::Result<()> {
     command.args(OPTIONS.split(' ')).args(["--ns-ifname", INTERFACE, "--gateway", GATEWAY]);
     command.arg("--address").arg(LoopbackFallbacks::ADDRESS.to_string()).arg("--netns").arg(netns);
 
-    let run = move || close_inherited_files(&mut command).stdin(Stdio::null()).output();
-    let output = host_network::run(async move { tokio::task::spawn_blocking(run).await? }).await?;
+    // pasta opens its sockets in the network namespace in which it starts.
+    let output = host_network::run(async move {
+        tokio::task::spawn_blocking(move || close_inherited_files(&mut command).stdin(Stdio::null()).output())
+            .await?
+    })
+    .await?;
+    if output.status.success() {
+        return Ok(());
+    }
 
     let errors = String::from_utf8_lossy(&output.stderr);
     match errors.lines().rfind(|line| !line.is_empty() && !line.contains("syslog")) {
-        _ if output.status.success() => Ok(()),
         Some(cause) => Err(io::Error::other(cause)),
         None => Err(io::Error::other(output.status.to_string())),
     }
@@ -95,7 +102,10 @@ async fn launch(program: PathBuf, netns: PathBuf) -> io::Result<()> {
 fn expose_namespace(file: &Path) -> io::Result<()> {
     let _not_mounted = unmount(file, UnmountFlags::DETACH);
     let _absent = fs::remove_file(file);
-    file.parent().map_or(Ok(()), fs::create_dir_all)?;
+
+    if let Some(dir) = file.parent() {
+        fs::create_dir_all(dir)?;
+    }
     File::create(file)?;
     Ok(mount_bind("/proc/thread-self/ns/net", file)?)
 }
@@ -103,8 +113,8 @@ fn expose_namespace(file: &Path) -> io::Result<()> {
 /// Returns the file that names the network namespace. pasta's AppArmor and SELinux policies allow it only in the
 /// user's runtime directory.
 pub(super) fn netns_file(data_dir: &Path) -> PathBuf {
-    match runtime_dir().zip(data_dir.metadata().ok()) {
-        Some((dir, data)) => dir.join(format!("netns/kube-{}-{}", data.dev(), data.ino())),
-        None => state_dir(data_dir).join("netns"),
+    match (runtime_dir(), data_dir.metadata()) {
+        (Some(dir), Ok(data)) => dir.join(format!("netns/kube-{}-{}", data.dev(), data.ino())),
+        _ => state_dir(data_dir).join("netns"),
     }
 }

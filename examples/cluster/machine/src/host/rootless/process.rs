@@ -48,18 +48,24 @@ impl Process {
         let Some(pidfd) = self.open() else { return Ok(()) };
         let _gone = pidfd_send_signal(&pidfd, Signal::KILL);
 
-        let wait =
-            move || retry_on_intr(|| poll(&mut [PollFd::new(&pidfd, PollFlags::IN)], Some(&KILL_TIMEOUT)));
-        match tokio::task::spawn_blocking(wait).await?? {
-            0 => Err(format!("process {} does not exit", self.pid).into()),
-            _ => Ok(()),
+        // A pidfd becomes readable when its process has exited.
+        let ready = tokio::task::spawn_blocking(move || {
+            retry_on_intr(|| poll(&mut [PollFd::new(&pidfd, PollFlags::IN)], Some(&KILL_TIMEOUT)))
+        })
+        .await??;
+        if ready == 0 {
+            return Err(format!("process {} does not exit", self.pid).into());
         }
+        Ok(())
     }
 
     /// Returns a pidfd, unless the process has exited. Unlike the PID, it never refers to a later process.
     pub(crate) fn open(&self) -> Option<OwnedFd> {
-        let pidfd = pidfd_open(Pid::from_raw(self.pid.try_into().ok()?)?, PidfdFlags::empty()).ok()?;
-        self.is_running().then_some(pidfd)
+        let pid = Pid::from_raw(self.pid.try_into().ok()?)?;
+        let pidfd = pidfd_open(pid, PidfdFlags::empty()).ok()?;
+
+        // Checking after the open proves that the PID had not been reused by then.
+        if self.is_running() { Some(pidfd) } else { None }
     }
 
     pub(crate) fn proc_dir(&self) -> PathBuf {
@@ -73,9 +79,16 @@ fn boot_id() -> Option<String> {
 
 /// Returns the start time in `/proc/PID/stat`, or `None` for a zombie.
 fn start_ticks(stat: &str) -> Option<u64> {
+    /// The number of fields between the state and the start time; see proc(5).
+    const FIELDS_BETWEEN: usize = 18;
+
+    // The command's name, in parentheses, may contain spaces and parentheses itself.
     let mut fields = stat.rsplit(')').next()?.split_whitespace();
-    fields.next().filter(|state| *state != "Z")?;
-    fields.nth(18)?.parse().ok()
+    let state = fields.next()?;
+    if state == "Z" {
+        return None;
+    }
+    fields.nth(FIELDS_BETWEEN)?.parse().ok()
 }
 
 /// Searches `PATH` for a program.

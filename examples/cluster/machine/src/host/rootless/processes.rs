@@ -8,44 +8,66 @@ use std::time::Duration;
 use kube_cluster_compose::Failure;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
+use crate::host::directory::readable_entries;
+
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
+const KILL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the directories of all processes in `/proc`.
 pub(crate) fn processes() -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let processes = entries.filter(|entry| entry.file_name().as_bytes().iter().all(u8::is_ascii_digit));
-    processes.map(|entry| entry.path())
+    readable_entries(Path::new("/proc"))
+        .filter(|entry| entry.file_name().as_bytes().iter().all(u8::is_ascii_digit))
+        .map(|entry| entry.path())
 }
 
 /// Kills the selected processes until none is left.
 pub(crate) async fn kill_all(is_selected: impl Fn(&Path) -> bool) -> Result<(), Failure> {
-    // The pidfd is opened first, so that a reused PID is never signalled.
-    let kill = |process: PathBuf| {
-        let pidfd = pidfd_open(pid(&process)?, PidfdFlags::empty()).ok()?;
-        (is_selected(&process) && parent(&process).is_some()).then(|| pidfd_send_signal(pidfd, Signal::KILL))
-    };
-
     let killed = async {
-        // A process that is reparented during one pass shows only in the next.
-        while processes().chain(processes()).filter_map(kill).count() > 0 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+        loop {
+            // A process that is reparented during one pass shows only in the next.
+            let first_pass = kill_once(&is_selected);
+            let second_pass = kill_once(&is_selected);
+            if first_pass == 0 && second_pass == 0 {
+                break;
+            }
+            tokio::time::sleep(KILL_INTERVAL).await;
         }
     };
     tokio::time::timeout(KILL_TIMEOUT, killed).await.map_err(|_| "a process of the node does not exit".into())
+}
+
+/// Sends SIGKILL to the selected processes that have not exited, and returns their number.
+fn kill_once(is_selected: impl Fn(&Path) -> bool) -> usize {
+    let mut count = 0;
+    for process in processes() {
+        // The pidfd is opened first, so that a reused PID is never signalled.
+        let Some(pid) = pid(&process) else { continue };
+        let Ok(pidfd) = pidfd_open(pid, PidfdFlags::empty()) else { continue };
+
+        if is_selected(&process) && parent(&process).is_some() {
+            // A process that survives is found again by the next pass.
+            let _ = pidfd_send_signal(pidfd, Signal::KILL);
+            count += 1;
+        }
+    }
+    count
 }
 
 pub(crate) fn pid(process: &Path) -> Option<Pid> {
     Pid::from_raw(process.file_name()?.to_str()?.parse().ok()?)
 }
 
-/// Returns `None` for a process that has exited.
+/// Returns the parent of a process, or `None` if the process has exited.
 pub(crate) fn parent(process: &Path) -> Option<PathBuf> {
     let status = fs::read(process.join("status")).ok()?;
     let status = String::from_utf8_lossy(&status);
     let field = |name| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
 
-    let has_exited = field("State:")?.starts_with('Z') && field("Threads:")? == "1";
-    field("PPid:").filter(|_| !has_exited).map(|parent| Path::new("/proc").join(parent))
+    // The state is that of the main thread, which other threads may outlive.
+    if field("State:")?.starts_with('Z') && field("Threads:")? == "1" {
+        return None;
+    }
+    Some(Path::new("/proc").join(field("PPid:")?))
 }
 
 #[cfg(test)]

@@ -13,8 +13,10 @@ pub(crate) fn run(role: &str, dir: &Path) -> Result<Output, Failure> {
     let (holder, _ends_on_drop) = StartingHolder::start(dir)?;
     let program = entry::program()?;
 
-    let unreachable = holder.cgroup.as_deref().filter(|group| !cgroup::is_reachable(group));
-    let in_scope = unreachable.and_then(|_| cgroup::in_scope(&program, &[]));
+    let in_scope = match &holder.cgroup {
+        Some(group) if !cgroup::is_reachable(group) => cgroup::in_scope(&program, &[]),
+        _ => None,
+    };
     let launcher = in_scope.unwrap_or_else(|| Command::new(&program));
 
     Ok(entry::command(&holder, launcher).arg(role).arg(dir).output()?)
