@@ -21,34 +21,67 @@ const DEFAULT_CAPABILITIES: [&str; 14] = [
     "AUDIT_WRITE",
 ];
 
+/// The name that stands for all capabilities.
+const ALL: &str = "ALL";
+
+/// A name in a container's `capabilities.add` that is no Linux capability.
+#[derive(Debug, thiserror::Error)]
+#[error("unknown capability {0:?}")]
+pub(super) struct UnknownCapability(String);
+
 /// Returns a container's capabilities as `CAP_…` names. The result is limited to `own`, this
 /// process's capability mask, because it cannot grant others.
-pub(super) fn resolve(requested: &Capabilities, privileged: bool, own: u64) -> Result<Vec<String>, String> {
-    let add = requested.add.iter().map(|name| parse(name)).collect::<Result<Vec<_>, _>>()?;
+pub(super) fn resolve(
+    requested: &Capabilities,
+    privileged: bool,
+    own: u64,
+) -> Result<Vec<String>, UnknownCapability> {
+    let added = requested.add.iter().map(|name| parse(name)).collect::<Result<Vec<_>, _>>()?;
     // An unknown capability is never granted, so there is nothing to drop.
-    let drop: Vec<_> = requested.drop.iter().filter_map(|name| parse(name).ok()).collect();
-    let all = |names: &[&str]| names.contains(&"ALL");
-    let has = |name: &str| {
-        let is_inherited = !all(&drop) && (all(&add) || DEFAULT_CAPABILITIES.contains(&name));
-        privileged || ((is_inherited || add.contains(&name)) && !drop.contains(&name))
-    };
-    let own = CapabilitySet::from_bits_retain(own);
-    Ok(own.iter_names().filter(|(name, _)| has(name)).map(|(name, _)| format!("CAP_{name}")).collect())
+    let dropped: Vec<_> = requested.drop.iter().filter_map(|name| parse(name).ok()).collect();
+
+    let mut granted = Vec::new();
+    for (name, _) in CapabilitySet::from_bits_retain(own).iter_names() {
+        if privileged || is_granted(name, &added, &dropped) {
+            granted.push(format!("CAP_{name}"));
+        }
+    }
+    Ok(granted)
 }
 
-fn parse(name: &str) -> Result<&'static str, String> {
-    let upper = name.to_ascii_uppercase();
-    let short = upper.trim_prefix("CAP_");
-    let mut known = CapabilitySet::all().iter_names().map(|(name, _)| name).chain(["ALL"]);
-    known.find(|known| *known == short).ok_or_else(|| format!("unknown capability {name:?}"))
+/// Returns whether an unprivileged container gets a capability. Its own name takes precedence over `ALL`, and
+/// dropping over adding.
+fn is_granted(name: &str, added: &[&str], dropped: &[&str]) -> bool {
+    if dropped.contains(&name) {
+        return false;
+    }
+    if added.contains(&name) {
+        return true;
+    }
+    if dropped.contains(&ALL) {
+        return false;
+    }
+    added.contains(&ALL) || DEFAULT_CAPABILITIES.contains(&name)
 }
 
-/// Returns this process's capability bounding set as a bit mask.
+/// Returns the canonical form of a capability's name: uppercase, and without `CAP_`.
+fn parse(name: &str) -> Result<&'static str, UnknownCapability> {
+    let uppercase = name.to_ascii_uppercase();
+    let short = uppercase.trim_prefix("CAP_");
+    if short == ALL {
+        return Ok(ALL);
+    }
+    match CapabilitySet::all().iter_names().find(|(known, _)| *known == short) {
+        Some((known, _)) => Ok(known),
+        None => Err(UnknownCapability(name.to_owned())),
+    }
+}
+
+/// Returns this process's capability bounding set as a bit mask, which is empty if it cannot be read.
 pub(super) fn bounding_set() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask =
-        status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapBnd:")?.trim(), 16).ok());
-    mask.unwrap_or(0)
+    let mask = status.lines().find_map(|line| line.strip_prefix("CapBnd:")).unwrap_or_default();
+    u64::from_str_radix(mask.trim(), 16).unwrap_or(0)
 }
 
 #[cfg(test)]

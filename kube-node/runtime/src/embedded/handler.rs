@@ -14,12 +14,18 @@ const CDI_ANNOTATION_PREFIX: &str = "cdi.k8s.io/";
 /// Returns a container's CDI device names without duplicates: those of its config, those of its annotations,
 /// and under an `nvidia` handler the GPUs in its environment, unless it already has NVIDIA devices.
 pub(super) fn cdi_devices(handler: &str, config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
-    let annotations = config.annotations.iter().filter(|(key, _)| key.starts_with(CDI_ANNOTATION_PREFIX));
     let mut names = config.cdi_devices.clone();
-    names.extend(annotations.flat_map(|(_, value)| list(value)).map(str::to_owned));
+    for (key, value) in &config.annotations {
+        if key.starts_with(CDI_ANNOTATION_PREFIX) {
+            names.extend(split_list(value).map(str::to_owned));
+        }
+    }
+
+    // Allocated GPUs take precedence, because an image's environment may ask for all of them.
     if handler.starts_with("nvidia") && !names.iter().any(|name| is_nvidia_device(name)) {
         names.extend(visible_gpus(config, image));
     }
+
     let mut seen = std::collections::BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));
     names
@@ -28,17 +34,27 @@ pub(super) fn cdi_devices(handler: &str, config: &ContainerConfig, image: &Image
 /// Translates `NVIDIA_VISIBLE_DEVICES` to CDI names, as NVIDIA's runtime does in its CDI mode. Unlike there,
 /// the variable cannot name another vendor's device, which may be allocated to another pod.
 fn visible_gpus(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
+    // The container's variables follow the image's, so the last one counts.
     let variable =
         spec::variables(config, image).filter(|(name, _)| *name == "NVIDIA_VISIBLE_DEVICES").last();
-    let ids = list(variable.map_or("", |(_, value)| value)).filter(|id| !matches!(*id, "none" | "void"));
-    ids.map(|id| if is_nvidia_device(id) { id.to_owned() } else { format!("nvidia.com/gpu={id}") }).collect()
+    let Some((_, ids)) = variable else { return Vec::new() };
+
+    let mut names = Vec::new();
+    for id in split_list(ids) {
+        match id {
+            "none" | "void" => {}
+            _ if is_nvidia_device(id) => names.push(id.to_owned()),
+            _ => names.push(format!("nvidia.com/gpu={id}")),
+        }
+    }
+    names
 }
 
 fn is_nvidia_device(name: &str) -> bool {
     name.split_once('/').is_some_and(|(vendor, _)| vendor == "nvidia.com" || vendor.ends_with(".nvidia.com"))
 }
 
-fn list(value: &str) -> impl Iterator<Item = &str> {
+fn split_list(value: &str) -> impl Iterator<Item = &str> {
     value.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 

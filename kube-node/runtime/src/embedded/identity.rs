@@ -11,8 +11,20 @@ use super::image_file;
 pub(super) struct ResolvedContainerUser {
     pub(super) uid: u32,
     pub(super) gid: u32,
+    /// The supplementary groups, sorted. They include `gid`.
     pub(super) groups: Vec<u32>,
     pub(super) home: String,
+}
+
+/// A user or group that a container cannot run as.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum IdentityError {
+    #[error("{0} is not a user or group id")]
+    InvalidId(i64),
+    #[error("unable to find user {0}: no matching entries in passwd file")]
+    UnknownUser(String),
+    #[error("unable to find group {0}: no matching entries in group file")]
+    UnknownGroup(String),
 }
 
 /// Resolves a container's UID, GID, groups and home directory from the security context and the image's user
@@ -21,24 +33,30 @@ pub(super) fn resolve(
     security: &ContainerSecurity,
     image_user: &str,
     layers: &[PathBuf],
-) -> Result<ResolvedContainerUser, String> {
-    let [passwd, group] = ["/etc/passwd", "/etc/group"]
-        .map(|file| image_file::read(layers, Path::new(file)).unwrap_or_default());
-    let (user, image_group) = match (security.run_as_user, &security.run_as_username) {
-        (Some(uid), _) => (uid.to_string(), None),
-        (None, Some(name)) => (name.clone(), None),
-        (None, None) => match image_user.split_once(':') {
-            Some((user, group)) => (user.to_owned(), Some(group)),
-            None => (image_user.to_owned(), None),
-        },
+) -> Result<ResolvedContainerUser, IdentityError> {
+    // An image need not have these files. Numeric IDs work without them.
+    let passwd_file = image_file::read(layers, Path::new("/etc/passwd")).unwrap_or_default();
+    let group_file = image_file::read(layers, Path::new("/etc/group")).unwrap_or_default();
+
+    // The image's group applies only together with the image's user.
+    let (user, image_group) = if let Some(uid) = security.run_as_user {
+        (uid.to_string(), None)
+    } else if let Some(name) = &security.run_as_username {
+        (name.clone(), None)
+    } else if let Some((user, group)) = image_user.split_once(':') {
+        (user.to_owned(), Some(group))
+    } else {
+        (image_user.to_owned(), None)
     };
-    let entry = find_user(&passwd, &user)?;
+
+    let entry = find_user(&passwd_file, &user)?;
     let gid = match (security.run_as_group, image_group) {
         (Some(gid), _) => checked_id(gid)?,
-        (None, Some(name)) => find_group(&group, name)?,
+        (None, Some(name)) => find_group(&group_file, name)?,
         (None, None) => entry.gid,
     };
-    let mut groups = if security.strict_groups { Vec::new() } else { memberships(&group, &entry.name) };
+
+    let mut groups = if security.strict_groups { Vec::new() } else { memberships(&group_file, entry.name) };
     // Add the primary GID to the supplementary groups. Otherwise a setgid binary could drop the group and
     // bypass permissions that deny it access (CVE-2023-25173).
     groups.push(gid);
@@ -47,55 +65,95 @@ pub(super) fn resolve(
     }
     groups.sort_unstable();
     groups.dedup();
-    Ok(ResolvedContainerUser { uid: entry.uid, gid, groups, home: entry.home })
+
+    Ok(ResolvedContainerUser { uid: entry.uid, gid, groups, home: entry.home.to_owned() })
 }
 
-struct PasswdEntry {
-    name: String,
+/// A line of `/etc/passwd`.
+struct PasswdEntry<'a> {
+    name: &'a str,
     uid: u32,
     gid: u32,
-    home: String,
+    home: &'a str,
 }
 
-fn checked_id(value: i64) -> Result<u32, String> {
-    u32::try_from(value).map_err(|_| format!("{value} is not a user or group id"))
-}
-
-fn find_user(passwd: &str, user: &str) -> Result<PasswdEntry, String> {
-    let uid: Option<u32> = if user.is_empty() { Some(0) } else { user.parse().ok() };
-    let entry = passwd.lines().find_map(|line| {
+impl<'a> PasswdEntry<'a> {
+    /// Parses `NAME:PASSWORD:UID:GID[:COMMENT:HOME:SHELL]`.
+    fn parse(line: &'a str) -> Option<Self> {
         let mut fields = line.split(':');
-        let (name, _, id, gid) =
-            (fields.next()?, fields.next()?, fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-        let matches = uid.map_or(name == user, |uid| uid == id);
-        let home = fields.nth(1).filter(|home| !home.is_empty()).unwrap_or("/");
-        matches.then(|| PasswdEntry { name: name.to_owned(), uid: id, gid, home: home.to_owned() })
-    });
-    match (entry, uid) {
-        (Some(entry), _) => Ok(entry),
-        (None, Some(uid)) => Ok(PasswdEntry { name: String::new(), uid, gid: 0, home: "/".to_owned() }),
-        (None, None) => Err(format!("unable to find user {user}: no matching entries in passwd file")),
+        let name = fields.next()?;
+        let _password = fields.next()?;
+        let uid = fields.next()?.parse().ok()?;
+        let gid = fields.next()?.parse().ok()?;
+        let _comment = fields.next();
+        let home = fields.next().filter(|home| !home.is_empty()).unwrap_or("/");
+        Some(Self { name, uid, gid, home })
     }
 }
 
-fn find_group(group: &str, name: &str) -> Result<u32, String> {
+/// A line of `/etc/group`.
+struct GroupEntry<'a> {
+    gid: u32,
+    /// The names of the members, separated by commas.
+    members: &'a str,
+}
+
+impl<'a> GroupEntry<'a> {
+    /// Parses `NAME:PASSWORD:GID[:MEMBERS]`.
+    fn parse(line: &'a str) -> Option<Self> {
+        let mut fields = line.split(':').skip(2);
+        let gid = fields.next()?.parse().ok()?;
+        let members = fields.next().unwrap_or_default();
+        Some(Self { gid, members })
+    }
+}
+
+fn checked_id(value: i64) -> Result<u32, IdentityError> {
+    u32::try_from(value).map_err(|_| IdentityError::InvalidId(value))
+}
+
+/// Looks up a user by name or UID. An empty name means root, and a UID needs no entry.
+fn find_user<'a>(passwd_file: &'a str, user: &str) -> Result<PasswdEntry<'a>, IdentityError> {
+    let mut entries = passwd_file.lines().filter_map(PasswdEntry::parse);
+    let uid: Option<u32> = if user.is_empty() { Some(0) } else { user.parse().ok() };
+    match uid {
+        Some(uid) => {
+            let entry = entries.find(|entry| entry.uid == uid);
+            Ok(entry.unwrap_or(PasswdEntry { name: "", uid, gid: 0, home: "/" }))
+        }
+        None => {
+            let entry = entries.find(|entry| entry.name == user);
+            entry.ok_or_else(|| IdentityError::UnknownUser(user.to_owned()))
+        }
+    }
+}
+
+/// Returns the GID of a group that is given by name or GID.
+fn find_group(group_file: &str, name: &str) -> Result<u32, IdentityError> {
     if let Ok(gid) = name.parse() {
         return Ok(gid);
     }
-    let found = group
-        .lines()
-        .find(|line| line.split(':').next() == Some(name))
-        .and_then(|line| line.split(':').nth(2)?.parse().ok());
-    found.ok_or_else(|| format!("unable to find group {name}: no matching entries in group file"))
+
+    let line = group_file.lines().find(|line| line.split(':').next() == Some(name));
+    match line.and_then(GroupEntry::parse) {
+        Some(entry) => Ok(entry.gid),
+        None => Err(IdentityError::UnknownGroup(name.to_owned())),
+    }
 }
 
-fn memberships(group: &str, user: &str) -> Vec<u32> {
-    let member = |line: &str| {
-        let mut fields = line.split(':').skip(2);
-        let gid = fields.next()?.parse().ok()?;
-        fields.next()?.split(',').any(|name| name == user && !name.is_empty()).then_some(gid)
-    };
-    group.lines().filter_map(member).collect()
+/// Returns the groups that list `user` as a member.
+fn memberships(group_file: &str, user: &str) -> Vec<u32> {
+    // A UID without an entry has no name, which would match every group without members.
+    if user.is_empty() {
+        return Vec::new();
+    }
+
+    group_file
+        .lines()
+        .filter_map(GroupEntry::parse)
+        .filter(|entry| entry.members.split(',').any(|member| member == user))
+        .map(|entry| entry.gid)
+        .collect()
 }
 
 #[cfg(test)]
@@ -105,7 +163,7 @@ mod tests {
     const PASSWD: &str = "root:x:0:0:root:/root:/bin/sh\nweb:x:33:34:web:/srv:/bin/false\n";
     const GROUP: &str = "root:x:0:\nweb:x:34:\nlogs:x:50:web,other\n";
 
-    fn check(security: ContainerSecurity, image_user: &str) -> Result<ResolvedContainerUser, String> {
+    fn check(security: ContainerSecurity, image_user: &str) -> Result<ResolvedContainerUser, IdentityError> {
         let layer = tempfile::tempdir().unwrap();
         std::fs::create_dir(layer.path().join("etc")).unwrap();
         std::fs::write(layer.path().join("etc/passwd"), PASSWD).unwrap();

@@ -1,6 +1,6 @@
 //! Reads a file of an image from its layers, without mounting them.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -12,37 +12,72 @@ const MAX_SYMLINKS: usize = 40;
 /// Reads a regular file as a container would see it. `layers` are the image's layer directories, topmost
 /// first. Symlinks are resolved here, because the kernel would follow them out of the image.
 pub(super) fn read(layers: &[PathBuf], file: &Path) -> Option<String> {
-    let components = |path: &Path| path.iter().rev().map(OsString::from).collect::<Vec<_>>();
-    // For each directory from the root down to the current one, its copies in the layers.
-    let mut dirs = vec![layers.to_vec()];
-    let mut rest = components(file);
+    // For each directory below the root, down to the current one, its copies in the layers.
+    let mut dirs: Vec<Vec<PathBuf>> = Vec::new();
+    // The components that are still to be resolved, the next one last.
+    let mut remaining = reversed_components(file);
     let mut symlinks = 0;
-    while let Some(name) = rest.pop() {
-        match name.as_encoded_bytes() {
-            b"/" => dirs.truncate(1),
-            b".." => dirs.truncate((dirs.len() - 1).max(1)),
-            b"." => {}
-            _ => {
-                let paths = dirs.last()?.iter().map(|dir| dir.join(&name));
-                let copies: Vec<_> =
-                    paths.filter_map(|path| Some((path.symlink_metadata().ok()?, path))).collect();
-                let (meta, path) = copies.first()?;
-                if meta.is_symlink() && symlinks < MAX_SYMLINKS {
+
+    while let Some(name) = remaining.pop() {
+        if name == "/" {
+            dirs.clear();
+        } else if name == ".." {
+            // At the root there is nothing to pop, so the path cannot leave the image.
+            dirs.pop();
+        } else if name != "." {
+            let parent = dirs.last().map_or(layers, Vec::as_slice);
+            match lookup(parent, &name)? {
+                Entry::Directory(copies) => dirs.push(copies),
+                Entry::Symlink(target) if symlinks < MAX_SYMLINKS => {
                     symlinks += 1;
-                    rest.extend(components(&path.read_link().ok()?));
-                } else if meta.is_dir() {
-                    dirs.push(
-                        copies.into_iter().map_while(|(meta, path)| meta.is_dir().then_some(path)).collect(),
-                    );
-                } else {
-                    let is_readable = rest.is_empty() && meta.is_file() && meta.len() < MAX_FILE_BYTES;
-                    let bytes = is_readable.then(|| fs::read(path).ok())??;
-                    return Some(String::from_utf8_lossy_owned(bytes));
+                    remaining.extend(reversed_components(&target));
                 }
+                Entry::File { path, size } if remaining.is_empty() && size < MAX_FILE_BYTES => {
+                    return fs::read(path).ok().map(String::from_utf8_lossy_owned);
+                }
+                Entry::Symlink(_) | Entry::File { .. } => return None,
             }
         }
     }
     None
+}
+
+/// A directory entry as overlayfs would show it.
+enum Entry {
+    /// A directory, with its copies in the layers, topmost first.
+    Directory(Vec<PathBuf>),
+    /// A symlink, with its target.
+    Symlink(PathBuf),
+    /// A regular file, with its path on the host.
+    File { path: PathBuf, size: u64 },
+}
+
+/// Looks up `name` in the copies of a directory. Returns `None` if it is missing, a whiteout or a special file.
+fn lookup(parent_copies: &[PathBuf], name: &OsStr) -> Option<Entry> {
+    let mut copies = Vec::new();
+    for parent in parent_copies {
+        let path = parent.join(name);
+        let Ok(metadata) = path.symlink_metadata() else { continue };
+        if metadata.is_dir() {
+            copies.push(path);
+            continue;
+        }
+
+        // Anything else hides the layers below it, and is itself hidden by a directory above it.
+        if !copies.is_empty() {
+            break;
+        }
+        if metadata.is_symlink() {
+            return path.read_link().ok().map(Entry::Symlink);
+        }
+        return if metadata.is_file() { Some(Entry::File { path, size: metadata.len() }) } else { None };
+    }
+
+    if copies.is_empty() { None } else { Some(Entry::Directory(copies)) }
+}
+
+fn reversed_components(path: &Path) -> Vec<OsString> {
+    path.iter().rev().map(OsString::from).collect()
 }
 
 #[cfg(test)]

@@ -17,6 +17,9 @@
 //! | `record` | on-disk state of sandboxes and containers |
 //! | `runtime` | startup, adoption of running pods, and the `Runtime` implementation |
 //! | `sandbox`, `container` | sandbox and container lifecycle |
+//! | `netns_link` | a pod's network namespace under a path that network plugins can see |
+//! | `signal` | the names of stop signals |
+//! | `unprivileged` | changes to the OCI runtime spec on a rootless node |
 //! | `watch` | events from shims |
 //! | `streams`, `session`, `pod_socket`, `stdin_pipe` | exec, attach and port-forward streams |
 //! | `metrics` | resource usage |
@@ -50,6 +53,7 @@ mod runtime;
 mod sandbox;
 mod seccomp;
 mod session;
+mod signal;
 mod spec;
 mod stdin_pipe;
 mod streams;

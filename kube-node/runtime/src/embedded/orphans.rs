@@ -2,32 +2,41 @@
 //! they are identified by their directory names, cgroups and shims, and stopped, so that they never run
 //! alongside the kubelet's replacements.
 
-use kube_node_seam::SandboxConfig;
-use kube_node_seam::{Error, Result};
+use std::io;
+
+use kube_node_seam::{Error, Result, SandboxConfig};
 
 use super::data_dir::moved_file;
 use super::record::{ContainerRecord, SandboxRecord};
-use super::runtime::{EmbeddedRuntime, EmbeddedRuntimeInner};
+use super::runtime::{EmbeddedRuntime, EmbeddedRuntimeInner, EmbeddedRuntimeState, SandboxHandle};
+use crate::shim::ShimClient;
 
 impl EmbeddedRuntimeInner {
     /// Loads the state files of all sandboxes and containers. A missing or corrupt file is replaced by a
     /// placeholder with just enough data for cleanup.
-    pub(super) fn load_records(&self) -> Result<(Vec<SandboxRecord>, Vec<ContainerRecord>)> {
-        let failed = || Error::io(format!("read the records in {}", self.layout.data.display()));
-        let mut sandboxes = Vec::new();
-        let mut containers = Vec::new();
-        for (id, record) in self.layout.load_sandboxes().map_err(failed())? {
+    pub(super) fn load_state(&self) -> Result<EmbeddedRuntimeState> {
+        self.read_records().map_err(Error::io(format!("read the records in {}", self.layout.data.display())))
+    }
+
+    fn read_records(&self) -> io::Result<EmbeddedRuntimeState> {
+        let mut state = EmbeddedRuntimeState::default();
+        for (id, record) in self.layout.load_sandboxes()? {
             let sandbox = record.unwrap_or_else(|| self.placeholder_sandbox(&id));
-            for (id, record) in self.layout.load_containers(&sandbox.id).map_err(failed())? {
-                let mut record = record.unwrap_or_else(|| self.placeholder_container(&id, &sandbox));
-                if let Some(log_path) = moved_file(&self.layout.sandbox(&sandbox.id), &record.log_path) {
-                    record.log_path = log_path;
+            let dir = self.layout.sandbox(&sandbox.id);
+
+            for (id, record) in self.layout.load_containers(&sandbox.id)? {
+                let mut container = record.unwrap_or_else(|| self.placeholder_container(&id, &sandbox));
+                // The log file may have moved together with the data directory.
+                if let Some(log_path) = moved_file(&dir, &container.log_path) {
+                    container.log_path = log_path;
                 }
-                containers.push(record);
+                state.containers.insert(container.id.clone(), container);
             }
-            sandboxes.push(sandbox);
+
+            let shim = ShimClient::new(&dir);
+            state.sandboxes.insert(sandbox.id.clone(), SandboxHandle { record: sandbox, shim });
         }
-        Ok((sandboxes, containers))
+        Ok(state)
     }
 
     fn placeholder_sandbox(&self, id: &str) -> SandboxRecord {
@@ -45,12 +54,16 @@ impl EmbeddedRuntimeInner {
             lost: true,
             netns_link: None,
         };
+
         // The shim's cgroup is a child of the pod's cgroup, and their names contain the sandbox ID and the pod UID.
         let shim_suffix = record.shim_cgroup();
-        let found = self.hierarchies.find(shim_suffix.trim_start_matches('/')).unwrap_or_default();
-        record.cgroup = found.strip_suffix(&shim_suffix).unwrap_or_default().to_owned();
-        let pod = record.cgroup.rsplit('/').next().and_then(|name| name.strip_prefix("pod"));
-        record.config.pod.uid = pod.unwrap_or_default().to_owned();
+        if let Some(shim_cgroup) = self.hierarchies.find(shim_suffix.trim_start_matches('/'))
+            && let Some(pod_cgroup) = shim_cgroup.strip_suffix(&shim_suffix)
+        {
+            let name = pod_cgroup.rsplit('/').next().unwrap_or_default();
+            record.config.pod.uid = name.strip_prefix("pod").unwrap_or_default().to_owned();
+            record.cgroup = pod_cgroup.to_owned();
+        }
         record
     }
 
@@ -60,29 +73,32 @@ impl EmbeddedRuntimeInner {
         record.lost = true;
         record
     }
+
+    fn lost_sandboxes(&self) -> Vec<String> {
+        let state = self.state.lock();
+        let lost = state.sandboxes.values().filter(|sandbox| sandbox.record.lost);
+        lost.map(|sandbox| sandbox.record.id.clone()).collect()
+    }
+
+    fn lost_containers(&self) -> Vec<String> {
+        let state = self.state.lock();
+        let lost = state.containers.values().filter(|container| container.lost);
+        lost.map(|container| container.id.clone()).collect()
+    }
 }
 
 impl EmbeddedRuntime {
     /// Stops and removes all orphaned sandboxes and containers. Any that cannot be stopped stay listed, so
     /// that the kubelet sees them.
     pub(super) async fn remove_orphans(&self) {
-        let (sandboxes, containers): (Vec<String>, Vec<String>) = {
-            let state = self.inner.state.lock();
-            let sandboxes = state.sandboxes.values().filter(|sandbox| sandbox.record.lost);
-            let containers = state.containers.values().filter(|container| container.lost);
-            (
-                sandboxes.map(|sandbox| sandbox.record.id.clone()).collect(),
-                containers.map(|container| container.id.clone()).collect(),
-            )
-        };
-        for id in sandboxes {
+        for id in self.inner.lost_sandboxes() {
             if let Err(error) = self.delete_sandbox(&id).await {
-                tracing::error!(sandbox = id, %error, "failed to stop a sandbox without a state record");
+                tracing::error!(sandbox = id, %error, "failed to stop a sandbox without a state record, which stays listed");
             }
         }
-        for id in containers {
+        for id in self.inner.lost_containers() {
             if let Err(error) = self.delete_container(&id).await {
-                tracing::error!(container = id, %error, "failed to stop a container without a state record");
+                tracing::error!(container = id, %error, "failed to stop a container without a state record, which stays listed");
             }
         }
     }

@@ -24,9 +24,13 @@ impl PodSocket {
         Ok(Self { socket: TcpStream::from_std(socket)?, shim })
     }
 
-    /// Makes no system call while the shim runs, because it sends nothing.
+    /// Returns whether the connection to the shim has closed. The shim sends nothing on it, so this makes no
+    /// system call while the shim runs.
     fn has_shim_exited(&self) -> bool {
-        !self.shim.socket().try_read(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        match self.shim.socket().try_read(&mut [0]) {
+            Ok(_) => true,
+            Err(error) => error.kind() != io::ErrorKind::WouldBlock,
+        }
     }
 }
 
@@ -36,13 +40,19 @@ impl AsyncRead for PodSocket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // A reset reads as the end, because kubectl would close all its connections on an error.
-        while Pin::new(&mut self.socket).poll_read(cx, buffer).is_pending() {
-            if ready!(self.shim.socket().poll_read_ready(cx)).is_err() || self.has_shim_exited() {
-                break;
+        loop {
+            // A reset reads as the end, because kubectl would close all its connections on an error.
+            let read = Pin::new(&mut self.socket).poll_read(cx, buffer);
+            if read.is_ready() {
+                return Poll::Ready(Ok(()));
+            }
+
+            // Wake up for the shim's exit too, which also reads as the end.
+            let shim_readiness = ready!(self.shim.socket().poll_read_ready(cx));
+            if shim_readiness.is_err() || self.has_shim_exited() {
+                return Poll::Ready(Ok(()));
             }
         }
-        Poll::Ready(Ok(()))
     }
 }
 

@@ -24,9 +24,16 @@ use crate::shim::{Exit, ShimStatus};
 const SANDBOX_FILE: &str = "sandbox.json";
 const CONTAINER_FILE: &str = "container.json";
 
+/// The length of a sandbox or container ID.
+const ID_DIGITS: usize = 64;
+/// The exit code of a process that was killed by SIGKILL: 128 plus the signal's number.
+const SIGKILL_EXIT_CODE: i32 = 137;
+/// The exit code that is reported if the real one is unknown.
+const UNKNOWN_EXIT_CODE: i32 = 255;
+
 /// Returns whether a file name is a generated sandbox or container ID.
 pub(super) fn is_id(name: &str) -> bool {
-    is_hex(name, 64)
+    is_hex(name, ID_DIGITS)
 }
 
 /// The persisted state of a pod sandbox.
@@ -111,11 +118,24 @@ pub(super) struct ContainerTermination {
     pub(super) message: String,
 }
 
+impl ContainerTermination {
+    /// Returns the exit status for a container whose exit was not observed.
+    pub(super) fn unobserved(at: Timestamp) -> Self {
+        Self {
+            code: UNKNOWN_EXIT_CODE,
+            at,
+            reason: ContainerReason::Error,
+            message: "the pod's supervisor is gone".to_owned(),
+        }
+    }
+}
+
 impl From<Exit> for ContainerTermination {
     fn from(exit: Exit) -> Self {
+        // `oom` is set for any process of the container, so it explains only an exit by SIGKILL.
         let reason = match exit.code {
             0 => ContainerReason::Completed,
-            137 if exit.oom => ContainerReason::OomKilled,
+            SIGKILL_EXIT_CODE if exit.oom => ContainerReason::OomKilled,
             _ => ContainerReason::Error,
         };
         Self { code: exit.code, at: exit.at, reason, message: String::new() }
@@ -142,15 +162,18 @@ impl ContainerRecord {
         }
     }
 
-    /// Returns a copy for `crictl inspect`, without an environment and command that take much memory. The bundle has them.
+    /// Returns a copy without the environment and the command, if they take much memory. The container starts
+    /// from its bundle, so the record needs them only for `crictl inspect`.
     pub(super) fn without_large_command_line(&self) -> Self {
         const MAX_BYTES: usize = 8 << 10;
 
         let config = &self.config;
         let variables = config.envs.iter().flat_map(|(name, value)| [name, value]);
         let strings = variables.chain(&config.command).chain(&config.args);
+        let bytes: usize = strings.map(|text| text.len() + size_of::<String>()).sum();
+
         let mut record = self.clone();
-        if strings.map(|text| text.len() + size_of::<String>()).sum::<usize>() > MAX_BYTES {
+        if bytes > MAX_BYTES {
             record.config.envs = Vec::new();
             record.config.command = Vec::new();
             record.config.args = Vec::new();
@@ -278,9 +301,11 @@ impl DataDirLayout {
 
     fn load<T: DeserializeOwned>(&self, dir: &Path, file: &str) -> io::Result<Vec<(String, Option<T>)>> {
         let entries = match fs::read_dir(dir) {
+            Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries?,
+            Err(error) => return Err(error),
         };
+
         let mut records = Vec::new();
         for entry in entries {
             let entry = entry?;
@@ -300,19 +325,28 @@ impl DataDirLayout {
     /// is moved aside and treated as missing.
     fn read<T: DeserializeOwned>(&self, id: &str, path: &Path) -> io::Result<Option<T>> {
         let text = match fs::read(path) {
+            Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            text => text?,
+            Err(error) => return Err(error),
         };
-        let error = match serde_json::from_slice(&text) {
-            Ok(record) => return Ok(Some(record)),
-            Err(error) => error,
-        };
+
+        match serde_json::from_slice(&text) {
+            Ok(record) => Ok(Some(record)),
+            Err(error) => {
+                let aside = self.move_aside(id, path)?;
+                tracing::error!(path = %path.display(), aside = %aside.display(), %error, "moved a corrupt state record aside");
+                Ok(None)
+            }
+        }
+    }
+
+    /// Moves a state file to `damaged/`, where it outlives its sandbox or container. Returns its new path.
+    fn move_aside(&self, id: &str, path: &Path) -> io::Result<PathBuf> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let aside = self.damaged_dir().join(format!("{id}.{name}"));
         create_private_dir(&self.damaged_dir())?;
         fs::rename(path, &aside)?;
-        tracing::error!(path = %path.display(), aside = %aside.display(), %error, "moved a corrupt state record aside");
-        Ok(None)
+        Ok(aside)
     }
 }
 

@@ -1,20 +1,20 @@
 //! Opens the embedded runtime, adopts running pods, and implements the `Runtime` trait.
 
-use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
 use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::{kernel, user_namespace};
 use kube_node_seam::{
-    CgroupDriver, ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState,
-    ContainerStatus, ContainerUser, ImageRef, ImageService, ImageStatus, ImageUsage, RegistryAuth, Resources,
-    Runtime, RuntimeCapabilities, RuntimeEvent, RuntimeEventKind, RuntimeInfo, RuntimeMetrics, RuntimeResize,
+    CgroupDriver, ContainerConfig, ContainerFilter, ContainerId, ContainerState, ContainerStatus,
+    ContainerUser, ImageRef, ImageService, ImageStatus, ImageUsage, RegistryAuth, Resources, Runtime,
+    RuntimeCapabilities, RuntimeEvent, RuntimeEventKind, RuntimeInfo, RuntimeMetrics, RuntimeResize,
     RuntimeStreams, SandboxConfig, SandboxFilter, SandboxId, SandboxStatus,
 };
 use kube_node_seam::{Error, Result};
@@ -30,6 +30,10 @@ use crate::shim::{ShimClient, ShimLauncher};
 
 /// The number of events a slow subscriber may lag behind before it is told to relist.
 const EVENT_BACKLOG: usize = 1024;
+/// The number of shims that are contacted at once at startup.
+const CONCURRENT_ADOPTIONS: usize = 16;
+/// The number of locks over which the writes of state files are spread.
+const SAVE_LOCK_STRIPES: usize = 16;
 
 /// A sandbox's record and the client for its shim.
 #[derive(Clone, Debug)]
@@ -63,13 +67,14 @@ pub(super) struct EmbeddedRuntimeInner {
     pub(super) images: ImageStore,
     pub(super) hierarchies: CgroupHierarchies,
     pub(super) launcher: ShimLauncher,
+    /// This process's capability bounding set, which limits what containers can get.
     pub(super) own_capabilities: u64,
     /// Whether AppArmor profiles can be applied to containers.
     pub(super) apparmor: bool,
     pub(super) state: Mutex<EmbeddedRuntimeState>,
     /// Striped locks held while a sandbox's or container's state file is saved. They keep writes in the order
     /// of the changes, without a slow disk blocking readers.
-    save_locks: [Mutex<()>; 16],
+    save_locks: [Mutex<()>; SAVE_LOCK_STRIPES],
     events: broadcast::Sender<RuntimeEvent>,
     /// Notifies waiters whenever a container or sandbox changes.
     changed: watch::Sender<()>,
@@ -124,20 +129,15 @@ impl EmbeddedRuntime {
         self.inner.images.import(path).await
     }
 
+    /// Loads the records from disk, and reconnects to the shims that are still running.
     async fn adopt(&self) -> Result<()> {
-        let (sandboxes, containers) = self.inner.load_records()?;
-        {
-            let mut state = self.inner.state.lock();
-            for container in containers {
-                state.containers.insert(container.id.clone(), container);
-            }
-            for record in sandboxes {
-                let shim = ShimClient::new(&self.inner.layout.sandbox(&record.id));
-                state.sandboxes.insert(record.id.clone(), SandboxHandle { record, shim });
-            }
-        }
-        let ids: Vec<String> = self.inner.state.lock().sandboxes.keys().cloned().collect();
-        stream::iter(ids).for_each_concurrent(16, |id| async move { self.adopt_sandbox(&id).await }).await;
+        let state = self.inner.load_state()?;
+        let ids: Vec<String> = state.sandboxes.keys().cloned().collect();
+        *self.inner.state.lock() = state;
+
+        stream::iter(ids)
+            .for_each_concurrent(CONCURRENT_ADOPTIONS, |id| async move { self.adopt_sandbox(&id).await })
+            .await;
         self.remove_orphans().await;
         Ok(())
     }
@@ -186,30 +186,35 @@ impl EmbeddedRuntimeInner {
         self.layout.save_container(&record).map_err(Error::io(format!("save container {id}")))
     }
 
-    fn lock_record(&self, id: &str) -> Option<MutexGuard<'_, ()>> {
-        let sum: usize = id.bytes().map(usize::from).sum();
-        self.save_locks.get(sum % self.save_locks.len()).map(Mutex::lock)
+    fn lock_record(&self, id: &str) -> MutexGuard<'_, ()> {
+        // IDs are random, so the sum of their bytes is good enough as a hash.
+        let hash: usize = id.bytes().map(usize::from).sum();
+        self.save_locks[hash % SAVE_LOCK_STRIPES].lock()
     }
 
     /// Records a container's exit status. Only the first report counts.
     pub(super) fn record_exit(&self, id: &str, end: ContainerTermination) {
-        let mut first = false;
+        let mut is_first_report = false;
         let saved = self.update_container(id, |container| {
-            first = container.end.is_none();
-            container.end.get_or_insert(end);
+            if container.end.is_none() {
+                container.end = Some(end);
+                is_first_report = true;
+            }
         });
         if let Err(error) = saved {
-            tracing::warn!(container = id, %error, "failed to save the exit status");
+            tracing::warn!(container = id, %error, "failed to save the exit status, so a restart may lose it");
         }
-        if first && let Ok(container) = self.container(id) {
+
+        if is_first_report && let Ok(container) = self.container(id) {
             self.publish(&container.pod_uid, RuntimeEventKind::ContainerExited(ContainerId(id.to_owned())));
         }
     }
 
+    /// Sends an event to the subscribers, and wakes the callers of [`wait_for_exit`](Self::wait_for_exit).
     pub(super) fn publish(&self, pod_uid: &str, kind: RuntimeEventKind) {
         self.changed.send_replace(());
         // Ignore a failure to send the runtime event, which only means that there are no subscribers.
-        let _ignored = self.events.send(RuntimeEvent { pod_uid: pod_uid.to_owned(), kind });
+        let _ = self.events.send(RuntimeEvent { pod_uid: pod_uid.to_owned(), kind });
     }
 
     /// Waits up to `timeout` for the container to stop running, and returns whether it did.
@@ -308,9 +313,11 @@ impl Runtime for EmbeddedRuntime {
     }
 
     fn events(&self) -> BoxStream<'static, RuntimeEvent> {
-        let lagged = || RuntimeEvent { pod_uid: String::new(), kind: RuntimeEventKind::Lagged };
+        // The only error is that the subscriber has missed events.
         BroadcastStream::new(self.inner.events.subscribe())
-            .map(move |event| event.unwrap_or_else(|_| lagged()))
+            .map(|event| {
+                event.unwrap_or(RuntimeEvent { pod_uid: String::new(), kind: RuntimeEventKind::Lagged })
+            })
             .boxed()
     }
 
@@ -367,16 +374,6 @@ impl RuntimeResize for EmbeddedRuntime {
 
     async fn container_resources(&self, id: &ContainerId) -> Result<Option<Resources>> {
         Ok(Some(self.inner.container(&id.0)?.config.linux.resources))
-    }
-}
-
-/// Returns the exit status for a container whose exit was not observed.
-pub(super) fn unknown_exit(at: jiff::Timestamp) -> ContainerTermination {
-    ContainerTermination {
-        code: 255,
-        at,
-        reason: ContainerReason::Error,
-        message: "the pod's supervisor is gone".to_owned(),
     }
 }
 

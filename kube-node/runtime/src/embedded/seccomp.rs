@@ -8,7 +8,9 @@ use kube_node_host::kernel::KernelVersion;
 use kube_node_host::oci::{Seccomp, SeccompAction, SeccompArg, Syscall};
 use kube_node_seam::SecurityProfile;
 use kube_shared_base::bounded;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
+
+use crate::image::nullable;
 
 /// The `RuntimeDefault` profile. As in other runtimes, it allows all syscalls that ordinary programs need.
 const DEFAULT_PROFILE: &str = include_str!("seccomp/default.json");
@@ -76,72 +78,114 @@ struct RuleConditions {
     min_kernel: Option<String>,
 }
 
-/// Deserializes `null` as the default value, because profile generators write `null` for an empty list.
-fn nullable<'de, T: Deserialize<'de> + Default, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
-    Option::deserialize(from).map(Option::unwrap_or_default)
+/// A seccomp profile that cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot load seccomp profile {name:?}: {source}")]
+pub(super) struct SeccompError {
+    name: String,
+    source: ProfileError,
 }
 
-/// Builds the seccomp filter for a container with the given capabilities (`CAP_…`). The error message is
-/// user-facing.
-pub(super) fn filter(profile: &SecurityProfile, capabilities: &[String]) -> Result<Option<Seccomp>, String> {
-    let (text, name) = match profile {
+#[derive(Debug, thiserror::Error)]
+enum ProfileError {
+    #[error(transparent)]
+    Read(#[from] std::io::Error),
+    #[error(transparent)]
+    Parse(#[from] serde_json::Error),
+    #[error("{text:?} is not a kernel version")]
+    KernelVersion { text: String },
+}
+
+/// Builds the seccomp filter for a container with the given capabilities (`CAP_…`).
+pub(super) fn filter(
+    profile: &SecurityProfile,
+    capabilities: &[String],
+) -> Result<Option<Seccomp>, SeccompError> {
+    let (name, result) = match profile {
         SecurityProfile::Unconfined => return Ok(None),
-        SecurityProfile::RuntimeDefault => (DEFAULT_PROFILE.to_owned(), "the runtime's default"),
-        SecurityProfile::Localhost(path) => (read_profile(Path::new(path))?, path.as_str()),
+        SecurityProfile::RuntimeDefault => {
+            ("the runtime's default", from_json(DEFAULT_PROFILE, capabilities))
+        }
+        SecurityProfile::Localhost(path) => (path.as_str(), from_file(Path::new(path), capabilities)),
     };
-    let failed = |error: &dyn std::fmt::Display| format!("cannot load seccomp profile {name:?}: {error}");
-    let profile: SeccompProfile = serde_json::from_str(&text).map_err(|error| failed(&error))?;
-    profile.resolve(capabilities, KernelVersion::running()).map(Some).map_err(|error| failed(&error))
+    let filter = result.map_err(|source| SeccompError { name: name.to_owned(), source })?;
+    Ok(Some(filter))
 }
 
-fn read_profile(path: &Path) -> Result<String, String> {
-    let failed = |error: &dyn std::fmt::Display| format!("cannot load seccomp profile {path:?}: {error}");
-    let bytes = bounded::read_regular(path, MAX_PROFILE_BYTES).map_err(|error| failed(&error))?;
-    kube_shared_base::text::decode(bytes).map_err(|error| failed(&error))
+fn from_file(path: &Path, capabilities: &[String]) -> Result<Seccomp, ProfileError> {
+    let bytes = bounded::read_regular(path, MAX_PROFILE_BYTES)?;
+    let json = kube_shared_base::text::decode(bytes)?;
+    from_json(&json, capabilities)
+}
+
+fn from_json(json: &str, capabilities: &[String]) -> Result<Seccomp, ProfileError> {
+    let profile: SeccompProfile = serde_json::from_str(json)?;
+    profile.resolve(capabilities, KernelVersion::running())
 }
 
 impl SeccompProfile {
-    fn resolve(self, capabilities: &[String], kernel: KernelVersion) -> Result<Seccomp, String> {
+    /// Converts the profile to an OCI filter, with only the rules whose conditions hold.
+    fn resolve(self, capabilities: &[String], kernel: KernelVersion) -> Result<Seccomp, ProfileError> {
         let mut syscalls = Vec::new();
         for rule in self.syscalls {
-            if !rule.applies(capabilities, kernel)? {
+            let is_included = rule.includes.all_hold(capabilities, kernel)?;
+            let is_excluded = rule.excludes.any_holds(capabilities, kernel)?;
+            if !is_included || is_excluded {
                 continue;
             }
+
             let SyscallRule { mut names, name, action, errno_ret, args, .. } = rule;
-            names.extend((!name.is_empty()).then_some(name));
+            if !name.is_empty() {
+                names.push(name);
+            }
             syscalls.push(Syscall { names, action, errno_ret, args });
         }
-        let mapped = self.arch_map.into_iter();
-        let mapped = mapped.flat_map(|entry| entry.sub_architectures.into_iter().chain([entry.architecture]));
+
+        let mut architectures = self.architectures;
+        for entry in self.arch_map {
+            architectures.extend(entry.sub_architectures);
+            architectures.push(entry.architecture);
+        }
+
         Ok(Seccomp {
             default_action: self.default_action,
             default_errno_ret: self.default_errno_ret,
-            architectures: self.architectures.into_iter().chain(mapped).collect(),
+            architectures,
             flags: self.flags,
             syscalls,
         })
     }
 }
 
-impl SyscallRule {
-    fn applies(&self, capabilities: &[String], kernel: KernelVersion) -> Result<bool, String> {
-        let has = |capability: &String| capabilities.contains(capability);
-        let matches_arch = |arches: &[String]| arches.iter().any(|arch| arch == HOST_ARCH);
-        let kernel_matches = |conditions: &RuleConditions| {
-            conditions
-                .min_kernel
-                .as_ref()
-                .map(|text| text.parse().map(|minimum| kernel >= minimum))
-                .transpose()
-        };
-        let Self { includes, excludes, .. } = self;
-        let included = includes.caps.iter().all(has)
-            && (includes.arches.is_empty() || matches_arch(&includes.arches))
-            && kernel_matches(includes)?.unwrap_or(true);
-        let excluded = excludes.caps.iter().any(has)
-            || matches_arch(&excludes.arches)
-            || kernel_matches(excludes)?.unwrap_or(false);
-        Ok(included && !excluded)
+impl RuleConditions {
+    /// Returns whether all conditions that are given hold, as `includes` requires.
+    fn all_hold(&self, capabilities: &[String], kernel: KernelVersion) -> Result<bool, ProfileError> {
+        let has_capabilities = self.caps.iter().all(|capability| capabilities.contains(capability));
+        let has_arch = self.arches.is_empty() || self.lists_host_arch();
+        if !has_capabilities || !has_arch {
+            return Ok(false);
+        }
+        Ok(self.minimum_kernel()?.is_none_or(|minimum| kernel >= minimum))
+    }
+
+    /// Returns whether any condition holds, which is enough for `excludes`.
+    fn any_holds(&self, capabilities: &[String], kernel: KernelVersion) -> Result<bool, ProfileError> {
+        if self.caps.iter().any(|capability| capabilities.contains(capability)) || self.lists_host_arch() {
+            return Ok(true);
+        }
+        Ok(self.minimum_kernel()?.is_some_and(|minimum| kernel >= minimum))
+    }
+
+    fn lists_host_arch(&self) -> bool {
+        self.arches.iter().any(|arch| arch == HOST_ARCH)
+    }
+
+    fn minimum_kernel(&self) -> Result<Option<KernelVersion>, ProfileError> {
+        let Some(text) = &self.min_kernel else { return Ok(None) };
+        match text.parse() {
+            Ok(version) => Ok(Some(version)),
+            Err(_) => Err(ProfileError::KernelVersion { text: text.clone() }),
+        }
     }
 }
 
@@ -199,7 +243,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let error_for = |name: &str| {
             let path = dir.path().join(name).display().to_string();
-            filter(&SecurityProfile::Localhost(path), &[]).unwrap_err()
+            filter(&SecurityProfile::Localhost(path), &[]).unwrap_err().to_string()
         };
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         write("broken", "{");

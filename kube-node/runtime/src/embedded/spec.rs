@@ -2,6 +2,7 @@
 
 mod cdi;
 mod devices;
+mod error;
 mod mounts;
 #[cfg(test)]
 mod tests;
@@ -15,12 +16,13 @@ use kube_node_host::oci::{
 };
 use kube_node_seam::{ContainerConfig, ContainerSecurity, IdRange, MountPropagation, NamespaceMode};
 
+use self::error::SpecError;
+pub(super) use self::mounts::OciMountInputs;
+use super::capability;
 use super::identity::ResolvedContainerUser;
-use super::{capability, seccomp};
+use super::seccomp::{self, SeccompError};
 use crate::cdi::ContainerEdits;
 use crate::image::ImageConfig;
-
-pub(super) use mounts::OciMountInputs;
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -50,15 +52,42 @@ impl OciSpecInputs<'_> {
     fn sees_host_cgroups(&self) -> bool {
         self.cgroup_v2 && self.config.linux.security.privileged
     }
+
+    /// Returns the container path of the first mount that propagates back to the host, if any.
+    fn bidirectional_mount(&self) -> Option<&Path> {
+        let mount =
+            self.config.mounts.iter().find(|mount| mount.propagation == MountPropagation::Bidirectional)?;
+        Some(&mount.container_path)
+    }
 }
 
-/// Builds the OCI runtime spec with the edits of CDI devices. An error is a user-facing message about
-/// a config that cannot be satisfied.
-pub(super) fn build_with_edits(inputs: &OciSpecInputs<'_>, edits: ContainerEdits) -> Result<Spec, String> {
+/// Builds the OCI runtime spec with the edits of CDI devices.
+pub(super) fn build_with_edits(inputs: &OciSpecInputs<'_>, edits: ContainerEdits) -> Result<Spec, SpecError> {
     let mut spec = build(inputs)?;
     cdi::inject(&mut spec, edits)?;
     add_default_home(&mut spec.process.env, &inputs.identity.home);
     Ok(spec)
+}
+
+/// Returns the container's seccomp filter, if it has one. A privileged container never does.
+pub(super) fn seccomp_filter(
+    spec: &Spec,
+    security: &ContainerSecurity,
+) -> Result<Option<Seccomp>, SeccompError> {
+    if security.privileged {
+        return Ok(None);
+    }
+    seccomp::filter(&security.seccomp, &spec.process.capabilities.bounding)
+}
+
+/// Returns the image's environment variables, followed by the container's.
+pub(super) fn variables<'a>(
+    config: &'a ContainerConfig,
+    image: &'a ImageConfig,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let of_image = image.env.iter().filter_map(|entry| entry.split_once('='));
+    let of_container = config.envs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    of_image.chain(of_container)
 }
 
 /// Appends `HOME` if it is missing or empty. runc does so after all edits, so that it is the last variable.
@@ -69,13 +98,15 @@ fn add_default_home(env: &mut Vec<String>, home: &str) {
     }
 }
 
-fn build(inputs: &OciSpecInputs<'_>) -> Result<Spec, String> {
-    let security = &inputs.config.linux.security;
-    inputs.storage.users.map_or(Ok(()), |users| validate_user_namespace(inputs, users))?;
+fn build(inputs: &OciSpecInputs<'_>) -> Result<Spec, SpecError> {
+    if let Some(users) = inputs.storage.users {
+        validate_user_namespace(inputs, users)?;
+    }
+
     Ok(Spec {
         oci_version: "1.0.2".to_owned(),
         process: process(inputs)?,
-        root: Root { path: "rootfs".into(), readonly: security.readonly_rootfs },
+        root: Root { path: "rootfs".into(), readonly: inputs.config.linux.security.readonly_rootfs },
         mounts: mounts::mounts(inputs),
         linux: linux(inputs)?,
         hooks: Hooks::default(),
@@ -83,55 +114,48 @@ fn build(inputs: &OciSpecInputs<'_>) -> Result<Spec, String> {
 }
 
 /// Rejects IDs outside the pod's user namespace, and `Bidirectional` mount propagation.
-fn validate_user_namespace(inputs: &OciSpecInputs<'_>, users: IdRange) -> Result<(), String> {
+fn validate_user_namespace(inputs: &OciSpecInputs<'_>, users: IdRange) -> Result<(), SpecError> {
+    // The primary GID is among the groups.
     let ResolvedContainerUser { uid, groups, .. } = inputs.identity;
-    if let Some(id) = groups.iter().chain([uid]).find(|id| users.map_to_host(**id).is_none()) {
-        return Err(format!("ID {id} is not among the {} of the pod's user namespace", users.length));
-    }
-    match inputs.config.mounts.iter().find(|mount| mount.propagation == MountPropagation::Bidirectional) {
-        Some(mount) => {
-            Err(format!("{}: no mount propagates out of a user namespace", mount.container_path.display()))
+    for &id in groups.iter().chain([uid]) {
+        if users.map_to_host(id).is_none() {
+            return Err(SpecError::IdOutsideUserNamespace { id, count: users.length });
         }
-        None => Ok(()),
     }
+
+    if let Some(path) = inputs.bidirectional_mount() {
+        return Err(SpecError::BidirectionalMount { path: path.to_owned() });
+    }
+    Ok(())
 }
 
-fn process(inputs: &OciSpecInputs<'_>) -> Result<Process, String> {
+fn process(inputs: &OciSpecInputs<'_>) -> Result<Process, SpecError> {
     let config = inputs.config;
-    let image = inputs.image;
     let security = &config.linux.security;
-    let args = arguments(config, image);
+    let args = arguments(config, inputs.image);
     if args.is_empty() {
-        return Err("no command specified".to_owned());
+        return Err(SpecError::NoCommand);
     }
-    let names = capability::resolve(&security.capabilities, security.privileged, inputs.own_capabilities)?;
-    let directory =
-        [&config.working_dir, &image.working_dir].into_iter().find(|directory| !directory.is_empty());
+
+    let capabilities =
+        capability::resolve(&security.capabilities, security.privileged, inputs.own_capabilities)?;
     let ResolvedContainerUser { uid, gid, groups, .. } = inputs.identity;
     Ok(Process {
         terminal: config.tty,
         user: User { uid: *uid, gid: *gid, additional_gids: groups.clone() },
         args,
         env: environment(inputs),
-        cwd: directory.map_or("/", String::as_str).into(),
+        cwd: working_dir(config, inputs.image).into(),
         capabilities: Capabilities {
-            bounding: names.clone(),
-            effective: names.clone(),
-            permitted: names,
+            bounding: capabilities.clone(),
+            effective: capabilities.clone(),
+            permitted: capabilities,
             ..Capabilities::default()
         },
         no_new_privileges: security.no_new_privs,
         oom_score_adj: config.linux.resources.oom_score_adj.unwrap_or(0),
         apparmor_profile: None,
     })
-}
-
-/// Returns the container's seccomp filter, if it has one.
-pub(super) fn seccomp_filter(spec: &Spec, security: &ContainerSecurity) -> Result<Option<Seccomp>, String> {
-    if security.privileged {
-        return Ok(None);
-    }
-    seccomp::filter(&security.seccomp, &spec.process.capabilities.bounding)
 }
 
 /// Combines the container's `command` and `args` with the image's `Entrypoint` and `Cmd`.
@@ -145,64 +169,66 @@ fn arguments(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
     [entrypoint, args].concat()
 }
 
+fn working_dir<'a>(config: &'a ContainerConfig, image: &'a ImageConfig) -> &'a str {
+    if !config.working_dir.is_empty() {
+        &config.working_dir
+    } else if !image.working_dir.is_empty() {
+        &image.working_dir
+    } else {
+        "/"
+    }
+}
+
 /// Builds the environment in containerd's order. A variable that is set again keeps its position.
 fn environment(inputs: &OciSpecInputs<'_>) -> Vec<String> {
-    let terminal = inputs.config.tty.then_some(("TERM", "xterm"));
-    let defaults =
-        [("PATH", DEFAULT_PATH)].into_iter().chain(terminal).chain([("HOSTNAME", inputs.hostname)]);
-    let mut env: Vec<(&str, &str)> = Vec::new();
-    for (name, value) in defaults.chain(variables(inputs.config, inputs.image)) {
-        set_variable(&mut env, name, value);
+    let mut env = vec![("PATH", DEFAULT_PATH)];
+    if inputs.config.tty {
+        env.push(("TERM", "xterm"));
+    }
+    env.push(("HOSTNAME", inputs.hostname));
+
+    for (name, value) in variables(inputs.config, inputs.image) {
+        match env.iter_mut().find(|(existing, _)| *existing == name) {
+            Some((_, existing_value)) => *existing_value = value,
+            None => env.push((name, value)),
+        }
     }
     env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
 }
 
-/// Returns the image's environment variables, followed by the container's.
-pub(super) fn variables<'a>(
-    config: &'a ContainerConfig,
-    image: &'a ImageConfig,
-) -> impl Iterator<Item = (&'a str, &'a str)> {
-    let own = config.envs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    image.env.iter().filter_map(|entry| entry.split_once('=')).chain(own)
-}
-
-fn set_variable<'a>(env: &mut Vec<(&'a str, &'a str)>, name: &'a str, value: &'a str) {
-    match env.iter_mut().find(|(existing, _)| *existing == name) {
-        Some(entry) => entry.1 = value,
-        None => env.push((name, value)),
-    }
-}
-
-fn linux(inputs: &OciSpecInputs<'_>) -> Result<Linux, String> {
-    let security = &inputs.config.linux.security;
-    let paths = |paths: &[String]| -> Vec<PathBuf> {
-        if security.privileged { Vec::new() } else { paths.iter().map(PathBuf::from).collect() }
-    };
+fn linux(inputs: &OciSpecInputs<'_>) -> Result<Linux, SpecError> {
     let (devices, device_rules) = devices::nodes_and_rules(inputs.config)?;
-    let mut mounts = inputs.config.mounts.iter();
-    let shared = mounts.any(|mount| mount.propagation == MountPropagation::Bidirectional);
-    Ok(Linux {
+    let mut linux = Linux {
         cgroups_path: inputs.cgroup.to_owned(),
         namespaces: namespaces(inputs),
-        masked_paths: paths(&security.masked_paths),
-        readonly_paths: paths(&security.readonly_paths),
+        masked_paths: Vec::new(),
+        readonly_paths: Vec::new(),
         resources: oci::Resources { devices: device_rules, ..limits(&inputs.config.linux.resources) },
         devices,
-        rootfs_propagation: shared.then_some(Propagation::Shared),
+        rootfs_propagation: None,
         seccomp: None,
-    })
+    };
+
+    let security = &inputs.config.linux.security;
+    if !security.privileged {
+        linux.masked_paths = security.masked_paths.iter().map(PathBuf::from).collect();
+        linux.readonly_paths = security.readonly_paths.iter().map(PathBuf::from).collect();
+    }
+    if inputs.bidirectional_mount().is_some() {
+        linux.rootfs_propagation = Some(Propagation::Shared);
+    }
+    Ok(linux)
 }
 
 /// Lists the namespaces to create or join. The network, IPC and UTS namespaces are inherited from the shim.
 fn namespaces(inputs: &OciSpecInputs<'_>) -> Vec<Namespace> {
-    let new = |kind| Namespace { kind, path: None };
-    let mut namespaces = vec![new(NamespaceKind::Mount)];
+    let mut namespaces = vec![Namespace { kind: NamespaceKind::Mount, path: None }];
     if inputs.config.linux.security.namespaces.pid != NamespaceMode::Node {
         let path = inputs.pid_namespace.as_ref().map(PathBuf::from);
         namespaces.push(Namespace { kind: NamespaceKind::Pid, path });
     }
     if inputs.cgroup_v2 && !inputs.sees_host_cgroups() {
-        namespaces.push(new(NamespaceKind::Cgroup));
+        namespaces.push(Namespace { kind: NamespaceKind::Cgroup, path: None });
     }
     namespaces
 }

@@ -19,7 +19,10 @@ impl StdinPipe {
 
 impl AsyncWrite for StdinPipe {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(self.0.as_mut().ok_or(io::ErrorKind::BrokenPipe)?).poll_write(cx, data)
+        match &mut self.0 {
+            Some(pipe) => Pin::new(pipe).poll_write(cx, data),
+            None => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
+        }
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

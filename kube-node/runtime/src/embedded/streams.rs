@@ -24,13 +24,17 @@ impl RuntimeStreams for EmbeddedRuntime {
 
         // A probe must fail, and not hang, while the shim does not answer.
         let exec = Request::Exec(exec);
-        let stream = tokio::time::timeout(request.timeout.unwrap_or(Duration::MAX), shim.stream(&exec)).await;
-        let stream = stream.map_err(|_| Error::Deadline(format!("starting a command in container {id}")))?;
+        let timeout = request.timeout.unwrap_or(Duration::MAX);
+        let Ok(stream) = tokio::time::timeout(timeout, shim.stream(&exec)).await else {
+            return Err(Error::Deadline(format!("starting a command in container {id}")));
+        };
         session::session(stream?, &request)
     }
 
     async fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
         let (container, shim) = self.inner.running_container(id)?;
+
+        // The terminal and stdin were fixed when the container started, so the request cannot add them.
         let request = ExecRequest {
             tty: container.config.tty,
             stdin: request.stdin && container.config.stdin,

@@ -3,14 +3,29 @@
 use kube_node_host::oci::{NamespaceKind, Spec, User};
 use kube_node_host::user_namespace::{IdMap, UserNamespace};
 
+/// A container's user or group that the node's user namespace lacks. `kind` says which of the two it is.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum UnmappedId {
+    #[error(
+        "{kind} {id} does not exist in this node's user namespace, which has only root: it needs newuidmap and subordinate IDs"
+    )]
+    OnlyRoot { kind: &'static str, id: u32 },
+    #[error("{kind} {id} does not exist in this node's user namespace, whose IDs end at {last}")]
+    OutOfRange { kind: &'static str, id: u32, last: u32 },
+}
+
 /// Rejects IDs that the namespace lacks, and changes the mounts that the kernel would refuse.
-pub(super) fn adapt(spec: &mut Spec, namespace: &UserNamespace) -> Result<(), String> {
+pub(super) fn adapt(spec: &mut Spec, namespace: &UserNamespace) -> Result<(), UnmappedId> {
     adapt_user(&mut spec.process.user, namespace)?;
+
     let has_host_pids = !spec.linux.namespaces.iter().any(|namespace| namespace.kind == NamespaceKind::Pid);
     for mount in &mut spec.mounts {
         match mount.kind.as_str() {
             // Only the owner of a PID namespace may mount procfs for it.
-            "proc" if has_host_pids => (mount.kind, mount.source) = ("bind".to_owned(), "/proc".into()),
+            "proc" if has_host_pids => {
+                mount.kind = "bind".to_owned();
+                mount.source = "/proc".into();
+            }
             "devpts" => mount.options.retain(|option| !is_unmapped_group(option, &namespace.gids)),
             _ => {}
         }
@@ -18,32 +33,33 @@ pub(super) fn adapt(spec: &mut Spec, namespace: &UserNamespace) -> Result<(), St
     Ok(())
 }
 
-fn adapt_user(user: &mut User, namespace: &UserNamespace) -> Result<(), String> {
+fn adapt_user(user: &mut User, namespace: &UserNamespace) -> Result<(), UnmappedId> {
     // With a single ID, all files belong to the container's root, so further groups would grant nothing.
     if !namespace.allows_setgroups {
         user.additional_gids.clear();
     }
+
     check_id("user", user.uid, &namespace.uids)?;
-    user.additional_gids
-        .iter()
-        .chain([&user.gid])
-        .try_for_each(|gid| check_id("group", *gid, &namespace.gids))
+    for gid in &user.additional_gids {
+        check_id("group", *gid, &namespace.gids)?;
+    }
+    check_id("group", user.gid, &namespace.gids)
 }
 
-fn check_id(kind: &str, id: u32, map: &IdMap) -> Result<(), String> {
+fn check_id(kind: &'static str, id: u32, map: &IdMap) -> Result<(), UnmappedId> {
+    if map.contains(id) {
+        return Ok(());
+    }
     match map.last() {
-        _ if map.contains(id) => Ok(()),
-        0 => Err(format!(
-            "{kind} {id} does not exist in this node's user namespace, which has only root: it needs newuidmap and subordinate IDs"
-        )),
-        last => {
-            Err(format!("{kind} {id} does not exist in this node's user namespace, whose IDs end at {last}"))
-        }
+        0 => Err(UnmappedId::OnlyRoot { kind, id }),
+        last => Err(UnmappedId::OutOfRange { kind, id, last }),
     }
 }
 
+/// Returns whether a mount option is `gid=GID` for a group that the namespace lacks.
 fn is_unmapped_group(option: &str, gids: &IdMap) -> bool {
-    option.strip_prefix("gid=").and_then(|gid| gid.parse().ok()).is_some_and(|gid| !gids.contains(gid))
+    let Some(gid) = option.strip_prefix("gid=") else { return false };
+    gid.parse().is_ok_and(|gid| !gids.contains(gid))
 }
 
 #[cfg(test)]
@@ -54,7 +70,7 @@ mod tests {
     const MANY: &str = "0 1000 1\n1 100000 65536";
 
     /// Returns the supplemental groups that remain.
-    fn groups(map: &str, uid: u32, additional_gids: &[u32]) -> Result<Vec<u32>, String> {
+    fn groups(map: &str, uid: u32, additional_gids: &[u32]) -> Result<Vec<u32>, UnmappedId> {
         let namespace = UserNamespace {
             uids: IdMap::parse(map),
             gids: IdMap::parse(map),
@@ -68,8 +84,10 @@ mod tests {
     fn user_namespace_rejects_unmapped_ids() {
         assert_eq!(groups(SINGLE, 0, &[0, 10]), Ok(vec![]));
         assert_eq!(groups(MANY, 999, &[10]), Ok(vec![10]));
-        assert!(groups(SINGLE, 999, &[]).unwrap_err().contains("needs newuidmap"));
-        assert!(groups(MANY, 0, &[70_000]).unwrap_err().starts_with("group 70000 does not exist"));
+        assert!(groups(SINGLE, 999, &[]).unwrap_err().to_string().contains("needs newuidmap"));
+        assert!(
+            groups(MANY, 0, &[70_000]).unwrap_err().to_string().starts_with("group 70000 does not exist")
+        );
     }
 
     #[test]

@@ -3,20 +3,20 @@
 use kube_node_host::oci;
 use kube_node_host::oci::{DeviceKind, Hooks, Spec, User};
 
-use super::devices;
+use super::mounts::sort_parents_first;
+use super::{SpecError, devices};
 use crate::cdi::{CdiHook, CdiMount, ContainerEdits, DeviceNode};
+
+/// The mode of a device node whose CDI spec gives none.
+const DEFAULT_DEVICE_MODE: u32 = 0o666;
 
 /// Applies CDI container edits to the spec, as other runtimes do. The edits override
 /// the container's own settings.
-pub(super) fn inject(spec: &mut Spec, edits: ContainerEdits) -> Result<(), String> {
+pub(super) fn inject(spec: &mut Spec, edits: ContainerEdits) -> Result<(), SpecError> {
     for entry in edits.env {
-        let Some((name, _)) = entry.split_once('=').filter(|(name, _)| !name.is_empty()) else {
-            return Err(format!("CDI: invalid environment variable {entry:?}"));
-        };
-        let prefix = format!("{name}=");
-        spec.process.env.retain(|existing| !existing.starts_with(&prefix));
-        spec.process.env.push(entry);
+        set_variable(&mut spec.process.env, entry)?;
     }
+
     for requested in &edits.device_nodes {
         let node = node(requested, &spec.process.user)?;
         if requested.permissions != "none" {
@@ -25,56 +25,86 @@ pub(super) fn inject(spec: &mut Spec, edits: ContainerEdits) -> Result<(), Strin
         spec.linux.devices.retain(|existing| existing.path != node.path);
         spec.linux.devices.push(node);
     }
+
     for requested in edits.mounts {
         spec.mounts.retain(|existing| existing.destination != requested.container_path);
         spec.mounts.push(mount(requested));
     }
-    // Mount parent directories first, so that they do not hide nested mounts.
-    spec.mounts.sort_by_key(|mount| mount.destination.components().count());
+    sort_parents_first(&mut spec.mounts);
+
+    // A device never adds the container to root's group.
     let groups = &mut spec.process.user.additional_gids;
     for group in edits.additional_gids {
         if group != 0 && !groups.contains(&group) {
             groups.push(group);
         }
     }
+
     spec.hooks = hooks(edits.hooks)?;
     Ok(())
 }
 
-fn node(requested: &DeviceNode, user: &User) -> Result<oci::Device, String> {
-    let path = requested.path.display();
-    let kind = match requested.kind.as_str() {
-        "" => None,
-        "c" | "u" => Some(DeviceKind::Character),
-        "b" => Some(DeviceKind::Block),
-        other => return Err(format!("CDI device {path}: type {other:?} is not supported")),
+/// Appends the variable `NAME=VALUE`, and removes any other of that name.
+fn set_variable(env: &mut Vec<String>, entry: String) -> Result<(), SpecError> {
+    let prefix = match entry.split_once('=') {
+        Some((name, _)) if !name.is_empty() => format!("{name}="),
+        _ => return Err(SpecError::CdiVariable { entry }),
     };
-    let (kind, major, minor) = match kind {
-        Some(kind) if requested.major != 0 => (kind, requested.major, requested.minor),
-        _ => {
-            let host_path = requested.host_path.as_ref().unwrap_or(&requested.path);
-            let found = devices::node(host_path, &requested.path)?;
-            if kind.is_some_and(|kind| kind != found.kind) {
-                return Err(format!("CDI device {path}: it is of another type on the host"));
-            }
-            let or = |specified, on_host| if specified == 0 { on_host } else { specified };
-            (found.kind, or(requested.major, found.major), or(requested.minor, found.minor))
-        }
-    };
+    env.retain(|existing| !existing.starts_with(&prefix));
+    env.push(entry);
+    Ok(())
+}
+
+/// Converts a CDI device node. Unless it says otherwise, it belongs to the container's user.
+fn node(requested: &DeviceNode, user: &User) -> Result<oci::Device, SpecError> {
+    let DeviceId { kind, major, minor } = identify(requested)?;
     Ok(oci::Device {
         path: requested.path.clone(),
         kind,
         major,
         minor,
-        file_mode: requested.file_mode.unwrap_or(0o666),
+        file_mode: requested.file_mode.unwrap_or(DEFAULT_DEVICE_MODE),
         uid: requested.uid.unwrap_or(user.uid),
         gid: requested.gid.unwrap_or(user.gid),
     })
 }
 
+/// The type and the numbers of a device.
+struct DeviceId {
+    kind: DeviceKind,
+    major: u32,
+    minor: u32,
+}
+
+/// Determines which device a CDI node means. What the node leaves out is taken from the host's device.
+fn identify(requested: &DeviceNode) -> Result<DeviceId, SpecError> {
+    let path = &requested.path;
+    let kind = match requested.kind.as_str() {
+        "" => None,
+        "c" | "u" => Some(DeviceKind::Character),
+        "b" => Some(DeviceKind::Block),
+        other => return Err(SpecError::CdiDeviceType { path: path.clone(), kind: other.to_owned() }),
+    };
+    if let Some(kind) = kind
+        && requested.major != 0
+    {
+        return Ok(DeviceId { kind, major: requested.major, minor: requested.minor });
+    }
+
+    let on_host = devices::node(requested.host_path.as_ref().unwrap_or(path), path)?;
+    if kind.is_some_and(|kind| kind != on_host.kind) {
+        return Err(SpecError::CdiDeviceMismatch { path: path.clone() });
+    }
+    Ok(DeviceId {
+        kind: on_host.kind,
+        major: if requested.major == 0 { on_host.major } else { requested.major },
+        minor: if requested.minor == 0 { on_host.minor } else { requested.minor },
+    })
+}
+
 fn mount(requested: CdiMount) -> oci::Mount {
-    let binds = |option: &String| matches!(option.as_str(), "bind" | "rbind");
-    let is_bind = matches!(requested.kind.as_str(), "" | "none") || requested.options.iter().any(binds);
+    let is_bind = matches!(requested.kind.as_str(), "" | "none")
+        || requested.options.iter().any(|option| option == "bind" || option == "rbind");
     oci::Mount {
         destination: requested.container_path,
         kind: if is_bind { "bind".to_owned() } else { requested.kind },
@@ -83,10 +113,12 @@ fn mount(requested: CdiMount) -> oci::Mount {
     }
 }
 
-fn hooks(mut requested: Vec<CdiHook>) -> Result<Hooks, String> {
-    let mut hooks = Hooks::default();
-    // The deprecated `prestart` hooks run right before the `createRuntime` hooks.
+fn hooks(mut requested: Vec<CdiHook>) -> Result<Hooks, SpecError> {
+    // The deprecated `prestart` hooks run right before the `createRuntime` hooks. The sort is stable, so it only
+    // moves them to the front.
     requested.sort_by_key(|hook| hook.hook_name != "prestart");
+
+    let mut hooks = Hooks::default();
     for CdiHook { hook_name, path, args, env, timeout } in requested {
         let list = match hook_name.as_str() {
             "prestart" | "createRuntime" => &mut hooks.create_runtime,
@@ -94,7 +126,7 @@ fn hooks(mut requested: Vec<CdiHook>) -> Result<Hooks, String> {
             "poststop" => &mut hooks.poststop,
             "createContainer" => &mut hooks.create_container,
             "startContainer" => &mut hooks.start_container,
-            other => return Err(format!("CDI hook {}: {other:?} is not supported", path.display())),
+            _ => return Err(SpecError::CdiHook { path, stage: hook_name }),
         };
         list.push(oci::Hook { path, args, env, timeout });
     }

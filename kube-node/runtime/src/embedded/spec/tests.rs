@@ -125,13 +125,13 @@ fn seccomp_profile_applies_unless_container_is_privileged() {
     let identity = ResolvedContainerUser::default();
     let spec = build(&inputs(&config, &image, &identity)).unwrap();
     let security = &mut config.linux.security;
-    assert_eq!(seccomp_filter(&spec, security), Ok(None));
+    assert_eq!(seccomp_filter(&spec, security).unwrap(), None);
     security.seccomp = SecurityProfile::RuntimeDefault;
     assert!(seccomp_filter(&spec, security).unwrap().is_some());
     security.seccomp = SecurityProfile::Localhost("/no/such.json".into());
-    assert!(seccomp_filter(&spec, security).unwrap_err().contains("/no/such.json"));
+    assert!(seccomp_filter(&spec, security).unwrap_err().to_string().contains("/no/such.json"));
     security.privileged = true;
-    assert_eq!(seccomp_filter(&spec, security), Ok(None));
+    assert_eq!(seccomp_filter(&spec, security).unwrap(), None);
 }
 
 #[test]

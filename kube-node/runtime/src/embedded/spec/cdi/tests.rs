@@ -15,7 +15,7 @@ fn spec() -> Spec {
     .unwrap()
 }
 
-fn apply_edits(edits: Value) -> Result<Value, String> {
+fn apply_edits(edits: Value) -> Result<Value, SpecError> {
     let mut spec = spec();
     inject(&mut spec, from_value(edits).unwrap())?;
     Ok(serde_json::to_value(spec).unwrap())
@@ -73,7 +73,7 @@ fn invalid_or_unsupported_cdi_edits_are_rejected() {
         (json!({"deviceNodes": [{"path": "/dev/no-such"}]}), "device /dev/no-such: "),
         (json!({"hooks": [{"hookName": "prestop", "path": "/x"}]}), "\"prestop\" is not supported"),
     ] {
-        let error = apply_edits(edits).unwrap_err();
+        let error = apply_edits(edits).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
 }
