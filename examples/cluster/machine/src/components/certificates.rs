@@ -1,11 +1,12 @@
 //! Issues the certificates and kubeconfigs that contain a control plane node's names and addresses.
 
-use std::net::IpAddr;
-use std::path::Path;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
 
 use kube_api::pki::{Identity, Pki, Subject};
 use kube_cluster_compose::{Failure, nth_address};
 use kube_cluster_programs::kubeconfig;
+use kube_shared_base::text;
 
 use crate::resolve::specs::CertificatesSpec;
 use crate::state::fence::{self, RecoveryEpoch};
@@ -21,32 +22,40 @@ const KUBECONFIG_USERS: [(&str, &str); 3] = [
 /// Loads or issues the API server's serving certificate.
 pub(crate) fn api_server(spec: &CertificatesSpec, pki: &Pki) -> Result<Identity, Failure> {
     let (mut names, ips) = api_server_names(spec)?;
-    names.extend(fence::read_epochs(&spec.node.data_dir)?.into_iter().map(RecoveryEpoch::server_name));
-    Ok(pki.server("apiserver", "kube-apiserver", &Vec::from_iter(names.iter().map(String::as_str)), &ips)?)
+
+    // Clients ask for the name of a recovery epoch, so that they reject servers that predate the recovery.
+    let epochs = fence::read_epochs(&spec.node.data_dir)?;
+    names.extend(epochs.into_iter().map(RecoveryEpoch::server_name));
+
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    Ok(pki.server("apiserver", "kube-apiserver", &names, &ips)?)
 }
 
 /// Returns the DNS names and IP addresses under which clients reach the API server.
 pub(crate) fn api_server_names(spec: &CertificatesSpec) -> Result<(Vec<String>, Vec<IpAddr>), Failure> {
-    let names = [
-        "kubernetes",
-        "kubernetes.default",
-        "kubernetes.default.svc",
-        &spec.service_name,
-        "localhost",
-        &spec.node.name,
+    let mut names = vec![
+        "kubernetes".to_owned(),
+        "kubernetes.default".to_owned(),
+        "kubernetes.default.svc".to_owned(),
+        spec.service_name.clone(),
+        "localhost".to_owned(),
+        spec.node.name.clone(),
     ];
+    names.extend_from_slice(&spec.extra_names);
 
+    // The `kubernetes` Service has the first address of the Service CIDR.
     let service_ip = nth_address(spec.node.ranges.services, 1).ok_or("the Service CIDR has no addresses")?;
-    let ips = [
-        vec![spec.advertise_address],
-        spec.node.ips(),
-        vec![IpAddr::from([127, 0, 0, 1]), service_ip],
-        Vec::from_iter(spec.virtual_ip),
-    ]
-    .concat();
 
-    let names = names.into_iter().map(str::to_owned).chain(spec.extra_names.clone());
-    Ok((names.collect(), [ips, spec.extra_ips.clone()].concat()))
+    let mut ips = vec![spec.advertise_address];
+    ips.extend(spec.node.ips());
+    ips.push(Ipv4Addr::LOCALHOST.into());
+    ips.push(service_ip);
+    if let Some(virtual_ip) = spec.virtual_ip {
+        ips.push(virtual_ip);
+    }
+    ips.extend_from_slice(&spec.extra_ips);
+
+    Ok((names, ips))
 }
 
 /// Writes the admin kubeconfig.
@@ -59,6 +68,7 @@ pub(crate) fn write_admin(spec: &CertificatesSpec, pki: &Pki) -> Result<(), Fail
 fn require_epoch(spec: &CertificatesSpec, pki: &Pki) -> Result<(), Failure> {
     let name = fence::epoch_in_certificate(&spec.node.data_dir).map(RecoveryEpoch::server_name);
     kubeconfig::change_server_name(&spec.admin_kubeconfig, pki.ca_pem(), |current| match current {
+        // A name that the user has set is kept.
         Some(custom) if RecoveryEpoch::parse(custom).is_none() => Some(custom.to_owned()),
         _ => name.clone(),
     })
@@ -67,50 +77,48 @@ fn require_epoch(spec: &CertificatesSpec, pki: &Pki) -> Result<(), Failure> {
 /// Writes all certificates and kubeconfigs that the components need to run as separate processes.
 pub(crate) fn write_all(spec: &CertificatesSpec) -> Result<(), Failure> {
     let pki = pki::open(&spec.node.data_dir)?;
-    let node = spec.node.name.clone();
+    let node = &spec.node.name;
+
     api_server(spec, &pki)?;
     pki::kubelet_client(&pki)?;
     pki::front_proxy(&pki)?;
-    pki::kubelet_serving(&pki, &node, &spec.node.ips())?;
+    pki::kubelet_serving(&pki, node, &spec.node.ips())?;
 
     write_admin(spec, &pki)?;
-    for (file, user) in KUBECONFIG_USERS {
-        write_kubeconfig(
-            spec,
-            &pki,
-            file,
-            &Subject::new(user),
-            &spec.node.data_dir.join(format!("{file}.kubeconfig")),
-        )?;
+    for (component, user) in KUBECONFIG_USERS {
+        write_kubeconfig(spec, &pki, component, &Subject::new(user), &kubeconfig_path(spec, component))?;
     }
 
     let kubelet = Subject::new(format!("system:node:{node}")).organization("system:nodes");
-    write_kubeconfig(spec, &pki, "kubelet-client", &kubelet, &spec.node.data_dir.join("kubelet.kubeconfig"))
+    write_kubeconfig(spec, &pki, "kubelet-client", &kubelet, &kubeconfig_path(spec, "kubelet"))
 }
 
 /// Updates the existing kubeconfigs with renewed certificates.
 pub(crate) fn renew_kubeconfigs(spec: &CertificatesSpec) -> Result<(), Failure> {
     let pki = pki::open(&spec.node.data_dir)?;
-    let kubeconfig_path = |name: &str| spec.node.data_dir.join(format!("{name}.kubeconfig"));
-    let components = KUBECONFIG_USERS.map(|(name, _)| (name, kubeconfig_path(name)));
 
-    for (name, path) in components
-        .into_iter()
-        .chain([("kubelet-client", kubeconfig_path("kubelet")), ("admin", spec.admin_kubeconfig.clone())])
-    {
-        let read = |extension| kube_shared_base::text::read(pki.dir().join(format!("{name}.{extension}")));
-        if let (Ok(cert_pem), Ok(key_pem), true) = (read("crt"), read("key"), path.exists()) {
-            kubeconfig::renew(
-                &path,
-                &spec.kubeconfigs_server,
-                pki.ca_pem(),
-                &Identity { cert_pem, key_pem },
-                name,
-            )?;
-        }
+    for (component, _) in KUBECONFIG_USERS {
+        renew_kubeconfig(spec, &pki, component, &kubeconfig_path(spec, component))?;
     }
+    renew_kubeconfig(spec, &pki, "kubelet-client", &kubeconfig_path(spec, "kubelet"))?;
+    renew_kubeconfig(spec, &pki, "admin", &spec.admin_kubeconfig)?;
 
-    if spec.admin_kubeconfig.exists() { require_epoch(spec, &pki) } else { Ok(()) }
+    if spec.admin_kubeconfig.exists() {
+        require_epoch(spec, &pki)?;
+    }
+    Ok(())
+}
+
+/// Copies the client certificate `name` into the kubeconfig at `path`, if both exist.
+fn renew_kubeconfig(spec: &CertificatesSpec, pki: &Pki, name: &str, path: &Path) -> Result<(), Failure> {
+    if let Ok(cert_pem) = text::read(pki.dir().join(format!("{name}.crt")))
+        && let Ok(key_pem) = text::read(pki.dir().join(format!("{name}.key")))
+        && path.exists()
+    {
+        let identity = Identity { cert_pem, key_pem };
+        kubeconfig::renew(path, &spec.kubeconfigs_server, pki.ca_pem(), &identity, name)?;
+    }
+    Ok(())
 }
 
 fn write_kubeconfig(
@@ -120,5 +128,10 @@ fn write_kubeconfig(
     subject: &Subject,
     path: &Path,
 ) -> Result<(), Failure> {
-    kubeconfig::add(path, &spec.kubeconfigs_server, pki.ca_pem(), &pki.client(name, subject)?, name)
+    let identity = pki.client(name, subject)?;
+    kubeconfig::add(path, &spec.kubeconfigs_server, pki.ca_pem(), &identity, name)
+}
+
+fn kubeconfig_path(spec: &CertificatesSpec, component: &str) -> PathBuf {
+    spec.node.data_dir.join(format!("{component}.kubeconfig"))
 }

@@ -1,14 +1,17 @@
 //! Cleans up after disabled components. Removes only rules and objects that this binary created.
 
+use std::net::IpAddr;
+
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::storage::v1::StorageClass;
-use kube::api::{ListParams, Patch, PatchParams};
+use kube::api::{DynamicObject, ListParams, Patch, PatchParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::ingress::remove_classes;
 use kube_cluster_compose::{ComponentAssembler, Failure, objects};
 use kube_cluster_programs::json_file;
 use kube_ctrl::cloud::ON_NODES_CONDITION;
+use kube_ctrl::localpath::PROVISIONER;
 use kube_netproxy::policy::PolicyDataplane;
 use kube_netproxy::{Dataplane, Nftables};
 use serde_json::json;
@@ -24,16 +27,18 @@ const KUBE_PROXY_DISABLED_MARKER: &str = "kube-proxy.disabled";
 /// Removes the nftables rules of disabled components from this host.
 pub(super) async fn clean_up_host(spec: &DisabledSpec) -> Result<(), Failure> {
     let marker = spec.data_dir.join(KUBE_PROXY_DISABLED_MARKER);
-    let rules = || Nftables::new(kube_netproxy::Config::default());
     if !spec.components.contains(&BuiltinComponent::KubeProxy) {
         json_file::remove(&marker)?;
     } else if !marker.exists() {
-        rules()?.cleanup().await?;
+        let nftables = Nftables::new(kube_netproxy::Config::default())?;
+        nftables.cleanup().await?;
         std::fs::write(marker, "")?;
     }
 
+    // An empty set of policies replaces the rules of the earlier ones.
     if spec.components.contains(&BuiltinComponent::NetworkPolicy) {
-        rules()?.apply_policies(&Default::default()).await?;
+        let nftables = Nftables::new(kube_netproxy::Config::default())?;
+        nftables.apply_policies(&Default::default()).await?;
     }
     Ok(())
 }
@@ -75,40 +80,51 @@ async fn remove_dns_objects(admin: &Client) -> Result<(), Failure> {
 }
 
 async fn remove_storage_classes(admin: &Client) -> Result<(), Failure> {
+    let classes = objects::all::<StorageClass>(admin);
     for name in ["local-path", "local-sized"] {
-        let is_managed =
-            |class: &kube::api::DynamicObject| class.data["provisioner"] == kube_ctrl::localpath::PROVISIONER;
-        objects::delete_if(&objects::all::<StorageClass>(admin), name, is_managed).await?;
+        objects::delete_if(&classes, name, |class| class.data["provisioner"] == PROVISIONER).await?;
     }
     Ok(())
 }
 
 /// Releases the load balancer IPs, and removes the Service finalizers that no controller would handle any more.
 async fn release_load_balancers(spec: &LoadBalancerSpec, admin: &Client) -> Result<(), Failure> {
-    let is_in_range = |ip| spec.cidr.contains(&ip) || spec.is_in_range(ip);
     for service in objects::all::<Service>(admin).list(&ListParams::default()).await? {
-        let address = service.data["status"]["loadBalancer"]["ingress"][0]["ip"].as_str();
-        let has_managed_ip =
-            address.and_then(|ip| ip.parse::<std::net::IpAddr>().ok()).is_some_and(is_in_range);
+        // Other load balancer controllers use the same finalizer, so it does not tell whose Service this is.
+        let is_managed = has_managed_ip(&service, spec) || is_on_nodes(&service);
+        let has_finalizer = service.finalizers().iter().any(|finalizer| finalizer == FINALIZER);
 
-        let mut conditions = service.data["status"]["conditions"].as_array().into_iter().flatten();
-        let is_on_nodes = conditions.any(|condition| condition["type"] == ON_NODES_CONDITION);
-
-        if (has_managed_ip || is_on_nodes)
-            && service.finalizers().iter().any(|finalizer| finalizer == FINALIZER)
-        {
-            let api = objects::namespaced::<Service>(admin, &service.namespace().unwrap_or_default());
-            let name = service.name_any();
-            let params = PatchParams::default();
-            let mut status = json!({"loadBalancer": {"ingress": null}});
-            if is_on_nodes {
-                status["conditions"] = json!([{"type": ON_NODES_CONDITION, "$patch": "delete"}]);
-            }
-            api.patch_status(&name, &params, &Patch::Strategic(json!({"status": status}))).await?;
-
-            let finalizers = json!({"metadata": {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}});
-            api.patch(&name, &params, &Patch::Strategic(finalizers)).await?;
+        if is_managed && has_finalizer {
+            release_load_balancer(&service, admin).await?;
         }
     }
     Ok(())
+}
+
+async fn release_load_balancer(service: &DynamicObject, admin: &Client) -> Result<(), Failure> {
+    let api = objects::namespaced::<Service>(admin, &service.namespace().unwrap_or_default());
+    let name = service.name_any();
+    let params = PatchParams::default();
+
+    let mut status = json!({"loadBalancer": {"ingress": null}});
+    if is_on_nodes(service) {
+        status["conditions"] = json!([{"type": ON_NODES_CONDITION, "$patch": "delete"}]);
+    }
+    api.patch_status(&name, &params, &Patch::Strategic(json!({"status": status}))).await?;
+
+    let finalizers = json!({"metadata": {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}});
+    api.patch(&name, &params, &Patch::Strategic(finalizers)).await?;
+    Ok(())
+}
+
+/// Whether the Service's first load balancer IP comes from the built-in controller's addresses.
+fn has_managed_ip(service: &DynamicObject, spec: &LoadBalancerSpec) -> bool {
+    let address = service.data["status"]["loadBalancer"]["ingress"][0]["ip"].as_str().unwrap_or_default();
+    address.parse::<IpAddr>().is_ok_and(|ip| spec.cidr.contains(&ip) || spec.is_in_range(ip))
+}
+
+/// Whether the Service is served at the nodes' own addresses, by `--load-balancer-on-nodes`.
+fn is_on_nodes(service: &DynamicObject) -> bool {
+    let Some(conditions) = service.data["status"]["conditions"].as_array() else { return false };
+    conditions.iter().any(|condition| condition["type"] == ON_NODES_CONDITION)
 }

@@ -28,8 +28,12 @@ impl GatewayForwarding {
         let mut version = None;
 
         move |ruleset| {
-            let keys = ruleset.changed_frontends(version.replace(ruleset.version())).unwrap_or_else(|| {
-                rules.borrow().keys().copied().chain(ruleset.frontends().map(|(key, _)| *key)).collect()
+            let previous_version = version.replace(ruleset.version());
+            let keys = ruleset.changed_frontends(previous_version).unwrap_or_else(|| {
+                // A full sync also visits the known frontends, because they may have been removed.
+                let mut keys: Vec<FrontendKey> = rules.borrow().keys().copied().collect();
+                keys.extend(ruleset.frontends().map(|(key, _)| *key));
+                keys
             });
 
             for key in keys {
@@ -53,11 +57,7 @@ impl GatewayForwarding {
 
         supervisor.spawn_until_shutdown("ingress", async move {
             loop {
-                let is_reachable = |port: &ForwardedPort| {
-                    let ip = port.address.ip();
-                    !(balancers.is_enabled && balancers.is_in_range(ip)) || settled.borrow().contains(&ip)
-                };
-                sender.send_replace(rules.borrow().values().copied().filter(is_reachable).collect());
+                sender.send_replace(reachable_ports(&rules.borrow(), &balancers, &settled.borrow()));
 
                 tokio::select! {
                     Ok(()) = rules.changed() => {}
@@ -70,14 +70,34 @@ impl GatewayForwarding {
     }
 }
 
+fn reachable_ports(
+    rules: &BTreeMap<FrontendKey, ForwardedPort>,
+    balancers: &LoadBalancerSpec,
+    announced: &BTreeSet<IpAddr>,
+) -> BTreeSet<ForwardedPort> {
+    let mut ports = BTreeSet::new();
+    for port in rules.values() {
+        let ip = port.address.ip();
+        let needs_announcement = balancers.is_enabled && balancers.is_in_range(ip);
+        if !needs_announcement || announced.contains(&ip) {
+            ports.insert(*port);
+        }
+    }
+    ports
+}
+
+/// Returns the address and local port of a frontend, if its rule forwards to one of the [`GATEWAY_PORTS`].
 fn forwarded_port(ruleset: &Ruleset, key: &FrontendKey) -> Option<ForwardedPort> {
     let Destination::Address(ip) = key.destination else { return None };
-    let frontend = ruleset
-        .source_range_filter(key)
-        .map(|guarded| &guarded.frontend)
-        .or_else(|| ruleset.frontend(key))?;
-    let backend =
-        frontend.target.backends().first().filter(|backend| GATEWAY_PORTS.contains(&backend.port))?;
+    let frontend = match ruleset.source_range_filter(key) {
+        Some(guarded) => &guarded.frontend,
+        None => ruleset.frontend(key)?,
+    };
+
+    let backend = frontend.target.backends().first()?;
+    if !GATEWAY_PORTS.contains(&backend.port) {
+        return None;
+    }
 
     let address = SocketAddr::new(ip, key.port);
     match key.protocol {

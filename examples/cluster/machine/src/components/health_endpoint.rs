@@ -1,4 +1,6 @@
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+//! The health and metrics endpoints of the components that run in this process.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 
 use kube_cluster_compose::{ComponentAssembler, Failure};
@@ -13,9 +15,15 @@ use crate::resolve::specs::MetricsSpec;
 /// Rejects a metrics address that the host does not have, with which a static pod would crash.
 pub(super) fn check_addresses(options: &ComponentOptions) -> Result<(), Failure> {
     let spec = MetricsSpec::new(options);
-    let addresses = options.metrics_bind_address.into_iter().chain([spec.controller_manager, spec.scheduler]);
+    if let Some(ip) = options.metrics_bind_address {
+        check_bindable(ip)?;
+    }
+    check_bindable(spec.controller_manager)?;
+    check_bindable(spec.scheduler)
+}
 
-    for ip in addresses.filter(|ip| *ip != Ipv4Addr::LOCALHOST) {
+fn check_bindable(ip: IpAddr) -> Result<(), Failure> {
+    if ip != Ipv4Addr::LOCALHOST {
         TcpListener::bind((ip, 0))
             .map_err(|error| format!("cannot serve metrics at the bind address {ip}: {error}"))
             .with_kind(ErrorKind::InvalidConfig)?;
@@ -25,7 +33,8 @@ pub(super) fn check_addresses(options: &ComponentOptions) -> Result<(), Failure>
 
 /// Serves a component's health and metrics endpoints on its standard port, where monitoring tools expect them.
 pub(super) fn serve(
-    (role, address): (&'static str, SocketAddr),
+    role: &'static str,
+    address: SocketAddr,
     ready: watch::Receiver<bool>,
     metrics: Registry,
     assembly: &ComponentAssembler,

@@ -1,7 +1,7 @@
 //! The ingress controller that runs on this node.
 
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 
 use kube_api::serve::IdentityFiles;
 use kube_cluster_compose::cores::PerCoreRuntimes;
@@ -38,21 +38,18 @@ pub(crate) async fn start(
         return Ok(());
     }
 
-    let ingress = IngressController::new(
-        listen(spec.http_port, Reason::HttpPortTaken, board, progress).await,
-        listen(spec.https_port, Reason::HttpsPortTaken, board, progress).await,
-    );
-    let listeners = ingress.http.iter().chain(&ingress.https);
-    let ports =
-        Vec::from_iter(listeners.filter_map(|listener| Some(listener.local_addr().ok()?.port().to_string())));
+    let http = listen(spec.http_port, Reason::HttpPortTaken, board, progress).await;
+    let https = listen(spec.https_port, Reason::HttpsPortTaken, board, progress).await;
+    let mut ingress = IngressController::new(http, https);
 
-    let mut ingress = match control_plane {
-        _ if ports.is_empty() => ingress,
-        Some(control_plane) => {
-            with_control_plane_config(with_common_config(ingress, spec)?, spec, control_plane)?
-        }
-        None => with_worker_config(with_common_config(ingress, spec)?)?,
-    };
+    let ports = bound_ports(&ingress);
+    if !ports.is_empty() {
+        ingress = with_common_config(ingress, spec)?;
+        ingress = match control_plane {
+            Some(control_plane) => with_control_plane_config(ingress, spec, control_plane)?,
+            None => with_worker_config(ingress)?,
+        };
+    }
 
     if spec.has_proxy {
         let forwarded = forwarding.watch(spec.load_balancers, assembly.supervisor());
@@ -70,20 +67,28 @@ pub(crate) async fn start(
     Ok(())
 }
 
+/// Returns the ports on which the controller listens, for its status line.
+fn bound_ports(ingress: &IngressController) -> Vec<String> {
+    let listeners = ingress.http.iter().chain(&ingress.https);
+    let addresses = listeners.filter_map(|listener| listener.local_addr().ok());
+    addresses.map(|address| address.port().to_string()).collect()
+}
+
 fn with_common_config(
     mut ingress: IngressController,
     spec: &IngressSpec,
 ) -> Result<IngressController, Failure> {
-    // Gateways get their own addresses only on nodes where load balancers work.
-    let is_endpoint = |ip: &IpAddr| host::is_root() && !ip.is_loopback() && spec.node.ip_is_primary();
-    ingress.config.cluster_networks =
-        [spec.node.ranges.cluster_cidrs(), spec.node.ranges.service_cidrs()].concat();
-    ingress.config.gateway_endpoint = Some(spec.node.ip).filter(is_endpoint);
-    ingress.config.gateway_ports = Some(GATEWAY_PORTS);
-    ingress.build = Some(health::build().to_owned());
-
+    let node = &spec.node;
+    ingress.config.cluster_networks = [node.ranges.cluster_cidrs(), node.ranges.service_cidrs()].concat();
     ingress.config.cluster_domain.clone_from(&spec.cluster_domain);
     ingress.config.trusted_proxies.clone_from(&spec.trusted_proxies);
+
+    // Gateways get their own addresses only on nodes where load balancers work.
+    let has_load_balancers = host::is_root() && !node.ip.is_loopback() && node.ip_is_primary();
+    ingress.config.gateway_endpoint = has_load_balancers.then_some(node.ip);
+    ingress.config.gateway_ports = Some(GATEWAY_PORTS);
+
+    ingress.build = Some(health::build().to_owned());
     ingress.threads = Some(PerCoreRuntimes::start("ingress")?);
     Ok(ingress)
 }
@@ -91,8 +96,10 @@ fn with_common_config(
 fn with_control_plane_config(
     mut ingress: IngressController,
     spec: &IngressSpec,
-    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
+    control_plane: &ControlPlaneHandle,
 ) -> Result<IngressController, Failure> {
+    let ControlPlaneHandle { assembly, pki } = control_plane;
+
     let fallback = pki.server("ingress", "ingress", &["localhost"], &spec.node.ips())?;
     ingress.config.fallback = Some(Identity { cert_pem: fallback.cert_pem, key_pem: fallback.key_pem });
     ingress.classes = spec.classes.clone();
@@ -108,7 +115,7 @@ fn with_control_plane_config(
         let mut metrics = Registry::default();
         proxy.metrics().register(&mut metrics);
         let address = (Ipv4Addr::LOCALHOST, METRICS_PORT).into();
-        health_endpoint::serve(("ingress", address), proxy.ready(), metrics, &assembly, &ca_pem);
+        health_endpoint::serve("ingress", address, proxy.ready(), metrics, &assembly, &ca_pem);
         proxy.default_certificate(renewed)
     }))
 }
@@ -140,7 +147,9 @@ async fn listen(
     };
 
     let cause = listener.as_ref().err().map(|error| format!("no Ingresses on port {port}: {error}"));
-    cause.iter().for_each(|cause| progress.say(&format!("  {cause} (see --ingress-http-port)")));
+    if let Some(cause) = &cause {
+        progress.say(&format!("  {cause} (see --ingress-http-port)"));
+    }
 
     board.set_service(fault, cause.is_none());
     board.report(fault, cause);

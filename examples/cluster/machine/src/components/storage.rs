@@ -34,13 +34,18 @@ pub(super) fn prepare(node: &LocalNode, progress: &Progress) -> Result<(), Failu
 
     // Volumes are world-writable, since a pod may run as any user. A directory of the operator's keeps its mode.
     let dir = &node.volume_dirs.current;
-    if dir.ancestors().all(|dir| dir.metadata().is_ok_and(|dir| dir.mode() & 0o001 != 0)) {
+    if dir.ancestors().all(is_searchable_by_others) {
         progress.say(&format!(
             "  every user of this host can write to the volumes: run `chmod o-rwx {}`",
             dir.display()
         ));
     }
     Ok(())
+}
+
+fn is_searchable_by_others(dir: &std::path::Path) -> bool {
+    const OTHERS_EXECUTE: u32 = 0o001;
+    dir.metadata().is_ok_and(|metadata| metadata.mode() & OTHERS_EXECUTE != 0)
 }
 
 /// Returns this machine's local volumes, for the kubelet.
@@ -52,17 +57,25 @@ pub(crate) fn local(node: &LocalNode) -> LocalVolumes {
 pub(super) async fn ensure_storage_classes(admin: &Client) -> Result<(), Failure> {
     let classes = objects::all::<StorageClass>(admin);
     let existing = classes.list(&ListParams::default()).await?.items;
-    objects::ensure(&classes, volumes::class(!objects::has_default(&existing, volumes::DEFAULT))).await?;
 
-    let managed = existing.iter().filter(|class| class.data["provisioner"] == PROVISIONER);
+    // `local-path` becomes the default class only if the cluster has none.
+    let is_default = !objects::has_default(&existing, volumes::DEFAULT);
+    objects::ensure(&classes, volumes::class(is_default)).await?;
+
     // Add `allowedTopologies` to StorageClasses from earlier releases, which lack it.
-    for class in managed.filter(|class| class.data["allowedTopologies"].is_null()) {
-        let patch = Patch::Merge(json!({"allowedTopologies": volumes::topologies()}));
-        classes.patch(&class.name_any(), &PatchParams::default(), &patch).await?;
+    for class in &existing {
+        if class.data["provisioner"] == PROVISIONER && class.data["allowedTopologies"].is_null() {
+            let patch = Patch::Merge(json!({"allowedTopologies": volumes::topologies()}));
+            classes.patch(&class.name_any(), &PatchParams::default(), &patch).await?;
+        }
     }
 
-    let driver = json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": DRIVER},
-        "spec": {"attachRequired": false, "fsGroupPolicy": "File"}});
+    let driver = json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "CSIDriver",
+        "metadata": {"name": DRIVER},
+        "spec": {"attachRequired": false, "fsGroupPolicy": "File"},
+    });
     objects::ensure(&objects::all::<CSIDriver>(admin), driver).await?;
 
     let mut sized = volumes::class(false);
@@ -74,10 +87,12 @@ pub(super) async fn ensure_storage_classes(admin: &Client) -> Result<(), Failure
 /// Adds the provisioners for this machine's node and its simulated nodes.
 pub(super) fn with_local_provisioners(spec: &StorageSpec, manager: ControllerManager) -> ControllerManager {
     let simulated: Arc<dyn VolumeDirectories> = Arc::new(MemoryFolders::default());
-    let dirs: Arc<dyn VolumeDirectories> = match spec.node.has_pod_files {
-        false => simulated.clone(),
-        true => Arc::new(LocalFolders(spec.node.volume_dirs.folders())),
+    let dirs: Arc<dyn VolumeDirectories> = if spec.node.has_pod_files {
+        Arc::new(LocalFolders(spec.node.volume_dirs.folders()))
+    } else {
+        simulated.clone()
     };
+
     let node_name = spec.node.name.clone();
     let simulated_nodes: Vec<String> = (0..spec.simulated_nodes).map(|n| format!("fake-{n}")).collect();
 
@@ -107,13 +122,16 @@ impl std::fmt::Debug for KubeletVolumeClient {
 }
 
 impl KubeletVolumeClient {
+    /// Sends a request to the kubelet of `node`. The error is the message that [`VolumeDirectories`] returns to the
+    /// provisioner.
     async fn call(&self, method: &str, node: &str, volume: &str) -> Result<String, String> {
         let request = http::Request::builder()
             .method(method)
-            .uri(format!("/api/v1/nodes/{node}/proxy/volumes/{volume}"));
-        let call = self.0.request_text(request.body(Vec::new()).map_err(|error| error.to_string())?);
+            .uri(format!("/api/v1/nodes/{node}/proxy/volumes/{volume}"))
+            .body(Vec::new())
+            .map_err(|error| error.to_string())?;
 
-        match tokio::time::timeout(TIMEOUT, call).await {
+        match tokio::time::timeout(TIMEOUT, self.0.request_text(request)).await {
             Ok(Err(kube::Error::Api(status))) => Err(format!("node {node}: {}", status.message.trim())),
             Ok(response) => response.map_err(|error| format!("node {node}: {error}")),
             Err(_) => Err(format!("the kubelet of node {node} does not answer")),

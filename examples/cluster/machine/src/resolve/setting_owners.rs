@@ -50,6 +50,7 @@ impl fmt::Display for SettingChangeNotice {
     }
 }
 
+/// Merges the settings that `node` has `declared` into the `stored` ones, and records it as their owner.
 pub(super) fn merge(
     stored: &ResolvedSettings,
     owners: &SettingOwners,
@@ -61,9 +62,9 @@ pub(super) fn merge(
     let mut notes = Vec::new();
     let earlier = owners.remove(node).unwrap_or_default();
 
-    for ((setting, value), default) in
-        values.iter_mut().zip(ResolvedSettings::default().values().into_values())
-    {
+    // Both maps have every setting, so they iterate in the same order.
+    let defaults = ResolvedSettings::default().values();
+    for ((setting, value), default) in values.iter_mut().zip(defaults.into_values()) {
         let other_owner = owners.iter().find(|(owner, theirs)| {
             !owner.starts_with(LEGACY_OWNER_PREFIX) && theirs.get(setting) == Some(value)
         });
@@ -72,15 +73,18 @@ pub(super) fn merge(
 
         match (declared.get(&setting), other_owner) {
             (Some(own), _) if own == value => {}
+            // This machine's flag is unchanged, so the other machine's value is the later one, and wins.
             (Some(own), Some((by, _))) if previously_declared == Some(own) => {
-                notes.push(SettingChangeNotice::Overridden { setting, by: by.clone(), value: value.clone() })
+                notes.push(SettingChangeNotice::Overridden { setting, by: by.clone(), value: value.clone() });
             }
             (Some(own), _) => {
                 value.clone_from(own);
                 notes.push(SettingChangeNotice::Set { setting, value: own.clone() });
             }
+            // The last machine that declared this value has dropped its flag.
             (None, None) if previously_declared == Some(value) && *value != default => {
-                notes.push(SettingChangeNotice::Reset { setting, was: std::mem::replace(value, default) })
+                let was = std::mem::replace(value, default);
+                notes.push(SettingChangeNotice::Reset { setting, was });
             }
             (None, _) => {}
         }

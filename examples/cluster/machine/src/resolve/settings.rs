@@ -64,24 +64,28 @@ impl SettingSources {
     /// Returns the settings to merge into an existing cluster, given those that the machine declared `earlier`. An
     /// invalid value changes nothing.
     fn to_merge(&self, earlier: &DeclaredSettings) -> DeclaredSettings {
-        let is_invalid = |name: &String| self.invalid.iter().any(|invalid| invalid.name == name);
-        let kept = earlier.iter().filter(|(name, _)| self.keeps_settings || is_invalid(name));
-        let valid = self.declared.iter().filter(|(name, _)| !is_invalid(name));
+        let kept = earlier.iter().filter(|(name, _)| self.keeps_settings || self.is_invalid(name));
+        let valid = self.declared.iter().filter(|(name, _)| !self.is_invalid(name));
 
         kept.chain(valid).map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
+    fn is_invalid(&self, name: &str) -> bool {
+        self.invalid.iter().any(|invalid| invalid.name == name)
+    }
+
     /// Returns the invalid values that the machine has not declared `earlier`, under a release that accepted them.
     pub(crate) fn rejections(&self, earlier: &DeclaredSettings) -> Vec<Rejection> {
-        let rejection = |invalid: &InvalidSetting| {
-            let value =
-                self.declared.get(invalid.name).filter(|value| earlier.get(invalid.name) != Some(value))?;
-            Some(Rejection {
-                values: [(invalid.name.to_owned(), value.clone())].into(),
-                cause: invalid.cause.clone(),
-            })
-        };
-        self.invalid.iter().filter_map(rejection).collect()
+        let mut rejections = Vec::new();
+        for invalid in &self.invalid {
+            if let Some(value) = self.declared.get(invalid.name)
+                && earlier.get(invalid.name) != Some(value)
+            {
+                let values = [(invalid.name.to_owned(), value.clone())].into();
+                rejections.push(Rejection { values, cause: invalid.cause.clone() });
+            }
+        }
+        rejections
     }
 }
 
@@ -90,7 +94,13 @@ impl PublishedSettings {
     pub(crate) fn new(spec: &SettingsSpec, settings: ResolvedSettings, owners: SettingOwners) -> Self {
         let kubelet = settings.kubelet_fields();
 
-        let inherited = spec.sources.inherited.as_ref();
+        // Only the machine that created the cluster decides the DNS address.
+        let dns = match &spec.sources.inherited {
+            Some(cluster) => cluster.dns.clone(),
+            None => cluster_dns::address(&spec.node).into_iter().collect(),
+        };
+
+        // The pattern names every field, so that a new setting cannot be left unpublished.
         let ResolvedSettings {
             disable,
             ingress_class,
@@ -116,10 +126,7 @@ impl PublishedSettings {
             second_cluster_cidr: spec.node.ranges.second_pods,
             second_service_cidr: spec.node.ranges.second_services,
             load_balancer_cidr: Some(spec.node.ranges.load_balancers),
-            dns: inherited.map_or_else(
-                || cluster_dns::address(&spec.node).into_iter().collect(),
-                |cluster| cluster.dns.clone(),
-            ),
+            dns,
             domain: cluster_domain,
             pod_network: Some(pod_network.to_string()),
             kubelet,
@@ -161,17 +168,18 @@ pub(crate) fn merge_stored(
 }
 
 /// Rejects a worker whose flags set a cluster-wide setting to a value that differs from the cluster's.
-pub(crate) fn check_worker(machine: &MachineConfig, cluster: &PublishedSettings) -> Result<(), String> {
-    domain::check_unchanged(&machine.cluster.declared(), &cluster.domain)?;
-    let values = cluster.settings().values();
-    let differing =
-        machine.cluster.declared().into_iter().find(|(name, value)| values.get(name) != Some(value));
+pub(crate) fn check_worker(machine: &MachineConfig, cluster: &PublishedSettings) -> Result<(), Failure> {
+    let declared = machine.cluster.declared();
+    domain::check_unchanged(&declared, &cluster.domain)?;
 
-    differing.map_or(Ok(()), |(name, _)| {
-        Err(format!(
-            "--{name} is for the whole cluster, and this machine is a worker: set it on a control plane node"
-        ))
-    })
+    let values = cluster.settings().values();
+    for (name, value) in &declared {
+        if values.get(name) != Some(value) {
+            let cause = "is for the whole cluster, and this machine is a worker";
+            return Err(format!("--{name} {cause}: set it on a control plane node").into());
+        }
+    }
+    Ok(())
 }
 
 /// Computes the settings that the cluster's ConfigMaps should hold, given the `stored` settings. Only the
@@ -188,6 +196,7 @@ pub(crate) fn desired(
     if spec.sources.inherited.is_some() {
         spec.node.ranges = stored.as_ref().map_or(spec.node.ranges, PublishedSettings::ranges);
     } else if let Some(own) = owners.remove(&legacy_owner(&spec)) {
+        // Earlier releases recorded no owners, so their settings belong to the machine that created the cluster.
         owners.entry(node.clone()).or_insert(own);
     }
 
@@ -199,7 +208,7 @@ pub(crate) fn desired(
     declared.remove(domain::SETTING);
 
     let mut merged = merge(&settings, &owners, &node, &declared);
-    merged.notes.retain(|note| spec.sources.invalid.iter().all(|invalid| invalid.name != note.setting()));
+    merged.notes.retain(|note| !spec.sources.is_invalid(note.setting()));
     merged.settings.cluster_domain =
         stored.map_or(spec.cluster.cluster_domain.clone(), |stored| stored.domain);
     (PublishedSettings::new(&spec, merged.settings, merged.owners), merged.notes)
@@ -303,13 +312,13 @@ mod tests {
             written.objects("https://a", &json!({})).map(|map| serde_json::from_value(map).unwrap());
         let read = PublishedSettings::read(&cluster, &kubelet).unwrap();
         assert_eq!((read.settings(), &read), (machine.settings(), &written));
-        assert_eq!(check_worker(&machine, &read), Ok(()));
+        check_worker(&machine, &read).unwrap();
         let other = PublishedSettings::new(
             &spec(&machine, None),
             ResolvedSettings { disable: vec![], ..read.settings() },
             read.owners,
         );
-        assert!(check_worker(&machine, &other).unwrap_err().contains("is for the whole cluster"));
+        assert!(check_worker(&machine, &other).unwrap_err().to_string().contains("is for the whole cluster"));
     }
 
     #[test]

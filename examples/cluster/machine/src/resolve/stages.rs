@@ -54,7 +54,7 @@ impl AwaitingCidrs {
 
     /// Returns the store to open, or `None` if it runs as a static pod.
     pub(crate) fn in_process_store(&self) -> Option<StoreSpec> {
-        (!self.config.control_plane.static_pods).then(|| StoreSpec::new(&self.config))
+        if self.config.control_plane.static_pods { None } else { Some(StoreSpec::new(&self.config)) }
     }
 
     /// Returns the node with its final name and runtime. Its IP and CIDRs may still change.

@@ -16,8 +16,17 @@ use super::store::peek;
 use crate::config::settings::DeclaredSettings;
 use crate::config::{BuiltinComponent, ResolvedCidrs, ResolvedSettings, StoreChoice, cidrs, domain, kubelet};
 
-pub(crate) const CLUSTER: (&str, &str) = ("kubeadm-config", "ClusterConfiguration");
-pub(crate) const KUBELET: (&str, &str) = ("kubelet-config", "kubelet");
+/// The location of a YAML document in a ConfigMap of `kube-system`.
+#[derive(Clone, Copy)]
+pub(crate) struct ConfigMapEntry {
+    pub(crate) name: &'static str,
+    pub(crate) key: &'static str,
+}
+
+pub(crate) const CLUSTER: ConfigMapEntry =
+    ConfigMapEntry { name: "kubeadm-config", key: "ClusterConfiguration" };
+pub(crate) const KUBELET: ConfigMapEntry = ConfigMapEntry { name: "kubelet-config", key: "kubelet" };
+
 // Settings that kubeadm does not have are stored as annotations on `kubeadm-config`.
 const LOAD_BALANCER_CIDR: &str = "cluster.local/load-balancer-cidr";
 const POD_NETWORK: &str = "cluster.local/pod-network";
@@ -142,7 +151,7 @@ impl PublishedSettings {
             "rotateCertificates": true, "serverTLSBootstrap": true, "staticPodPath": "/etc/kubernetes/manifests"});
         self.kubelet.iter().for_each(|(field, value)| kubelet[field] = value.clone());
 
-        let map = |(name, key): (&str, &str), content: &Value| {
+        let map = |ConfigMapEntry { name, key }: ConfigMapEntry, content: &Value| {
             let text = serde_saphyr::to_string(content).unwrap_or_else(|_| content.to_string());
             json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "kube-system"},
                 "data": {key: text}})
@@ -164,7 +173,7 @@ impl PublishedSettings {
     }
 
     pub(crate) fn read(cluster: &DynamicObject, kubelet: &DynamicObject) -> Result<Self, Failure> {
-        let content = |map: &DynamicObject, (name, key): (&str, &str)| {
+        let content = |map: &DynamicObject, ConfigMapEntry { name, key }: ConfigMapEntry| {
             let text = map.data["data"][key].as_str().unwrap_or_default();
             kube_api_values::yaml::from_str::<Value>(text)
                 .map_err(|error| format!("kube-system/{name}: {error}"))
@@ -178,7 +187,7 @@ impl PublishedSettings {
             cluster_config["networking"][name].as_str()?.split(',').nth(n)?.trim().parse::<IpNet>().ok()
         };
         let range =
-            |name: &str| nth(name, 0).ok_or_else(|| format!("kube-system/{} names no {name}", CLUSTER.0));
+            |name: &str| nth(name, 0).ok_or_else(|| format!("kube-system/{} names no {name}", CLUSTER.name));
         let annotation = |key: &str| cluster.metadata.annotations.as_ref()?.get(key);
         let dns = kubelet_config["clusterDNS"].as_array().into_iter().flatten();
         let cluster_domain =
@@ -247,7 +256,7 @@ impl PublishedSettings {
 /// pod CIDRs of a secondary IP family.
 pub(crate) fn published_ranges(map: Value) -> ([Option<IpNet>; 3], [Option<IpNet>; 2]) {
     let object = |value| serde_json::from_value(value).ok();
-    let no_kubelet = object(json!({"data": {KUBELET.1: "{}"}}));
+    let no_kubelet = object(json!({"data": {KUBELET.key: "{}"}}));
     let settings = object(map)
         .zip(no_kubelet)
         .and_then(|(cluster, kubelet)| PublishedSettings::read(&cluster, &kubelet).ok());
@@ -290,7 +299,7 @@ async fn read_store(store: &dyn kube_store::Store) -> Result<Option<PublishedSet
         let map = peek(store, &format!("core/configmaps/kube-system/{name}")).await?;
         Ok::<_, Failure>(serde_json::from_value::<DynamicObject>(map).ok())
     };
-    let maps = read(CLUSTER.0).await?.zip(read(KUBELET.0).await?);
+    let maps = read(CLUSTER.name).await?.zip(read(KUBELET.name).await?);
     Ok(maps.and_then(|(cluster, kubelet)| PublishedSettings::read(&cluster, &kubelet).ok()))
 }
 

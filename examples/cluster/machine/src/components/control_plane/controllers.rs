@@ -157,6 +157,6 @@ impl ComponentEndpoint {
 
     fn serve(self, ready: watch::Receiver<bool>, control_plane: &ControlPlaneHandle) {
         let ControlPlaneHandle { assembly, pki } = control_plane;
-        health_endpoint::serve((self.name, self.address), ready, self.metrics, assembly, pki.ca_pem());
+        health_endpoint::serve(self.name, self.address, ready, self.metrics, assembly, pki.ca_pem());
     }
 }

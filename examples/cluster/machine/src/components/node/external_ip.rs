@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use http::StatusCode;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{DynamicObject, Patch, PatchParams};
 use kube::{Api, ResourceExt};
@@ -26,8 +27,10 @@ async fn run(nodes: Api<DynamicObject>, name: String, ips: Vec<String>) {
 
     loop {
         let synced = sync(&nodes, &name, &ips).await;
-        if !synced.as_ref().is_err_and(|error| is_transient(error) || ips.is_empty()) {
-            outage::record(&mut outage, "publish the node's external IP", &synced);
+        match &synced {
+            // Without configured addresses, the sync only looks for leftovers of an earlier start.
+            Err(error) if is_transient(error) || ips.is_empty() => {}
+            _ => outage::record(&mut outage, "publish the node's external IP", &synced),
         }
 
         match synced {
@@ -40,33 +43,42 @@ async fn run(nodes: Api<DynamicObject>, name: String, ips: Vec<String>) {
 
 /// Returns whether the kubelet has not registered the Node yet, or has just changed it.
 fn is_transient(error: &kube::Error) -> bool {
-    matches!(error, kube::Error::Api(status) if matches!(status.code, 404 | 409))
+    let kube::Error::Api(status) = error else { return false };
+    status.code == StatusCode::NOT_FOUND || status.code == StatusCode::CONFLICT
 }
 
 async fn sync(nodes: &Api<DynamicObject>, name: &str, ips: &[String]) -> kube::Result<()> {
-    let Some(patch) = status_patch(&nodes.get(name).await?, ips) else { return Ok(()) };
-    nodes.patch_status(name, &PatchParams::default(), &Patch::Merge(patch)).await.map(drop)
+    let node = nodes.get(name).await?;
+    if let Some(patch) = status_patch(&node, ips) {
+        nodes.patch_status(name, &PatchParams::default(), &Patch::Merge(patch)).await?;
+    }
+    Ok(())
 }
 
-/// Replaces the addresses that the annotation lists, so that those of a cloud provider stay.
+/// Returns the merge patch that gives the Node these external IPs, or `None` if it has them.
 fn status_patch(node: &DynamicObject, ips: &[String]) -> Option<Value> {
-    let entry = |ip: &str| json!({"type": "ExternalIP", "address": ip});
     let published = node.annotations().get(EXTERNAL_IPS_ANNOTATION);
-    let annotation = (!ips.is_empty()).then(|| ips.join(","));
-    let desired = Vec::from_iter(ips.iter().map(|ip| entry(ip)));
+    let annotation = if ips.is_empty() { None } else { Some(ips.join(",")) };
+    let desired: Vec<Value> = ips.iter().map(|ip| node_address(ip)).collect();
 
     let mut addresses = node.data["status"]["addresses"].as_array().cloned().unwrap_or_default();
     if published == annotation.as_ref() && desired.iter().all(|address| addresses.contains(address)) {
         return None;
     }
 
-    let previous = Vec::from_iter(published.into_iter().flat_map(|ips| ips.split(',')).map(entry));
+    // Replace only the addresses that the annotation lists, so that those of a cloud provider stay.
+    let previous: Vec<Value> = published.map_or_default(|ips| ips.split(',').map(node_address).collect());
     addresses.retain(|address| !previous.contains(address) && !desired.contains(address));
     addresses.extend(desired);
 
+    // A merge patch replaces the whole list, so it must fail if the kubelet has changed the Node meanwhile.
     let annotations = json!({EXTERNAL_IPS_ANNOTATION: annotation});
     let metadata = json!({"resourceVersion": node.resource_version(), "annotations": annotations});
     Some(json!({"metadata": metadata, "status": {"addresses": addresses}}))
+}
+
+fn node_address(ip: &str) -> Value {
+    json!({"type": "ExternalIP", "address": ip})
 }
 
 #[cfg(test)]

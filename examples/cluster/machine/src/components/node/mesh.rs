@@ -39,11 +39,13 @@ pub(crate) fn check(spec: &PodNetworkSpec) -> Result<(), Failure> {
 /// Returns the MTU for pod interfaces on this machine.
 pub(super) fn mtu(spec: &PodNetworkSpec) -> Result<u32, Failure> {
     let router = Router::new(config(spec, ""))?;
-    Ok(spec
-        .node
-        .ips()
-        .into_iter()
-        .try_fold(u32::MAX, |min_mtu, address| router.pod_mtu(address).map(|mtu| mtu.min(min_mtu)))?)
+
+    // A dual-stack pod has one interface, whose packets must fit the paths of both IP families.
+    let mut mtu = u32::MAX;
+    for address in spec.node.ips() {
+        mtu = mtu.min(router.pod_mtu(address)?);
+    }
+    Ok(mtu)
 }
 
 /// Adds routes to the pods on all other nodes, and returns a watch of those nodes' addresses. Simulated pods
@@ -54,7 +56,8 @@ pub(crate) fn add(
     assembly: &ComponentAssembler,
 ) -> Result<(Node, watch::Receiver<Vec<IpAddr>>), Failure> {
     if !spec.node.runs_pods() {
-        return Ok((node, watch::channel(Vec::new()).1));
+        let (_, no_other_nodes) = watch::channel(Vec::new());
+        return Ok((node, no_other_nodes));
     }
 
     // Use kube-proxy's identity, whose role may list all Nodes.

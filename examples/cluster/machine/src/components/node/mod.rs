@@ -42,6 +42,7 @@ use runtime::NodeRuntime;
 
 pub(crate) use runtime::open_runtime;
 
+/// Whether and how the node's machine runs the control plane.
 pub(crate) enum ControlPlaneHosting<'a> {
     /// The control plane runs in this process, and the kubelet presents its components as pods.
     InProcess { pki: &'a Pki, command: Vec<String> },
@@ -68,20 +69,24 @@ pub(crate) async fn start_and_wait(
     Ok(())
 }
 
+/// Starts the kubelet and the node's network components, without waiting for them to become ready.
 pub(crate) async fn start(
     spec: &NodeSpec,
     assembly: &ComponentAssembler,
-    NodeRuntime { mut runtime, policies }: NodeRuntime,
+    opened: NodeRuntime,
     role: ControlPlaneHosting<'_>,
     health: &HealthBoard,
     forwarding: &GatewayForwarding,
     progress: &Progress,
 ) -> Result<RunningNode, Failure> {
+    let NodeRuntime { mut runtime, policies } = opened;
+    super::health_endpoint::check_addresses(&spec.kubelet.roles)?;
+
+    // The components in this process are presented as pods, so the runtime must answer for them too.
     let in_process_command = match &role {
         ControlPlaneHosting::InProcess { command, .. } => Some(command.clone()),
         _ => None,
     };
-    super::health_endpoint::check_addresses(&spec.kubelet.roles)?;
     let component_pods = in_process::component_pods(spec, in_process_command.as_deref())?;
     if !component_pods.is_empty() {
         runtime = in_process::wrap_runtime(runtime, spec.local(), &component_pods);
@@ -91,24 +96,22 @@ pub(crate) async fn start(
     host_setup::prepare_cgroups(spec.local(), &config).with_kind(ErrorKind::UnsupportedHost)?;
     let tls_limits = kube_cluster_programs::tls_flags::kubelet_limits(&config);
     let node = Node::with_config(runtime, config);
-    let node = proxy::add(node, &spec.proxy, assembly, forwarding)?;
-    let node = policies.into_iter().fold(node, Node::network_policies);
+
+    let mut node = proxy::add(node, &spec.proxy, assembly, forwarding)?;
+    if let Some(policies) = policies {
+        node = node.network_policies(policies);
+    }
     let (node, other_nodes) = mesh::add(node, spec.network(), assembly)?;
     let node = dns::add(node, &spec.dns, other_nodes, assembly, progress).await?;
 
-    let board = health.clone();
-    let page = Arc::new(move || board.page());
-    let zpages = kube_cluster_programs::health::zpages::of_component("kubelet");
-    let node =
-        node.host_pages(HostPages { health: Some(page), metrics: Some(write_process_metrics), zpages });
+    let node = node.host_pages(host_pages(health.clone()));
     let node = listen(node, &spec.kubelet, assembly, &role, &tls_limits).await?;
-
     let node = guard_kubelet(node, spec.local(), assembly)?;
 
-    let owned = spec.clone();
+    let local = spec.local().clone();
     let mut node = node.configure_agent(move |agent| {
-        let agent = agent.with_local_volumes(storage::local(owned.local()));
-        let agent = host_setup::with_graceful_shutdown(agent, owned.local());
+        let agent = agent.with_local_volumes(storage::local(&local));
+        let agent = host_setup::with_graceful_shutdown(agent, &local);
         Ok(agent.with_static_pods(component_pods)?)
     });
 
@@ -119,6 +122,15 @@ pub(crate) async fn start(
     external_ip::publish(&spec.kubelet, assembly);
     advise_on_network(spec, health, assembly);
     Ok(assembly.start_node(spec.customize.apply(node))?)
+}
+
+/// Returns the pages about the whole machine that the kubelet API serves.
+fn host_pages(health: HealthBoard) -> HostPages {
+    HostPages {
+        health: Some(Arc::new(move || health.page())),
+        metrics: Some(write_process_metrics),
+        zpages: kube_cluster_programs::health::zpages::of_component("kubelet"),
+    }
 }
 
 /// Reports where a built-in part gets in the way of another network plugin.
@@ -152,6 +164,7 @@ fn guard_kubelet(node: Node, local: &LocalNode, assembly: &ComponentAssembler) -
     Ok(node.wrap_client(move |client| gate.wrap(client)))
 }
 
+/// Waits for the node's network components, and prints each one as it becomes ready.
 pub(crate) async fn wait_for_network(
     spec: &NodeSpec,
     node: &RunningNode,
@@ -160,29 +173,26 @@ pub(crate) async fn wait_for_network(
     for (name, ready) in node.network.clone() {
         // kube-proxy and the pod network read only built-in kinds, so they are required. The others need RBAC
         // roles, whose creation admission may delay.
-        let (detail, is_required) = match name {
-            "kube-proxy" => (proxy::mode(spec.local()).to_owned(), true),
-            "pod network" => (format!("routes to other machines: {}", spec.network().mode), true),
-            "cluster DNS" => (
-                cluster_dns::address(spec.local())
-                    .map(|ip| format!("{ip}, for {}", spec.dns.cluster_domain))
-                    .unwrap_or_default(),
-                false,
-            ),
-            _ => ("nftables".to_owned(), false),
-        };
-
-        let is_ready = if is_required {
-            wait_until_ready(ready).await.map(|()| true)
-        } else {
-            is_ready_in_time(name, wait_until_ready(ready)).await
-        };
-
-        if is_ready? {
-            progress.ready(name, &detail);
+        if matches!(name, "kube-proxy" | "pod network") {
+            wait_until_ready(ready).await?;
+        } else if !is_ready_in_time(name, wait_until_ready(ready)).await? {
+            continue;
         }
+
+        progress.ready(name, &describe_network_component(spec, name));
     }
     Ok(())
+}
+
+/// Returns the text that follows a network component's name in its status line.
+fn describe_network_component(spec: &NodeSpec, name: &str) -> String {
+    match name {
+        "kube-proxy" => proxy::mode(spec.local()).to_owned(),
+        "pod network" => format!("routes to other machines: {}", spec.network().mode),
+        "cluster DNS" => cluster_dns::address(spec.local())
+            .map_or_default(|ip| format!("{ip}, for {}", spec.dns.cluster_domain)),
+        _ => "nftables".to_owned(),
+    }
 }
 
 fn kubelet_config(spec: &KubeletSpec, role: &ControlPlaneHosting<'_>) -> Result<kube_node::Config, Failure> {
@@ -237,7 +247,8 @@ fn base_config(
 
 /// Returns the label that marks a node on which local volumes are provisioned.
 fn volume_label() -> (String, String) {
-    (volumes::FOLDERS.0.to_owned(), volumes::FOLDERS.1.to_owned())
+    let (key, value) = volumes::FOLDERS;
+    (key.to_owned(), value.to_owned())
 }
 
 /// Serves the kubelet API with a certificate that is reloaded on renewal.

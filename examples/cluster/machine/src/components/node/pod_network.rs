@@ -1,6 +1,6 @@
 //! Sets up this node's pod network, either built in or from CNI plugins, for the embedded runtime or a CRI runtime.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,16 +29,17 @@ const CONFIG_POLL_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Decides whether a CRI runtime uses the built-in network.
 pub(crate) async fn select_network(spec: &PodNetworkSpec, progress: &Progress) -> Result<(), Failure> {
-    match &spec.node.runtime {
-        RuntimeKind::Cri(_) if spec.cni.cni_timeout.is_some() => {
-            Err(ErrorKind::InvalidConfig.because("--cni-timeout is for the embedded runtime"))
+    if let RuntimeKind::Cri(socket) = &spec.node.runtime {
+        if spec.cni.cni_timeout.is_some() {
+            return Err(ErrorKind::InvalidConfig.because("--cni-timeout is for the embedded runtime"));
         }
-        RuntimeKind::Cri(_) if spec.cni.is_chaining() && spec.cni.is_on() => {
-            cni::check(&spec.cni).with_kind(ErrorKind::InvalidConfig)
+
+        if spec.cni.is_chaining() && spec.cni.is_on() {
+            cni::check(&spec.cni).with_kind(ErrorKind::InvalidConfig)?;
+        } else {
+            cni_plugin::reconcile(spec, socket, progress).await?;
         }
-        RuntimeKind::Cri(socket) => cni_plugin::reconcile(spec, socket, progress).await,
-        RuntimeKind::Embedded | RuntimeKind::Fake | RuntimeKind::Custom => Ok(()),
-    }?;
+    }
 
     let is_wrappable = matches!(spec.node.runtime, RuntimeKind::Embedded) || spec.is_built_in();
     if !is_wrappable && !spec.wrappers.is_empty() {
@@ -53,12 +54,17 @@ fn built_in(spec: &PodNetworkSpec) -> Result<RoutedNetwork, Failure> {
     pod_network(&spec.node.data_dir, &spec.node.ranges.cluster_cidrs(), Some(mesh::mtu(spec)?))
 }
 
+/// Applies the caller's wrappers, and makes new pods wait for their NetworkPolicies.
 fn wrap_network(
     spec: &PodNetworkSpec,
     network: Arc<dyn NetworkPlugin>,
     policies: Option<&NetworkPolicyEnforcer>,
 ) -> Arc<dyn NetworkPlugin> {
-    policies.into_iter().fold(spec.wrappers.apply(network), |network, policies| policies.guard(network))
+    let network = spec.wrappers.apply(network);
+    match policies {
+        Some(policies) => policies.guard(network),
+        None => network,
+    }
 }
 
 /// Returns the network plugin for the embedded runtime.
@@ -101,8 +107,11 @@ pub(super) fn attach_to_cri(
 /// Reports the configurations of other networks, for as long as pods bypass them. Never returns.
 pub(super) async fn report_unused_configs(spec: PodNetworkSpec, health: HealthBoard) {
     loop {
-        let describe = |file: PathBuf| format!("pods do not use the CNI configuration {}", file.display());
-        health.report(Reason::CniConfigUnused, cni_plugin::unused_configs(&spec).into_iter().map(describe));
+        let causes = cni_plugin::unused_configs(&spec)
+            .into_iter()
+            .map(|file| format!("pods do not use the CNI configuration {}", file.display()));
+        health.report(Reason::CniConfigUnused, causes);
+
         tokio::time::sleep_until(next_poll(CONFIG_POLL_INTERVAL)).await;
     }
 }

@@ -19,32 +19,39 @@ use crate::config::{RuntimeChoice, RuntimeKind};
 use crate::resolve::specs::RuntimeSpec;
 use crate::state::last_runtime;
 
+/// An open container runtime.
 pub(crate) struct NodeRuntime {
     pub(crate) runtime: Arc<dyn Runtime>,
     /// The NetworkPolicy enforcer. New pods wait until their policies are applied.
     pub(super) policies: Option<NetworkPolicyEnforcer>,
 }
 
+/// Opens the configured runtime with its pod network, and records the choice in the data directory.
 pub(crate) async fn open_runtime(
     spec: &RuntimeSpec,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<NodeRuntime, Failure> {
-    let node = &spec.network.node;
-    let is_enforced = node.runs_pods() && spec.enforces_network_policies;
-    let dataplane = is_enforced.then(|| Nftables::new(kube_netproxy::Config::default())).transpose()?;
-    let policies = dataplane.map(|dataplane| NetworkPolicyEnforcer::new(Arc::new(dataplane)));
+    let policies = if spec.network.node.runs_pods() && spec.enforces_network_policies {
+        let dataplane = Nftables::new(kube_netproxy::Config::default())?;
+        Some(NetworkPolicyEnforcer::new(Arc::new(dataplane)))
+    } else {
+        None
+    };
 
     let mut runtime = match &spec.opened {
+        // This runtime got its wrappers when it was opened.
         Some(opened) => attach_custom(spec, opened, supervisor, progress)?,
         None => spec.wrappers.apply(open_built_in(spec, policies.as_ref(), supervisor, progress).await?),
     };
-    if is_enforced && !spec.network.is_built_in() {
+
+    if policies.is_some() && !spec.network.is_built_in() {
         runtime = Arc::new(WrapperAdapter(kube_cluster_compose::BridgeCheck(runtime)));
     }
     Ok(NodeRuntime { runtime, policies })
 }
 
+/// Takes over a runtime that [`crate::resolve::custom_runtime`] has already opened.
 fn attach_custom(
     spec: &RuntimeSpec,
     opened: &OpenedRuntime,

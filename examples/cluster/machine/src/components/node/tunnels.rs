@@ -89,12 +89,17 @@ impl Tunnels {
         }
     }
 
-    /// The address of the join is only a fallback, since it may be a second address of one of the endpoints.
     fn urls_to_dial(&self, slices: &BTreeMap<String, Vec<String>>) -> BTreeSet<String> {
-        let urls = BTreeSet::from_iter(slices.values().flatten().cloned());
-        if urls.is_empty() { [self.joined.server.clone()].into() } else { urls }
+        let mut urls: BTreeSet<String> = slices.values().flatten().cloned().collect();
+
+        // The address of the join is only a fallback, since it may be a second address of one of the endpoints.
+        if urls.is_empty() {
+            urls.insert(self.joined.server.clone());
+        }
+        urls
     }
 
+    /// Reports the servers in `desired` that have no tunnel, and forgets the failures of all others.
     fn report(&self, desired: &BTreeSet<String>, health: &HealthBoard, outage: &mut Outage) {
         let mut failures = self.failures.lock();
         failures.retain(|url, _| desired.contains(url));
@@ -112,7 +117,10 @@ impl Tunnels {
             biased;
             () = self.wait_for_recovery() => {}
             result = self.serve(&url) => {
-                let cause = result.map_or_else(|error| reach::explained(&*error), |()| "it was closed".into());
+                let cause = match result {
+                    Ok(()) => "it was closed".to_owned(),
+                    Err(error) => reach::explained(&*error),
+                };
                 self.failures.lock().insert(url.clone(), format!("no tunnel to {url}: {cause}"));
             }
         }

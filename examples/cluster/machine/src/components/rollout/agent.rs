@@ -1,5 +1,6 @@
 //! The loop in which a machine follows the cluster's settings and takes its turn in a rollout.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -30,9 +31,12 @@ use crate::state::rollout::{
 };
 use crate::state::{disk_space, fence, history};
 
+/// The poll interval while no rollout is running.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+/// The poll interval during a rollout.
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Tries a rollout's change on this machine, and reports the outcome on its Node.
 pub(crate) struct RolloutAgent<'s> {
     spec: &'s SettingsSpec,
     health: &'s HealthSpec,
@@ -44,7 +48,9 @@ pub(crate) struct RolloutAgent<'s> {
     follower: SettingsFollower<'s>,
     watch: RolloutWatch,
     report: NodeReport,
+    /// `None` unless the machine runs with the change of a trial.
     clock: Option<TrialClock>,
+    /// The reason of the current fault, which is logged only once.
     logged_fault: Option<String>,
     interval: Duration,
 }
@@ -58,20 +64,24 @@ impl<'s> RolloutAgent<'s> {
         assembly: &ComponentAssembler,
     ) -> Self {
         let api = RolloutApi(assembly.admin_without_retries());
-        let document = options.kubelet().ok().and_then(|kubelet| kubelet.document().ok()).unwrap_or_default();
-        let overrides = kubelet::FIELDS.into_iter().filter(|field| document.get(field).is_some());
-        let overrides = overrides.map(str::to_owned).collect();
+        let coordinator =
+            if assembly.is_control_plane() { Some(RolloutCoordinator::new(spec, api.clone())) } else { None };
+        let report = NodeReport {
+            build: health::build().to_owned(),
+            overrides: overridden_kubelet_fields(options),
+            ..NodeReport::default()
+        };
 
         Self {
             spec,
             health,
             board,
             dir: &spec.node.data_dir,
-            coordinator: assembly.is_control_plane().then(|| RolloutCoordinator::new(spec, api.clone())),
+            coordinator,
             follower: SettingsFollower::new(spec, assembly),
             watch: RolloutWatch::new(api.0.clone(), &spec.node.name),
             api,
-            report: NodeReport { build: health::build().to_owned(), overrides, ..NodeReport::default() },
+            report,
             clock: None,
             logged_fault: None,
             interval: IDLE_INTERVAL,
@@ -80,6 +90,7 @@ impl<'s> RolloutAgent<'s> {
 
     /// Runs until the machine must restart, and returns the [`RestartRequest`].
     pub(crate) async fn run(mut self) -> Failure {
+        // A restart would lose an in-memory store.
         if self.spec.store.kind == StoreChoice::Memory {
             return std::future::pending().await;
         }
@@ -140,32 +151,42 @@ impl<'s> RolloutAgent<'s> {
         self.interval = if stored.running().is_some() { ACTIVE_INTERVAL } else { IDLE_INTERVAL };
         LocalRollout::update(self.dir, |local| verdict::follow_end(local, stored.rollout.as_ref()))?;
 
+        // The machine takes its turn even if it fails to coordinate, so those errors are returned last.
         let mut coordinated = Ok(());
         if let Some(coordinator) = &mut self.coordinator {
             let settings = self.api.settings().await?;
             let proposed = coordinator.propose(&stored, &settings).await;
-            coordinated = coordinator.advance(&stored).await.and(proposed);
+            let advanced = coordinator.advance(&stored).await;
+            coordinated = advanced.and(proposed);
         }
-        self.take_part(&stored).await.and(coordinated)
+
+        self.take_part(&stored).await?;
+        coordinated
     }
 
     /// Updates the state of the trial. The error may be the [`RestartRequest`] that reverts it.
     async fn judge(&mut self, local: &LocalRollout) -> Result<(), Failure> {
+        // A trial of settings counts only once the machine has restarted with them.
         let running = &self.spec.cluster;
         let is_applied = local.trial_values().is_none_or(|values| running.with_values(values) == *running);
-        let Some(trial) = local.active_trial().filter(|_| is_applied) else {
-            self.clock = None;
-            return Ok(());
+        let trial = match local.active_trial() {
+            Some(trial) if is_applied => trial,
+            _ => {
+                self.clock = None;
+                return Ok(());
+            }
         };
 
         if self.clock.as_ref().is_some_and(|clock| clock.is_fresh(Instant::now())) {
             return Ok(());
         }
 
+        // Only the services that worked before the trial can fail it.
         let mut unproven = self.board.unproven_services();
         unproven.retain(|service| local.working_services.contains(&service.reason));
 
-        let conditions = [self.conditions().await, unproven].concat();
+        let mut conditions = self.conditions().await;
+        conditions.extend(unproven);
         let fault = verdict::new_fault(&conditions, local);
         self.log_fault(fault);
 
@@ -184,120 +205,163 @@ impl<'s> RolloutAgent<'s> {
         }
 
         let starts = if state == TrialState::Healthy { 0 } else { trial.starts };
-        LocalRollout::update(self.dir, |local| local.trial = Some(Trial { state, starts, ..trial.clone() }))
-            .map(drop)
+        LocalRollout::update(self.dir, |local| local.trial = Some(Trial { state, starts, ..trial.clone() }))?;
+        Ok(())
     }
 
     fn log_fault(&mut self, fault: Option<&Condition>) {
-        let logged = std::mem::replace(&mut self.logged_fault, fault.map(|fault| fault.reason.clone()));
-        if let Some(fault) = fault.filter(|_| logged != self.logged_fault) {
+        if let Some(fault) = fault
+            && self.logged_fault.as_ref() != Some(&fault.reason)
+        {
             tracing::info!("the rollout waits for this machine: {}", fault.cause);
         }
+        self.logged_fault = fault.map(|fault| fault.reason.clone());
     }
 
+    /// Begins a trial if it is this machine's turn, and reports the machine's state on its Node.
     async fn take_part(&mut self, stored: &StoredRollout) -> Result<(), Failure> {
         let node = self.api.node(&self.spec.node.name).await?;
-        self.answer_binary_check(stored, &node).await;
+        self.report.binary = self.answer_binary_check(stored, &node).await;
 
-        let trial = LocalRollout::read(self.dir).trial;
-        let turn = stored.running().filter(|rollout| trial.is_none() && self.has_turn(rollout));
-        self.report.trial = match turn {
-            Some(rollout) => Some((rollout.id.clone(), self.begin(rollout, &node).await)),
-            None => trial.clone().and_then(|trial| Some((trial.id?, trial.state))),
-        };
-
-        let is_reported = node.report.as_ref() == Some(&self.report);
-        let reported = if is_reported { Ok(()) } else { self.api.report(&node.name, &self.report).await };
-
-        match (turn.map(|rollout| &rollout.change), &self.report.trial) {
-            (Some(Change::Binary { build, .. }), Some((_, TrialState::Trying))) => {
-                Err(RestartRequest::upgrade(build))
-            }
-            // A control plane node begins its own trial at a start, when it can no longer observe these.
-            (None, _) if trial.is_none() && self.coordinator.is_some() => {
-                let remember = |local: &mut LocalRollout| {
-                    local.earlier_faults = with_equivalents(node.faults);
-                    local.working_services = self.board.working_services();
-                };
-                LocalRollout::update(self.dir, remember).and(reported)
-            }
-            _ => reported,
+        if let Some(trial) = LocalRollout::read(self.dir).trial {
+            self.report.trial = trial.id.map(|id| (id, trial.state));
+            return self.publish_report(&node).await;
         }
+
+        if let Some(rollout) = stored.running()
+            && self.has_turn(rollout)
+        {
+            return self.take_turn(rollout, &node).await;
+        }
+
+        self.report.trial = None;
+        let reported = self.publish_report(&node).await;
+
+        // A control plane node begins its own trial at a start, when it can no longer observe these.
+        if self.coordinator.is_some() {
+            LocalRollout::update(self.dir, |local| {
+                local.earlier_faults = with_equivalents(node.faults);
+                local.working_services = self.board.working_services();
+            })?;
+        }
+        reported
     }
 
-    async fn answer_binary_check(&mut self, stored: &StoredRollout, node: &NodeFacts) {
-        self.report.binary = match &stored.binary_check {
-            Some(id) => {
-                let result = match node.binary(id) {
-                    Some(result) => result.clone(),
-                    None => self.check_binary().await,
-                };
-                Some(BinaryCheck { id: id.clone(), result })
-            }
-            None => None,
+    /// Begins the trial and reports its state. For an upgrade, the error is the [`RestartRequest`] that applies it.
+    async fn take_turn(&mut self, rollout: &Rollout, node: &NodeFacts) -> Result<(), Failure> {
+        let state = self.begin(rollout, node).await;
+        let has_begun = state == TrialState::Trying;
+        self.report.trial = Some((rollout.id.clone(), state));
+        let reported = self.publish_report(node).await;
+
+        // The trial is saved, so the upgrade goes ahead even if the report has failed. Changed settings are the
+        // follower's to restart for.
+        if has_begun && let Change::Binary { build, .. } = &rollout.change {
+            return Err(RestartRequest::upgrade(build));
+        }
+        reported
+    }
+
+    async fn publish_report(&self, node: &NodeFacts) -> Result<(), Failure> {
+        if node.report.as_ref() == Some(&self.report) {
+            return Ok(());
+        }
+        self.api.report(&node.name, &self.report).await
+    }
+
+    /// Returns the response to a pending check of the installed binary. Each check runs only once.
+    async fn answer_binary_check(&self, stored: &StoredRollout, node: &NodeFacts) -> Option<BinaryCheck> {
+        let id = stored.binary_check.as_ref()?;
+        let result = match node.binary(id) {
+            Some(reported) => reported.clone(),
+            None => self.check_binary().await,
         };
+        Some(BinaryCheck { id: id.clone(), result })
     }
 
     /// Saves the trial, unless the machine cannot or must not try the change.
     async fn begin(&mut self, rollout: &Rollout, node: &NodeFacts) -> TrialState {
-        if let Err(cause) = self.check(&rollout.change, node).await {
-            return TrialState::Failed(cause);
+        if let Err(error) = self.check(&rollout.change, node).await {
+            return TrialState::Failed(error.to_string());
         }
 
+        // While another etcd member is down, a restart of this one may cost the quorum.
         let mut conditions = self.conditions().await;
-        let is_upgrade = rollout.change.settings().is_none();
-        if let Some(fault) =
-            conditions.iter().find(|it| rollout.guards_quorum && it.is(Reason::MemberUnreachable))
+        if rollout.guards_quorum
+            && let Some(fault) = conditions.iter().find(|condition| condition.is(Reason::MemberUnreachable))
         {
             return TrialState::Blocked(fault.cause.clone());
         }
 
-        // The origin has already switched its pod network, so only a fault that has outlasted its grace period is earlier.
+        // The origin has already switched its pod network, so only a fault that has outlasted its grace period
+        // predates the rollout.
         let was_degraded =
-            self.board.announced().conditions.iter().any(|it| it.is(Reason::PodNetworkDegraded));
+            self.board.announced().conditions.iter().any(|known| known.is(Reason::PodNetworkDegraded));
         if rollout.change.sets_any(&["pod-network"]) && !was_degraded {
-            conditions.retain(|it| !it.is(Reason::PodNetworkDegraded));
+            conditions.retain(|condition| !condition.is(Reason::PodNetworkDegraded));
         }
 
-        let id = Some(rollout.id.clone());
-        let binary = is_upgrade.then(|| history::fingerprint(executable::path()));
-        let trial = Trial { id, binary, is_own: false, ..Trial::own(rollout.change.clone()) };
         self.clock = None;
-
-        let saved = disk_space::check_room_for_restart(self.dir).and_then(|()| {
-            LocalRollout::update(self.dir, |local| {
-                let faults = conditions.into_iter().map(|condition| condition.reason).collect();
-                local.earlier_faults = with_equivalents(faults);
-                local.working_services = self.board.working_services();
-                local.trial = Some(trial);
-            })
-        });
-        saved.map_or_else(|error| TrialState::Blocked(error.to_string()), |_| TrialState::Trying)
+        match self.save_trial(rollout, conditions) {
+            Ok(()) => TrialState::Trying,
+            Err(error) => TrialState::Blocked(error.to_string()),
+        }
     }
 
-    async fn check(&self, change: &Change, node: &NodeFacts) -> Result<(), String> {
+    /// Records the trial, with the `earlier` conditions that must not fail it.
+    fn save_trial(&self, rollout: &Rollout, earlier: Vec<Condition>) -> Result<(), Failure> {
+        let binary = match rollout.change {
+            Change::Binary { .. } => Some(history::fingerprint(executable::path())),
+            Change::Settings(_) => None,
+        };
+        let id = Some(rollout.id.clone());
+        let trial = Trial { id, binary, is_own: false, ..Trial::own(rollout.change.clone()) };
+
+        disk_space::check_room_for_restart(self.dir)?;
+        LocalRollout::update(self.dir, |local| {
+            let faults = earlier.into_iter().map(|condition| condition.reason).collect();
+            local.earlier_faults = with_equivalents(faults);
+            local.working_services = self.board.working_services();
+            local.trial = Some(trial);
+        })?;
+        Ok(())
+    }
+
+    /// Rejects a change with which this machine cannot run.
+    async fn check(&self, change: &Change, node: &NodeFacts) -> Result<(), Failure> {
         match change {
             Change::Settings(values) => {
                 let old = &self.spec.cluster;
                 let new = old.with_values(values);
-                check(old, &new, std::slice::from_ref(node), (&node.name, &headroom(&self.spec.node)))?;
-                virtual_ips::check_unused(old, &new).await
+                check(old, &new, std::slice::from_ref(node), &node.name, &headroom(&self.spec.node))?;
+                virtual_ips::check_unused(old, &new).await?;
             }
-            Change::Binary { build, .. } => match self.check_binary().await? {
-                installed if installed.build == *build => Ok(()),
-                installed => Err(format!("{} is now {}", installed.path, installed.build)),
-            },
+            Change::Binary { build, .. } => {
+                // The file may have been replaced since the rollout began.
+                let installed = self.check_binary().await?;
+                if installed.build != *build {
+                    return Err(format!("{} is now {}", installed.path, installed.build).into());
+                }
+            }
         }
+        Ok(())
     }
 
+    /// Checks that the machine can switch to its installed binary. The error is the text of the [`BinaryCheck`] that
+    /// is stored on the Node.
     async fn check_binary(&self) -> Result<InstalledBinary, String> {
         let installed = executable::check_installed().await?;
-        if !installed.is_running && self.coordinator.is_some() {
+        if installed.is_running {
+            return Ok(installed);
+        }
+
+        if self.coordinator.is_some() {
             backups::check_room_for_upgrade(self.dir).map_err(|error| error.to_string())?;
         }
-        if !installed.is_running && self.spec.node.runtime == RuntimeKind::Embedded {
-            // The demo's image, and that of the static pods.
-            let images = 1 + u64::from(!generated_roles(&self.spec.node.manifests()).is_empty());
+        if self.spec.node.runtime == RuntimeKind::Embedded {
+            // The binary goes into the demo's image, and into that of the static pods.
+            let has_static_pods = !generated_roles(&self.spec.node.manifests()).is_empty();
+            let images = if has_static_pods { 2 } else { 1 };
             disk_space::check_room_for_images(self.dir, executable::path(), images)?;
         }
         Ok(installed)
@@ -314,4 +378,11 @@ impl<'s> RolloutAgent<'s> {
         // An origin without its trial has withdrawn the settings.
         rollout.current().contains(name) && !rollout.has_settings_of(name) && !has_expired
     }
+}
+
+/// Returns the cluster-wide kubelet fields that this machine's `--kubelet-arg` overrides. Invalid arguments override
+/// none.
+fn overridden_kubelet_fields(options: &ComponentOptions) -> BTreeSet<String> {
+    let document = options.kubelet().ok().and_then(|kubelet| kubelet.document().ok()).unwrap_or_default();
+    kubelet::FIELDS.into_iter().filter(|field| document.get(field).is_some()).map(str::to_owned).collect()
 }

@@ -45,10 +45,11 @@ impl RolloutApi {
             return Ok(StoredRollout::default());
         };
 
-        let text = |key: &str| map.data["data"][key].as_str();
+        let data = &map.data["data"];
         Ok(StoredRollout {
-            rollout: text(ROLLOUT_KEY).and_then(|text| serde_json::from_str(text).ok()),
-            binary_check: text(CHECK_KEY).map(str::to_owned),
+            // An unreadable rollout counts as none, so that the next one can replace it.
+            rollout: data[ROLLOUT_KEY].as_str().and_then(|text| serde_json::from_str(text).ok()),
+            binary_check: data[CHECK_KEY].as_str().map(str::to_owned),
             resource_version: map.resource_version(),
         })
     }
@@ -64,8 +65,9 @@ impl RolloutApi {
 
         bounded(async {
             match self.maps().patch(CONFIG_MAP, &PatchParams::default(), &Patch::Merge(&map)).await {
-                Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
-                patched => patched.map(|_| true),
+                Ok(_) => Ok(true),
+                Err(kube::Error::Api(status)) if status.code == http::StatusCode::CONFLICT => Ok(false),
+                Err(error) => Err(error),
             }
         })
         .await
@@ -113,6 +115,7 @@ impl RolloutApi {
     }
 }
 
+/// Fails a request that takes longer than [`TIMEOUT`].
 pub(super) fn bounded<T, E: Into<Failure>>(
     request: impl Future<Output = Result<T, E>>,
 ) -> impl Future<Output = Result<T, Failure>> {
@@ -125,19 +128,19 @@ fn facts(node: &DynamicObject) -> NodeFacts {
     let status = &node.data["status"];
     let addresses = status["addresses"].as_array().into_iter().flatten();
     let conditions = checks::node(status);
-    let ready = status["conditions"].as_array().into_iter().flatten().find(|it| it["type"] == "Ready");
+    let ready = status["conditions"]
+        .as_array()
+        .and_then(|conditions| conditions.iter().find(|condition| condition["type"] == "Ready"));
 
     let health = MachineHealth::of_node(&node.metadata);
-    let report =
-        node.annotations().get(ANNOTATION).and_then(|text| serde_json::from_str::<NodeReport>(text).ok());
-    let report = report.filter(|report| health.as_ref().is_none_or(|health| health.build == report.build));
+    let report = current_report(node, health.as_ref());
     let announced = health.iter().flat_map(|health| &health.conditions);
 
     NodeFacts {
         name: node.name_any(),
         addresses: addresses.filter_map(|entry| entry["address"].as_str()?.parse().ok()).collect(),
         capacity: serde_json::from_value(status["capacity"].clone()).unwrap_or_default(),
-        overrides: report.iter().flat_map(|report| report.overrides.clone()).collect(),
+        overrides: report.as_ref().map_or_default(|report| report.overrides.clone()),
         is_machine: health.is_some() || report.is_some(),
         is_control_plane: node.labels().contains_key(CONTROL_PLANE_LABEL),
         is_ready: !conditions.iter().any(|condition| condition.is(Reason::NodeNotReady)),
@@ -145,4 +148,16 @@ fn facts(node: &DynamicObject) -> NodeFacts {
         faults: conditions.iter().chain(announced).map(|condition| condition.reason.clone()).collect(),
         report,
     }
+}
+
+/// Returns the report in a Node's annotation, unless it is unreadable or stale.
+fn current_report(node: &DynamicObject, health: Option<&MachineHealth>) -> Option<NodeReport> {
+    let text = node.annotations().get(ANNOTATION)?;
+    let report: NodeReport = serde_json::from_str(text).ok()?;
+
+    // A machine that goes back to a release without rollouts leaves its last report in place.
+    if health.is_some_and(|health| health.build != report.build) {
+        return None;
+    }
+    Some(report)
 }

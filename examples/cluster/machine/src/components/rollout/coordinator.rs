@@ -17,14 +17,22 @@ use crate::state::fence;
 use crate::state::rollout::{LocalRollout, Phase, Rollout, Trial, TrialState, new_id};
 use crate::state::settings::PublishedSettings;
 
+/// How often the Nodes are saved to the data directory, for the checks of a start that has no API server yet.
 const NODE_CACHE_PERIOD: Duration = Duration::from_secs(60);
 
+/// Proposes this machine's changed settings, and moves the running rollout from one step to the next.
 pub(super) struct RolloutCoordinator<'s> {
     spec: &'s SettingsSpec,
     api: RolloutApi,
-    /// The running rollout, and since when this machine has seen it unchanged. The clocks of machines may differ.
-    seen: Option<(Rollout, Instant)>,
+    seen: Option<SeenRollout>,
     nodes_cached_at: Option<Instant>,
+}
+
+/// The running rollout, as this machine last saw it.
+struct SeenRollout {
+    rollout: Rollout,
+    /// Since when it is unchanged. The rollout's own timestamp will not do, because the clocks of machines may differ.
+    since: Instant,
 }
 
 /// Checks a starting machine's change against the current Nodes, before it announces addresses or deletes objects.
@@ -66,6 +74,7 @@ impl<'s> RolloutCoordinator<'s> {
         }
     }
 
+    /// Returns the stopped form of a rollout that has expired, or whose settings this machine has withdrawn.
     fn stopped_if_obsolete(&self, rollout: &Rollout) -> Option<Rollout> {
         let node = &self.spec.node;
         if let Some(cause) = plan::expiry(rollout, fence::last_recovery(&node.data_dir), Timestamp::now()) {
@@ -74,7 +83,10 @@ impl<'s> RolloutCoordinator<'s> {
 
         let trial = LocalRollout::read(&node.data_dir).trial;
         let is_requested = trial.is_some_and(|trial| trial.change == rollout.change);
-        (rollout.has_settings_of(&node.name) && !is_requested).then(|| rollout.withdrawn())
+        if rollout.has_settings_of(&node.name) && !is_requested {
+            return Some(rollout.withdrawn());
+        }
+        None
     }
 
     /// Begins a rollout of the settings that this machine requests, unless they are rejected or another one runs.
@@ -85,79 +97,107 @@ impl<'s> RolloutCoordinator<'s> {
     ) -> Result<(), Failure> {
         let dir = &self.spec.node.data_dir;
         let proposal = Proposal::new(self.spec, settings);
-        let is_due = self.is_node_cache_stale();
+        let is_cache_stale = self.is_node_cache_stale();
         let may_begin = stored.running().is_none() && !proposal.rollouts(&LocalRollout::read(dir)).is_empty();
 
-        let nodes = if is_due || may_begin { Some(self.api.nodes().await?) } else { None };
-        self.nodes_cached_at = if is_due { Some(Instant::now()) } else { self.nodes_cached_at };
+        // A new rollout is checked against the current Nodes, however recent the cache is.
+        let nodes = if is_cache_stale || may_begin { Some(self.api.nodes().await?) } else { None };
+        if is_cache_stale {
+            self.nodes_cached_at = Some(Instant::now());
+        }
 
         let local = LocalRollout::update(dir, |local| {
             if let Some(nodes) = nodes {
                 local.nodes = nodes.into();
             }
+
             // After a crash or a lost response, the trial lacks the ID of its stored rollout.
-            let own = stored.running().filter(|rollout| rollout.origin == proposal.node);
-            if let Some((trial, own)) =
-                local.trial.as_mut().zip(own).filter(|(it, own)| it.change == own.change)
+            if let Some(running) = stored.running()
+                && running.origin == proposal.node
+                && let Some(trial) = &mut local.trial
+                && trial.change == running.change
+                && trial.id.is_none()
             {
-                trial.id.get_or_insert(own.id.clone());
+                trial.id = Some(running.id.clone());
             }
 
             if let Some(rollout) = &stored.rollout {
                 proposal.adopt_rejection(local, rollout);
             }
             proposal.review(local, &headroom(&self.spec.node));
-            local.postponed = stored.running().map(|_| proposal.changes()).unwrap_or_default();
+
+            if stored.running().is_some() {
+                local.postponed = proposal.changes();
+            } else {
+                local.postponed.clear();
+            }
             if may_begin {
                 proposal.stage(local);
             }
         })?;
 
-        match local.active_trial().filter(|trial| trial.id.is_none()) {
-            Some(trial) => self.begin(stored, trial, &local, &proposal).await,
-            None => Ok(()),
+        if let Some(trial) = local.active_trial()
+            && trial.id.is_none()
+        {
+            self.begin(stored, trial, &local, &proposal).await?;
         }
+        Ok(())
     }
 
     pub(super) fn is_node_cache_stale(&self) -> bool {
         self.nodes_cached_at.is_none_or(|time| time.elapsed() > NODE_CACHE_PERIOD)
     }
 
+    /// Stores a rollout for this machine's own trial, or fails the trial if the cluster cannot take its change.
     async fn begin(
         &self,
         stored: &StoredRollout,
         trial: &Trial,
         local: &LocalRollout,
-        Proposal { committed, .. }: &Proposal,
+        proposal: &Proposal,
     ) -> Result<(), Failure> {
         let dir = &self.spec.node.data_dir;
         let name = &self.spec.node.name;
-        let requested = committed.with_values(&trial.change.settings().cloned().unwrap_or_default());
-        if let Err(cause) = virtual_ips::check_unused(committed, &requested).await {
-            return LocalRollout::update(dir, |local| local.fail(&cause)).map(drop);
+
+        let values = trial.change.settings().cloned().unwrap_or_default();
+        let requested = proposal.committed.with_values(&values);
+        if let Err(error) = virtual_ips::check_unused(&proposal.committed, &requested).await {
+            return self.fail_trial(&error.to_string());
         }
 
+        // The only machine of a cluster has no others to roll the change out to.
         if local.is_only_machine(name) {
             self.commit(trial).await?;
-            return LocalRollout::update(dir, |local| local.trial = None).map(drop);
+            LocalRollout::update(dir, |local| local.trial = None)?;
+            return Ok(());
         }
 
         let id = new_id();
         let rollout = match plan::settings(id.clone(), trial.change.clone(), name, &local.nodes) {
             Ok(rollout) => rollout,
-            Err(cause) => return LocalRollout::update(dir, |local| local.fail(&cause)).map(drop),
+            Err(error) => return self.fail_trial(&error.to_string()),
         };
 
-        if self.store(stored, rollout).await? {
+        // After a conflict the trial stays without an ID, and the next poll proposes it again.
+        let is_stored = self.store(stored, rollout).await?;
+        if is_stored {
             LocalRollout::update(dir, |local| local.trial = Some(Trial { id: Some(id), ..trial.clone() }))?;
         }
         Ok(())
     }
 
+    fn fail_trial(&self, cause: &str) -> Result<(), Failure> {
+        LocalRollout::update(&self.spec.node.data_dir, |local| local.fail(cause))?;
+        Ok(())
+    }
+
+    /// Stores the next state of the running rollout, if it has one.
     pub(super) async fn advance(&mut self, stored: &StoredRollout) -> Result<(), Failure> {
         let Some(rollout) = stored.running() else { return Ok(()) };
-        let Some(next) = self.next_state(rollout).await? else { return Ok(()) };
-        self.store(stored, next).await.map(drop)
+        if let Some(next) = self.next_state(rollout).await? {
+            self.store(stored, next).await?;
+        }
+        Ok(())
     }
 
     async fn next_state(&mut self, rollout: &Rollout) -> Result<Option<Rollout>, Failure> {
@@ -165,25 +205,39 @@ impl<'s> RolloutCoordinator<'s> {
             return Ok(Some(stopped));
         }
 
-        self.seen.take_if(|(seen, _)| seen != rollout);
-        let waited = self.seen.get_or_insert_with(|| (rollout.clone(), Instant::now())).1.elapsed();
-        let next = plan::advance(rollout, &self.api.nodes().await?, waited);
+        let waited = self.time_unchanged(rollout);
+        let nodes = self.api.nodes().await?;
+        if let Some(next) = plan::advance(rollout, &nodes, waited) {
+            return Ok(Some(next));
+        }
 
-        let trial = LocalRollout::read(&self.spec.node.data_dir).trial;
-        let is_own = rollout.has_settings_of(&self.spec.node.name);
-        let awaits_commit = is_own && next.is_none() && rollout.current().is_empty();
-        let Some(trial) = trial.filter(|it| awaits_commit && it.state == TrialState::Healthy) else {
-            return Ok(next);
-        };
-        self.commit(&trial).await?;
-        Ok(Some(Rollout { phase: Phase::Complete, ..rollout.clone() }))
+        // After the last machine, the origin commits the settings, provided that it is still healthy itself.
+        if rollout.has_settings_of(&self.spec.node.name)
+            && rollout.current().is_empty()
+            && let Some(trial) = LocalRollout::read(&self.spec.node.data_dir).trial
+            && trial.state == TrialState::Healthy
+        {
+            self.commit(&trial).await?;
+            return Ok(Some(Rollout { phase: Phase::Complete, ..rollout.clone() }));
+        }
+        Ok(None)
     }
 
+    /// Records that `rollout` was seen, and returns for how long it has not changed.
+    fn time_unchanged(&mut self, rollout: &Rollout) -> Duration {
+        self.seen.take_if(|seen| seen.rollout != *rollout);
+        let seen =
+            self.seen.get_or_insert_with(|| SeenRollout { rollout: rollout.clone(), since: Instant::now() });
+        seen.since.elapsed()
+    }
+
+    /// Writes the trial's settings to the cluster's ConfigMaps.
     async fn commit(&self, trial: &Trial) -> Result<(), Failure> {
         let accepted = trial.change.settings().cloned().unwrap_or_default();
         bounded(settings::write(self.spec.clone(), self.api.0.clone(), accepted)).await
     }
 
+    /// Stores `rollout`. Returns `false` if the record has changed since it was read as `stored`.
     async fn store(&self, stored: &StoredRollout, rollout: Rollout) -> Result<bool, Failure> {
         let is_stored = self.api.replace(stored, rollout.clone()).await?;
         if is_stored {

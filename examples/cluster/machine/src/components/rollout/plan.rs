@@ -16,32 +16,40 @@ const MAX_STALL: Duration = Duration::from_secs(3600);
 /// The settings with which one machine can cut off another.
 const ADDRESS_SETTINGS: [&str; 2] = ["virtual-ip", "load-balancer-range"];
 
+/// A change needs all machines at once, but one of them runs a release without rollouts.
+#[derive(Debug, thiserror::Error)]
+#[error("all machines must switch together, and node {node} needs an upgrade for that")]
+pub(crate) struct OutdatedNode {
+    node: String,
+}
+
 /// Orders the machines: the origin, the other control plane nodes, and the workers.
 pub(crate) fn settings(
     id: String,
     change: Change,
     origin: &str,
     nodes: &[NodeFacts],
-) -> Result<Rollout, String> {
+) -> Result<Rollout, OutdatedNode> {
     let others = nodes.iter().filter(|node| node.is_machine && node.name != origin);
     let (mut included, skipped): (Vec<_>, Vec<_>) =
         others.partition(|node| node.is_ready && node.report.is_some());
     included.sort_by_key(|node| (!node.is_control_plane, &node.name));
 
+    // A node that is skipped although it is Ready has no report, so its release has no rollouts.
     let is_together = change.sets_any(&SWITCH_TOGETHER);
-    if let Some(older) = skipped.iter().find(|node| is_together && node.is_ready) {
-        return Err(format!(
-            "all machines must switch together, and node {} needs an upgrade for that",
-            older.name
-        ));
+    if is_together && let Some(outdated) = skipped.iter().find(|node| node.is_ready) {
+        return Err(OutdatedNode { node: outdated.name.clone() });
     }
 
-    let names = [origin.to_owned()].into_iter().chain(included.iter().map(|node| node.name.clone()));
+    let mut names = vec![origin.to_owned()];
+    names.extend(included.iter().map(|node| node.name.clone()));
+    let batches = if is_together { vec![names] } else { names.into_iter().map(|name| vec![name]).collect() };
+
     Ok(Rollout {
         id,
         change,
         origin: origin.to_owned(),
-        batches: if is_together { vec![names.collect()] } else { names.map(|name| vec![name]).collect() },
+        batches,
         step: 0,
         skipped: skipped.iter().map(|node| node.name.clone()).collect(),
         guards_quorum: false,
@@ -61,15 +69,21 @@ pub(super) fn expiry(
         return Some("the cluster was restored or recovered");
     }
 
-    let age = Duration::try_from(now.duration_since(rollout.updated)).ok()?;
-    (age > rollout.change.timeout() + MAX_STALL).then_some("it has made no progress for an hour")
+    // The conversion fails for an update in the future, which is no stall.
+    if let Ok(age) = Duration::try_from(now.duration_since(rollout.updated))
+        && age > rollout.change.timeout() + MAX_STALL
+    {
+        return Some("it has made no progress for an hour");
+    }
+    None
 }
 
 /// Returns the next state of a running rollout, whose current step has taken `waited`, or `None` to wait.
 pub(super) fn advance(rollout: &Rollout, nodes: &[NodeFacts], waited: Duration) -> Option<Rollout> {
     // Machines that are done count too, since one may fail after its turn. A deleted Node does not.
     let names = rollout.done().chain(rollout.current()).filter(|name| !rollout.skipped.contains(*name));
-    let reached = Vec::from_iter(names.filter_map(|name| nodes.iter().find(|node| node.name == *name)));
+    let reached: Vec<&NodeFacts> =
+        names.filter_map(|name| nodes.iter().find(|node| node.name == *name)).collect();
 
     for node in &reached {
         if let Some(TrialState::Failed(cause)) = node.state_in(&rollout.id) {
@@ -85,17 +99,20 @@ pub(super) fn advance(rollout: &Rollout, nodes: &[NodeFacts], waited: Duration) 
 
     // A machine that is cut off has reverted by now, and the others must not disagree with it for long.
     let has_reverted = rollout.change.settings().is_some() && waited > REVERT_TIME;
-    if let Some(node) = reached.iter().find(|node| has_reverted && node.is_silent) {
+    if has_reverted && let Some(node) = reached.iter().find(|node| node.is_silent) {
         return Some(rollout.stopped(format!("node {} did not return", node.name)));
     }
 
-    let obstacle = reached.iter().find_map(|node| obstacle(rollout, node));
-    let uncommitted =
-        rollout.current().is_empty().then(|| format!("node {} did not commit it", rollout.origin));
-    if let Some(cause) = obstacle.or(uncommitted) {
-        return (waited > rollout.change.timeout() + REPORT_DELAY).then(|| rollout.stopped(cause));
+    let mut waits_for = reached.iter().find_map(|node| obstacle(rollout, node));
+    if waits_for.is_none() && rollout.current().is_empty() {
+        waits_for = Some(format!("node {} did not commit it", rollout.origin));
+    }
+    if let Some(cause) = waits_for {
+        let has_timed_out = waited > rollout.change.timeout() + REPORT_DELAY;
+        return if has_timed_out { Some(rollout.stopped(cause)) } else { None };
     }
 
+    // An upgrade is complete after its last machine. Settings are complete once the origin has committed them.
     next.step += 1;
     if next.current().is_empty() && next.change.settings().is_none() {
         next.phase = Phase::Complete;
@@ -105,13 +122,17 @@ pub(super) fn advance(rollout: &Rollout, nodes: &[NodeFacts], waited: Duration) 
 
 /// Whether a node cannot try a setting because of a fault that the setting has not caused.
 fn is_excused(rollout: &Rollout, node: &NodeFacts) -> bool {
+    if rollout.change.settings().is_none() || node.name == rollout.origin {
+        return false;
+    }
+
     match node.state_in(&rollout.id) {
-        _ if rollout.change.settings().is_none() || node.name == rollout.origin => false,
         Some(state) => matches!(state, TrialState::Blocked(_)),
         None => !node.is_ready && !rollout.change.sets_any(&ADDRESS_SETTINGS),
     }
 }
 
+/// Describes why the rollout cannot move past `node`. The text becomes the cause of the stop after a timeout.
 fn obstacle(rollout: &Rollout, node: &NodeFacts) -> Option<String> {
     match node.state_in(&rollout.id) {
         Some(TrialState::Healthy) if !node.is_silent => None,

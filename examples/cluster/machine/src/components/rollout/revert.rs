@@ -56,8 +56,11 @@ pub(super) fn revert(dir: &Path, cause: &str) -> Option<Failure> {
         tracing::warn!(%error, "failed to record the failure of the changed settings");
     }
 
-    let has_ended = LocalRollout::read(dir).active_trial().is_none();
-    has_ended.then(|| RestartRequest::because(format!("reverting {values}: {cause}")))
+    // While the trial is still on disk, a restart would only apply the same settings again.
+    if LocalRollout::read(dir).active_trial().is_some() {
+        return None;
+    }
+    Some(RestartRequest::because(format!("reverting {values}: {cause}")))
 }
 
 fn is_in_rollout(dir: &Path) -> bool {

@@ -26,7 +26,7 @@ fn node(name: &str, state: Option<TrialState>) -> NodeFacts {
 }
 
 fn planned(setting: &str, nodes: &[NodeFacts]) -> Result<Rollout, String> {
-    plan::settings("id".into(), change(setting), "cp2", nodes)
+    plan::settings("id".into(), change(setting), "cp2", nodes).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -115,7 +115,9 @@ async fn trial_is_reverted_when_start_fails_hangs_or_repeats() {
     begin();
     revert::when_start_hangs(dir).await;
     begin();
-    (0..4).for_each(|_| revert::count_start(dir));
+    for _ in 0..4 {
+        revert::count_start(dir);
+    }
 
     let local = LocalRollout::read(dir);
     assert_eq!((local.trial_values(), local.rejected.len()), (None, 3));

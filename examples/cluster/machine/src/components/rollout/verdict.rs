@@ -40,6 +40,7 @@ const FAULTS: [Reason; 15] = [
     Reason::PodNetworkDegraded,
 ];
 
+/// Times a trial, which passes after a period without faults, and fails if it stays unhealthy for too long.
 pub(super) struct TrialClock {
     /// The beginning of the trial, or the last time that it was judged healthy.
     last_good: Instant,
@@ -82,11 +83,14 @@ impl TrialClock {
 /// Returns the first fault that the trial may have caused. A machine that is cut off always has one.
 pub(super) fn new_fault<'c>(conditions: &'c [Condition], local: &LocalRollout) -> Option<&'c Condition> {
     let earlier = with_equivalents(local.earlier_faults.clone());
-    let is_new = |it: &&Condition| it.is(Reason::ApiServerUnreachable) || !earlier.contains(&it.reason);
-    conditions
-        .iter()
-        .filter(is_new)
-        .find(|it| is_any(it, &PRESSURE) || is_any(it, &TAKEN_PORTS) || is_any(it, &FAULTS))
+    conditions.iter().find(|condition| {
+        let is_new = condition.is(Reason::ApiServerUnreachable) || !earlier.contains(&condition.reason);
+        is_new && may_result_from_change(condition)
+    })
+}
+
+fn may_result_from_change(condition: &Condition) -> bool {
+    is_any(condition, &PRESSURE) || is_any(condition, &TAKEN_PORTS) || is_any(condition, &FAULTS)
 }
 
 /// Adds the other reason for a full disk. 0.1.3 reports `DiskPressure` where later releases name the volumes, and a

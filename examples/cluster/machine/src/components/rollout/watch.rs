@@ -37,8 +37,12 @@ impl RolloutWatch {
     /// It does not return early, because the ConfigMaps of the settings are not written atomically.
     pub(super) async fn has_changed_by(&mut self, deadline: Instant) -> bool {
         let mut has_changed = self.events.is_none();
-        if has_changed {
-            self.events = timeout_at(deadline, self.open()).await.ok().and_then(Result::ok);
+
+        // If the watches fail to open, the agent polls, and the next call tries again.
+        if self.events.is_none()
+            && let Ok(Ok(events)) = timeout_at(deadline, self.open()).await
+        {
+            self.events = Some(events);
         }
 
         while let Ok(signal) = timeout_at(deadline, self.next()).await {
@@ -64,7 +68,7 @@ impl RolloutWatch {
         let maps = objects::namespaced::<ConfigMap>(&self.client, "kube-system");
         let nodes = objects::all::<Node>(&self.client);
         let watched =
-            [(&maps, CONFIG_MAP), (&maps, CLUSTER.0), (&maps, KUBELET.0), (&nodes, self.node.as_str())];
+            [(&maps, CONFIG_MAP), (&maps, CLUSTER.name), (&maps, KUBELET.name), (&nodes, self.node.as_str())];
 
         let mut all = SelectAll::new();
         for (api, name) in watched {
@@ -102,8 +106,8 @@ mod tests {
 
         for (api, name, is_read) in [
             (&maps, CONFIG_MAP, true),
-            (&maps, CLUSTER.0, true),
-            (&maps, KUBELET.0, true),
+            (&maps, CLUSTER.name, true),
+            (&maps, KUBELET.name, true),
             (&maps, "other", false),
             (&nodes, "one", true),
             (&nodes, "two", false),

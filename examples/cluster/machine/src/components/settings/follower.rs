@@ -24,10 +24,12 @@ const RESTART_STAGGER: Duration = Duration::from_secs(15);
 /// The least delay, because the two ConfigMaps are not written atomically.
 const MIN_DELAY: Duration = Duration::from_secs(1);
 
+/// Compares the cluster's settings with those that the machine has started with.
 pub(crate) struct SettingsFollower<'s> {
     spec: &'s SettingsSpec,
     client: Client,
     is_control_plane: bool,
+    /// When the change that awaits a restart was first seen.
     changed_at: Option<Instant>,
     is_current: bool,
     outage: Outage,
@@ -55,7 +57,10 @@ impl<'s> SettingsFollower<'s> {
     /// Fails with a [`RestartRequest`] if the settings have changed. A control plane node that started from its
     /// cache calls this before acting on the cached settings.
     pub(crate) async fn restart_if_changed(&mut self) -> Result<(), Failure> {
-        self.changed_names().await.map_or(Ok(()), |names| Err(restart(&names)))
+        match self.changed_names().await {
+            Some(names) => Err(restart(&names)),
+            None => Ok(()),
+        }
     }
 
     /// Like [`restart_if_changed`](Self::restart_if_changed), but outside a rollout control plane nodes take turns.
@@ -81,17 +86,22 @@ impl<'s> SettingsFollower<'s> {
         if self.spec.store.kind == StoreChoice::Memory {
             return None;
         }
-        let dir = &self.spec.node.data_dir;
-        let mut current =
-            timeout(REQUEST_TIMEOUT, PublishedSettings::fetch(&self.client)).await.ok()?.ok()?;
+
+        // While the settings cannot be read, the machine keeps its own. The next poll tries again.
+        let fetch = timeout(REQUEST_TIMEOUT, PublishedSettings::fetch(&self.client));
+        let Ok(Ok(mut current)) = fetch.await else { return None };
         if self.is_control_plane {
-            current = committed(self.spec, current, &DeclaredSettings::new()).0;
+            (current, _) = committed(self.spec, current, &DeclaredSettings::new());
         }
         let saved = self.save(&current);
 
+        let dir = &self.spec.node.data_dir;
         let effective = with_trial(current.settings(), &LocalRollout::read(dir));
-        let mut names = Vec::from_iter(effective.changes_from(&self.spec.cluster).into_keys());
-        names.extend((current.ranges() != self.spec.node.ranges).then(|| "ranges".to_owned()));
+        let mut names: Vec<String> = effective.changes_from(&self.spec.cluster).into_keys().collect();
+        if current.ranges() != self.spec.node.ranges {
+            names.push("ranges".to_owned());
+        }
+
         if names.is_empty() {
             self.is_current = saved.is_ok();
             return None;
@@ -120,7 +130,9 @@ fn restart(names: &[String]) -> Failure {
 /// Returns how long this machine delays a restart that all control plane nodes perform, so that they restart
 /// one at a time.
 pub(crate) fn restart_delay(data_dir: &Path, node_name: &str) -> Duration {
-    let owners = cached(data_dir).ok().flatten().map(|settings| settings.owners).unwrap_or_default();
-    let position = owners.keys().position(|owner| owner == node_name);
-    RESTART_STAGGER * position.and_then(|position| u32::try_from(position).ok()).unwrap_or(0)
+    let Ok(Some(settings)) = cached(data_dir) else { return Duration::ZERO };
+
+    // Every control plane node is among the owners, and all of them see the same order.
+    let position = settings.owners.keys().position(|owner| owner == node_name).unwrap_or(0);
+    RESTART_STAGGER * u32::try_from(position).unwrap_or(0)
 }

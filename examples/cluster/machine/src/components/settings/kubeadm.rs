@@ -10,23 +10,35 @@ use crate::host::local_node::LocalNode;
 /// Returns the informational fields of `ClusterConfiguration`, which nodes do not need: the certificates
 /// directory and the etcd location.
 pub(super) fn local_paths(spec: &StoreSpec) -> Value {
-    let dir = |name: &str| spec.data_dir.join(name);
-    let mut fields = json!({"certificatesDir": dir("pki")});
-
-    fields["etcd"] = match &spec.kind {
-        _ if spec.custom.is_some() => return fields,
-        StoreChoice::Memory => return fields,
-        StoreChoice::Etcd(urls) => json!({"external": {"endpoints": urls}}),
-        StoreChoice::RocksDb => json!({"local": {"dataDir": dir("rocksdb")}}),
-        StoreChoice::Embedded => json!({"local": {"dataDir": dir("store")}}),
-    };
+    let mut fields = json!({"certificatesDir": spec.data_dir.join("pki")});
+    if let Some(etcd) = etcd_location(spec) {
+        fields["etcd"] = etcd;
+    }
     fields
+}
+
+/// Returns the `etcd` field of `ClusterConfiguration`, which cannot describe a custom or in-memory store.
+fn etcd_location(spec: &StoreSpec) -> Option<Value> {
+    if spec.custom.is_some() {
+        return None;
+    }
+
+    match &spec.kind {
+        StoreChoice::Memory => None,
+        StoreChoice::Etcd(urls) => Some(json!({"external": {"endpoints": urls}})),
+        StoreChoice::RocksDb => Some(json!({"local": {"dataDir": spec.data_dir.join("rocksdb")}})),
+        StoreChoice::Embedded => Some(json!({"local": {"dataDir": spec.data_dir.join("store")}})),
+    }
 }
 
 /// Returns the `kube-proxy` ConfigMap, which only users and `kubeadm` read.
 pub(super) fn proxy(node: &LocalNode) -> Value {
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "kube-proxy", "namespace": "kube-system"},
-        "data": {"config.conf": proxy::shared_configuration(node)}})
+    json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "kube-proxy", "namespace": "kube-system"},
+        "data": {"config.conf": proxy::shared_configuration(node)},
+    })
 }
 
 #[cfg(test)]

@@ -17,25 +17,38 @@ use crate::state::pki;
 pub(crate) fn client(spec: &CertificatesSpec) -> Client {
     let spec = Arc::new(spec.clone());
     let cached = Arc::new(Mutex::new(None));
-    let send = move |request: Request<Body>| {
+
+    let service = tower::service_fn(move |request: Request<Body>| {
         let spec = Arc::clone(&spec);
         let cached = Arc::clone(&cached);
-        async move { Ok::<_, Failure>(current_client(&spec, &cached).await?.send(request).await?) }
-    };
-    Client::new(tower::service_fn(send), "default")
+        async move {
+            let client = current_client(&spec, &cached).await?;
+            Ok::<_, Failure>(client.send(request).await?)
+        }
+    });
+    Client::new(service, "default")
 }
 
+struct CachedClient {
+    client: Client,
+    /// The modification time of the client's certificate file, if it could be read.
+    modified: Option<SystemTime>,
+}
+
+/// Returns the cached client, or a new one if the certificate file has changed.
 async fn current_client(
     spec: &CertificatesSpec,
-    cached: &Mutex<Option<(Option<SystemTime>, Client)>>,
+    cached: &Mutex<Option<CachedClient>>,
 ) -> Result<Client, Failure> {
     let mut cached = cached.lock().await;
     let modified = spec.node.data_dir.join("pki/admin.crt").metadata().and_then(|file| file.modified()).ok();
-    if let Some((_, client)) = cached.as_ref().filter(|(cached_mtime, _)| *cached_mtime == modified) {
-        return Ok(client.clone());
+    if let Some(current) = cached.as_ref()
+        && current.modified == modified
+    {
+        return Ok(current.client.clone());
     }
 
     let client = pki::admin_client(&spec.node.data_dir, &spec.kubeconfigs_server).await?;
-    *cached = Some((modified, client.clone()));
+    *cached = Some(CachedClient { client: client.clone(), modified });
     Ok(client)
 }

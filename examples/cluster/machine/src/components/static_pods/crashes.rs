@@ -23,8 +23,11 @@ pub(super) async fn report(runtime: &dyn Runtime) -> Infallible {
         tokio::time::sleep_until(next_poll(POLL_INTERVAL)).await;
         let current = failed_containers(runtime).await;
 
-        for container in current.iter().filter(|container| reported.iter().all(|old| old.id != container.id))
-        {
+        for container in &current {
+            if reported.iter().any(|old| old.id == container.id) {
+                continue;
+            }
+
             let role = &container.name;
             let code = container.exit_code;
             let log = &container.log_path;
@@ -45,10 +48,15 @@ async fn failed_containers(runtime: &dyn Runtime) -> Vec<ContainerStatus> {
 
 async fn last_line(log: &Path) -> io::Result<String> {
     let mut file = tokio::fs::File::open(log).await?;
+    let length = file.metadata().await?.len();
+    file.seek(SeekFrom::Start(length.saturating_sub(TAIL_BYTES))).await?;
+
     let mut tail = Vec::new();
-    file.seek(SeekFrom::Start(file.metadata().await?.len().saturating_sub(TAIL_BYTES))).await?;
     file.take(TAIL_BYTES).read_to_end(&mut tail).await?;
-    // Skip the timestamp, stream and tag fields of the CRI log format.
     let text = String::from_utf8_lossy(&tail);
-    Ok(text.lines().last().and_then(|line| line.splitn(4, ' ').nth(3)).unwrap_or_default().to_owned())
+    let line = text.lines().last().unwrap_or_default();
+
+    // Skip the timestamp, stream and tag fields of the CRI log format.
+    let message = line.splitn(4, ' ').nth(3).unwrap_or_default();
+    Ok(message.to_owned())
 }

@@ -33,9 +33,11 @@ pub(super) fn update(text: String, role: &str, params: &ManifestParams<'_>) -> R
     let mut recorded: Flags = serde_json::from_str(annotation).unwrap_or_default();
 
     // A flag that a patch has displaced is updated once it is back in the command.
-    let is_displaced = |name: &str| params.options.iter().any(|patch| patch.overrides(role, name));
     let mut changed = configured(role, params);
-    changed.retain(|name, value| recorded.get(name) != Some(value) && !is_displaced(name));
+    changed.retain(|name, value| {
+        let is_displaced = params.options.iter().any(|patch| patch.overrides(role, name));
+        recorded.get(name) != Some(value) && !is_displaced
+    });
     if changed.is_empty() {
         return Ok(text);
     }
@@ -81,27 +83,37 @@ fn annotate(pod: &mut Value, flags: &Flags) {
 
 /// Sets a flag to `new`. Returns false if it is missing or repeated, or has neither of the two values.
 fn set_unless_edited(container: &mut Value, name: &str, old: Option<&str>, new: &str) -> bool {
-    let words = container.get_mut("command").and_then(Value::as_array_mut).into_iter().flatten();
-    let mut matching = words.filter(|word| word.as_str().map(role_arguments::name) == Some(name));
-    let (Some(word), None) = (matching.next(), matching.next()) else { return false };
-
-    let argument = |value: &str| json!(format!("--{name}={value}"));
-    let old = old.unwrap_or(new);
-    if *word != argument(old) && *word != argument(new) {
+    let Some(Value::Array(command)) = container.get_mut("command") else { return false };
+    let mut matching =
+        command.iter_mut().filter(|word| word.as_str().map(role_arguments::name) == Some(name));
+    let Some(word) = matching.next() else { return false };
+    if matching.next().is_some() {
         return false;
     }
 
-    *word = argument(new);
-    if let (SECURE_PORT, Ok(old), Ok(new)) = (name, old.parse(), new.parse()) {
-        replace_probe_port(container, old, new);
+    let old = old.unwrap_or(new);
+    let old_argument = format!("--{name}={old}");
+    let new_argument = format!("--{name}={new}");
+    if *word != old_argument && *word != new_argument {
+        return false;
+    }
+    *word = Value::String(new_argument);
+
+    if name == SECURE_PORT
+        && let Ok(old_port) = old.parse()
+        && let Ok(new_port) = new.parse()
+    {
+        replace_probe_port(container, old_port, new_port);
     }
     true
 }
 
+/// Moves the probes that use the port `old` to `new`.
 fn replace_probe_port(container: &mut Value, old: u16, new: u16) {
     for probe in PROBES {
-        let port = container.pointer_mut(&format!("/{probe}/httpGet/port"));
-        if let Some(port) = port.filter(|port| **port == old) {
+        if let Some(port) = container.pointer_mut(&format!("/{probe}/httpGet/port"))
+            && *port == old
+        {
             *port = new.into();
         }
     }

@@ -14,7 +14,7 @@ use kube_cluster_programs::node_role::open_embedded;
 use kube_node::adapter::cri::CriRuntime;
 use kube_node::seam::{ContainerFilter, Runtime, SandboxFilter};
 
-use super::manifests::{ManifestParams, with_build_annotation};
+use super::manifests::{ETCD_CLIENT_PORT, ETCD_PEER_PORT, ManifestParams, with_build_annotation};
 use super::{PROGRAM, ROLES, generated_flags, host_paths, manifest_patch, proxy_variables, revision};
 use crate::config;
 use crate::host::local_node::LocalNode;
@@ -29,48 +29,62 @@ pub(super) fn write(dir: &Path, plan: &ManifestParams<'_>, roles: &[&str]) -> Re
     fs::create_dir_all(dir)?;
     update_address(dir, plan.advertise_address)?;
 
-    for &role in roles {
-        let path = dir.join(format!("{role}.yaml"));
-        let aside = dir.join(format!("{role}.yaml.old"));
-        if !path.exists() && aside.exists() {
-            fs::rename(&aside, &path)?;
-        }
-
-        let existing = match fs::read_to_string(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            text => Some(text.map_err(|error| format!("{}: {error}", path.display()))?),
-        };
-        let text = match &existing {
-            // The manifest is for a standalone etcd, so replace it with one for a cluster member.
-            Some(text)
-                if role == "etcd" && plan.membership.is_some() && !text.contains("--listen-peer-urls") =>
-            {
-                fs::write(dir.join("etcd-alone.yaml.old"), text)?;
-                plan.manifest(role)?
-            }
-            Some(text) => text.clone(),
-            None => plan.manifest(role)?,
-        };
-
-        let mut text = with_build_annotation(&text, &revision::compute(plan.data_dir, role, plan.program));
-        if plan.membership.is_some_and(|membership| membership.votes) {
-            // Switch `--initial-cluster-state` away from `new`, or an etcd member that lost its data would
-            // bootstrap a second cluster.
-            text = text.replace("--initial-cluster-state=new", "--initial-cluster-state=existing");
-        }
-        let text = manifest_patch::patch_manifest(text, role, &plan.options)?;
-        let text = generated_flags::update(text, role, plan)?;
-        let text = proxy_variables::update(text, role, plan)?;
-        let text = host_paths::update(text, plan.data_dir)?;
-
-        if let Some(old) = existing.as_deref().filter(|old| loses_comments(old, &text)) {
-            replace_atomically(dir, &format!("{role}-commented.yaml.old"), old)?;
-        }
-        if existing.as_ref() != Some(&text) {
-            put(dir, role, &text)?;
-        }
+    for role in roles {
+        write_manifest(dir, plan, role)?;
     }
     Ok(())
+}
+
+fn write_manifest(dir: &Path, plan: &ManifestParams<'_>, role: &str) -> Result<(), Failure> {
+    let path = dir.join(format!("{role}.yaml"));
+    let aside = dir.join(format!("{role}.yaml.old"));
+    if !path.exists() && aside.exists() {
+        fs::rename(&aside, &path)?;
+    }
+
+    let existing = match fs::read_to_string(&path) {
+        Ok(text) => Some(text),
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        Err(error) => return Err(format!("{}: {error}", path.display()).into()),
+    };
+    let text = match &existing {
+        // The manifest is for a standalone etcd, so replace it with one for a cluster member.
+        Some(text) if role == "etcd" && plan.membership.is_some() && !text.contains("--listen-peer-urls") => {
+            fs::write(dir.join("etcd-alone.yaml.old"), text)?;
+            plan.manifest(role)?
+        }
+        Some(text) => text.clone(),
+        None => plan.manifest(role)?,
+    };
+    let text = apply_config(&text, plan, role)?;
+
+    // Rewriting the YAML drops its comments, so the user gets a copy that has them.
+    if let Some(old) = &existing
+        && loses_comments(old, &text)
+    {
+        replace_atomically(dir, &format!("{role}-commented.yaml.old"), old)?;
+    }
+
+    if existing.as_ref() != Some(&text) {
+        put(dir, role, &text)?;
+    }
+    Ok(())
+}
+
+/// Brings a manifest up to date with this start's binary and configuration.
+fn apply_config(text: &str, plan: &ManifestParams<'_>, role: &str) -> Result<String, Failure> {
+    let mut text = with_build_annotation(text, &revision::compute(plan.data_dir, role, plan.program));
+
+    // Switch `--initial-cluster-state` away from `new`, or an etcd member that lost its data would bootstrap a
+    // second cluster.
+    if plan.membership.is_some_and(|membership| membership.votes) {
+        text = text.replace("--initial-cluster-state=new", "--initial-cluster-state=existing");
+    }
+
+    let text = manifest_patch::patch_manifest(text, role, &plan.options)?;
+    let text = generated_flags::update(text, role, plan)?;
+    let text = proxy_variables::update(text, role, plan)?;
+    host_paths::update(text, plan.data_dir)
 }
 
 fn loses_comments(old: &str, new: &str) -> bool {
@@ -81,32 +95,45 @@ fn loses_comments(old: &str, new: &str) -> bool {
 /// is updated last.
 fn update_address(dir: &Path, new: IpAddr) -> Result<(), Failure> {
     const NAMES: [&str; 4] = ["kube-apiserver.yaml", "kube-apiserver.yaml.old", "etcd.yaml.old", "etcd.yaml"];
-    let texts = NAMES.map(|name| fs::read_to_string(dir.join(name)).ok());
-    let Some(old) =
-        texts.iter().rev().flatten().find_map(|text| advertised_address(text)).filter(|old| *old != new)
-    else {
+
+    // Some of the files are missing, because a manifest is either in place or moved aside.
+    let mut manifests = Vec::new();
+    for name in NAMES {
+        if let Ok(text) = fs::read_to_string(dir.join(name)) {
+            manifests.push((name, text));
+        }
+    }
+
+    let Some(old) = manifests.iter().rev().find_map(|(_, text)| advertised_address(text)) else {
         return Ok(());
     };
+    if old == new {
+        return Ok(());
+    }
 
-    let flags = |address| {
-        let url = |port| format!("=https://{}", SocketAddr::new(address, port));
-        [
-            format!("--advertise-address={address}\n"),
-            format!("--advertise-client-urls{}", url(2379)),
-            url(2380),
-        ]
-    };
-
-    for (name, text) in NAMES.iter().zip(texts).filter_map(|(name, text)| Some((name, text?))) {
-        let changes = flags(old).into_iter().zip(flags(new));
-        replace_atomically(dir, name, &changes.fold(text, |text, (old, new)| text.replace(&old, &new)))?;
+    for (name, mut text) in manifests {
+        for (from, to) in address_patterns(old).iter().zip(&address_patterns(new)) {
+            text = text.replace(from, to);
+        }
+        replace_atomically(dir, name, &text)?;
     }
     Ok(())
 }
 
+/// Returns the pieces of a manifest's text that contain the advertise address.
+fn address_patterns(address: IpAddr) -> [String; 3] {
+    [
+        format!("--advertise-address={address}\n"),
+        format!("--advertise-client-urls=https://{}", SocketAddr::new(address, ETCD_CLIENT_PORT)),
+        format!("=https://{}", SocketAddr::new(address, ETCD_PEER_PORT)),
+    ]
+}
+
 fn advertised_address(etcd_manifest: &str) -> Option<IpAddr> {
-    let (_, value) = etcd_manifest.split_once("--advertise-client-urls=https://")?;
-    Some(value.lines().next()?.trim_end_matches(['"', '\'']).parse::<SocketAddr>().ok()?.ip())
+    let (_, rest) = etcd_manifest.split_once("--advertise-client-urls=https://")?;
+    let value = rest.lines().next()?.trim_end_matches(['"', '\'']);
+    let address: SocketAddr = value.parse().ok()?;
+    Some(address.ip())
 }
 
 pub(super) fn put(dir: &Path, role: &str, text: &str) -> Result<(), Failure> {
@@ -120,10 +147,11 @@ fn replace_atomically(dir: &Path, name: &str, text: &str) -> Result<(), Failure>
 
 /// Returns the components whose manifest an earlier start has written. A user's own can have the same name.
 pub(crate) fn generated_roles(dir: &Path) -> Vec<&'static str> {
-    let is_generated = |role: &&str| {
-        fs::read_to_string(dir.join(format!("{role}.yaml"))).is_ok_and(|text| text.contains(PROGRAM))
-    };
-    ROLES.into_iter().filter(is_generated).collect()
+    ROLES.into_iter().filter(|role| is_generated(dir, role)).collect()
+}
+
+fn is_generated(dir: &Path, role: &str) -> bool {
+    fs::read_to_string(dir.join(format!("{role}.yaml"))).is_ok_and(|text| text.contains(PROGRAM))
 }
 
 /// Stops these components' static pods from an earlier start, and moves their manifests aside. Returns

@@ -1,5 +1,7 @@
 //! Applies configured flags to a static pod manifest that may have manual edits. An annotation records what
 //! was added, so that a later start can revert it. Does no I/O.
+//!
+//! The manifest is edited as JSON, because a typed `Pod` would drop the fields that it does not know.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -37,15 +39,19 @@ struct AppliedPatch {
     displaced: Vec<String>,
 }
 
+/// Builds the patch of each control plane component.
 pub(crate) fn manifest_patches(arguments: &ControlPlaneArguments) -> Vec<ManifestPatch> {
     let options = &arguments.roles;
     let mut api_server = arguments.api_server_arguments(&Path::new(KUBERNETES_DIR).join("pki"));
     api_server.push("--wait-for-etcd".to_owned());
+
     let mut etcd = vec![
         format!("--quota-reserve-bytes={}", store::RESERVE_BYTES),
         format!("--quota-reserve-prefixes={}", store::RESERVE_PREFIXES.join(",")),
     ];
-    etcd.extend(options.store_quota.map(|bytes| format!("--quota-backend-bytes={bytes}")));
+    if let Some(bytes) = options.store_quota {
+        etcd.push(format!("--quota-backend-bytes={bytes}"));
+    }
 
     let mut patches = vec![
         ManifestPatch { role: "etcd", arguments: etcd, mounts: BTreeMap::new() },
@@ -59,27 +65,25 @@ pub(crate) fn manifest_patches(arguments: &ControlPlaneArguments) -> Vec<Manifes
     ];
 
     let metrics = MetricsSpec::new(options);
-    patches.iter_mut().for_each(|patch| patch.add_metrics_address(&metrics));
-
     let log = LogFlags::active().unwrap_or_default();
-    patches.iter_mut().for_each(|patch| patch.arguments.extend(log.arguments_for(patch.role)));
+    for patch in &mut patches {
+        patch.add_metrics_address(&metrics);
+        patch.arguments.extend(log.arguments_for(patch.role));
+    }
     patches
 }
 
 impl ManifestPatch {
-    /// Builds a patch that mounts each file argument's parent directory, so that the file can be replaced or
-    /// rotated and can refer to its siblings. Mounts only the file if the directory would hide too much of
-    /// the container.
+    /// Builds a patch that adds `arguments`, and mounts the files that `host_arguments` name.
     fn new(role: &ComponentFlagSet, mut arguments: Vec<String>, host_arguments: &[String]) -> Self {
         let mut mounts = BTreeMap::new();
-        for (argument, file) in
-            host_arguments.iter().filter_map(|argument| Some((argument, role.file(argument)?)))
-        {
-            let directory = file
-                .parent()
-                .filter(|parent| parent.components().count() > 2 && !parent.starts_with(KUBERNETES_DIR));
-            *mounts.entry(directory.unwrap_or(file).to_owned()).or_default() |=
-                role::name(argument) == "audit-log-path";
+        for argument in host_arguments {
+            let Some(file) = role.file(argument) else { continue };
+
+            let is_writable = mounts.entry(mount_point(file).to_owned()).or_insert(false);
+            if role::name(argument) == "audit-log-path" {
+                *is_writable = true;
+            }
         }
 
         arguments.retain(|argument| !argument.is_empty());
@@ -91,32 +95,40 @@ impl ManifestPatch {
         self.role == component && role::overrides(&self.arguments, flag)
     }
 
+    /// Adds the flag for the component's metrics address, unless that is the default or the user has set the flag.
     fn add_metrics_address(&mut self, metrics: &MetricsSpec) {
-        let bind = |ip: IpAddr| (ip != Ipv4Addr::LOCALHOST).then(|| format!("--bind-address={ip}"));
         let argument = match self.role {
             "etcd" => metrics.etcd.map(|address| format!("--listen-metrics-urls=http://{address}")),
-            "kube-controller-manager" => bind(metrics.controller_manager),
-            "kube-scheduler" => bind(metrics.scheduler),
+            "kube-controller-manager" => bind_address_argument(metrics.controller_manager),
+            "kube-scheduler" => bind_address_argument(metrics.scheduler),
             _ => None,
         };
 
-        let argument = argument.filter(|argument| !role::overrides(&self.arguments, argument));
-        self.arguments.extend(argument);
+        if let Some(argument) = argument
+            && !role::overrides(&self.arguments, &argument)
+        {
+            self.arguments.push(argument);
+        }
     }
 
     fn apply(&self, pod: &mut Value, earlier: AppliedPatch) -> Result<(), Failure> {
         let container = &mut pod["spec"]["containers"][0];
+
+        // Revert the earlier patch first, so that a flag that is not overridden any more gets its old value back.
         let mut command: Vec<String> = serde_json::from_value(container["command"].take())?;
         command.retain(|word| !earlier.added.contains(word));
-        let (displaced, kept): (Vec<_>, Vec<_>) = command
-            .into_iter()
-            .chain(earlier.displaced)
-            .partition(|word| role::overrides(&self.arguments, word));
-        container["command"] = json!([kept, self.arguments.clone()].concat());
+        command.extend(earlier.displaced);
 
+        let (displaced, mut command): (Vec<_>, Vec<_>) =
+            command.into_iter().partition(|word| role::overrides(&self.arguments, word));
+        command.extend_from_slice(&self.arguments);
+        container["command"] = json!(command);
+
+        // The probes follow the bind address, unless the user has pointed them elsewhere.
         for probe in PROBES {
-            let host = container.pointer_mut(&format!("/{probe}/httpGet/host"));
-            if let Some(host) = host.filter(|host| **host == probe_host(&earlier.added)) {
+            if let Some(host) = container.pointer_mut(&format!("/{probe}/httpGet/host"))
+                && *host == probe_host(&earlier.added)
+            {
                 *host = probe_host(&self.arguments);
             }
         }
@@ -134,47 +146,69 @@ impl ManifestPatch {
 
         self.replace_entries(
             &mut container["volumeMounts"],
-            |path, is_written| json!({"mountPath": path, "readOnly": !is_written}),
+            |path, is_writable| json!({"mountPath": path, "readOnly": !is_writable}),
         );
         self.replace_entries(&mut pod["spec"]["volumes"], |path, _| json!({"hostPath": {"path": path}}));
 
-        pod["metadata"]["annotations"][ANNOTATION] =
-            serde_json::to_string(&AppliedPatch { added: self.arguments.clone(), displaced })?.into();
+        let applied = AppliedPatch { added: self.arguments.clone(), displaced };
+        pod["metadata"]["annotations"][ANNOTATION] = serde_json::to_string(&applied)?.into();
         Ok(())
     }
 
     /// Replaces the entries that an earlier patch added to `list` with one entry per mount.
-    fn replace_entries(&self, list: &mut Value, entry: impl Fn(&Path, bool) -> Value) {
-        let is_foreign = |one: &&Value| !one["name"].as_str().unwrap_or_default().starts_with(VOLUME_PREFIX);
-        let own = self.mounts.iter().enumerate().map(|(n, (path, is_written))| {
-            let mut entry = entry(path, *is_written);
-            entry["name"] = format!("{VOLUME_PREFIX}{n}").into();
-            entry
-        });
-        *list = list.as_array().into_iter().flatten().filter(is_foreign).cloned().chain(own).collect();
+    fn replace_entries(&self, list: &mut Value, new_entry: impl Fn(&Path, bool) -> Value) {
+        let mut entries = list.as_array().cloned().unwrap_or_default();
+        entries.retain(|entry| !entry["name"].as_str().unwrap_or_default().starts_with(VOLUME_PREFIX));
+
+        for (index, (path, is_writable)) in self.mounts.iter().enumerate() {
+            let mut entry = new_entry(path, *is_writable);
+            entry["name"] = format!("{VOLUME_PREFIX}{index}").into();
+            entries.push(entry);
+        }
+        *list = Value::Array(entries);
     }
+}
+
+/// Returns the path to mount for a file argument. That is its directory, so that the file can be replaced or rotated
+/// and can refer to its siblings. It is only the file if the directory would hide too much of the container.
+fn mount_point(file: &Path) -> &Path {
+    let Some(parent) = file.parent() else { return file };
+
+    // The root counts as a component, so `/etc` has two.
+    let is_top_level = parent.components().count() <= 2;
+    if is_top_level || parent.starts_with(KUBERNETES_DIR) { file } else { parent }
+}
+
+/// Returns the `--bind-address` flag for `ip`, unless the generated manifest has that address already.
+fn bind_address_argument(ip: IpAddr) -> Option<String> {
+    if ip == Ipv4Addr::LOCALHOST { None } else { Some(format!("--bind-address={ip}")) }
 }
 
 /// Returns an address at which a component with these added arguments serves its health checks.
 fn probe_host(arguments: &[String]) -> Value {
-    let address = arguments.iter().find_map(|argument| {
+    let listen_address = arguments.iter().find_map(|argument| {
         argument.strip_prefix("--bind-address=").or(argument.strip_prefix("--listen-metrics-urls=http://"))
     });
-    let ip = address.and_then(|address| Some(role::socket_address(address, 0).ok()?.ip()));
-    json!(ip.filter(|ip| !ip.is_unspecified()).unwrap_or(Ipv4Addr::LOCALHOST.into()))
+
+    if let Some(text) = listen_address
+        && let Ok(address) = role::socket_address(text, 0)
+        && !address.ip().is_unspecified()
+    {
+        return json!(address.ip());
+    }
+    json!(Ipv4Addr::LOCALHOST)
 }
 
 /// Applies the component's patch to its manifest. A manifest that is already patched, is invalid, or uses
 /// another image is returned unchanged.
 pub(crate) fn patch_manifest(text: String, role: &str, patches: &[ManifestPatch]) -> Result<String, Failure> {
-    let pod = parse_managed(&text);
-    let Some((patch, mut pod)) = patches.iter().find(|one| one.role == role).zip(pod) else {
-        return Ok(text);
-    };
+    let Some(patch) = patches.iter().find(|patch| patch.role == role) else { return Ok(text) };
+    let Some(mut pod) = parse_managed(&text) else { return Ok(text) };
 
-    let earlier =
-        pod["metadata"]["annotations"][ANNOTATION].as_str().map(serde_json::from_str::<AppliedPatch>);
-    let earlier = earlier.transpose()?.unwrap_or_default();
+    let earlier = match pod["metadata"]["annotations"][ANNOTATION].as_str() {
+        Some(annotation) => serde_json::from_str(annotation)?,
+        None => AppliedPatch::default(),
+    };
     if earlier.added == patch.arguments {
         return Ok(text);
     }
@@ -185,12 +219,12 @@ pub(crate) fn patch_manifest(text: String, role: &str, patches: &[ManifestPatch]
 
 /// Parses a manifest. Returns `None` if it is invalid or uses another image.
 pub(super) fn parse_managed(text: &str) -> Option<Value> {
-    let is_managed = |pod: &Value| {
-        let annotations = &pod["metadata"]["annotations"];
-        pod["spec"]["containers"][0]["image"] == demo_image::ROLES
-            && pod["metadata"].is_object()
-            && (annotations.is_object() || annotations.is_null())
-    };
+    let pod = kube_api_values::yaml::from_str::<Value>(text).ok()?;
+    let has_own_image = pod["spec"]["containers"][0]["image"] == demo_image::ROLES;
 
-    kube_api_values::yaml::from_str::<Value>(text).ok().filter(is_managed)
+    // Callers assign to an annotation by index, which panics on a value of another type.
+    let annotations = &pod["metadata"]["annotations"];
+    let can_annotate = pod["metadata"].is_object() && (annotations.is_object() || annotations.is_null());
+
+    if has_own_image && can_annotate { Some(pod) } else { None }
 }

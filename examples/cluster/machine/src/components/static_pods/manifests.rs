@@ -1,15 +1,24 @@
 //! Generates the control plane's static pod manifests, with upstream's names, labels, ports and paths. Does no I/O.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::demo_image::ROLES as IMAGE;
+use kube_cluster_programs::scheduler;
 use serde_json::{Value, json};
 
 use super::manifest_patch::ManifestPatch;
 use super::{generated_flags, host_paths, proxy_variables};
+use crate::resolve::specs::CONTROLLER_MANAGER_PORT;
 use crate::state::membership::ControlPlaneMembership;
+
+pub(super) const ETCD_CLIENT_PORT: u16 = 2379;
+pub(super) const ETCD_PEER_PORT: u16 = 2380;
+const ETCD_METRICS_PORT: u16 = 2381;
+
+/// The value of the `system-node-critical` PriorityClass.
+const SYSTEM_NODE_CRITICAL_PRIORITY: i32 = 2_000_001_000;
 
 /// The annotation that identifies the binary's build, so that an upgrade replaces the static pods.
 pub(crate) const PROGRAM: &str = "cluster.local/program";
@@ -63,104 +72,119 @@ impl ManifestParams<'_> {
         Ok(serde_saphyr::to_string(&pod)?)
     }
 
-    fn pod(&self, name: &str, flags: Vec<String>, mounts: &[HostPathMount<'_>], probes: [Value; 2]) -> Value {
-        let [live, ready] = probes;
+    fn pod(&self, name: &str, flags: Vec<String>, mounts: &[HostPathMount<'_>], probes: Probes) -> Value {
         let command: Vec<String> = std::iter::once(name.to_owned()).chain(flags).collect();
+        let volume_mounts: Vec<Value> = mounts.iter().map(HostPathMount::volume_mount).collect();
+        let volumes: Vec<Value> = mounts.iter().map(|mount| mount.volume(self.data_dir)).collect();
 
-        let mounted = |mount: &HostPathMount<'_>| json!({"name": mount.name, "mountPath": mount.to, "readOnly": mount.read_only});
-        let volume = |mount: &HostPathMount<'_>| {
-            let path = self.data_dir.join(mount.from);
-            json!({"name": mount.name, "hostPath": {"path": path.display().to_string()}})
-        };
+        let container = json!({
+            "name": name,
+            "image": IMAGE,
+            "imagePullPolicy": "Never",
+            "command": command,
+            "env": [{"name": "RUST_LOG", "value": "info,kube_client=off"}],
+            "resources": {"requests": {"cpu": "100m"}},
+            "livenessProbe": probes.liveness(),
+            "readinessProbe": probes.readiness(),
+            "volumeMounts": volume_mounts,
+        });
 
-        json!({"apiVersion": "v1", "kind": "Pod",
-        "metadata": {"name": name, "namespace": "kube-system", "labels": {"component": name, "tier": "control-plane"},
-            "annotations": {PROGRAM: self.program}},
-        "spec": {"hostNetwork": true, "priorityClassName": "system-node-critical", "priority": 2_000_001_000,
-            "securityContext": {"seccompProfile": {"type": "RuntimeDefault"}},
-            "containers": [{"name": name, "image": IMAGE, "imagePullPolicy": "Never", "command": command,
-                "env": [{"name": "RUST_LOG", "value": "info,kube_client=off"}],
-                "resources": {"requests": {"cpu": "100m"}},
-                "livenessProbe": live, "readinessProbe": ready,
-                "volumeMounts": mounts.iter().map(mounted).collect::<Vec<_>>()}],
-            "volumes": mounts.iter().map(volume).collect::<Vec<_>>()}})
+        json!({
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {
+                "name": name,
+                "namespace": "kube-system",
+                "labels": {"component": name, "tier": "control-plane"},
+                "annotations": {PROGRAM: self.program},
+            },
+            "spec": {
+                "hostNetwork": true,
+                "priorityClassName": "system-node-critical",
+                "priority": SYSTEM_NODE_CRITICAL_PRIORITY,
+                "securityContext": {"seccompProfile": {"type": "RuntimeDefault"}},
+                "containers": [container],
+                "volumes": volumes,
+            },
+        })
     }
 
     fn etcd(&self) -> Value {
         let dir = format!("{PKI}/etcd");
-        let clients = SocketAddr::new(
-            self.membership.map_or([127, 0, 0, 1].into(), ControlPlaneMembership::listen_address),
-            2379,
-        );
+        let listen_ip =
+            self.membership.map_or(Ipv4Addr::LOCALHOST.into(), ControlPlaneMembership::listen_address);
+        let listen = SocketAddr::new(listen_ip, ETCD_CLIENT_PORT);
+        let advertised = SocketAddr::new(self.advertise_address, ETCD_CLIENT_PORT);
 
         let mut flags = vec![
-            format!("--advertise-client-urls=https://{}", SocketAddr::new(self.advertise_address, 2379)),
+            format!("--advertise-client-urls=https://{advertised}"),
             format!("--cert-file={dir}/server.crt"),
             "--client-cert-auth=true".to_owned(),
             "--data-dir=/var/lib/etcd".to_owned(),
             format!("--key-file={dir}/server.key"),
-            format!("--listen-client-urls=https://{clients},unix://{SOCKET_DIR}/etcd.sock"),
-            "--listen-metrics-urls=http://127.0.0.1:2381".to_owned(),
+            format!("--listen-client-urls=https://{listen},unix://{SOCKET_DIR}/etcd.sock"),
+            format!("--listen-metrics-urls=http://127.0.0.1:{ETCD_METRICS_PORT}"),
             format!("--name={}", self.node),
             format!("--trusted-ca-file={dir}/ca.crt"),
         ];
-        flags.extend(self.membership.iter().flat_map(|membership| membership.etcd_flags(&dir)));
+        if let Some(membership) = self.membership {
+            flags.extend(membership.etcd_flags(&dir));
+        }
 
         let mounts = [
             HostPathMount { name: "etcd-data", from: "store", to: "/var/lib/etcd", read_only: false },
             HostPathMount { name: "etcd-certs", from: "pki/etcd", to: &dir, read_only: true },
             HostPathMount { name: "etcd-socket", from: "etcd", to: SOCKET_DIR, read_only: false },
         ];
-        let probes = [probe("HTTP", 2381, "/livez", 10), probe("HTTP", 2381, "/readyz", 1)];
+        let probes = Probes { scheme: "HTTP", port: ETCD_METRICS_PORT, liveness_path: "/livez" };
         let mut pod = self.pod("etcd", flags, &mounts, probes);
 
         // Set the `ETCDCTL_*` variables, so that `etcdctl` needs no flags.
-        let file = |name: &str| format!("{dir}/{name}");
-        let variables = [
-            ("ETCDCTL_ENDPOINTS", "https://127.0.0.1:2379".to_owned()),
-            ("ETCDCTL_CACERT", file("ca.crt")),
-            ("ETCDCTL_CERT", file("server.crt")),
-            ("ETCDCTL_KEY", file("server.key")),
-        ];
-        let variables = variables.iter().map(|(name, value)| json!({"name": name, "value": value}));
-
         if let Some(env) = pod["spec"]["containers"][0]["env"].as_array_mut() {
-            env.extend(variables);
+            env.extend([
+                json!({"name": "ETCDCTL_ENDPOINTS", "value": format!("https://127.0.0.1:{ETCD_CLIENT_PORT}")}),
+                json!({"name": "ETCDCTL_CACERT", "value": format!("{dir}/ca.crt")}),
+                json!({"name": "ETCDCTL_CERT", "value": format!("{dir}/server.crt")}),
+                json!({"name": "ETCDCTL_KEY", "value": format!("{dir}/server.key")}),
+            ]);
         }
         pod
     }
 
     fn api_server(&self) -> Value {
-        let file = |flag: &str, name: &str| format!("--{flag}={PKI}/{name}");
         let mut flags = vec![
             format!("--advertise-address={}", self.advertise_address),
             format!("--authorization-mode={}", self.authorization_mode),
-            file("client-ca-file", "ca.crt"),
+        ];
+
+        let has_ipv6 = self.service_cidr.contains(':');
+        if has_ipv6 {
+            flags.push("--bind-address=::".to_owned());
+        }
+
+        flags.extend([
+            format!("--client-ca-file={PKI}/ca.crt"),
             // Other machines join with bootstrap tokens.
             "--enable-bootstrap-token-auth=true".to_owned(),
             format!("--etcd-servers=unix://{SOCKET_DIR}/etcd.sock"),
-            file("kubelet-client-certificate", "apiserver-kubelet-client.crt"),
-            file("kubelet-client-key", "apiserver-kubelet-client.key"),
-            file("proxy-client-cert-file", "front-proxy/front-proxy-client.crt"),
-            file("proxy-client-key-file", "front-proxy/front-proxy-client.key"),
+            format!("--kubelet-client-certificate={PKI}/apiserver-kubelet-client.crt"),
+            format!("--kubelet-client-key={PKI}/apiserver-kubelet-client.key"),
+            format!("--proxy-client-cert-file={PKI}/front-proxy/front-proxy-client.crt"),
+            format!("--proxy-client-key-file={PKI}/front-proxy/front-proxy-client.key"),
             "--requestheader-allowed-names=front-proxy-client".to_owned(),
-            file("requestheader-client-ca-file", "front-proxy/ca.crt"),
+            format!("--requestheader-client-ca-file={PKI}/front-proxy/ca.crt"),
             format!("--secure-port={}", self.secure_port),
-            file("service-account-signing-key-file", "sa.key"),
+            format!("--service-account-signing-key-file={PKI}/sa.key"),
             format!("--service-cluster-ip-range={}", self.service_cidr),
-            file("tls-cert-file", "apiserver.crt"),
-            file("tls-private-key-file", "apiserver.key"),
-        ];
-        if self.service_cidr.contains(':') {
-            flags.insert(2, "--bind-address=::".to_owned());
-        }
+            format!("--tls-cert-file={PKI}/apiserver.crt"),
+            format!("--tls-private-key-file={PKI}/apiserver.key"),
+        ]);
 
         let mounts = [
             HostPathMount { name: "k8s-certs", from: "pki", to: PKI, read_only: true },
             HostPathMount { name: "etcd-socket", from: "etcd", to: SOCKET_DIR, read_only: false },
         ];
-        let port = self.secure_port;
-        let probes = [probe("HTTPS", port, "/livez", 10), probe("HTTPS", port, "/readyz", 1)];
+        let probes = Probes { scheme: "HTTPS", port: self.secure_port, liveness_path: "/livez" };
         let mut pod = self.pod("kube-apiserver", flags, &mounts, probes);
 
         proxy_variables::set(&mut pod, self);
@@ -180,7 +204,7 @@ impl ManifestParams<'_> {
             format!("--kubeconfig={kubeconfig}"),
             "--leader-elect=true".to_owned(),
             format!("--root-ca-file={PKI}/ca.crt"),
-            "--secure-port=10257".to_owned(),
+            format!("--secure-port={CONTROLLER_MANAGER_PORT}"),
             "--use-service-account-credentials=true".to_owned(),
         ];
 
@@ -193,7 +217,7 @@ impl ManifestParams<'_> {
                 read_only: true,
             },
         ];
-        let probes = [probe("HTTPS", 10257, "/healthz", 10), probe("HTTPS", 10257, "/readyz", 1)];
+        let probes = Probes { scheme: "HTTPS", port: CONTROLLER_MANAGER_PORT, liveness_path: "/healthz" };
         self.pod("kube-controller-manager", flags, &mounts, probes)
     }
 
@@ -205,7 +229,7 @@ impl ManifestParams<'_> {
             "--bind-address=127.0.0.1".to_owned(),
             format!("--kubeconfig={kubeconfig}"),
             "--leader-elect=true".to_owned(),
-            "--secure-port=10259".to_owned(),
+            format!("--secure-port={}", scheduler::PORT),
         ];
 
         let mounts = [HostPathMount {
@@ -214,24 +238,62 @@ impl ManifestParams<'_> {
             to: kubeconfig,
             read_only: true,
         }];
-        let probes = [probe("HTTPS", 10259, "/livez", 10), probe("HTTPS", 10259, "/readyz", 1)];
+        let probes = Probes { scheme: "HTTPS", port: scheduler::PORT, liveness_path: "/livez" };
         self.pod("kube-scheduler", flags, &mounts, probes)
     }
 }
 
-fn probe(scheme: &str, port: u16, path: &str, period: u32) -> Value {
-    let get = json!({"host": "127.0.0.1", "path": path, "port": port, "scheme": scheme});
-    json!({"httpGet": get, "periodSeconds": period, "timeoutSeconds": 15, "failureThreshold": 8})
+impl HostPathMount<'_> {
+    fn volume_mount(&self) -> Value {
+        json!({"name": self.name, "mountPath": self.to, "readOnly": self.read_only})
+    }
+
+    fn volume(&self, data_dir: &Path) -> Value {
+        let path = data_dir.join(self.from);
+        json!({"name": self.name, "hostPath": {"path": path.display().to_string()}})
+    }
+}
+
+/// The endpoint at which the kubelet probes a component.
+#[derive(Clone, Copy)]
+struct Probes {
+    scheme: &'static str,
+    port: u16,
+    liveness_path: &'static str,
+}
+
+impl Probes {
+    const LIVENESS_PERIOD_SECONDS: u32 = 10;
+    const READINESS_PERIOD_SECONDS: u32 = 1;
+
+    fn liveness(self) -> Value {
+        self.http_get(self.liveness_path, Self::LIVENESS_PERIOD_SECONDS)
+    }
+
+    fn readiness(self) -> Value {
+        self.http_get("/readyz", Self::READINESS_PERIOD_SECONDS)
+    }
+
+    fn http_get(self, path: &str, period_seconds: u32) -> Value {
+        let get = json!({"host": "127.0.0.1", "path": path, "port": self.port, "scheme": self.scheme});
+        json!({"httpGet": get, "periodSeconds": period_seconds, "timeoutSeconds": 15, "failureThreshold": 8})
+    }
 }
 
 /// Sets the annotation that holds this binary's build ID in a static pod manifest, preserving all other text,
 /// including manual edits.
 pub(super) fn with_build_annotation(text: &str, program: &str) -> String {
-    let line = |line: &str| match line.split_once(&format!("{PROGRAM}: ")) {
-        Some((indent, _)) => format!("{indent}{PROGRAM}: {program}\n"),
-        None => format!("{line}\n"),
-    };
-    text.lines().map(line).collect()
+    let key = format!("{PROGRAM}: ");
+    let mut updated = String::with_capacity(text.len());
+
+    for line in text.lines() {
+        match line.split_once(&key) {
+            Some((indent, _)) => updated.extend([indent, key.as_str(), program]),
+            None => updated.push_str(line),
+        }
+        updated.push('\n');
+    }
+    updated
 }
 
 #[cfg(test)]

@@ -171,8 +171,9 @@ async fn bring_up(
     node_ready: impl Future<Output = Result<RunningNode, Failure>>,
 ) -> Result<RunningNode, Failure> {
     if let Some(membership) = plan.membership.filter(|membership| !membership.votes) {
-        return tokio::try_join!(join_etcd_cluster(spec, plan, membership), node_ready)
-            .map(|((), node)| node);
+        // The kubelet must run meanwhile, because it starts the learner that the join waits for.
+        let ((), node) = tokio::try_join!(join_etcd_cluster(spec, plan, membership), node_ready)?;
+        return Ok(node);
     }
 
     manifest_dir::write(&spec.node.manifests(), plan, &ROLES)?;
@@ -185,10 +186,10 @@ async fn bring_up(
         };
     }
 
-    let logs = spec.node.data_dir.join("logs");
-    let timeout_message =
-        |_| format!("the control plane is not responding; see its container logs under {}", logs.display());
-    tokio::time::timeout(TIMEOUT, node_ready).await.map_err(timeout_message)?
+    tokio::time::timeout(TIMEOUT, node_ready).await.map_err(|_| {
+        let logs = spec.node.data_dir.join("logs");
+        format!("the control plane is not responding; see its container logs under {}", logs.display())
+    })?
 }
 
 /// Adds this machine's store to etcd and promotes it to a voter. The other components start afterwards,
@@ -214,10 +215,12 @@ async fn join_etcd_cluster(
 
 /// Returns the ID of the control plane image, which differs between builds.
 async fn build_id(runtime: &dyn Runtime) -> Result<String, Failure> {
+    const SHORT_ID_LENGTH: usize = 12;
+
     let image =
         runtime.images().status(demo_image::ROLES).await?.ok_or("the image of this program is missing")?;
-    let id = image.id.rsplit(':').next().unwrap_or_default();
-    Ok(format!("id-{}", id.get(..12).unwrap_or(id)))
+    let digest = image.id.rsplit(':').next().unwrap_or_default();
+    Ok(format!("id-{}", digest.get(..SHORT_ID_LENGTH).unwrap_or(digest)))
 }
 
 fn manifest_params<'a>(

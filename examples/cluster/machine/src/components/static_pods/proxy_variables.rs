@@ -24,15 +24,20 @@ pub(super) fn set(pod: &mut Value, params: &ManifestParams<'_>) {
 
 /// Applies changed variables. Those of an earlier release have no record, and count as edited if they differ.
 pub(super) fn update(text: String, role: &str, params: &ManifestParams<'_>) -> Result<String, Failure> {
-    let Some(mut pod) = parse_managed(&text).filter(|_| role == "kube-apiserver") else { return Ok(text) };
+    if role != "kube-apiserver" {
+        return Ok(text);
+    }
+    let Some(mut pod) = parse_managed(&text) else { return Ok(text) };
+
     let recorded = &pod["metadata"]["annotations"][ANNOTATION];
     let desired = configured(params);
     if *recorded == digest(&desired) {
         return Ok(text);
     }
 
-    let current = Vec::from_iter(variables(&pod).filter(is_proxy));
-    if current != desired && *recorded != digest(&current) {
+    let current: Vec<Value> = variables(&pod).filter(is_proxy).collect();
+    let is_edited = *recorded != digest(&current);
+    if is_edited && current != desired {
         let file = params.data_dir.join(format!("manifests/{role}.yaml"));
         tracing::warn!(
             "{} has its own HTTPS_PROXY and NO_PROXY settings: change them there too",

@@ -27,11 +27,15 @@ pub(super) async fn open(spec: &StoreSpec, urls: &[String]) -> Result<Arc<dyn St
 
 /// Prefers a member on this machine. If all API servers used one member, its loss would stall them all.
 fn local_first(urls: &[String], is_local: impl Fn(IpAddr) -> bool) -> Vec<String> {
-    let address = |url: &str| url.parse::<Uri>().ok()?.host()?.trim_matches(['[', ']']).parse().ok();
-
     let mut urls = urls.to_vec();
-    urls.sort_by_key(|url| !address(url).is_some_and(&is_local));
+    urls.sort_by_key(|url| !host_address(url).is_some_and(&is_local));
     urls
+}
+
+/// Returns the host of a URL, if it is an IP address.
+fn host_address(url: &str) -> Option<IpAddr> {
+    let uri: Uri = url.parse().ok()?;
+    uri.host()?.trim_matches(['[', ']']).parse().ok()
 }
 
 #[cfg(test)]

@@ -46,6 +46,7 @@ impl StoreSocket {
     }
 }
 
+/// Calls a method of the etcd API, such as `kv/range`, with a request in its JSON form.
 pub(crate) async fn call(dir: &Path, method: &str, request: Value) -> Result<Value, Failure> {
     call_with_timeout(TIMEOUT, dir, method, request).await
 }
@@ -65,8 +66,10 @@ async fn call_with_timeout(
 /// Compacts up to `revision`. Succeeds if that revision is already compacted.
 async fn compact(dir: &Path, revision: &Value) -> Result<(), Failure> {
     match call_with_timeout(SNAPSHOT_TIMEOUT, dir, "kv/compaction", json!({"revision": revision})).await {
-        Err(error) if !error.to_string().contains("has been compacted") => Err(error),
-        _ => Ok(()),
+        Ok(_) => Ok(()),
+        // The etcd API identifies this error by its text.
+        Err(error) if error.to_string().contains("has been compacted") => Ok(()),
+        Err(error) => Err(error),
     }
 }
 
@@ -92,8 +95,10 @@ pub(crate) async fn has_quorum(dir: &Path) -> bool {
 pub(crate) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
     if let Some(socket) = StoreSocket::open_if_served(dir).await {
         if let Some(engine) = read_member_without_quorum(dir).await {
-            return Ok(snapshot::save(engine, file, snapshot::History::Omitted).await.map(drop)?);
+            snapshot::save(engine, file, snapshot::History::Omitted).await?;
+            return Ok(());
         }
+
         let server = EtcdConfig::new([socket.url()]);
         let saved = snapshot::download_without_history(&server, file, SNAPSHOT_TIMEOUT).await;
         return saved.map_err(|error| format!("failed to save the etcd snapshot: {error}").into());
@@ -103,37 +108,45 @@ pub(crate) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
         return Err(format!("{} has no store: is this a control plane node?", dir.display()).into());
     }
 
-    let path = dir.join("store");
-    match Format::found_in(&path)?.is_empty() {
-        #[cfg(feature = "rocksdb")]
-        true => {
-            let path = dir.join("rocksdb");
-            let explain = |error: Failure| corruption::explain(error, &path, corruption::RESTORE);
-            let engine =
-                kube_store::engine::RocksDbEngine::open(&path).map_err(|error| explain(error.into()))?;
-            snapshot::save(engine, file, snapshot::History::Omitted)
-                .await
-                .map_err(|error| explain(error.into()))?
-        }
-        #[cfg(not(feature = "rocksdb"))]
-        true => return Err("the store is damaged, or of RocksDB, which this build lacks".into()),
-        false => snapshot::save(open(dir).await?, file, snapshot::History::Omitted).await?,
-    };
+    // A store without files of the embedded engine can only be RocksDB's.
+    if Format::found_in(&dir.join("store"))?.is_empty() {
+        return save_rocksdb(dir, file).await;
+    }
+
+    let engine = open(dir).await?;
+    snapshot::save(engine, file, snapshot::History::Omitted).await?;
     Ok(())
+}
+
+#[cfg(feature = "rocksdb")]
+async fn save_rocksdb(dir: &Path, file: File) -> Result<(), Failure> {
+    let path = dir.join("rocksdb");
+    let explain = |error: Failure| corruption::explain(error, &path, corruption::RESTORE);
+
+    let engine = kube_store::engine::RocksDbEngine::open(&path).map_err(|error| explain(error.into()))?;
+    snapshot::save(engine, file, snapshot::History::Omitted).await.map_err(|error| explain(error.into()))?;
+    Ok(())
+}
+
+#[cfg(not(feature = "rocksdb"))]
+async fn save_rocksdb(_: &Path, _: File) -> Result<(), Failure> {
+    Err("the store is damaged, or of RocksDB, which this build lacks".into())
 }
 
 /// Reads the files of a running member that has no quorum. Such a member cannot learn that its last log entries were
 /// acknowledged, so its own snapshot would lack them.
 async fn read_member_without_quorum(dir: &Path) -> Option<impl Engine + use<>> {
-    ControlPlaneMembership::read(dir).ok()??;
-    if has_quorum(dir).await {
+    let is_member = matches!(ControlPlaneMembership::read(dir), Ok(Some(_)));
+    if !is_member || has_quorum(dir).await {
         return None;
     }
 
     let path = dir.join("store");
-    let read = tokio::task::spawn_blocking(move || LogEngine::open_read_only(&path)).await.ok()?;
-    read.inspect_err(
-        |error| tracing::warn!(%error, "failed to read the Raft log; the backup may lack the last writes"),
-    )
-    .ok()
+    match tokio::task::spawn_blocking(move || LogEngine::open_read_only(&path)).await.ok()? {
+        Ok(engine) => Some(engine),
+        Err(error) => {
+            tracing::warn!(%error, "failed to read the Raft log; the backup may lack the last writes");
+            None
+        }
+    }
 }

@@ -38,13 +38,18 @@ pub(crate) async fn open(spec: &StoreSpec, progress: &mut Progress) -> Result<Op
         None => open_built_in(spec).await?,
     };
     refuse_unfinished_restore(&*inner).await?;
-    progress.ready("store", &format!("{detail}, revision {}", inner.status().await?.revision));
 
+    let revision = inner.status().await?.revision;
+    progress.ready("store", &format!("{detail}, revision {revision}"));
+
+    // The components get their references from `release`, so that it can tell when they are done.
     let release = StoreRelease::new(inner);
     let inner = release.store();
-    Ok(OpenedStore { release, wrapped: spec.wrappers.apply(inner.clone()), inner, is_ephemeral: false })
+    let wrapped = spec.wrappers.apply(inner.clone());
+    Ok(OpenedStore { inner, wrapped, release, is_ephemeral: false })
 }
 
+/// Opens the configured kind of store, and returns it with a description for its status line.
 async fn open_built_in(spec: &StoreSpec) -> Result<(Arc<dyn Store>, String), Failure> {
     check(spec)?;
     let limits = kube_cluster_compose::store::config(spec.quota);

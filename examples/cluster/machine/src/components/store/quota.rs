@@ -11,7 +11,8 @@ use serde_json::json;
 
 use super::local_store;
 
-const MAX_OBJECT_BYTES: u64 = 3 << 19;
+/// 1.5 MiB, which is etcd's default limit for a request.
+const MAX_OBJECT_BYTES: u64 = 1536 * 1024;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Monitors the store's size. Never returns.
@@ -34,7 +35,8 @@ pub(crate) async fn run(dir: PathBuf) {
 
 /// Whether the store is so close to its quota that it may refuse an object.
 pub(crate) fn is_near_quota(used: u64, quota: u64) -> bool {
-    quota > 0 && used >= quota.saturating_sub((quota / 10).clamp(MAX_OBJECT_BYTES, RESERVE_BYTES))
+    let margin = (quota / 10).clamp(MAX_OBJECT_BYTES, RESERVE_BYTES);
+    quota > 0 && used >= quota.saturating_sub(margin)
 }
 
 async fn disarm(dir: &Path) -> Result<(), Failure> {

@@ -72,7 +72,7 @@ pub(crate) async fn serve_for_backups(dir: &Path, store: Arc<dyn Store>, supervi
     let listener = match bind_socket(dir).await {
         Ok(listener) => listener,
         Err(error) => {
-            tracing::warn!(%error, "backups cannot connect to this store");
+            tracing::warn!(%error, "failed to bind the store's socket, so backups cannot connect to this store");
             return;
         }
     };

@@ -109,8 +109,9 @@ impl RolloutProcedure {
             refuse_rejected(&local)?;
 
             for change in proposal.rollouts(&local).into_iter().map(Change::Settings) {
-                let rollout = plan::settings(String::new(), change, &proposal.node, &local.nodes);
-                steps.extend(progress::steps(&rollout.map_err(Refusal::Final)?));
+                let rollout = plan::settings(String::new(), change, &proposal.node, &local.nodes)
+                    .map_err(|error| Refusal::Final(error.to_string()))?;
+                steps.extend(progress::steps(&rollout));
                 steps.push("commit the settings".to_owned());
             }
         }

@@ -1,11 +1,14 @@
 //! Chooses the CIDRs of a new cluster, and validates changes to those of an existing one. Does no I/O.
+//!
+//! The arrays in this module have one entry for each of the [`KINDS`], in that order.
 
+use std::iter;
 use std::net::{IpAddr, Ipv6Addr};
 
 use ipnet::IpNet;
 use kube_node::internal::network::host::{HostNetwork, Network};
 
-use super::CidrError;
+use super::error::{CidrChangeError, CidrError, JoinOverlapError};
 use crate::config::cidrs::{CidrFlagSpec, KINDS, PrimaryCidrs, net};
 use crate::state::stored_cidrs::StoredCidrs;
 
@@ -26,41 +29,60 @@ pub(super) fn overlap(one: IpNet, other: IpNet) -> bool {
 pub(super) fn choose(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<PrimaryCidrs, CidrError> {
     validate_explicit(explicit, host)?;
 
-    let mut taken: Vec<_> = explicit.into_iter().flatten().collect();
+    // All explicit CIDRs are taken from the start, so that the default of an earlier kind avoids them too.
+    let mut taken: Vec<IpNet> = explicit.into_iter().flatten().collect();
     let mut ranges = KINDS.map(|kind| kind.default);
-    for ((kind, explicit), range) in KINDS.iter().zip(explicit).zip(&mut ranges) {
-        let is_free = |range: &IpNet| {
-            host.overlap(*range).is_none() && !taken.iter().any(|other| overlap(*range, *other))
-        };
-        let fallbacks = FALLBACK_POOLS
-            .iter()
-            .flat_map(|pool| pool.subnets(kind.fallback_prefix_len).into_iter().flatten());
 
-        let found = explicit.or_else(|| [kind.default].into_iter().chain(fallbacks).find(is_free));
-        *range = found.ok_or_else(|| CidrError {
-            problem: format!("no private range is free for {}", kind.users),
-            remedy: format!("set one with --{}", kind.flag),
-        })?;
-        taken.push(*range);
+    for (index, kind) in KINDS.iter().enumerate() {
+        ranges[index] = match explicit[index] {
+            Some(range) => range,
+            None => first_free(kind, host, &taken)?,
+        };
+        taken.push(ranges[index]);
     }
     Ok(ranges)
 }
 
-fn validate_explicit(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<(), CidrError> {
-    let explicit: Vec<_> =
-        KINDS.iter().zip(explicit).filter_map(|(kind, range)| Some((kind.flag, range?))).collect();
+/// Returns the default CIDR of `kind`, or else its first fallback, that overlaps neither the host nor `taken`.
+fn first_free(kind: &CidrFlagSpec, host: &HostNetwork, taken: &[IpNet]) -> Result<IpNet, CidrError> {
+    let fallbacks =
+        FALLBACK_POOLS.iter().filter_map(|pool| pool.subnets(kind.fallback_prefix_len).ok()).flatten();
 
-    for (n, (flag, range)) in explicit.iter().enumerate() {
-        let other = explicit.iter().take(n).find(|(_, other)| overlap(*range, *other));
-        let other = other.map(|(flag, range)| format!("--{flag} {range}"));
-        if let Some(other) = other.or_else(|| Some(format!("this machine's {}", host.overlap(*range)?))) {
-            return Err(CidrError {
-                problem: format!("--{flag} {range} overlaps {other}"),
-                remedy: "choose another CIDR, or omit the flag to get a free one".to_owned(),
-            });
+    for range in iter::once(kind.default).chain(fallbacks) {
+        if host.overlap(range).is_none() && !taken.iter().any(|other| overlap(range, *other)) {
+            return Ok(range);
         }
     }
+
+    Err(CidrError {
+        problem: format!("no private range is free for {}", kind.users),
+        remedy: format!("set one with --{}", kind.flag),
+    })
+}
+
+/// Rejects explicit CIDRs that overlap each other or a host network.
+fn validate_explicit(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result<(), CidrError> {
+    let mut earlier: Vec<(&str, IpNet)> = Vec::new();
+
+    for (kind, range) in KINDS.iter().zip(explicit) {
+        let Some(range) = range else { continue };
+
+        if let Some((flag, other)) = earlier.iter().find(|(_, other)| overlap(range, *other)) {
+            return Err(overlap_error(kind, range, &format!("--{flag} {other}")));
+        }
+        if let Some(network) = host.overlap(range) {
+            return Err(overlap_error(kind, range, &format!("this machine's {network}")));
+        }
+        earlier.push((kind.flag, range));
+    }
     Ok(())
+}
+
+fn overlap_error(kind: &CidrFlagSpec, range: IpNet, other: &str) -> CidrError {
+    CidrError {
+        problem: format!("--{} {range} overlaps {other}", kind.flag),
+        remedy: "choose another CIDR, or omit the flag to get a free one".to_owned(),
+    }
 }
 
 /// Returns an existing cluster's CIDRs. A flag may widen or narrow a CIDR, but not move it away from the
@@ -68,27 +90,24 @@ fn validate_explicit(explicit: [Option<IpNet>; 3], host: &HostNetwork) -> Result
 pub(super) fn resolve_existing(
     explicit: [Option<IpNet>; 3],
     stored: &StoredCidrs,
-) -> Result<PrimaryCidrs, String> {
+) -> Result<PrimaryCidrs, CidrChangeError> {
     let mut ranges = KINDS.map(|kind| kind.default);
-    for (n, (CidrFlagSpec { flag, users, is_immovable: binds, .. }, range)) in
-        KINDS.iter().zip(&mut ranges).enumerate()
-    {
-        *range = explicit[n].or(stored.ranges[n]).unwrap_or(*range);
-        match (stored.ranges[n], stored.in_use[n]) {
-            (Some(stored_range), _) if *binds && stored_range.network() != range.network() => {
-                return Err(format!(
-                    "--{flag} {range}: this cluster's {users} have addresses of {stored_range}; leave the flag out"
-                ));
+
+    for (index, kind) in KINDS.into_iter().enumerate() {
+        let CidrFlagSpec { flag, users, .. } = kind;
+        let range = explicit[index].or(stored.ranges[index]).unwrap_or(kind.default);
+
+        match (stored.ranges[index], stored.in_use[index]) {
+            (Some(stored), _) if kind.is_immovable && stored.network() != range.network() => {
+                return Err(CidrChangeError::Moved { flag, users, range, stored });
             }
+            // Without a record of the CIDR, an address in use is the only evidence of it.
             (None, Some(used)) if !range.contains(&used) => {
-                return Err(format!(
-                    "this cluster's {users} use {used}, which is not in {range}: name their range with --{flag}"
-                ));
+                return Err(CidrChangeError::AddressOutside { flag, users, range, used });
             }
-            _ => {}
+            _ => ranges[index] = range,
         }
     }
-
     Ok(ranges)
 }
 
@@ -98,29 +117,43 @@ pub(crate) fn refuse_overlap(
     ranges: PrimaryCidrs,
     host: &HostNetwork,
     server: Option<IpAddr>,
-) -> Result<(), String> {
-    let is_other =
-        |network: &&Network| !matches!(network, Network::Route(_, via) if via.is_some() && *via == server);
-    let others = HostNetwork::new(host.networks.iter().filter(is_other).cloned());
-    let found =
-        KINDS.iter().zip(ranges).find_map(|(kind, range)| Some((kind.users, range, others.overlap(range)?)));
-    found.map_or(Ok(()), |(users, range, network)| {
-        Err(format!("the cluster's {users} have {range}, which overlaps this machine's {network}: it cannot be a node from this network"))
-    })
+) -> Result<(), JoinOverlapError> {
+    let others = host.networks.iter().filter(|network| !is_route_via(network, server));
+    let others = HostNetwork::new(others.cloned());
+
+    for (kind, range) in KINDS.iter().zip(ranges) {
+        if let Some(network) = others.overlap(range) {
+            return Err(JoinOverlapError { users: kind.users, range, network: network.clone() });
+        }
+    }
+    Ok(())
 }
 
-/// Describes the host networks that overlap the cluster's CIDRs. Ignores single addresses and routes that lie
-/// entirely within a CIDR, because administrators add those to reach the cluster.
-pub(crate) fn conflicts(ranges: PrimaryCidrs, host: &HostNetwork) -> Vec<String> {
-    let conflict = |(kind, range): (&CidrFlagSpec, IpNet)| {
-        let is_foreign = |network: &&Network| match network {
-            Network::Address(subnet, _) => subnet.prefix_len() < subnet.max_prefix_len(),
-            Network::Route(to, _) => !range.contains(to),
-            _ => false,
-        };
-        let network = host.networks.iter().filter(|network| network.overlaps(range)).find(is_foreign)?;
-        Some(format!("the range of {}, {range}, overlaps this machine's {network}", kind.users))
-    };
+fn is_route_via(network: &Network, server: Option<IpAddr>) -> bool {
+    matches!(network, Network::Route(_, Some(gateway)) if server == Some(*gateway))
+}
 
-    KINDS.iter().zip(ranges).filter_map(conflict).collect()
+/// Describes the host networks that overlap the cluster's CIDRs.
+pub(crate) fn conflicts(ranges: PrimaryCidrs, host: &HostNetwork) -> Vec<String> {
+    let mut conflicts = Vec::new();
+    for (kind, range) in KINDS.iter().zip(ranges) {
+        if let Some(network) = host.networks.iter().find(|network| is_conflict(network, range)) {
+            conflicts
+                .push(format!("the range of {}, {range}, overlaps this machine's {network}", kind.users));
+        }
+    }
+    conflicts
+}
+
+fn is_conflict(network: &Network, range: IpNet) -> bool {
+    if !network.overlaps(range) {
+        return false;
+    }
+
+    // Administrators add single addresses, and routes that lie entirely within a CIDR, to reach the cluster.
+    match network {
+        Network::Address(subnet, _) => subnet.prefix_len() < subnet.max_prefix_len(),
+        Network::Route(destination, _) => !range.contains(destination),
+        _ => false,
+    }
 }

@@ -14,7 +14,7 @@ use kube_cluster_programs::progress::Progress;
 use kube_node::internal::network::host::Network;
 use kube_store::Store;
 
-use crate::config::cidrs::{KINDS, PrimaryCidrs};
+use crate::config::cidrs::{KINDS, PrimaryCidrs, SecondaryCidrs};
 use crate::config::{MachineConfig, ResolvedCidrs};
 use crate::host::addresses::host_networks;
 use crate::state::stored_cidrs::{self, RangesFile, StoredCidrs};
@@ -62,8 +62,14 @@ fn apply_stored(machine: &MachineConfig, stored: &StoredCidrs) -> Result<Machine
 pub(crate) fn refuse_second_overlap(machine: &MachineConfig) -> Result<(), Failure> {
     let mut host = host_networks(&machine.cidrs(), machine.settings().pod_network)?;
     let second = machine.cidrs().secondary();
-    host.networks.retain(|network| !matches!(network, Network::Route(to, Some(_)) if second.iter().flatten().any(|range| range.contains(to))));
+    host.networks.retain(|network| !is_route_into(network, &second));
     second::refuse_overlap(second, machine.cidrs().load_balancers, &host).with_kind(ErrorKind::InvalidConfig)
+}
+
+/// Whether `network` is a route via a gateway, to a destination within one of `ranges`.
+fn is_route_into(network: &Network, ranges: &SecondaryCidrs) -> bool {
+    let Network::Route(destination, Some(_gateway)) = network else { return false };
+    ranges.iter().flatten().any(|range| range.contains(destination))
 }
 
 /// Chooses a new cluster's CIDRs. Calls `report` for each default that overlaps a host network.
@@ -74,30 +80,32 @@ pub(crate) fn choose_initial(
     second::check_families(machine).with_kind(ErrorKind::InvalidConfig)?;
     let host = host_networks(&machine.cidrs(), machine.settings().pod_network)?;
 
-    let mut explicit = machine.ranges.primary();
-    explicit[2] = explicit[2].or(machine
-        .cidrs()
-        .services
-        .addr()
-        .is_ipv6()
-        .then_some(choice::DEFAULT_LOAD_BALANCER_CIDR_V6));
+    // The defaults and their fallbacks are IPv4, so an IPv6 cluster gets its load balancer CIDR as if it were set.
+    let mut requested = machine.ranges.clone();
+    if requested.load_balancers.is_none() && machine.cidrs().services.addr().is_ipv6() {
+        requested.load_balancers = Some(choice::DEFAULT_LOAD_BALANCER_CIDR_V6);
+    }
+    let explicit = requested.primary();
 
     let ranges = choice::choose(explicit, &host).with_kind(ErrorKind::InvalidConfig)?;
-    second::refuse_overlap(machine.cidrs().secondary(), ranges[2], &host)
+    let [_services, _pods, load_balancers] = ranges;
+    second::refuse_overlap(machine.cidrs().secondary(), load_balancers, &host)
         .with_kind(ErrorKind::InvalidConfig)?;
 
-    for ((kind, range), explicit) in KINDS.iter().zip(ranges).zip(explicit) {
-        if let (None, Some(network)) = (explicit, host.overlap(kind.default)) {
+    for (index, kind) in KINDS.iter().enumerate() {
+        if explicit[index].is_none()
+            && let Some(network) = host.overlap(kind.default)
+        {
+            let range = ranges[index];
             report(format!("{} get {range}: {} overlaps this machine's {network}", kind.users, kind.default));
         }
     }
     Ok(ranges)
 }
 
-pub(crate) fn with_primary_cidrs(
-    machine: &MachineConfig,
-    [services, pods, load_balancers]: PrimaryCidrs,
-) -> MachineConfig {
+/// Returns the configuration with these CIDRs for the primary IP family.
+pub(crate) fn with_primary_cidrs(machine: &MachineConfig, primary: PrimaryCidrs) -> MachineConfig {
+    let [services, pods, load_balancers] = primary;
     MachineConfig {
         ranges: ResolvedCidrs { services, pods, load_balancers, ..machine.cidrs() }.into(),
         ..machine.clone()

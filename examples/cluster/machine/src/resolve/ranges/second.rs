@@ -3,10 +3,10 @@
 use ipnet::IpNet;
 use kube_node::internal::network::host::HostNetwork;
 
-use super::CidrError;
 use super::choice::overlap;
+use super::error::{CidrChangeError, CidrError};
 use crate::config::MachineConfig;
-use crate::config::cidrs::{KINDS, SecondaryCidrs};
+use crate::config::cidrs::{CidrFlagSpec, KINDS, SecondaryCidrs};
 
 /// Rejects a new cluster whose pod and Service CIDRs have different IP families.
 pub(super) fn check_families(machine: &MachineConfig) -> Result<(), CidrError> {
@@ -29,18 +29,25 @@ pub(super) fn refuse_overlap(
     host: &HostNetwork,
 ) -> Result<(), CidrError> {
     let mut taken = vec![balancers];
-    for (flag, range) in KINDS.iter().zip(second).filter_map(|(kind, range)| Some((kind.flag, range?))) {
-        let other = taken.iter().find(|other| overlap(range, **other)).map(ToString::to_string);
-        if let Some(other) = other.or_else(|| Some(format!("this machine's {}", host.overlap(range)?))) {
-            return Err(CidrError {
-                problem: format!("--{flag} {range} overlaps {other}"),
-                remedy: "choose another CIDR".to_owned(),
-            });
-        }
+    for (kind, range) in KINDS.iter().zip(second) {
+        let Some(range) = range else { continue };
 
+        if let Some(other) = taken.iter().find(|other| overlap(range, **other)) {
+            return Err(overlap_error(kind.flag, range, &other.to_string()));
+        }
+        if let Some(network) = host.overlap(range) {
+            return Err(overlap_error(kind.flag, range, &format!("this machine's {network}")));
+        }
         taken.push(range);
     }
     Ok(())
+}
+
+fn overlap_error(flag: &str, range: IpNet, other: &str) -> CidrError {
+    CidrError {
+        problem: format!("--{flag} {range} overlaps {other}"),
+        remedy: "choose another CIDR".to_owned(),
+    }
 }
 
 /// Returns an existing cluster's secondary CIDRs. A cluster cannot gain an IP family, because Nodes keep
@@ -48,17 +55,20 @@ pub(super) fn refuse_overlap(
 pub(super) fn resolve_existing(
     explicit: SecondaryCidrs,
     stored: SecondaryCidrs,
-) -> Result<SecondaryCidrs, String> {
-    for ((kind, explicit), stored) in KINDS.iter().zip(explicit).zip(stored) {
-        let refusal = match (explicit, stored) {
-            (Some(range), None) => format!("{range}: this cluster is single-stack, and stays so"),
-            (Some(range), Some(stored_range)) if range.network() != stored_range.network() => {
-                format!("{range}: this cluster's {} have addresses of {stored_range}", kind.users)
-            }
-            _ => continue,
-        };
-        return Err(format!("--{} {refusal}; leave the flag out", kind.flag));
-    }
+) -> Result<SecondaryCidrs, CidrChangeError> {
+    let mut ranges = stored;
 
-    Ok([explicit[0].or(stored[0]), explicit[1].or(stored[1])])
+    for (index, range) in explicit.into_iter().enumerate() {
+        let Some(range) = range else { continue };
+        let CidrFlagSpec { flag, users, .. } = KINDS[index];
+
+        match stored[index] {
+            None => return Err(CidrChangeError::SingleStack { flag, range }),
+            Some(stored) if stored.network() != range.network() => {
+                return Err(CidrChangeError::Moved { flag, users, range, stored });
+            }
+            Some(_) => ranges[index] = Some(range),
+        }
+    }
+    Ok(ranges)
 }

@@ -110,7 +110,12 @@ fn routes_into_cluster_are_not_cidr_overlaps() {
     let routed = HostNetwork::new([route("10.112.0.0/24")]);
     assert_eq!((refuse_overlap(ranges, &routed, server), conflicts(ranges, &routed)), (Ok(()), Vec::new()));
     let inside = HostNetwork::new([lan("10.99.0.1/24")]);
-    assert!(refuse_overlap(ranges, &inside, server).unwrap_err().contains("address 10.99.0.1/24 on eth0"));
+    assert!(
+        refuse_overlap(ranges, &inside, server)
+            .unwrap_err()
+            .to_string()
+            .contains("address 10.99.0.1/24 on eth0")
+    );
     assert_eq!(conflicts(ranges, &inside).len(), 1);
 }
 
@@ -126,10 +131,11 @@ fn ip_families_are_fixed_at_first_start() {
     let refusal = second::refuse_overlap(ranges, dual.cidrs().load_balancers, &host).unwrap_err().to_string();
     assert!(refusal.starts_with("--cluster-cidr fd00:1::/56 overlaps this machine's address"), "{refusal}");
     assert_eq!(second::resolve_existing([None; 2], ranges), Ok(ranges));
-    assert!(second::resolve_existing(ranges, [None; 2]).unwrap_err().contains("single-stack"));
+    assert!(second::resolve_existing(ranges, [None; 2]).unwrap_err().to_string().contains("single-stack"));
     assert!(
         second::resolve_existing([None, "fd00:9::/56".parse().ok()], ranges)
             .unwrap_err()
+            .to_string()
             .contains("addresses of fd00:1::/56")
     );
 }

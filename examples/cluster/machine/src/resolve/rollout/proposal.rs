@@ -12,9 +12,12 @@ use crate::state::settings::PublishedSettings;
 pub(crate) const SWITCH_TOGETHER: [&str; 3] =
     ["pod-network", "load-balancer-range", "load-balancer-on-nodes"];
 
+/// The settings that a control plane node wants the cluster to have.
 pub(crate) struct Proposal {
     pub(crate) node: String,
+    /// The settings that the cluster has accepted.
     pub(crate) committed: ResolvedSettings,
+    /// The committed settings, merged with this node's configuration.
     pub(crate) requested: ResolvedSettings,
     /// The invalid values, which `requested` leaves out.
     pub(crate) invalid: Vec<Rejection>,
@@ -22,11 +25,16 @@ pub(crate) struct Proposal {
 
 impl Proposal {
     pub(crate) fn new(spec: &SettingsSpec, stored: &PublishedSettings) -> Self {
-        let requested = desired(spec, Some(stored.clone())).0.settings();
-        let invalid = spec.sources.rejections(&declared_earlier(spec, stored));
-        Self { node: spec.node.name.clone(), committed: stored.settings(), requested, invalid }
+        let (merged, _) = desired(spec, Some(stored.clone()));
+        Self {
+            node: spec.node.name.clone(),
+            committed: stored.settings(),
+            requested: merged.settings(),
+            invalid: spec.sources.rejections(&declared_earlier(spec, stored)),
+        }
     }
 
+    /// Returns the requested values that differ from the committed ones.
     pub(crate) fn changes(&self) -> DeclaredSettings {
         self.requested.changes_from(&self.committed)
     }
@@ -34,13 +42,20 @@ impl Proposal {
     /// Returns the rollouts that are still to come. Settings that switch together get their own, so that the others
     /// are tried on one machine first.
     pub(crate) fn rollouts(&self, local: &LocalRollout) -> Vec<DeclaredSettings> {
-        let is_rejected =
-            |name: &String| local.rejected.iter().any(|rejection| rejection.values.contains_key(name));
-        let is_split = || !local.is_only_machine(&self.node);
+        let mut in_turn = DeclaredSettings::new();
+        let mut together = DeclaredSettings::new();
 
-        let open = self.changes().into_iter().filter(|(name, _)| !is_rejected(name));
-        let (together, in_turn): (DeclaredSettings, DeclaredSettings) =
-            open.partition(|(name, _)| SWITCH_TOGETHER.contains(&name.as_str()) && is_split());
+        for (name, value) in self.changes() {
+            if local.rejected.iter().any(|rejection| rejection.values.contains_key(&name)) {
+                continue;
+            }
+
+            if SWITCH_TOGETHER.contains(&name.as_str()) && !local.is_only_machine(&self.node) {
+                together.insert(name, value);
+            } else {
+                in_turn.insert(name, value);
+            }
+        }
         [in_turn, together].into_iter().filter(|values| !values.is_empty()).collect()
     }
 
@@ -50,20 +65,27 @@ impl Proposal {
         local.rejected.retain(|rejection| includes(&changes, &rejection.values));
         local.rejected.splice(..0, self.invalid.iter().cloned());
 
-        let requested = self.requested.values();
-        let is_withdrawn =
-            |trial: &Trial| trial.change.settings().is_some_and(|values| !includes(&requested, values));
-        local.trial.take_if(|trial| trial.id.is_none() || (trial.is_own && is_withdrawn(trial)));
-        if local.trial.is_some() {
+        // A trial that belongs to a stored rollout goes on. Any other must pass the checks again.
+        if let Some(trial) = &local.trial
+            && trial.id.is_some()
+            && !self.has_withdrawn(trial)
+        {
             return;
         }
+        local.trial = None;
 
         for values in self.rollouts(local) {
             let new = self.committed.with_values(&values);
-            if let Err(cause) = check(&self.committed, &new, &local.nodes, (&self.node, headroom)) {
-                local.rejected.push(Rejection { values, cause });
+            if let Err(error) = check(&self.committed, &new, &local.nodes, &self.node, headroom) {
+                local.rejected.push(Rejection { values, cause: error.to_string() });
             }
         }
+    }
+
+    /// Whether `trial` has settings that this machine once requested, and has dropped from its configuration.
+    fn has_withdrawn(&self, trial: &Trial) -> bool {
+        let Some(values) = trial.change.settings() else { return false };
+        trial.is_own && !includes(&self.requested.values(), values)
     }
 
     /// Rejects the values of a stopped rollout if this machine requests them too. Otherwise control plane nodes with
@@ -84,12 +106,13 @@ impl Proposal {
 
     /// Makes the next rollout the machine's trial, unless it has one or the changes are postponed.
     pub(crate) fn stage(&self, local: &mut LocalRollout) {
-        if local.postponed == self.changes() {
+        if local.trial.is_some() || local.postponed == self.changes() {
             return;
         }
 
-        let Some(values) = self.rollouts(local).into_iter().next() else { return };
-        local.trial.get_or_insert(Trial::own(Change::Settings(values)));
+        if let Some(values) = self.rollouts(local).into_iter().next() {
+            local.trial = Some(Trial::own(Change::Settings(values)));
+        }
     }
 }
 
@@ -105,7 +128,7 @@ impl ResolvedSettings {
 
     /// Replaces some settings. Values that this release cannot read change nothing.
     pub(crate) fn with_values(&self, values: &DeclaredSettings) -> Self {
-        let merged = serde_json::Value::from_iter(self.values().into_iter().chain(values.clone()));
+        let merged = self.values().into_iter().chain(values.clone()).collect::<serde_json::Value>();
         serde_json::from_value(merged).unwrap_or_else(|_| self.clone())
     }
 }

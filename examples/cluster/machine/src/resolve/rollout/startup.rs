@@ -27,8 +27,12 @@ pub(crate) fn stage(spec: &SettingsSpec, stored: &PublishedSettings) -> Resolved
     with_trial(proposal.committed, &LocalRollout::read(dir))
 }
 
+/// Applies the values of the machine's trial, if it has one, to the committed settings.
 pub(crate) fn with_trial(committed: ResolvedSettings, local: &LocalRollout) -> ResolvedSettings {
-    local.trial_values().map(|values| committed.with_values(values)).unwrap_or(committed)
+    match local.trial_values() {
+        Some(values) => committed.with_values(values),
+        None => committed,
+    }
 }
 
 /// Measures the host, unless its pods are simulated.
@@ -47,8 +51,12 @@ pub(crate) fn rejections(requested: &MachineConfig) -> Result<Vec<Rejection>, Fa
 /// Returns the proposal of the next start, with this host's headroom. A worker and a new cluster have none.
 pub(crate) fn preview(requested: &MachineConfig) -> Result<Option<(Proposal, Vec<Headroom>)>, Failure> {
     let dir = &requested.data_dir;
-    let is_persistent = requested.control_plane.store != StoreChoice::Memory;
-    let Some(stored) = cached(dir)?.filter(|_| is_persistent) else { return Ok(None) };
+    let Some(stored) = cached(dir)? else { return Ok(None) };
+
+    // With an in-memory store, every start creates a new cluster.
+    if requested.control_plane.store == StoreChoice::Memory {
+        return Ok(None);
+    }
 
     let machine = MachineConfig::stored(dir)?;
     let sources = SettingSources::new(requested, JoinRecord::read(dir)?.map(|joined| joined.settings));

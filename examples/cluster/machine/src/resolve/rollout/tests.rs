@@ -24,7 +24,7 @@ fn worker() -> NodeFacts {
 
 fn check_change(old: &Value, new: &Value, node: NodeFacts) -> Result<(), String> {
     let headroom = Headroom { signal: "memory.available", available: 1 << 30, capacity: 4 << 30 };
-    check(&settings(old), &settings(new), &[node], ("w", &[headroom]))
+    check(&settings(old), &settings(new), &[node], "w", &[headroom]).map_err(|error| error.to_string())
 }
 
 /// Starts the node `one` with these settings, and returns the values of its trial.

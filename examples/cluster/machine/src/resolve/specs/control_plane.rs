@@ -13,7 +13,7 @@ use crate::config::backends::CustomizeFnChain;
 use crate::config::store_spec::StoreSpec;
 use crate::config::{BuiltinComponent, ComponentOptions, MachineConfig};
 use crate::host::local_node::LocalNode;
-use crate::resolve::membership::check_ha_supported;
+use crate::resolve::membership::{HaUnsupported, check_ha_supported};
 use crate::resolve::settings::SettingSources;
 use crate::state::shared_store::SharedStore;
 
@@ -143,7 +143,7 @@ pub(crate) struct PromotionSpec {
     pub(crate) endpoint: ApiEndpoint,
     pub(crate) authorization_modes: Vec<AuthorizationMode>,
     /// The reason why this machine cannot be promoted.
-    pub(crate) refusal: Option<String>,
+    pub(crate) refusal: Option<HaUnsupported>,
 }
 
 impl PromotionSpec {

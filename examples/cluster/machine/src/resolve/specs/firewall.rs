@@ -66,17 +66,23 @@ impl FirewallSpec {
 fn monitoring_addresses(config: &MachineConfig, proxy: &ProxySpec, kind: NodeKind) -> Vec<SocketAddr> {
     let metrics = MetricsSpec::new(&config.roles);
     let mut addresses = vec![config.maintenance.metrics_address()];
-    addresses.extend(metrics.dns);
-
-    if proxy.is_enabled
-        && let Ok((health, metrics)) = proxy.bind_addresses()
-    {
-        addresses.extend([health, metrics]);
+    if let Some(dns) = metrics.dns {
+        addresses.push(dns);
     }
+
+    // Invalid arguments are reported when kube-proxy starts.
+    if proxy.is_enabled
+        && let Ok(healthz) = proxy.healthz_address()
+    {
+        addresses.extend([healthz, proxy.metrics_address]);
+    }
+
     if kind == NodeKind::ControlPlane {
         addresses.push(SocketAddr::new(metrics.controller_manager, CONTROLLER_MANAGER_PORT));
         addresses.push(SocketAddr::new(metrics.scheduler, scheduler::PORT));
-        addresses.extend(metrics.etcd);
+        if let Some(etcd) = metrics.etcd {
+            addresses.push(etcd);
+        }
     }
     addresses
 }

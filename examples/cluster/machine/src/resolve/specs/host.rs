@@ -69,11 +69,13 @@ pub(crate) struct HostPorts {
 
 impl HostPorts {
     pub(crate) fn new(config: &MachineConfig) -> Self {
-        let ingress = |port| if config.settings().has(BuiltinComponent::Ingress) { port } else { 0 };
+        let settings = config.settings();
+        let has_ingress = settings.has(BuiltinComponent::Ingress);
+
         Self {
             api_server: config.control_plane.secure_port(),
-            ingress_http: ingress(config.settings().ingress_http_port),
-            ingress_https: ingress(config.settings().ingress_https_port),
+            ingress_http: if has_ingress { settings.ingress_http_port } else { 0 },
+            ingress_https: if has_ingress { settings.ingress_https_port } else { 0 },
             kubelet: config.kubelet_port(),
         }
     }

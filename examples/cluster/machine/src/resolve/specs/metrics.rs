@@ -25,20 +25,28 @@ pub(crate) struct MetricsSpec {
 impl MetricsSpec {
     pub(crate) fn new(options: &ComponentOptions) -> Self {
         let shared = options.metrics_bind_address;
-        let address = |arguments: &[String], flag: &str, port| {
-            let own = arguments.iter().rfind(|argument| role::name(argument) == flag);
-            let own = own.and_then(|argument| role::socket_address(argument.split_once('=')?.1, port).ok());
-            own.unwrap_or(SocketAddr::new(shared.unwrap_or(Ipv4Addr::LOCALHOST.into()), port))
-        };
+        let default_ip = shared.unwrap_or(Ipv4Addr::LOCALHOST.into());
+        let proxy = address_argument(&options.kube_proxy_arg, "metrics-bind-address", PROXY_PORT);
 
         Self {
-            controller_manager: address(&options.kube_controller_manager_arg, "bind-address", 0).ip(),
-            scheduler: address(&options.kube_scheduler_arg, "bind-address", 0).ip(),
-            proxy: address(&options.kube_proxy_arg, "metrics-bind-address", PROXY_PORT),
+            controller_manager: bind_address(&options.kube_controller_manager_arg).unwrap_or(default_ip),
+            scheduler: bind_address(&options.kube_scheduler_arg).unwrap_or(default_ip),
+            proxy: proxy.unwrap_or(SocketAddr::new(default_ip, PROXY_PORT)),
             dns: shared.map(|ip| SocketAddr::new(ip, DNS_PORT)),
             etcd: shared.map(|ip| SocketAddr::new(ip, ETCD_PORT)),
         }
     }
+}
+
+fn bind_address(arguments: &[String]) -> Option<IpAddr> {
+    address_argument(arguments, "bind-address", 0).map(|address| address.ip())
+}
+
+/// Returns the value of the last `--FLAG=IP[:PORT]` among `arguments`, if it is valid.
+fn address_argument(arguments: &[String], flag: &str, default_port: u16) -> Option<SocketAddr> {
+    let argument = arguments.iter().rfind(|argument| role::name(argument) == flag)?;
+    let (_, value) = argument.split_once('=')?;
+    role::socket_address(value, default_port).ok()
 }
 
 #[cfg(test)]

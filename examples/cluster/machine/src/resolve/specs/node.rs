@@ -64,7 +64,9 @@ impl KubeletSpec {
     pub(crate) fn new(config: &MachineConfig, node: &LocalNode) -> Self {
         // The label is also set to `false`, because the kubelet removes no labels.
         let mut roles = config.roles.clone();
-        roles.node_label.extend(config.node.tunnel.map(|is_on| format!("{}={is_on}", reverse::LABEL)));
+        if let Some(has_tunnel) = config.node.tunnel {
+            roles.node_label.push(format!("{}={has_tunnel}", reverse::LABEL));
+        }
 
         Self {
             node: node.clone(),
@@ -133,12 +135,13 @@ impl ProxySpec {
         }
     }
 
-    /// Returns kube-proxy's healthz and metrics bind addresses.
-    pub(crate) fn bind_addresses(&self) -> Result<(SocketAddr, SocketAddr), Failure> {
+    /// Returns the bind address of kube-proxy's health check. Fails if its arguments are invalid.
+    pub(crate) fn healthz_address(&self) -> Result<SocketAddr, Failure> {
         let options: ProxyOptions = PROXY.read(&self.arguments)?;
-        Ok((options.healthz_bind_address, self.metrics_address))
+        Ok(options.healthz_bind_address)
     }
 
+    /// Returns the part of kube-proxy's configuration that its arguments set.
     pub(crate) fn rules_config(&self) -> Result<kube_netproxy::Config, Failure> {
         let options: ProxyOptions = PROXY.read(&self.arguments)?;
         let defaults = kube_netproxy::Config::default();

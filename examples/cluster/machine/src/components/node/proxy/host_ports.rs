@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Node;
@@ -36,10 +36,7 @@ pub(super) fn watch(
     spec: &ProxySpec,
     assembly: &ComponentAssembler,
 ) -> Result<watch::Receiver<Ports>, Failure> {
-    let tcp = spec.configured_ports.iter().chain(&RESERVED_TCP).filter(|port| **port != 0);
-    let tcp = tcp.map(|port| (Protocol::Tcp, *port));
-    let reserved = Ports::from_iter(tcp.chain(RESERVED_UDP.map(|port| (Protocol::Udp, port))));
-
+    let reserved = reserved_ports(spec);
     let first =
         scan().map_err(|error| format!("--load-balancer-on-nodes: cannot list the host's ports: {error}"))?;
     let (sender, ports) = watch::channel(&first | &reserved);
@@ -51,25 +48,50 @@ pub(super) fn watch(
     Ok(ports)
 }
 
+/// Returns the ports that count as used whether or not a scan finds them.
+fn reserved_ports(spec: &ProxySpec) -> Ports {
+    let mut ports = Ports::from(RESERVED_UDP.map(|port| (Protocol::Udp, port)));
+    for &port in spec.configured_ports.iter().chain(&RESERVED_TCP) {
+        // Port 0 disables a listener.
+        if port != 0 {
+            ports.insert((Protocol::Tcp, port));
+        }
+    }
+    ports
+}
+
+/// Scans the host's sockets periodically, and sends the ports in use when they change.
 async fn follow(first: Ports, reserved: Ports, sender: watch::Sender<Ports>) {
     let mut scans = VecDeque::from([first]);
     loop {
         sleep_until(next_poll(SCAN_INTERVAL)).await;
+
+        // After a failed scan, the ports of the earlier ones stay in use.
         let Ok(Ok(found)) = tokio::task::spawn_blocking(scan).await else { continue };
         scans.push_front(found);
         scans.truncate(REMEMBERED_SCANS);
 
         let ports = &in_use(&scans) | &reserved;
-        sender.send_if_modified(|current| std::mem::replace(current, ports) != *current);
+        sender.send_if_modified(|current| {
+            let has_changed = *current != ports;
+            *current = ports;
+            has_changed
+        });
     }
 }
 
-/// A UDP socket that only one scan has found is probably a client's.
+/// Returns the ports of the servers that the recent scans have found.
 fn in_use(scans: &VecDeque<Ports>) -> Ports {
-    let is_repeated = |port| scans.iter().filter(|scan| scan.contains(port)).count() > 1;
-    scans.iter().flatten().filter(|port| port.0 == Protocol::Tcp || is_repeated(*port)).copied().collect()
+    let mut ports: Ports = scans.iter().flatten().copied().collect();
+
+    // A UDP socket that only one scan has found is probably a client's.
+    ports.retain(|&(protocol, port)| {
+        protocol == Protocol::Tcp || scans.iter().filter(|scan| scan.contains(&(protocol, port))).count() > 1
+    });
+    ports
 }
 
+/// Keeps the Node's annotation up to date, until the sender of `ports` is dropped.
 async fn publish(client: Client, node: String, mut ports: watch::Receiver<Ports>) {
     let nodes = objects::all::<Node>(&client);
     loop {
@@ -79,26 +101,38 @@ async fn publish(client: Client, node: String, mut ports: watch::Receiver<Ports>
         if let Err(error) = nodes.patch(&node, &PatchParams::default(), &patch).await {
             tracing::debug!(%error, "failed to publish the host's ports, retrying");
             sleep(SCAN_INTERVAL).await;
-        } else if let Ok(Err(_)) = timeout(RESYNC_PERIOD, ports.changed()).await {
+            continue;
+        }
+
+        if let Ok(Err(_closed)) = timeout(RESYNC_PERIOD, ports.changed()).await {
             return;
         }
     }
 }
 
+/// Formats ports like `22/TCP,53/UDP`.
 fn annotation(ports: &Ports) -> String {
-    let name = |(protocol, port): &(Protocol, u16)| format!("{port}/{protocol:?}").to_uppercase();
-    Vec::from_iter(ports.iter().take(MAX_PUBLISHED_PORTS).map(name)).join(",")
+    let names: Vec<String> = ports
+        .iter()
+        .take(MAX_PUBLISHED_PORTS)
+        .map(|(protocol, port)| format!("{port}/{protocol:?}").to_uppercase())
+        .collect();
+    names.join(",")
 }
 
 fn scan() -> io::Result<Ports> {
+    const SOCKET_TABLES: [(&str, Protocol); 4] =
+        [("tcp", Protocol::Tcp), ("tcp6", Protocol::Tcp), ("udp", Protocol::Udp), ("udp6", Protocol::Udp)];
+
     let mut ports = Ports::new();
-    for (table, protocol) in
-        [("tcp", Protocol::Tcp), ("tcp6", Protocol::Tcp), ("udp", Protocol::Udp), ("udp6", Protocol::Udp)]
-    {
-        match File::open(format!("/proc/thread-self/net/{table}")) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound && table.ends_with('6') => {}
-            file => ports.extend(listening(BufReader::new(file?), protocol)?),
-        }
+    for (table, protocol) in SOCKET_TABLES {
+        let file = match File::open(format!("/proc/thread-self/net/{table}")) {
+            Ok(file) => file,
+            // A kernel without IPv6 has no tables for it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && table.ends_with('6') => continue,
+            Err(error) => return Err(error),
+        };
+        ports.extend(listening(BufReader::new(file), protocol)?);
     }
     Ok(ports)
 }
@@ -110,9 +144,16 @@ fn listening(table: impl BufRead, protocol: Protocol) -> io::Result<Ports> {
 
     let mut ports = Ports::new();
     for line in table.lines().skip(1) {
-        match Vec::from_iter(line?.split_whitespace())[..] {
-            [_, local, _, LISTEN | UNCONNECTED, ..] => {
-                ports.extend(reachable_port(local).map(|port| (protocol, port)))
+        let line = line?;
+        let columns: Vec<&str> = line.split_whitespace().collect();
+
+        match columns[..] {
+            [_slot, local, _remote, LISTEN | UNCONNECTED, ..] => {
+                if let Some(address) = parse_socket_address(local)
+                    && !address.ip().to_canonical().is_loopback()
+                {
+                    ports.insert((protocol, address.port()));
+                }
             }
             // The kernel lists all listeners before the connections, of which there may be very many.
             _ if protocol == Protocol::Tcp => break,
@@ -122,17 +163,23 @@ fn listening(table: impl BufRead, protocol: Protocol) -> io::Result<Ports> {
     Ok(ports)
 }
 
-/// Parses a hexadecimal `ADDRESS:PORT`, unless the address is loopback.
-fn reachable_port(local: &str) -> Option<u16> {
-    let (address, port) = local.split_once(':')?;
-    let word = |index: usize| u32::from_str_radix(address.get(index * 8..index * 8 + 8)?, 16).ok();
-    let bytes = Vec::from_iter((0..4).filter_map(word).flat_map(u32::to_ne_bytes));
+/// Parses the hexadecimal `ADDRESS:PORT` of a socket table.
+fn parse_socket_address(text: &str) -> Option<SocketAddr> {
+    let (address, port) = text.split_once(':')?;
+
+    // The kernel prints the address as 32-bit words in native byte order.
+    let mut bytes = hex::decode(address).ok()?;
+    let (words, _) = bytes.as_chunks_mut::<4>();
+    for word in words {
+        *word = u32::from_be_bytes(*word).to_ne_bytes();
+    }
 
     let ip = match <[u8; 4]>::try_from(bytes) {
         Ok(ipv4) => IpAddr::from(ipv4),
         Err(bytes) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
     };
-    u16::from_str_radix(port, 16).ok().filter(|_| !ip.to_canonical().is_loopback())
+    let port = u16::from_str_radix(port, 16).ok()?;
+    Some(SocketAddr::new(ip, port))
 }
 
 #[cfg(test)]
