@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 
 use kube_api_http::request::WriteOptions;
 use kube_api_kinds::apply::LiveObject;
-use kube_api_schema::error::{Error, Result};
-use kube_api_schema::object::{field_mut, is_deleting, map_mut, meta, text};
-use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_schema::error::{Error, Result, Target};
+use kube_api_schema::object::{field_mut, is_deleting, list, map_mut, meta, text};
 use serde_json::{Value, json};
 
 use super::commit::AdmittedWrite;
@@ -42,21 +41,23 @@ impl Registry {
         let now = self.config.clock.rfc3339();
         for _ in 0..MAX_CONFLICT_ATTEMPTS {
             let stored = self.get(subject).await?;
-            let LiveObject { object: mut pod, managed_fields: owners, .. } = stored.live(&subject.kind)?;
+            let LiveObject { object: mut pod, managed_fields, .. } = stored.live(&subject.kind)?;
             if let Some(detail) = binding.conflict_reason(&subject.name, &pod) {
-                let mut target = subject.target();
-                "pods/binding".clone_into(&mut target.resource);
+                let target = Target { resource: "pods/binding".to_owned(), ..subject.target() };
                 return Err(Error::Conflict { target, detail });
             }
+
             binding.apply_to(&mut pod, &now);
-            let decided = AdmittedWrite {
+            let write = AdmittedWrite {
                 stored: Some(&stored),
+                // A binding changes no quota usage, so the pod need not be copied for a comparison.
                 old: None,
                 new: pod,
-                managed_fields: &owners,
+                managed_fields: &managed_fields,
                 dry_run: options.dry_run,
             };
-            if self.commit(subject, decided).await?.is_some() {
+            let written = self.commit(subject, write).await?;
+            if written.is_some() {
                 return Ok(());
             }
         }
@@ -65,38 +66,35 @@ impl Registry {
 }
 
 impl PodBinding {
-    /// Returns the reason why the pod cannot be bound, if any.
+    /// Returns the message that tells the client why the pod cannot be bound, if it cannot.
     fn conflict_reason(&self, name: &str, pod: &Value) -> Option<String> {
-        for (label, expected, key) in
-            [("UID", &self.uid, "uid"), ("ResourceVersion", &self.resource_version, "resourceVersion")]
-        {
-            let actual = meta(pod, key);
-            if !expected.is_empty() && expected != actual {
-                return Some(format!(
-                    "Precondition failed: {label} in precondition: {expected}, {label} in object meta: {actual}"
-                ));
-            }
+        let uid = meta(pod, "uid");
+        if !self.uid.is_empty() && self.uid != uid {
+            return Some(failed_precondition("UID", &self.uid, uid));
         }
+        let version = meta(pod, "resourceVersion");
+        if !self.resource_version.is_empty() && self.resource_version != version {
+            return Some(failed_precondition("ResourceVersion", &self.resource_version, version));
+        }
+
         if is_deleting(pod) {
             return Some(format!("pod {name} is being deleted, cannot be assigned to a host"));
         }
-        let bound = text(pod, "/spec/nodeName");
-        if !bound.is_empty() {
-            return Some(format!("pod {name} is already assigned to node {bound:?}"));
+        let node = text(pod, "/spec/nodeName");
+        if !node.is_empty() {
+            return Some(format!("pod {name} is already assigned to node {node:?}"));
         }
-        let gates = pod.at("/spec/schedulingGates").and_then(Value::as_array);
-        let gated = gates.is_some_and(|gates| !gates.is_empty());
-        gated.then(|| format!("pod {name} has non-empty .spec.schedulingGates"))
+        if !list(pod, "/spec/schedulingGates").is_empty() {
+            return Some(format!("pod {name} has non-empty .spec.schedulingGates"));
+        }
+        None
     }
 
     fn apply_to(&self, pod: &mut Value, now: &str) {
         field_mut(pod, "spec").insert("nodeName".to_owned(), self.node.as_str().into());
-        for (key, given) in [("labels", &self.labels), ("annotations", &self.annotations)] {
-            if !given.is_empty() {
-                let existing = map_mut(field_mut(pod, "metadata").entry(key).or_insert(Value::Null));
-                existing.extend(given.iter().map(|(key, value)| (key.clone(), value.as_str().into())));
-            }
-        }
+        extend_metadata_map(pod, "labels", &self.labels);
+        extend_metadata_map(pod, "annotations", &self.annotations);
+
         // `nominatedNodeName` is obsolete once the pod is bound.
         let status = field_mut(pod, "status");
         status.remove("nominatedNodeName");
@@ -104,16 +102,34 @@ impl PodBinding {
     }
 }
 
+fn failed_precondition(field: &str, expected: &str, actual: &str) -> String {
+    format!("Precondition failed: {field} in precondition: {expected}, {field} in object meta: {actual}")
+}
+
+/// Adds entries to the pod's `labels` or `annotations`.
+fn extend_metadata_map(pod: &mut Value, field: &str, entries: &BTreeMap<String, String>) {
+    // Nothing prunes the pod afterwards, so an empty map must not be created.
+    if entries.is_empty() {
+        return;
+    }
+    let existing = map_mut(field_mut(pod, "metadata").entry(field).or_insert(Value::Null));
+    existing.extend(entries.iter().map(|(key, value)| (key.clone(), value.as_str().into())));
+}
+
 /// Sets the `PodScheduled` condition to `True`.
 fn set_pod_scheduled(conditions: &mut Value, now: &str) {
-    let condition = json!({
-        "type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": now,
+    let scheduled = json!({
+        "type": "PodScheduled",
+        "status": "True",
+        "lastProbeTime": null,
+        "lastTransitionTime": now,
     });
-    match conditions {
-        Value::Array(conditions) => match conditions.iter_mut().find(|c| c["type"] == "PodScheduled") {
-            Some(existing) => *existing = condition,
-            None => conditions.push(condition),
-        },
-        other => *other = json!([condition]),
+    let Value::Array(conditions) = conditions else {
+        *conditions = json!([scheduled]);
+        return;
+    };
+    match conditions.iter_mut().find(|condition| condition["type"] == "PodScheduled") {
+        Some(existing) => *existing = scheduled,
+        None => conditions.push(scheduled),
     }
 }

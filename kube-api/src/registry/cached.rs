@@ -6,7 +6,6 @@
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::Result;
-use kube_api_storage::keys;
 use kube_api_storage::stored::StoredObject;
 use kube_store::Revision;
 
@@ -19,11 +18,12 @@ impl Registry {
         subject: &ResourceRequestContext,
         dry_run: bool,
     ) -> Option<StoredObject> {
-        let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
-        self.verbatim_cache(&subject.kind)
-            .filter(|_| !dry_run)?
-            .get_with_own_writes(&key)
-            .map(StoredObject::from)
+        // A dry run never commits, so no revision check would confirm the cached object.
+        if dry_run {
+            return None;
+        }
+        let cache = self.verbatim_cache(&subject.kind)?;
+        cache.get_with_own_writes(&subject.key()).map(StoredObject::from)
     }
 
     /// Whether an object read from the cache differs from the store, so that decisions based on it must be redone.

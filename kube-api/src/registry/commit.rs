@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object;
-use kube_api_storage::keys;
 use kube_api_storage::stored::StoredObject;
 use kube_store::{PutRequest, Revision, Swap};
 use serde_json::Value;
@@ -13,10 +12,13 @@ use super::quota_write::ConditionalWrite;
 use super::readable::check_encoded;
 use super::{Registry, ResourceRequestContext, WriteResult};
 
+/// The lease ID of an object that does not expire.
+const NO_LEASE: i64 = 0;
+
 /// A write that has passed validation and admission.
 #[derive(Debug)]
 pub(super) struct AdmittedWrite<'d> {
-    /// The stored object that the write replaces.
+    /// The stored object that the write replaces, or `None` for a create.
     pub(super) stored: Option<&'d StoredObject>,
     /// The decoded old object. Also `None` if the change cannot affect quotas or Service allocations.
     pub(super) old: Option<Value>,
@@ -24,6 +26,13 @@ pub(super) struct AdmittedWrite<'d> {
     /// The `managedFields` as JSON text.
     pub(super) managed_fields: &'d str,
     pub(super) dry_run: bool,
+}
+
+/// The decoded objects before and after a write, if quotas or Service allocations need them.
+#[derive(Debug, Default)]
+struct DecodedChange {
+    old: Option<Value>,
+    new: Option<Value>,
 }
 
 impl Registry {
@@ -36,15 +45,18 @@ impl Registry {
     ) -> Result<Option<WriteResult>> {
         let AdmittedWrite { stored, old, new, managed_fields, dry_run } = admitted;
         let kind = &subject.kind;
+
+        // The store gets the storage version, and the client the version that it asked for.
         let bytes = self.stored_bytes(kind, &new, managed_fields).await?;
-        let response = if kind.is_storage_version() {
+        let mut response = if kind.is_storage_version() {
             bytes.clone()
         } else {
             object::encode_with_managed_fields(&new, managed_fields)?
         };
 
-        let finalized = stored.filter(|_| is_ready_for_removal(kind, &new));
-        if finalized.is_none() {
+        // The limits do not apply to a finalized object, because it is deleted and not stored.
+        let is_finalized = stored.is_some() && is_ready_for_removal(kind, &new);
+        if !is_finalized {
             check_encoded(&bytes, stored)?;
             self.check_namespace_limit(subject, stored, &bytes)?;
             if !kind.is_storage_version() {
@@ -52,38 +64,34 @@ impl Registry {
             }
         }
 
+        // Without its old object, an update would be charged to the quotas like a create.
         let new = if old.is_some() || stored.is_none() { Some(new) } else { None };
-        let [old, new] = self.retain_if_needed(subject, [old, new]);
+        let change = self.retain_if_needed(subject, DecodedChange { old, new });
 
+        // An update started from a defaulted object, so its stored bytes can be returned unchanged. A new
+        // object's status still needs defaulting.
+        let needs_read_back = stored.is_none() || !kind.is_storage_version();
+
+        // An update that changes nothing keeps its resourceVersion, and watchers get no event.
         let is_unchanged =
             stored.is_some_and(|stored| object::eq_ignoring_field_order(&stored.bytes, &bytes));
         if dry_run || (is_unchanged && !self.needs_reencryption(subject).await?) {
-            let revision = Box::pin(self.dry_run_write(subject, stored, [old, new])).await?;
-            let response = if stored.is_none() || !kind.is_storage_version() {
-                self.as_read_back(kind, bytes, 0).await.unwrap_or(response)
-            } else {
-                response
-            };
-            return Ok(revision.map(|revision| WriteResult::new(response, revision)));
-        }
-
-        if let Some(stored) = finalized {
-            let revision = Box::pin(self.remove(subject, stored, old)).await?;
-            // The object was deleted instead of updated, so also release the ClusterIPs and NodePorts that
-            // the update allocated.
-            if let (Some(_), Some(new)) = (revision, &new) {
-                self.release(subject, new, None).await;
+            let revision = Box::pin(self.dry_run_write(subject, stored, change)).await?;
+            if needs_read_back {
+                response = self.as_read_back(kind, bytes, 0).await.unwrap_or(response);
             }
             return Ok(revision.map(|revision| WriteResult::new(response, revision)));
         }
 
-        let Some((bytes, revision)) = self.put(subject, stored, bytes, [old, new]).await? else {
+        if is_finalized && let Some(stored) = stored {
+            let revision = Box::pin(self.remove_finalized(subject, stored, change)).await?;
+            return Ok(revision.map(|revision| WriteResult::new(response, revision)));
+        }
+
+        let Some((bytes, revision)) = self.put(subject, stored, bytes, change).await? else {
             return Ok(None);
         };
-
-        // An update started from a defaulted object, so its stored bytes can be returned unchanged. A new
-        // object's status still needs defaulting.
-        if kind.is_storage_version() && stored.is_some() {
+        if !needs_read_back {
             return Ok(Some(WriteResult::new(bytes, revision)));
         }
         let response = self.as_read_back(kind, bytes, revision).await.unwrap_or(response);
@@ -93,10 +101,10 @@ impl Registry {
     /// Keeps the decoded objects only if quotas or Service allocations need them, and otherwise drops them
     /// before the store is awaited. A decoded object is ten times the size of its JSON, so those of all
     /// pending writes would thrash the CPU caches.
-    pub(super) fn retain_if_needed<T: Default>(&self, subject: &ResourceRequestContext, values: T) -> T {
+    pub(super) fn retain_if_needed<T: Default>(&self, subject: &ResourceRequestContext, objects: T) -> T {
         let is_needed =
             subject.kind.rules.lifecycle().allocates_ips_and_ports || self.may_have_quotas(subject);
-        if is_needed { values } else { T::default() }
+        if is_needed { objects } else { T::default() }
     }
 
     /// Checks a write without performing it. Returns the object's unchanged revision, or `None` on a conflict.
@@ -104,8 +112,9 @@ impl Registry {
         &self,
         subject: &ResourceRequestContext,
         stored: Option<&StoredObject>,
-        [old, new]: [Option<Value>; 2],
+        change: DecodedChange,
     ) -> Result<Option<Revision>> {
+        // No transaction compares revisions here, so a read has to find the conflict.
         let has_conflict = match stored {
             Some(stored) => self.is_outdated(subject, stored).await?,
             None => self.find(&subject.kind, &subject.namespace, &subject.name).await?.is_some(),
@@ -113,54 +122,85 @@ impl Registry {
         if has_conflict {
             return Ok(None);
         }
-        self.check_quota(subject, old.as_ref(), new.as_ref()).await?;
+
+        self.check_quota(subject, change.old.as_ref(), change.new.as_ref()).await?;
         Ok(Some(stored.map_or(0, |stored| stored.revision)))
     }
 
-    /// Deletes an object from the store.
+    /// Deletes an object whose last finalizer an update removes. Returns `None` on a conflict.
+    async fn remove_finalized(
+        &self,
+        subject: &ResourceRequestContext,
+        stored: &StoredObject,
+        change: DecodedChange,
+    ) -> Result<Option<Revision>> {
+        let Some(revision) = self.remove(subject, stored, change.old).await? else { return Ok(None) };
+
+        // The object was deleted instead of updated, so also release the ClusterIPs and NodePorts that the
+        // update allocated.
+        if let Some(new) = &change.new {
+            self.release(subject, new, None).await;
+        }
+        Ok(Some(revision))
+    }
+
+    /// Deletes an object from the store. Returns the revision of the deletion, or `None` on a conflict.
     pub(super) async fn remove(
         &self,
         subject: &ResourceRequestContext,
         stored: &StoredObject,
         old: Option<Value>,
     ) -> Result<Option<Revision>> {
-        let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
-        let step = ConditionalWrite { old: old.as_ref(), ..ConditionalWrite::delete(key, stored.revision) };
-        let Swap::Done(revision) = self.write_conditional(subject, step).await? else { return Ok(None) };
+        let write = ConditionalWrite {
+            old: old.as_ref(),
+            ..ConditionalWrite::delete(subject.key(), stored.revision)
+        };
+        let Swap::Done(revision) = self.write_conditional(subject, write).await? else { return Ok(None) };
+
         if let Some(old) = &old {
             self.release(subject, old, None).await;
         }
         Ok(Some(revision))
     }
 
-    /// Stores an object and returns the stored bytes and revision.
+    /// Stores an object. Returns the stored bytes and their revision, or `None` on a conflict.
     async fn put(
         &self,
         subject: &ResourceRequestContext,
         stored: Option<&StoredObject>,
         mut bytes: Bytes,
-        [old, new]: [Option<Value>; 2],
+        change: DecodedChange,
     ) -> Result<Option<(Bytes, Revision)>> {
-        let (expected, lease) = match stored {
-            Some(stored) => (stored.revision, stored.lease),
-            None if subject.kind.rules.lifecycle().expires => (0, self.event_lease().await?),
-            None => (0, 0),
+        let expected_revision = stored.map_or(0, |stored| stored.revision);
+        let lease = match stored {
+            Some(stored) => stored.lease,
+            None if subject.kind.rules.lifecycle().expires => self.event_lease().await?,
+            None => NO_LEASE,
         };
 
-        let old = old.as_ref();
-        let new = new.as_ref();
+        let old = change.old.as_ref();
+        let new = change.new.as_ref();
         let revision = loop {
-            let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
-            let put = PutRequest::new(key, bytes.clone()).with_lease(lease);
-            let write = ConditionalWrite { old, new, ..ConditionalWrite::put(put, expected) };
+            let put = PutRequest::new(subject.key(), bytes.clone()).with_lease(lease);
+            let write = ConditionalWrite { old, new, ..ConditionalWrite::put(put, expected_revision) };
             match self.write_conditional(subject, write).await {
                 Ok(Swap::Done(revision)) => break revision,
                 Ok(Swap::Conflict(_)) => return Ok(None),
-                Err(error @ Error::Unstorable(_)) => bytes = without_managed_fields(&bytes).ok_or(error)?,
+                Err(error @ Error::Unstorable(_)) => {
+                    // The object may fit without its `managedFields`. They can be stripped only once, so the
+                    // loop ends after the second attempt.
+                    let Some(stripped) = without_managed_fields(&bytes) else { return Err(error) };
+                    tracing::debug!(
+                        object = %subject.target(),
+                        "the object is too large for the store, retrying without its managedFields"
+                    );
+                    bytes = stripped;
+                }
                 Err(error) => return Err(error),
             }
         };
 
+        // A Service gives up a ClusterIP or NodePort only once the stored object no longer has it.
         if let Some(old) = old {
             self.release(subject, old, new).await;
         }
@@ -170,13 +210,16 @@ impl Registry {
     /// Whether the object must be re-encrypted, which forces a write even if it is unchanged.
     async fn needs_reencryption(&self, subject: &ResourceRequestContext) -> Result<bool> {
         let Some(store) = &self.encrypted else { return Ok(false) };
-        Ok(store.is_stale(&keys::key(&subject.kind, &subject.namespace, &subject.name)).await?)
+        Ok(store.is_stale(&subject.key()).await?)
     }
 }
 
-/// Strips `managedFields` from an object that is too large to store. Returns `None` if it has an `Apply`
-/// entry, whose ownership must not be lost.
+/// Strips `managedFields` from an object that is too large to store. Returns `None` if it has none, or has an
+/// `Apply` entry, whose ownership must not be lost.
 fn without_managed_fields(stored: &[u8]) -> Option<Bytes> {
     let (rest, managed_fields) = object::split_managed_fields(stored)?;
-    (!managed_fields.contains("\"operation\":\"Apply\"")).then(|| rest.into())
+    if managed_fields.contains("\"operation\":\"Apply\"") {
+        return None;
+    }
+    Some(rest.into())
 }

@@ -1,12 +1,21 @@
 //! Continue tokens for paginated lists.
+//!
+//! A token is a JSON object in URL-safe base64. It holds the format's version (`v`), the revision of the list
+//! (`rv`), the list's key prefix (`p`), and the rest of the last key that was returned (`a`).
+
+use std::fmt::Display;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use kube_api_schema::decode::decode_embedded_json;
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::object::text;
 use kube_store::Revision;
-use serde_json::{Value, json};
+use serde_json::json;
+
+const FORMAT_VERSION: &str = "kube-api/v1";
+const MAX_TOKEN_BYTES: usize = 4096;
 
 /// The position at which the next page of a list starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,41 +27,46 @@ pub(super) struct ContinueToken {
 }
 
 impl ContinueToken {
+    /// Encodes the token for a list of the keys below `prefix`.
     pub(super) fn encode(&self, prefix: &[u8]) -> String {
         let after = self.after.strip_prefix(prefix).unwrap_or_default();
-        let prefix = String::from_utf8_lossy(prefix);
-        let after = String::from_utf8_lossy(after);
-        URL_SAFE_NO_PAD
-            .encode(json!({"v": "kube-api/v1", "rv": self.revision, "p": prefix, "a": after}).to_string())
+        let fields = json!({
+            "v": FORMAT_VERSION,
+            "rv": self.revision,
+            "p": String::from_utf8_lossy(prefix),
+            "a": String::from_utf8_lossy(after),
+        });
+        URL_SAFE_NO_PAD.encode(fields.to_string())
     }
 
     /// Decodes a token, rejecting one that was issued for a different key prefix.
     pub(super) fn decode(token: &str, prefix: &[u8]) -> Result<Self> {
-        let invalid = |reason: &str| {
-            Error::bad_request(format!("invalid continue token: continue key is not valid: {reason}"))
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(invalid_token("too long"));
+        }
+        let json = URL_SAFE_NO_PAD.decode(token).map_err(invalid_token)?;
+        let fields = decode_embedded_json(&json).map_err(invalid_token)?;
+
+        if text(&fields, "/v") != FORMAT_VERSION {
+            return Err(invalid_token("server does not recognize this encoded version"));
+        }
+        if text(&fields, "/p").as_bytes() != prefix {
+            return Err(invalid_token("it belongs to another list"));
+        }
+        let Some(revision @ 0..) = fields["rv"].as_i64() else {
+            return Err(invalid_token("incorrect encoded start resourceVersion"));
         };
-        if token.len() > 4096 {
-            return Err(invalid("too long"));
+
+        let after = text(&fields, "/a");
+        if after.is_empty() || after.split('/').any(|segment| segment == "..") {
+            return Err(invalid_token("invalid encoded start key"));
         }
-        let bytes = URL_SAFE_NO_PAD.decode(token).map_err(|e| invalid(&e.to_string()))?;
-        let value = decode_embedded_json(&bytes).map_err(|e| invalid(&e.to_string()))?;
-        let text = |key: &str| value.get(key).and_then(Value::as_str).unwrap_or_default();
-        if text("v") != "kube-api/v1" {
-            return Err(invalid("server does not recognize this encoded version"));
-        }
-        if text("p").as_bytes() != prefix {
-            return Err(invalid("it belongs to another list"));
-        }
-        let revision = value
-            .get("rv")
-            .and_then(Value::as_i64)
-            .filter(|r| *r >= 0)
-            .ok_or_else(|| invalid("incorrect encoded start resourceVersion"))?;
-        if text("a").is_empty() || text("a").split('/').any(|part| part == "..") {
-            return Err(invalid("invalid encoded start key"));
-        }
-        Ok(Self { revision, after: Bytes::from([prefix, text("a").as_bytes()].concat()) })
+        Ok(Self { revision, after: Bytes::from([prefix, after.as_bytes()].concat()) })
     }
+}
+
+fn invalid_token(reason: impl Display) -> Error {
+    Error::bad_request(format!("invalid continue token: continue key is not valid: {reason}"))
 }
 
 #[cfg(test)]

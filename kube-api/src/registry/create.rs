@@ -1,4 +1,7 @@
 //! The `create` verb.
+//!
+//! The body is checked against its schema once. [`Registry::create_once`] has all later steps, which are repeated
+//! if a name that was generated from `generateName` is taken.
 
 use std::pin::pin;
 
@@ -11,7 +14,7 @@ use kube_api_schema::object::{clear_meta, meta, set_meta};
 use serde_json::Value;
 
 use super::commit::AdmittedWrite;
-use super::owner_references::{AFTER_MUTATION, AS_SUBMITTED, deduplicate};
+use super::owner_references::{WriteStage, deduplicate};
 use super::readable::check_proposed;
 use super::submitted_object::ensure_name_matches_url;
 use super::{ExpectedBodyKind, Registry, ResourceRequestContext, SubmittedObject, WriteResult};
@@ -32,36 +35,89 @@ impl Registry {
         body: Decoded,
         options: &WriteOptions,
     ) -> Result<WriteResult> {
-        self.create_proposed(subject, body.into(), options).await
+        self.create_submitted(subject, body.into(), options).await
     }
 
-    /// Creates an object from the submitted object, which may already carry `managedFields`.
-    pub(super) async fn create_proposed(
+    /// Creates a submitted object, whose `managedFields` server-side apply may already have computed.
+    pub(super) async fn create_submitted(
         &self,
         subject: &ResourceRequestContext,
-        mut proposal: SubmittedObject,
+        mut submitted: SubmittedObject,
         options: &WriteOptions,
     ) -> Result<WriteResult> {
-        let managed_fields = proposal.managed_fields.take();
+        let managed_fields = submitted.managed_fields.take();
         let (mut object, warnings) =
-            ExpectedBodyKind::for_kind(&subject.kind).normalize(proposal, options, &subject.recorder)?;
+            ExpectedBodyKind::for_kind(&subject.kind).normalize(submitted, options, &subject.recorder)?;
         ensure_name_matches_url(subject, &mut object)?;
 
+        // An attempt consumes the object, so only those that may be repeated work on a copy.
         if needs_generated_name(&object) {
             for _ in 1..NAME_ATTEMPTS {
                 match self.create_once(subject, object.clone(), managed_fields.clone(), options).await {
-                    Err(Error::AlreadyExists(_)) => {}
-                    result => return result.map(|w| w.with_warnings(warnings)),
+                    Ok(written) => return Ok(written.with_warnings(warnings)),
+                    Err(Error::AlreadyExists(_)) => continue,
+                    Err(error) => return Err(error),
                 }
             }
         }
 
-        self.create_once(subject, object, managed_fields, options).await.map(|w| w.with_warnings(warnings))
+        let written = self.create_once(subject, object, managed_fields, options).await?;
+        Ok(written.with_warnings(warnings))
     }
 
-    fn generate_name(&self, object: &mut Value) {
-        let base: String = meta(object, "generateName").chars().take(MAX_NAME_PREFIX).collect();
-        set_meta(object, "name", format!("{base}{}", self.suffix()));
+    /// Admits, validates and stores a new object.
+    async fn create_once(
+        &self,
+        url_subject: &ResourceRequestContext,
+        mut object: Value,
+        managed_fields: Option<String>,
+        options: &WriteOptions,
+    ) -> Result<WriteResult> {
+        let context = url_subject.admission_context(&options.admission);
+        let metadata = self.admit_new(url_subject, &mut object, managed_fields, options, &context).await?;
+
+        // The URL of a create usually has no name, and the object's is final only after mutating admission.
+        let subject = &subject_with_name(url_subject, &object);
+        let kind = &subject.kind;
+        let review = subject.review(Operation::Create, options.dry_run, &context);
+
+        let mut warnings = self.disabled_fields.apply(&kind.schema, &mut object, None);
+        kind.prepare_create(&mut object);
+        ExpectedBodyKind::for_kind(kind).validate(&subject.name, || kind.validate(&object))?;
+
+        // Validating admission sees a Service with its cluster IPs and node ports, as upstream.
+        let allocations = self.allocate(subject, &mut object, None, options.dry_run).await?;
+
+        // The remaining steps are in a block, so that each of their errors leads to the rollback below.
+        let result = async {
+            let validation = self.admission.validate(&*self.reader, &review, Some(&object), None, &metadata);
+            allocations.rollback_if_cancelled(pin!(validation)).await?;
+
+            // Upstream checks this in its storage, which a dry run such as `kubectl diff` does not reach.
+            if !options.dry_run && has_resource_version(&object) {
+                return Err(Error::bad_request("resourceVersion should not be set on objects to be created"));
+            }
+            clear_meta(&mut object, "resourceVersion");
+
+            warnings.extend(kind.warnings(&object, None));
+            warnings.extend(self.admission.warnings(&*self.reader, &review, &object, None).await?);
+
+            let admitted = AdmittedWrite {
+                stored: None,
+                old: None,
+                new: object,
+                managed_fields: &metadata.managed_fields,
+                dry_run: options.dry_run,
+            };
+            self.commit(subject, admitted).await
+        }
+        .await;
+
+        // The commit requires the key to be absent, so a conflict means that the name is taken.
+        let Some(written) = allocations.rollback_unless_written(result).await? else {
+            return Err(Error::AlreadyExists(subject.target()));
+        };
+        Ok(WriteResult { created: true, ..written }.with_warnings(warnings))
     }
 
     /// Sets a new object's name, defaults and system fields, and runs mutating admission. Returns the metadata
@@ -74,7 +130,8 @@ impl Registry {
         options: &WriteOptions,
         context: &AdmissionContext<'_>,
     ) -> Result<WebhookVisibleMetadata<'static>> {
-        let given = take_client_managed_fields(object, "").unwrap_or_default();
+        // `managedFields` stay outside the object until it is encoded.
+        let client_managers = take_client_managed_fields(object, "").unwrap_or_default();
         clear_meta(object, "managedFields");
 
         let is_name_generated = needs_generated_name(object);
@@ -83,21 +140,25 @@ impl Registry {
         }
 
         let subject = subject_with_name(url_subject, object);
-        let prefix = meta(object, "generateName").to_owned();
+        let name_prefix = meta(object, "generateName").to_owned();
         self.init_new_object(&subject, object)?;
-        deduplicate(object, AS_SUBMITTED, &subject.recorder);
+        deduplicate(object, WriteStage::Submitted, &subject.recorder);
 
-        let managers =
-            managed_fields.unwrap_or_else(|| self.initial_managed_fields(&subject, object, given, options));
-        check_proposed(object, &managers, None)?;
+        // Field ownership is recorded before admission, so that the client does not own what admission adds.
+        let managed_fields = match managed_fields {
+            Some(applied) => applied,
+            None => self.initial_managed_fields(&subject, object, client_managers, options),
+        };
+        check_proposed(object, &managed_fields, None)?;
 
-        let mut shown =
-            WebhookVisibleMetadata { managed_fields: managers, old_managed_fields: "", is_name_generated };
+        let mut metadata =
+            WebhookVisibleMetadata { managed_fields, old_managed_fields: "", is_name_generated };
         let review = subject.review(Operation::Create, options.dry_run, context);
         let system_fields = SYSTEM_FIELDS.map(|key| object["metadata"].get(key).cloned());
-        self.admission.admit(&*self.reader, &review, object, None, &mut shown).await?;
-        deduplicate(object, AFTER_MUTATION, &subject.recorder);
+        self.admission.admit(&*self.reader, &review, object, None, &mut metadata).await?;
+        deduplicate(object, WriteStage::Mutated, &subject.recorder);
 
+        // Undo any change that admission has made to the system fields.
         for (key, value) in SYSTEM_FIELDS.into_iter().zip(system_fields) {
             match value {
                 Some(value) => set_meta(object, key, value),
@@ -105,9 +166,10 @@ impl Registry {
             }
         }
 
-        let is_generated_name_stale = shown.is_name_generated
+        // If admission has changed `generateName`, the name must be generated from the new prefix.
+        let is_generated_name_stale = metadata.is_name_generated
             && meta(object, "name") == subject.name
-            && meta(object, "generateName") != prefix;
+            && meta(object, "generateName") != name_prefix;
         if is_generated_name_stale {
             clear_meta(object, "name");
         }
@@ -116,13 +178,14 @@ impl Registry {
             self.generate_name(object);
         }
 
+        // Some defaults depend on the name.
         if meta(object, "name") != subject.name {
             budget::with_default_budget(|| subject.kind.default(object))?;
         }
-
-        Ok(shown)
+        Ok(metadata)
     }
 
+    /// Applies defaults, and sets the metadata that belongs to the server.
     fn init_new_object(&self, subject: &ResourceRequestContext, object: &mut Value) -> Result<()> {
         let kind = &subject.kind;
         if kind.rules.lifecycle().is_ending {
@@ -141,53 +204,10 @@ impl Registry {
         Ok(())
     }
 
-    async fn create_once(
-        &self,
-        url_subject: &ResourceRequestContext,
-        mut object: Value,
-        managed_fields: Option<String>,
-        options: &WriteOptions,
-    ) -> Result<WriteResult> {
-        let context = url_subject.admission_context(&options.admission);
-        let shown = self.admit_new(url_subject, &mut object, managed_fields, options, &context).await?;
-        let subject = &subject_with_name(url_subject, &object);
-        let kind = &subject.kind;
-        let review = subject.review(Operation::Create, options.dry_run, &context);
-
-        let mut warnings = self.disabled_fields.apply(&kind.schema, &mut object, None);
-        kind.prepare_create(&mut object);
-        ExpectedBodyKind::for_kind(kind).validate(&subject.name, || kind.validate(&object))?;
-
-        // Validating admission sees a Service with its cluster IPs and node ports, as upstream.
-        let allocations = self.allocate(subject, &mut object, None, options.dry_run).await?;
-        let written = async {
-            let validation = self.admission.validate(&*self.reader, &review, Some(&object), None, &shown);
-            allocations.rollback_if_cancelled(pin!(validation)).await?;
-
-            // Upstream checks this in its storage, which a dry run such as `kubectl diff` does not reach.
-            if !options.dry_run && has_resource_version(&object) {
-                return Err(Error::bad_request("resourceVersion should not be set on objects to be created"));
-            }
-            clear_meta(&mut object, "resourceVersion");
-
-            warnings.extend(kind.warnings(&object, None));
-            warnings.extend(self.admission.warnings(&*self.reader, &review, &object, None).await?);
-
-            let admitted = AdmittedWrite {
-                stored: None,
-                old: None,
-                new: object,
-                managed_fields: &shown.managed_fields,
-                dry_run: options.dry_run,
-            };
-            self.commit(subject, admitted).await
-        }
-        .await;
-
-        match allocations.rollback_unless_written(written).await? {
-            Some(written) => Ok(WriteResult { created: true, ..written }.with_warnings(warnings)),
-            None => Err(Error::AlreadyExists(subject.target())),
-        }
+    /// Names an object after its `generateName`, with a random suffix.
+    fn generate_name(&self, object: &mut Value) {
+        let prefix: String = meta(object, "generateName").chars().take(MAX_NAME_PREFIX).collect();
+        set_meta(object, "name", format!("{prefix}{}", self.suffix()));
     }
 }
 

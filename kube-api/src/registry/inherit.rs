@@ -7,40 +7,52 @@ use serde_json::Value;
 
 use super::ResourceRequestContext;
 
+/// The metadata fields that keep their current value if an update omits them.
+const INHERITED_FIELDS: [&str; 5] =
+    ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generateName"];
+
 /// Copies omitted system metadata from the current object, and checks the UID precondition.
 pub(super) fn inherit_metadata(
     subject: &ResourceRequestContext,
     object: &mut Value,
     current: &Value,
 ) -> Result<()> {
-    let given = meta(object, "uid").to_owned();
-    let actual = meta(current, "uid");
-    if !given.is_empty() && given != actual {
-        let detail =
-            format!("Precondition failed: UID in precondition: {given}, UID in object meta: {actual}");
+    let expected_uid = meta(object, "uid");
+    let actual_uid = meta(current, "uid");
+    if !expected_uid.is_empty() && expected_uid != actual_uid {
+        let detail = format!(
+            "Precondition failed: UID in precondition: {expected_uid}, UID in object meta: {actual_uid}"
+        );
         return Err(Error::Conflict { target: subject.target(), detail });
     }
+
     if resource_version_precondition(object).is_none() {
         if !subject.kind.rules.lifecycle().unconditional_update {
-            let Target { group, resource, name } = subject.target();
-            let errors =
-                vec![FieldError::invalid("metadata.resourceVersion", 0, "must be specified for an update")];
-            return Err(Error::Invalid { kind: resource, group, name, errors });
+            return Err(missing_version_error(subject));
         }
         set_meta(object, "resourceVersion", meta(current, "resourceVersion"));
     }
-    let before = current.get("metadata");
-    for key in ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generateName"]
-    {
-        let absent = object.get("metadata").and_then(|m| m.get(key)).is_none_or(Value::is_null);
+
+    let current_metadata = &current["metadata"];
+    for key in INHERITED_FIELDS {
+        let Some(value) = current_metadata.get(key) else { continue };
+
         // Always keep `creationTimestamp`, since a manifest exported from another cluster has a different one.
-        if let (true, Some(value)) = (absent || key == "creationTimestamp", before.and_then(|m| m.get(key))) {
+        if key == "creationTimestamp" || object["metadata"][key].is_null() {
             set_meta(object, key, value.clone());
         }
     }
+
+    // Only a delete request can start the deletion of an object.
     if !is_deleting(current) {
         clear_meta(object, "deletionGracePeriodSeconds");
         clear_meta(object, "deletionTimestamp");
     }
     Ok(())
+}
+
+fn missing_version_error(subject: &ResourceRequestContext) -> Error {
+    let Target { group, resource, name } = subject.target();
+    let errors = vec![FieldError::invalid("metadata.resourceVersion", 0, "must be specified for an update")];
+    Error::Invalid { kind: resource, group, name, errors }
 }

@@ -12,7 +12,7 @@ use super::{Registry, ResourceRequestContext};
 
 impl Registry {
     /// Describes the field manager of a write.
-    pub(super) fn field_writer<'w>(
+    pub(super) fn field_manager<'w>(
         &self,
         subject: &'w ResourceRequestContext,
         options: &'w WriteOptions,
@@ -27,33 +27,30 @@ impl Registry {
         }
     }
 
-    /// Returns the `managedFields` of a new object, in which its creator owns every field.
+    /// Returns the `managedFields` of a new object, in which its creator owns every field. `client_managers` are
+    /// the entries that the client has submitted.
     pub(super) fn initial_managed_fields(
         &self,
         subject: &ResourceRequestContext,
         object: &Value,
-        given: FieldManagers,
+        client_managers: FieldManagers,
         options: &WriteOptions,
     ) -> String {
-        let writer = self.field_writer(subject, options, ManagedFieldsOperation::Update);
-        managed_fields_after_create(given, object, &subject.kind, &writer)
+        let manager = self.field_manager(subject, options, ManagedFieldsOperation::Update);
+        managed_fields_after_create(client_managers, object, &subject.kind, &manager)
     }
 
-    /// Returns the `managedFields` after an update. `given` holds the client's `managedFields`, which are
-    /// ignored for subresources.
+    /// Returns what `managed_fields` become when an update turns `old` into `new`.
     pub(super) async fn updated_managed_fields(
         &self,
         subject: &ResourceRequestContext,
         part: ResourceOrSubresource,
         options: &WriteOptions,
-        (managed_fields, given): (String, Option<FieldManagers>),
-        change: (&Value, &Value),
+        managed_fields: &str,
+        old: &Value,
+        new: &Value,
     ) -> String {
-        let managed_fields = match given {
-            Some(given) if subject.subresource.is_empty() => given.into_json(),
-            _ => managed_fields,
-        };
-        let writer = self.field_writer(subject, options, ManagedFieldsOperation::Update);
+        let manager = self.field_manager(subject, options, ManagedFieldsOperation::Update);
         let versions = ApiVersions {
             kind: &subject.kind,
             served: &self.catalog().kinds,
@@ -61,11 +58,18 @@ impl Registry {
             conversions: &Conversions::default(),
         };
 
+        // The computation cannot wait for a conversion webhook. It notes the conversion that it lacks, and is
+        // repeated once that is done.
         loop {
-            let next = managed_fields_after_update(&managed_fields, change, &versions, &writer);
-            // If conversion fails, the write still succeeds, and fields are matched by name across versions.
-            if !versions.conversions.resolve(&subject.kind, &*self.reader).await.unwrap_or_default() {
-                return next;
+            let updated = managed_fields_after_update(managed_fields, (old, new), &versions, &manager);
+            match versions.conversions.resolve(&subject.kind, &*self.reader).await {
+                Ok(true) => continue,
+                Ok(false) => return updated,
+                Err(error) => {
+                    // The write still succeeds, and fields are matched by name across versions.
+                    tracing::debug!(object = %subject.target(), %error, "updating managedFields without conversion");
+                    return updated;
+                }
             }
         }
     }

@@ -1,5 +1,23 @@
 //! The generic registry over the store. Each verb has one implementation, shared by all kinds, which differ
 //! only in their `Kind` definition.
+//!
+//! # The write path
+//! Start reading at [`create`] or [`update`]. Patches, server-side apply and most subresources compute a new
+//! object from the stored one, and then continue as updates. Both paths take these steps:
+//!
+//! 1. [`body_type`] and [`submitted_object`] check the body against the schema and the URL.
+//! 2. Defaults are applied, and [`managed_fields`] records which manager owns the changed fields.
+//! 3. Mutating admission runs, and the kind validates the result.
+//! 4. [`allocate`] gives a Service its ClusterIPs and NodePorts.
+//! 5. Validating admission runs.
+//! 6. [`commit`] encodes the object, and [`quota_write`] stores it together with its quota usage.
+//!
+//! No object is locked during these steps. The store's transaction compares the object's revision instead, and an
+//! update that has lost a race starts again from the newer object.
+//!
+//! # The read path
+//! [`read`], [`list`] and [`stream`] implement `get`, `list` and `watch`, mostly from the watch cache.
+//! [`present`] renders their results in the representation that the client asked for.
 
 pub(crate) mod allocate;
 mod apply;
@@ -49,6 +67,7 @@ use kube_api_schema::gates::DisabledFieldDropper;
 use kube_api_schema::object;
 use kube_api_storage::encode::WatchFrameCache;
 use kube_api_storage::encrypt::EncryptedStore;
+use kube_api_storage::keys;
 use kube_store::{Revision, Store};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -73,18 +92,22 @@ pub(crate) use write_result::WriteResult;
 /// The maximum time that a CRD write waits for the CRD to be served.
 const CRD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The registry that performs the API server's writes. Dereferences to the `Reader`, which serves reads.
+/// The registry that performs the API server's writes. Dereferences to the [`ApiStateReader`], which serves reads.
 #[derive(Debug)]
 pub(crate) struct Registry {
     pub(crate) reader: Arc<ApiStateReader>,
     /// The encrypting store, if encryption at rest is enabled.
     pub(crate) encrypted: Option<Arc<EncryptedStore>>,
+    /// The ranges from which Services get their ClusterIPs and NodePorts.
     pub(crate) pool: ServiceIpPortRanges,
     pub(crate) admission: AdmissionChain,
+    /// Drops the fields of disabled feature gates from written objects.
     disabled_fields: DisabledFieldDropper,
     quota_locks: quota_write::QuotaLocks,
-    event_lease: Mutex<Option<(i64, tokio::time::Instant)>>,
+    event_lease: Mutex<Option<lease::EventLease>>,
+    /// Recently encoded watch events, which all watchers share.
     pub(crate) frames: Arc<WatchFrameCache>,
+    /// Makes lists of many objects take turns.
     large_lists: Arc<Turnstile>,
     /// The revision up to which CRDs have been established or rejected.
     pub(crate) crd_revision: watch::Sender<Revision>,
@@ -94,6 +117,7 @@ pub(crate) struct Registry {
     pub(crate) apiservice_outages: Mutex<BTreeMap<[String; 2], u64>>,
     /// A handle for work that outlives a request. It is set by [`Registry::into_shared`].
     this: Weak<Self>,
+    /// Stops the background tasks when the registry is dropped.
     _stop: DropGuard,
 }
 
@@ -141,8 +165,14 @@ impl ResourceRequestContext {
         Review { operation, kind, namespace, name, subresource, user, dry_run, context }
     }
 
+    /// Returns the object as an error names it.
     pub(crate) fn target(&self) -> Target {
         Target::new(self.kind.group.as_ref(), self.kind.plural.as_ref(), &self.name)
+    }
+
+    /// Returns the object's key in the store.
+    fn key(&self) -> Bytes {
+        keys::key(&self.kind, &self.namespace, &self.name)
     }
 }
 
@@ -183,10 +213,13 @@ impl Registry {
         if kind.group != crd::GROUP || kind.plural != crd::PLURAL {
             return;
         }
+
         let mut receiver = self.crd_revision.subscribe();
-        // The CRD write succeeds even if this wait times out.
-        let _served =
-            tokio::time::timeout(CRD_TIMEOUT, receiver.wait_for(|settled| *settled >= revision)).await;
+        let settled = receiver.wait_for(|settled| *settled >= revision);
+        if tokio::time::timeout(CRD_TIMEOUT, settled).await.is_err() {
+            // The write has succeeded, so the client still gets its response.
+            tracing::debug!(revision, "gave up waiting for a CRD to be established");
+        }
     }
 }
 

@@ -10,28 +10,35 @@ use super::{Registry, ResourceRequestContext};
 const SMALL_GROWTH: u32 = 4 << 10;
 
 impl Registry {
-    /// Checks the write of `new`, which is JSON. Statuses and bindings pass, so that existing pods run and can be deleted.
+    /// Rejects a write that adds to a full namespace. `new` is the JSON that replaces `stored`.
     pub(super) fn check_namespace_limit(
         &self,
         subject: &ResourceRequestContext,
         stored: Option<&StoredObject>,
         new: &[u8],
     ) -> Result<()> {
+        // Statuses and bindings pass, so that existing pods run and can be deleted.
+        if matches!(subject.subresource.as_str(), "status" | "binding") {
+            return Ok(());
+        }
         let sizes = self.shared_catalog.decoded_sizes();
-        if matches!(subject.subresource.as_str(), "status" | "binding") || !sizes.is_full(&subject.namespace)
-        {
+        if !sizes.is_full(&subject.namespace) {
             return Ok(());
         }
 
-        let allowed = stored
-            .map_or(0, |stored| decoded_size(&subject.kind, &stored.bytes).saturating_add(SMALL_GROWTH));
-        if decoded_size(&subject.kind, new) <= allowed {
+        let allowed_size = match stored {
+            Some(stored) => decoded_size(&subject.kind, &stored.bytes).saturating_add(SMALL_GROWTH),
+            None => 0,
+        };
+        if decoded_size(&subject.kind, new) <= allowed_size {
             return Ok(());
         }
+
+        let limit_mib = sizes.limit() >> 20;
         let detail = format!(
-            "the objects of namespace {} take {} MiB once decoded, a quarter of the machine's memory: delete some",
+            "the objects of namespace {} take {limit_mib} MiB once decoded, a quarter of the machine's memory: \
+             delete some",
             subject.namespace,
-            sizes.limit() >> 20,
         );
         Err(Error::forbidden(subject.target(), detail))
     }

@@ -18,11 +18,12 @@ pub(crate) fn server_write_options() -> Result<WriteOptions> {
 #[async_trait]
 impl AuthnStorage for Registry {
     async fn patch_secret(&self, namespace: &str, name: &str, patch: Value) -> Result<()> {
-        let subject =
-            ResourceRequestContext::new(&self.kind("", "v1", "secrets")?, namespace, name, User::server());
-        let patch = (PatchType::Merge, patch.to_string().into());
-        self.patch(&subject, ResourceOrSubresource::MainResource, patch, &server_write_options()?)
-            .await
-            .map(drop)
+        let kind = self.kind("", "v1", "secrets")?;
+        let subject = ResourceRequestContext::new(&kind, namespace, name, User::server());
+        let body = patch.to_string().into();
+        let options = server_write_options()?;
+
+        self.patch(&subject, ResourceOrSubresource::MainResource, PatchType::Merge, body, &options).await?;
+        Ok(())
     }
 }

@@ -1,38 +1,44 @@
-//! The `patch` verb.
+//! The `patch` verb. A patch is applied to the live object, and the result is written like any other update.
 
 use bytes::Bytes;
 use kube_api_http::request::WriteOptions;
-use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::budget;
-use kube_api_schema::decode;
-use kube_api_schema::decode::MediaType;
+use kube_api_schema::decode::{self, MediaType};
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::field::FieldError;
 use kube_api_schema::patch::{PatchError, json_patch, merge_patch, strategic_merge};
 use serde_json::Value;
 
 use super::{ExpectedBodyKind, Registry, ResourceRequestContext, SubmittedObject, WriteResult};
 
+const UNKNOWN_PATCH_TYPE: &str = "the body of the request was in an unknown format - accepted media types include: \
+    application/json-patch+json, application/merge-patch+json, application/strategic-merge-patch+json, \
+    application/apply-patch+yaml";
+
 /// The supported patch content types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PatchType {
+    /// JSON Patch (RFC 6902).
     Json,
+    /// JSON Merge Patch (RFC 7386).
     Merge,
+    /// Kubernetes' strategic merge patch.
     Strategic,
     /// Server-side apply.
     Apply,
 }
 
 impl PatchType {
+    /// Parses a `Content-Type` header, ignoring its parameters.
     pub(crate) fn from_content_type(header: &str) -> Result<Self> {
-        match header.split(';').next().unwrap_or_default().trim() {
+        let media_type = header.split(';').next().unwrap_or_default();
+        match media_type.trim() {
             "application/json-patch+json" => Ok(Self::Json),
             "application/merge-patch+json" => Ok(Self::Merge),
             "application/strategic-merge-patch+json" => Ok(Self::Strategic),
             "application/apply-patch+yaml" => Ok(Self::Apply),
-            _ => Err(Error::UnsupportedMediaType(
-                "the body of the request was in an unknown format - accepted media types include: application/json-patch+json, application/merge-patch+json, application/strategic-merge-patch+json, application/apply-patch+yaml".to_owned(),
-            )),
+            _ => Err(Error::UnsupportedMediaType(UNKNOWN_PATCH_TYPE.to_owned())),
         }
     }
 }
@@ -43,25 +49,27 @@ impl Registry {
         &self,
         subject: &ResourceRequestContext,
         part: ResourceOrSubresource,
-        patch: (PatchType, Bytes),
+        patch_type: PatchType,
+        patch: Bytes,
         options: &WriteOptions,
     ) -> Result<WriteResult> {
-        if patch.0 == PatchType::Apply {
-            return self.apply(subject, part, &patch.1, options).await;
+        if patch_type == PatchType::Apply {
+            return self.apply(subject, part, &patch, options).await;
         }
-        let body_type = ExpectedBodyKind::for_kind(&subject.kind);
+
         // `managedFields` are kept outside the object. Only a JSON Patch needs them present, to address them
         // by path.
-        let needs_managed_fields = patch.0 == PatchType::Json && may_touch_managed_fields(&patch.1);
-        let make = |live: &LiveObject| {
-            let whole = needs_managed_fields.then(|| live.to_full_object());
-            let current = whole.as_ref().unwrap_or(&live.object);
-            apply(&body_type, &subject.name, current, patch.0, &patch.1)
-        };
-        self.guaranteed_update(subject, part, options, make).await
+        let needs_managed_fields = patch_type == PatchType::Json && may_touch_managed_fields(&patch);
+        let body_type = ExpectedBodyKind::for_kind(&subject.kind);
+        self.guaranteed_update(subject, part, options, |live| {
+            let current = if needs_managed_fields { &live.to_full_object() } else { &live.object };
+            apply(&body_type, &subject.name, current, patch_type, &patch)
+        })
+        .await
     }
 }
 
+/// Whether a JSON Patch may name `managedFields`. With an escape sequence, it can spell the name in other ways.
 fn may_touch_managed_fields(patch: &[u8]) -> bool {
     std::str::from_utf8(patch).is_ok_and(|patch| patch.contains("managedFields") || patch.contains('\\'))
 }
@@ -75,30 +83,46 @@ pub(crate) fn apply(
     patch: &Bytes,
 ) -> Result<SubmittedObject> {
     if patch_type == PatchType::Json {
-        let mut object = current.clone();
-        let received = patch.len();
-        let patch = &decode::replace_invalid_unicode(patch).map_or_else(|| patch.clone(), Bytes::from);
-        budget::with_decode_budget(received, || json_patch(&mut object, patch))?
-            .map_err(|e| patch_error(body_type, name, &e))?;
-        return Ok(SubmittedObject { patch: Some(patch.clone()), ..object.into() });
+        return apply_json_patch(body_type, name, current, patch);
     }
-    let mut body =
-        decode::decode(patch, MediaType::Json).map_err(|e| e.to_request_error("error decoding patch: "))?;
-    if !body.value.is_object() {
+
+    let mut decoded = decode::decode(patch, MediaType::Json)
+        .map_err(|error| error.to_request_error("error decoding patch: "))?;
+    if !decoded.value.is_object() {
         return Err(Error::bad_request(
             "error decoding patch: json: cannot unmarshal into Go value of type map[string]interface {}",
         ));
     }
+
     let object = if patch_type == PatchType::Merge {
         let mut object = current.clone();
-        merge_patch(&mut object, &body.value);
+        merge_patch(&mut object, &decoded.value);
         object
     } else {
-        normalize_strategic_patch(&mut body.value);
-        strategic_merge(current, &body.value, &body_type.schema)
-            .map_err(|e| patch_error(body_type, name, &e))?
+        normalize_strategic_patch(&mut decoded.value);
+        strategic_merge(current, &decoded.value, &body_type.schema)
+            .map_err(|error| patch_error(body_type, name, &error))?
     };
-    Ok(SubmittedObject { duplicates: body.duplicates, patch: Some(patch.clone()), ..object.into() })
+    Ok(SubmittedObject { duplicates: decoded.duplicates, patch: Some(patch.clone()), ..object.into() })
+}
+
+fn apply_json_patch(
+    body_type: &ExpectedBodyKind<'_>,
+    name: &str,
+    current: &Value,
+    patch: &Bytes,
+) -> Result<SubmittedObject> {
+    let received_bytes = patch.len();
+    let patch = match decode::replace_invalid_unicode(patch) {
+        Some(repaired) => Bytes::from(repaired),
+        None => patch.clone(),
+    };
+
+    // `copy` operations can make a small patch grow the object without bound, hence the budget.
+    let mut object = current.clone();
+    let patched = budget::with_decode_budget(received_bytes, || json_patch(&mut object, &patch))?;
+    patched.map_err(|error| patch_error(body_type, name, &error))?;
+    Ok(SubmittedObject { patch: Some(patch), ..object.into() })
 }
 
 /// Upstream converts the result of a strategic merge patch straight to the type that the URL names, so the patch's
@@ -110,13 +134,24 @@ fn normalize_strategic_patch(patch: &mut Value) {
     convert_whole_floats(patch);
 }
 
-/// Turns numbers such as `2.0` into integers, as the same conversion does.
+/// Turns numbers such as `2.0` into integers, as upstream's conversion of the patched object does.
 fn convert_whole_floats(value: &mut Value) {
     match value {
-        Value::Object(fields) => fields.values_mut().for_each(convert_whole_floats),
-        Value::Array(items) => items.iter_mut().for_each(convert_whole_floats),
+        Value::Object(fields) => {
+            for field in fields.values_mut() {
+                convert_whole_floats(field);
+            }
+        }
+        Value::Array(items) => {
+            for item in items {
+                convert_whole_floats(item);
+            }
+        }
         Value::Number(number) if number.is_f64() => {
-            if let Some(whole) = number.as_f64().and_then(|float| float.to_string().parse::<i64>().ok()) {
+            // A whole float prints without a fraction, so it parses if it is in range.
+            if let Some(float) = number.as_f64()
+                && let Ok(whole) = float.to_string().parse::<i64>()
+            {
                 *number = whole.into();
             }
         }
@@ -127,16 +162,10 @@ fn convert_whole_floats(value: &mut Value) {
 fn patch_error(body_type: &ExpectedBodyKind<'_>, name: &str, error: &PatchError) -> Error {
     match error {
         PatchError::TooMany { max, .. } => Error::TooLarge(*max),
-        PatchError::Unprocessable(_) => Error::Invalid {
-            kind: body_type.kind.to_owned(),
-            group: body_type.group.to_owned(),
-            name: name.to_owned(),
-            errors: vec![kube_api_schema::field::FieldError::invalid(
-                "patch",
-                Value::Null,
-                error.to_string(),
-            )],
-        },
+        PatchError::Unprocessable(_) => {
+            let cause = FieldError::invalid("patch", Value::Null, error.to_string());
+            body_type.invalid_error(name, vec![cause])
+        }
         other => Error::bad_request(other),
     }
 }

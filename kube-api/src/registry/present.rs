@@ -13,13 +13,16 @@ use kube_api_kinds::table::{
 };
 use kube_api_schema::nesting;
 use kube_api_storage::cache::SharedWatchEvent;
-use kube_api_storage::encode;
-use kube_api_storage::encode::{ListEnvelope, ProtobufWatchEncoder, WatchFrameCache};
+use kube_api_storage::encode::{self, ListEnvelope, ProtobufWatchEncoder, WatchFrameCache};
 use kube_shared_base::Clock;
 use kube_store::Revision;
 use serde_json::{Value, json};
 
 use super::ListPage;
+
+/// The `apiVersion` of Tables and PartialObjectMetadata.
+const META_V1: &str = "meta.k8s.io/v1";
+const META_V1BETA1: &str = "meta.k8s.io/v1beta1";
 
 /// Whether the items of a list have `kind` and `apiVersion`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,8 +32,15 @@ pub(crate) enum ItemTypeMeta {
 }
 
 impl ItemTypeMeta {
+    /// Upstream lists built-in kinds from Go types, whose items have an empty `TypeMeta`. Custom resources keep theirs.
+    fn for_kind(kind: &Kind) -> Self {
+        if kind.schema.is_builtin() { Self::Omitted } else { Self::Included }
+    }
+
     fn apply(self, mut item: Value) -> Value {
-        if let (Self::Omitted, Some(fields)) = (self, item.as_object_mut()) {
+        if self == Self::Omitted
+            && let Value::Object(fields) = &mut item
+        {
             fields.retain(|name, _| !matches!(name.as_str(), "kind" | "apiVersion"));
         }
         item
@@ -45,6 +55,7 @@ pub(crate) struct ResponseRenderer {
     /// Whether Tables and PartialObjectMetadata use `meta.k8s.io/v1beta1`.
     beta: bool,
     clock: Clock,
+    /// The part of each object that a Table's row includes.
     include: IncludeObject,
     /// Whether this watch has already sent the Table's column definitions.
     has_sent_columns: bool,
@@ -71,9 +82,9 @@ impl ResponseRenderer {
         self.format
     }
 
-    /// Whether the client wants full objects, so that the stored bytes can be sent unchanged.
-    pub(crate) fn is_plain(&self) -> bool {
-        self.form == ObjectRepresentation::Object
+    /// Whether the client wants full objects as JSON, so that the stored bytes can be sent unchanged.
+    fn is_plain_json(&self) -> bool {
+        self.form == ObjectRepresentation::Object && self.format == ResponseFormat::Json
     }
 
     /// Renders one object.
@@ -82,9 +93,10 @@ impl ResponseRenderer {
             ObjectRepresentation::Object => object,
             ObjectRepresentation::Metadata => partial_object(&object),
             ObjectRepresentation::Table => {
-                let version = object["metadata"].get("resourceVersion");
-                let metadata =
-                    version.map_or_else(|| json!({}), |version| json!({"resourceVersion": version}));
+                let metadata = match object["metadata"].get("resourceVersion") {
+                    Some(version) => json!({"resourceVersion": version}),
+                    None => json!({}),
+                };
                 self.table(kind, &[object], metadata)
             }
         };
@@ -96,7 +108,8 @@ impl ResponseRenderer {
         if self.form != ObjectRepresentation::Table {
             return self.render_object(kind, scale);
         }
-        self.render_object(&Kind { printer: Printer::for_scale(kind), ..kind.clone() }, scale)
+        let kind_with_scale_columns = Kind { printer: Printer::for_scale(kind), ..kind.clone() };
+        self.render_object(&kind_with_scale_columns, scale)
     }
 
     /// Renders a short list of objects that are not stored, such as ComponentStatuses.
@@ -104,12 +117,14 @@ impl ResponseRenderer {
         let metadata = json!({});
         let rendered = match self.form {
             ObjectRepresentation::Object => {
-                let name = format!("{}List", kind.kind);
-                let version = kind.api_version();
-                let items = Value::from_iter(
-                    objects.iter().map(|object| Self::item_type_meta(kind).apply(object.clone())),
-                );
-                json!({"kind": name, "apiVersion": version, "metadata": metadata, "items": items})
+                let type_meta = ItemTypeMeta::for_kind(kind);
+                let items: Value = objects.iter().map(|object| type_meta.apply(object.clone())).collect();
+                json!({
+                    "kind": format!("{}List", kind.kind),
+                    "apiVersion": kind.api_version(),
+                    "metadata": metadata,
+                    "items": items,
+                })
             }
             ObjectRepresentation::Metadata => partial_list(objects, metadata),
             ObjectRepresentation::Table => self.table(kind, objects, metadata),
@@ -119,91 +134,94 @@ impl ResponseRenderer {
 
     /// Renders a list page, encoding it while the client reads it.
     pub(crate) async fn render_page(&mut self, kind: &Arc<Kind>, page: &ListPage) -> Body {
-        let type_meta = Self::item_type_meta(kind);
-        if self.is_plain() && self.format == ResponseFormat::Json {
+        let type_meta = ItemTypeMeta::for_kind(kind);
+        if self.is_plain_json() {
             return page.body(kind, type_meta);
         }
-        let form = self.form;
-        let include = self.include;
+
         let now = self.clock.now();
-        let heading = self.list_header(kind, page);
+        let envelope = self.list_envelope(kind, page);
+
+        // The iterator is lazy, so only a list of StorageClasses is decoded here.
         let objects = page.entries.iter().filter_map(|entry| nesting::parse(&entry.bytes()).ok());
         let default_class = EffectiveDefaultClass::among(kind, objects);
+
+        // The items are rendered after this function has returned, so the closure owns all that it needs.
+        let Self { form, format, beta, include, .. } = *self;
         let kind = Arc::clone(kind);
-        let beta = self.beta;
-        let render = move |object: Value| {
-            let mut rendered = match form {
+        encode::encode_list(format, envelope, page.entries.clone(), move |object| {
+            let mut item = match form {
                 ObjectRepresentation::Object => type_meta.apply(object),
                 ObjectRepresentation::Metadata => partial_object(&object),
                 ObjectRepresentation::Table => row(&kind, &object, include, now),
             };
-            default_class.iter().for_each(|class| class.unmark_other(&mut rendered));
-            if beta {
-                convert_to_v1beta1(&mut rendered);
+            if let Some(class) = &default_class {
+                class.unmark_other(&mut item);
             }
-            rendered
-        };
-        encode::encode_list(self.format, heading, page.entries.clone(), render).await
+            if beta {
+                convert_to_v1beta1(&mut item);
+            }
+            item
+        })
+        .await
     }
 
-    /// Upstream lists built-in kinds from Go types, whose items have an empty `TypeMeta`. Custom resources keep theirs.
-    fn item_type_meta(kind: &Kind) -> ItemTypeMeta {
-        if kind.schema.is_builtin() { ItemTypeMeta::Omitted } else { ItemTypeMeta::Included }
-    }
-
-    fn list_header(&mut self, kind: &Kind, page: &ListPage) -> ListEnvelope {
-        let metadata = page.metadata();
-        let (fields, items) = match self.form {
-            ObjectRepresentation::Object => (page.fields(kind), "items"),
+    /// Returns the fields of a list response that surround its items.
+    fn list_envelope(&mut self, kind: &Kind, page: &ListPage) -> ListEnvelope {
+        let fields = match self.form {
+            ObjectRepresentation::Object => page.fields(kind),
             ObjectRepresentation::Metadata => {
-                let kind = "PartialObjectMetadataList";
-                let version = "meta.k8s.io/v1";
-                (json!({"kind": kind, "apiVersion": version, "metadata": metadata}), "items")
+                json!({"kind": "PartialObjectMetadataList", "apiVersion": META_V1, "metadata": page.metadata()})
             }
             ObjectRepresentation::Table => {
-                let mut fields = self.table(kind, &[], metadata);
-                if let Some(fields) = fields.as_object_mut() {
+                let mut table = self.table(kind, &[], page.metadata());
+                if let Value::Object(fields) = &mut table {
                     fields.remove("rows");
                 }
-                (fields, "rows")
+                table
             }
         };
-        ListEnvelope { form: self.form, fields: self.with_meta_version(fields), items_field: items }
+        let items_field = if self.form == ObjectRepresentation::Table { "rows" } else { "items" };
+        ListEnvelope { form: self.form, fields: self.with_meta_version(fields), items_field }
     }
 
-    /// Encodes a change as a watch event. The encoding of a live event is shared with concurrent watchers
-    /// through the `live` cache.
+    /// Encodes a change as a watch event. For a live event, `frames` shares the encoding with concurrent watchers.
+    /// Returns `None` if the object cannot be encoded.
     pub(crate) fn encode_event(
         &mut self,
         kind: &Kind,
         event: &SharedWatchEvent,
-        live: Option<&WatchFrameCache>,
+        frames: Option<&WatchFrameCache>,
     ) -> Option<Bytes> {
-        let change = event.kind;
-        let entry = &event.entry;
-        if self.is_plain() && self.format == ResponseFormat::Json {
+        if self.is_plain_json() {
             return Some(event.json_line());
         }
-        let form = (self.form, self.format);
-        let live = live.filter(|_| !self.beta);
-        let mut encode = || {
-            if form.1 == ResponseFormat::Protobuf {
-                let encoder = self.protobuf_encoder(kind)?;
-                return if live.is_some() {
-                    encoder.encode_live(event)
-                } else {
-                    encoder.encode_initial(event)
-                };
-            }
-            let value = nesting::parse(&entry.bytes()).ok()?;
-            form.1.encode_watch_event(change.name(), &self.render_object(kind, value))
-        };
-        match live {
-            // Encoded Table events are not shared between watchers, because the first Table of a watch
-            // includes the column definitions.
-            Some(frames) if form.0 != ObjectRepresentation::Table => frames.get(entry, change, form, encode),
-            _ => encode(),
+
+        // The cache's key does not tell `v1beta1` from `v1`.
+        let frames = if self.beta { None } else { frames };
+        let is_live = frames.is_some();
+
+        // Encoded Table events are not shared between watchers, because the first Table of a watch includes the
+        // column definitions.
+        if let Some(frames) = frames
+            && self.form != ObjectRepresentation::Table
+        {
+            let encoding = (self.form, self.format);
+            return frames
+                .get(&event.entry, event.kind, encoding, || self.encode_uncached(kind, event, is_live));
         }
+        self.encode_uncached(kind, event, is_live)
+    }
+
+    fn encode_uncached(&mut self, kind: &Kind, event: &SharedWatchEvent, is_live: bool) -> Option<Bytes> {
+        if self.format == ResponseFormat::Protobuf {
+            let encoder = self.protobuf_encoder(kind)?;
+            return if is_live { encoder.encode_live(event) } else { encoder.encode_initial(event) };
+        }
+
+        let object = nesting::parse(&event.entry.bytes()).ok()?;
+        let rendered = self.render_object(kind, object);
+        self.format.encode_watch_event(event.kind.name(), &rendered)
     }
 
     fn protobuf_encoder(&mut self, kind: &Kind) -> Option<&mut ProtobufWatchEncoder> {
@@ -214,28 +232,42 @@ impl ResponseRenderer {
     }
 
     /// Builds a bookmark: an empty object with only a resourceVersion.
-    pub(crate) fn bookmark(&self, kind: &Kind, revision: Revision, initial_end: bool) -> Value {
-        let mut metadata = json!({"resourceVersion": revision.to_string()});
-        if initial_end {
-            metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
-        }
-        let (name, version) = match self.form {
-            ObjectRepresentation::Object => (kind.kind.to_string(), kind.api_version()),
-            ObjectRepresentation::Metadata => {
-                ("PartialObjectMetadata".to_owned(), "meta.k8s.io/v1".to_owned())
-            }
-            ObjectRepresentation::Table => {
-                return self.with_meta_version(json!({
-                    "kind": "Table", "apiVersion": "meta.k8s.io/v1", "columnDefinitions": null, "rows": [{
-                        "cells": [],
-                        "object": {"kind": kind.kind, "apiVersion": kind.api_version(), "metadata": metadata},
-                    }], "metadata": {"resourceVersion": revision.to_string()},
-                }));
-            }
-        };
-        self.with_meta_version(json!({"kind": name, "apiVersion": version, "metadata": metadata}))
+    pub(crate) fn bookmark(&self, kind: &Kind, revision: Revision) -> Value {
+        self.bookmark_with_metadata(kind, revision, json!({"resourceVersion": revision.to_string()}))
     }
 
+    /// Builds the bookmark that tells a client that it has received all initial events.
+    pub(crate) fn initial_events_end(&self, kind: &Kind, revision: Revision) -> Value {
+        let metadata = json!({
+            "resourceVersion": revision.to_string(),
+            "annotations": {"k8s.io/initial-events-end": "true"},
+        });
+        self.bookmark_with_metadata(kind, revision, metadata)
+    }
+
+    fn bookmark_with_metadata(&self, kind: &Kind, revision: Revision, metadata: Value) -> Value {
+        let bookmark = match self.form {
+            ObjectRepresentation::Object => {
+                json!({"kind": kind.kind, "apiVersion": kind.api_version(), "metadata": metadata})
+            }
+            ObjectRepresentation::Metadata => {
+                json!({"kind": "PartialObjectMetadata", "apiVersion": META_V1, "metadata": metadata})
+            }
+            ObjectRepresentation::Table => json!({
+                "kind": "Table",
+                "apiVersion": META_V1,
+                "columnDefinitions": null,
+                "rows": [{
+                    "cells": [],
+                    "object": {"kind": kind.kind, "apiVersion": kind.api_version(), "metadata": metadata},
+                }],
+                "metadata": {"resourceVersion": revision.to_string()},
+            }),
+        };
+        self.with_meta_version(bookmark)
+    }
+
+    /// Converts a rendered value to the version of `meta.k8s.io` that the client asked for.
     fn with_meta_version(&self, mut rendered: Value) -> Value {
         if self.beta {
             convert_to_v1beta1(&mut rendered);
@@ -244,21 +276,25 @@ impl ResponseRenderer {
     }
 
     fn table(&mut self, kind: &Kind, objects: &[Value], metadata: Value) -> Value {
-        let headings = !std::mem::replace(&mut self.has_sent_columns, true);
-        table(kind, objects, metadata, self.include, self.clock.now(), headings)
+        let with_columns = !self.has_sent_columns;
+        self.has_sent_columns = true;
+        table(kind, objects, metadata, self.include, self.clock.now(), with_columns)
     }
 }
 
 /// Converts a Table or PartialObjectMetadata to `v1beta1`, which differs only in `apiVersion`.
 fn convert_to_v1beta1(rendered: &mut Value) {
     match rendered {
-        Value::Array(items) => items.iter_mut().for_each(convert_to_v1beta1),
-        Value::Object(fields)
-            if fields.get("apiVersion").is_none_or(|version| version == "meta.k8s.io/v1") =>
-        {
+        Value::Array(items) => {
+            for item in items {
+                convert_to_v1beta1(item);
+            }
+        }
+        // A row has no `apiVersion`. A full object inside a row has another one, and stays as it is.
+        Value::Object(fields) if fields.get("apiVersion").is_none_or(|version| version == META_V1) => {
             for (key, value) in fields {
                 match key.as_str() {
-                    "apiVersion" => *value = "meta.k8s.io/v1beta1".into(),
+                    "apiVersion" => *value = META_V1BETA1.into(),
                     "rows" | "items" | "object" => convert_to_v1beta1(value),
                     _ => {}
                 }

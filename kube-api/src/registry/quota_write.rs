@@ -1,4 +1,7 @@
 //! Writes an object and the updated ResourceQuota usage of its namespace in one transaction.
+//!
+//! The transaction compares the revisions of the object, of each charged quota and, for a new object, of its
+//! namespace. A conflict on the object is the caller's to resolve. Any other conflict is retried here.
 
 mod extended_resources;
 
@@ -12,8 +15,7 @@ use kube_api_schema::object::meta;
 use kube_api_storage::keys;
 use kube_api_storage::stored::StoredObject;
 use kube_store::{
-    Compare, DeleteRequest, KeyValue, Op, OpResult, PutRequest, RangeRequest, Revision, StoreExt, Swap,
-    TxnRequest,
+    Compare, DeleteRequest, Op, OpResult, PutRequest, RangeRequest, Revision, StoreExt, Swap, TxnRequest,
 };
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -38,6 +40,8 @@ impl QuotaLocks {
         if let Some(lock) = locks.get(namespace) {
             return Arc::clone(lock);
         }
+
+        // Drop the locks that no write uses, so that the map does not grow with each namespace ever seen.
         locks.retain(|_, lock| Arc::strong_count(lock) > 1);
         Arc::clone(locks.entry(namespace.to_owned()).or_default())
     }
@@ -65,6 +69,21 @@ impl ConditionalWrite<'_> {
     }
 }
 
+/// A change that must be charged to the quotas of its namespace.
+struct PendingCharge<'s> {
+    /// The ResourceQuota kind.
+    quota_kind: Arc<Kind>,
+    change: QuotaObjectChange<'s>,
+}
+
+/// A ResourceQuota with its usage after a change.
+struct ChargedQuota {
+    key: Bytes,
+    /// The revision that the new usage was computed from.
+    revision: Revision,
+    updated: Bytes,
+}
+
 impl Registry {
     /// Writes an object if its revision matches and the namespace's quotas allow it.
     pub(super) async fn write_conditional(
@@ -77,9 +96,10 @@ impl Registry {
             _ => None,
         };
         let swap = self.write_with_quota(subject, write).await?;
+
+        // The next write of this object starts from the cache, perhaps before the store's watch event arrives.
         if let Swap::Done(revision) = swap {
-            let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
-            self.notify_cache_of_write(&subject.kind, key, revision, stored);
+            self.notify_cache_of_write(&subject.kind, subject.key(), revision, stored);
         }
         Ok(swap)
     }
@@ -89,34 +109,46 @@ impl Registry {
         subject: &ResourceRequestContext,
         write: ConditionalWrite<'_>,
     ) -> Result<Swap> {
-        let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
-        let quota_change = self.quota_change(subject, &write).await?;
-        let _guard = match &quota_change {
-            Some(_) => Some(self.quota_locks.for_namespace(&subject.namespace).lock_owned().await),
-            None => None,
+        let key = subject.key();
+        let pending = self.pending_charge(subject, write.old, write.new).await?;
+        let _namespace_lock = if pending.is_some() {
+            Some(self.quota_locks.for_namespace(&subject.namespace).lock_owned().await)
+        } else {
+            None
         };
+
         for attempt in 0..MAX_ATTEMPTS {
-            let charged = match &quota_change {
-                Some((quotas, change)) => Box::pin(self.charge_quotas(subject, quotas, change, &key)).await?,
+            let charged = match &pending {
+                Some(pending) => Box::pin(self.charge_quotas(subject, pending, &key)).await?,
                 None => Vec::new(),
             };
-            let namespace_guard = self.namespace_guard(subject, &write, attempt > 0).await?;
-            let is_unguarded = charged.is_empty() && namespace_guard.is_none();
+            let is_retry = attempt > 0;
+            let namespace_guard = self.namespace_guard(subject, &write, is_retry).await?;
+            if charged.is_empty() && namespace_guard.is_none() {
+                return self.swap(&key, &write).await;
+            }
+
+            // If the object has the expected revision, the conflict was on a quota or on the namespace.
             let swap = self.swap_with_guards(&key, &write, namespace_guard, charged).await?;
             let is_guard_conflict = match &swap {
-                Swap::Conflict(found) => found.as_ref().map_or(0, |kv| kv.mod_revision) == write.expected,
+                Swap::Conflict(current) => current.as_ref().map_or(0, |kv| kv.mod_revision) == write.expected,
                 Swap::Done(_) => false,
             };
-            if is_unguarded || !is_guard_conflict {
+            if !is_guard_conflict {
                 return Ok(swap);
             }
         }
+
+        tracing::debug!(
+            object = %subject.target(),
+            namespace = subject.namespace,
+            "gave up on a write, because its namespace or a quota keeps changing"
+        );
         Err(Error::modified(subject.target()))
     }
 
     /// Returns a transaction guard on the namespace of a new object. If the namespace were deleted
-    /// concurrently, perhaps by another server, a late object would never be cleaned up. The first attempt
-    /// reads from the watch cache.
+    /// concurrently, perhaps by another server, a late object would never be cleaned up.
     async fn namespace_guard(
         &self,
         subject: &ResourceRequestContext,
@@ -124,16 +156,21 @@ impl Registry {
         is_retry: bool,
     ) -> Result<Option<Compare>> {
         let name = subject.namespace.as_str();
-        if write.expected != 0 || name.is_empty() || !subject.kind.is_namespaced() {
+        let is_create = write.expected == 0;
+        if !is_create || name.is_empty() || !subject.kind.is_namespaced() {
             return Ok(None);
         }
         let Some(kind) = self.catalog().resource("", "namespaces") else { return Ok(None) };
-        let found = match is_retry {
-            false => self.get_cached("", "namespaces", "", name).await?,
-            true => self.lookup("", "namespaces", "", name).await?,
+
+        // A stale watch cache may have caused the conflict, so a retry reads from the store.
+        let namespace = if is_retry {
+            self.lookup("", "namespaces", "", name).await?
+        } else {
+            self.get_cached("", "namespaces", "", name).await?
         };
-        let namespace = found.ok_or_else(|| Error::NotFound(Target::new("", "namespaces", name)))?;
+        let namespace = namespace.ok_or_else(|| Error::NotFound(Target::new("", "namespaces", name)))?;
         ensure_not_terminating(&namespace, subject.target())?;
+
         let revision = meta(&namespace, "resourceVersion").parse().unwrap_or_default();
         Ok(Some(Compare::mod_revision_eq(keys::key(&kind, "", name), revision)))
     }
@@ -145,28 +182,34 @@ impl Registry {
         old: Option<&Value>,
         new: Option<&Value>,
     ) -> Result<()> {
-        let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
-        let write = ConditionalWrite { old, new, ..ConditionalWrite::delete(key.clone(), 0) };
-        match self.quota_change(subject, &write).await? {
-            Some((quotas, change)) => self.charge_quotas(subject, &quotas, &change, &key).await.map(drop),
-            None => Ok(()),
+        if let Some(pending) = self.pending_charge(subject, old, new).await? {
+            self.charge_quotas(subject, &pending, &subject.key()).await?;
         }
+        Ok(())
     }
 
-    /// Returns the ResourceQuota kind and the change to charge, or `None` if no quota applies and no lock is
-    /// needed. The watch cache decides whether the namespace has quotas. A brand-new quota may thus miss a
-    /// concurrent write, as if it had been created slightly later.
-    async fn quota_change<'s>(
+    /// Returns the change to charge, or `None` if no quota applies and no lock is needed.
+    async fn pending_charge<'s>(
         &self,
         subject: &'s ResourceRequestContext,
-        write: &ConditionalWrite<'s>,
-    ) -> Result<Option<(Arc<Kind>, QuotaObjectChange<'s>)>> {
-        let quotas = write.old.or(write.new).and_then(|_| self.catalog().resource("", "resourcequotas"));
-        let Some(quotas) = quotas else { return Ok(None) };
-        self.cache(&quotas)?.wait_ready().await?;
+        old: Option<&'s Value>,
+        new: Option<&'s Value>,
+    ) -> Result<Option<PendingCharge<'s>>> {
+        if old.is_none() && new.is_none() {
+            return Ok(None);
+        }
+        let Some(quota_kind) = self.catalog().resource("", "resourcequotas") else { return Ok(None) };
+
+        // The watch cache decides whether the namespace has quotas. A brand-new quota may thus miss a concurrent
+        // write, as if it had been created slightly later.
+        self.cache(&quota_kind)?.wait_ready().await?;
+
         let kind = (subject.kind.group.as_ref(), subject.kind.plural.as_ref());
-        let change = QuotaObjectChange { kind, old: write.old, new: write.new, now: self.config.clock.now() };
-        Ok((self.may_have_quotas(subject) && !change.is_quota_neutral()).then_some((quotas, change)))
+        let change = QuotaObjectChange { kind, old, new, now: self.config.clock.now() };
+        if !self.may_have_quotas(subject) || change.is_quota_neutral() {
+            return Ok(None);
+        }
+        Ok(Some(PendingCharge { quota_kind, change }))
     }
 
     /// Returns `false` if no ResourceQuota can apply to the object.
@@ -177,76 +220,113 @@ impl Registry {
         {
             return false;
         }
-        let Some(quotas) = self.catalog().resource("", "resourcequotas") else { return false };
-        self.cache(&quotas)
-            .is_ok_and(|cache| cache.may_contain_prefix(&keys::prefix(&quotas, &subject.namespace)))
+
+        let Some(quota_kind) = self.catalog().resource("", "resourcequotas") else { return false };
+        let Ok(cache) = self.cache(&quota_kind) else { return false };
+        cache.may_contain_prefix(&keys::prefix(&quota_kind, &subject.namespace))
     }
 
-    /// Returns each quota that a change affects, as stored and with its updated usage.
+    /// Returns each quota that a change of the object at `key` affects. Fails if a quota forbids the change.
     async fn charge_quotas(
         &self,
         subject: &ResourceRequestContext,
-        kind: &Kind,
-        change: &QuotaObjectChange<'_>,
+        pending: &PendingCharge<'_>,
         key: &Bytes,
-    ) -> Result<Vec<(KeyValue, Bytes)>> {
-        let stored = self.store.list(keys::prefix(kind, &subject.namespace)).await?;
-        let extra = self.extended_resource_usage(&subject.namespace, change).await?;
+    ) -> Result<Vec<ChargedQuota>> {
+        let PendingCharge { quota_kind, change } = pending;
+        let quotas = self.store.list(keys::prefix(quota_kind, &subject.namespace)).await?;
+        let extended_usage = self.extended_resource_usage(&subject.namespace, change).await?;
+        let is_create = change.new.is_some() && change.old.is_none();
+
         let mut charged = Vec::new();
-        let mut exceeded = None;
-        // Skip the quota that is itself being written.
-        for found in stored.kvs.into_iter().filter(|found| found.key != *key) {
-            let Ok(mut quota) = StoredObject::from(found.clone()).value(kind) else { continue };
-            let names = resources_without_usage(&quota, change.kind);
-            // Quota usage that is not computed yet is counted when the first object is created.
-            if !names.is_empty() && change.new.is_some() && change.old.is_none() {
-                let objects = self.store.list(keys::prefix(&subject.kind, &subject.namespace)).await?;
-                let objects =
-                    objects.kvs.into_iter().filter_map(|kv| StoredObject::from(kv).value(&subject.kind).ok());
-                let objects: Vec<Value> = objects.collect();
-                calculate_usage(&mut quota, &names, change.kind, objects.iter(), change.now);
+        let mut first_exceeded = None;
+        for kv in quotas.kvs {
+            // Skip the quota that is itself being written.
+            if kv.key == *key {
+                continue;
             }
-            match charge(&quota, change, &extra) {
-                Ok(Some(after)) => charged.push((found, stored_bytes(kind, &after, "")?)),
+            let Ok(mut quota) = StoredObject::from(kv.clone()).value(quota_kind) else {
+                tracing::debug!(key = ?kv.key, "skipping a ResourceQuota that cannot be decoded");
+                continue;
+            };
+
+            // Quota usage that is not computed yet is counted when the first object is created.
+            let uncounted = resources_without_usage(&quota, change.kind);
+            if is_create && !uncounted.is_empty() {
+                let objects = self.objects_in_namespace(subject).await?;
+                calculate_usage(&mut quota, &uncounted, change.kind, objects.iter(), change.now);
+            }
+
+            match charge(&quota, change, &extended_usage) {
+                Ok(Some(updated)) => {
+                    let updated = stored_bytes(quota_kind, &updated, "")?;
+                    charged.push(ChargedQuota { key: kv.key, revision: kv.mod_revision, updated });
+                }
                 Ok(None) => {}
                 // Status updates are accepted even when they exceed the quota.
                 Err(_) if subject.subresource == "status" => {}
-                // As upstream does, report unmet pod constraints of any quota before an exceeded quota.
-                Err(reason) if check_constraints(&quota, change).is_ok() => {
-                    _ = exceeded.get_or_insert(reason)
+                Err(reason) => {
+                    // As upstream does, report unmet pod constraints of any quota before an exceeded quota.
+                    if check_constraints(&quota, change).is_err() {
+                        return Err(Error::forbidden(subject.target(), reason));
+                    }
+                    first_exceeded.get_or_insert(reason);
                 }
-                Err(reason) => return Err(Error::forbidden(subject.target(), reason)),
             }
         }
-        exceeded.map_or(Ok(charged), |reason| Err(Error::forbidden(subject.target(), reason)))
+
+        match first_exceeded {
+            Some(reason) => Err(Error::forbidden(subject.target(), reason)),
+            None => Ok(charged),
+        }
     }
 
+    /// Reads the objects of the subject's kind and namespace from the store, except those that cannot be decoded.
+    async fn objects_in_namespace(&self, subject: &ResourceRequestContext) -> Result<Vec<Value>> {
+        let stored = self.store.list(keys::prefix(&subject.kind, &subject.namespace)).await?;
+        Ok(stored.kvs.into_iter().filter_map(|kv| StoredObject::from(kv).value(&subject.kind).ok()).collect())
+    }
+
+    /// Performs a write that depends only on the object's own revision.
+    async fn swap(&self, key: &Bytes, write: &ConditionalWrite<'_>) -> Result<Swap> {
+        let swap = match write.op.clone() {
+            Op::Put(put) => self.store.put_if(put, write.expected).await?,
+            _ => self.store.delete_if(key.clone(), write.expected).await?,
+        };
+        Ok(swap)
+    }
+
+    /// Performs a write and updates the charged quotas, provided that neither they nor the namespace have changed.
     async fn swap_with_guards(
         &self,
         key: &Bytes,
         write: &ConditionalWrite<'_>,
         namespace_guard: Option<Compare>,
-        charged: Vec<(KeyValue, Bytes)>,
+        charged: Vec<ChargedQuota>,
     ) -> Result<Swap> {
-        if charged.is_empty() && namespace_guard.is_none() {
-            return Ok(match write.op.clone() {
-                Op::Put(put) => self.store.put_if(put, write.expected).await?,
-                _ => self.store.delete_if(key.clone(), write.expected).await?,
-            });
+        let mut compares = Vec::with_capacity(charged.len() + 2);
+        let mut success = Vec::with_capacity(charged.len() + 1);
+        success.push(write.op.clone());
+        for quota in charged {
+            compares.push(Compare::mod_revision_eq(quota.key.clone(), quota.revision));
+            success.push(Op::Put(PutRequest::new(quota.key, quota.updated)));
         }
-        let compares = charged.iter().map(|(before, _)| (before.key.clone(), before.mod_revision));
-        let compares = compares.chain([(key.clone(), write.expected)]);
-        let compares = compares.map(|(key, revision)| Compare::mod_revision_eq(key, revision));
-        let compares = compares.chain(namespace_guard).collect();
-        let puts = charged.into_iter().map(|(before, after)| Op::Put(PutRequest::new(before.key, after)));
-        let success = std::iter::once(write.op.clone()).chain(puts).collect();
+        compares.push(Compare::mod_revision_eq(key.clone(), write.expected));
+        if let Some(guard) = namespace_guard {
+            compares.push(guard);
+        }
+
+        // The store does not say which comparison failed, so a failed transaction reads the object.
         let failure = vec![Op::Range(RangeRequest::key(key.clone()))];
         let mut response = self.store.txn(TxnRequest { compares, success, failure }).await?;
-        Ok(match response.results.pop() {
-            _ if response.succeeded => Swap::Done(response.revision),
-            Some(OpResult::Range(mut range)) => Swap::Conflict(range.kvs.pop()),
-            _ => return Err(Error::internal("the store's response does not match the requested operation")),
-        })
+        if response.succeeded {
+            return Ok(Swap::Done(response.revision));
+        }
+
+        let Some(OpResult::Range(mut range)) = response.results.pop() else {
+            return Err(Error::internal("the store's response does not match the requested operation"));
+        };
+        Ok(Swap::Conflict(range.kvs.pop()))
     }
 }
 

@@ -29,7 +29,8 @@ impl Registry {
     }
 
     /// Returns the object from the watch cache after confirming its revision with the store. If the store has
-    /// a newer version, that one store request also returns it.
+    /// a newer version, that one store request also returns it. `None` means that the caller must use
+    /// [`Registry::get`].
     pub(crate) async fn get_cached_consistent(
         &self,
         subject: &ResourceRequestContext,
@@ -38,17 +39,28 @@ impl Registry {
         if !kind.is_storage_version() || kind.converter().is_some() {
             return Ok(None);
         }
-        let key = keys::key(kind, &subject.namespace, &subject.name);
+        let key = subject.key();
         let Some(cached) = self.cache(kind)?.get_latest(&key) else { return Ok(None) };
+
         let if_newer = RangeRequest { min_mod_revision: cached.revision + 1, ..RangeRequest::key(key) };
-        let mut found = self.store.range(if_newer).await?;
-        match found.kvs.pop() {
-            Some(newer) => {
-                Ok((!kind.converts()).then(|| VersionedObject::new(newer.value, newer.mod_revision)))
+        let mut response = self.store.range(if_newer).await?;
+        if let Some(newer) = response.kvs.pop() {
+            // Unlike the cached object, the stored bytes may still need converting.
+            if kind.converts() {
+                return Ok(None);
             }
-            None if found.count == 0 => Err(Error::NotFound(subject.target())),
-            // A store that was restored from a backup may be behind the cache.
-            None => Ok((found.revision >= cached.revision).then_some(cached)),
+            return Ok(Some(VersionedObject::new(newer.value, newer.mod_revision)));
         }
+
+        // The count ignores `min_mod_revision`, so it tells an unchanged object from a deleted one.
+        if response.count == 0 {
+            return Err(Error::NotFound(subject.target()));
+        }
+
+        // A store that was restored from a backup may be behind the cache.
+        if response.revision < cached.revision {
+            return Ok(None);
+        }
+        Ok(Some(cached))
     }
 }

@@ -9,6 +9,8 @@ use serde_json::Value;
 
 /// `serde_json` treats an object that starts with this key as its own encoding of a `RawValue`.
 const RESERVED_KEY: &str = "\"$serde_json::private::RawValue\":";
+/// The length of the longest pattern that the standard library searches for with vector instructions.
+const MAX_VECTORIZED_PATTERN: usize = 32;
 /// The nesting depth of `managedFields`, which lies inside the object and its `metadata`.
 const ABOVE_MANAGED_FIELDS: usize = 2;
 
@@ -19,8 +21,10 @@ pub(super) fn check_proposed(
     managed_fields: &str,
     stored: Option<&StoredObject>,
 ) -> Result<()> {
-    let fields_depth = depth_above(managed_fields.as_bytes(), MAX_DEPTH - ABOVE_MANAGED_FIELDS);
-    check_depth(value_depth(object).max(ABOVE_MANAGED_FIELDS + fields_depth.unwrap_or(0)), stored)
+    // The exact depth of `managedFields` matters only if it exceeds the limit.
+    let excessive_depth = depth_above(managed_fields.as_bytes(), MAX_DEPTH - ABOVE_MANAGED_FIELDS);
+    let managed_fields_depth = ABOVE_MANAGED_FIELDS + excessive_depth.unwrap_or(0);
+    check_depth(value_depth(object).max(managed_fields_depth), stored)
 }
 
 /// Checks that clients can decode the object's final JSON, after defaults, mutation and conversion.
@@ -29,12 +33,16 @@ pub(super) fn check_encoded(json: &[u8], stored: Option<&StoredObject>) -> Resul
         let key = RESERVED_KEY.trim_end_matches(':');
         return Err(Error::bad_request(format!("the object has the reserved key {key}")));
     }
-    depth_above(json, MAX_DEPTH).map_or(Ok(()), |levels| check_depth(levels, stored))
+
+    match depth_above(json, MAX_DEPTH) {
+        Some(levels) => check_depth(levels, stored),
+        None => Ok(()),
+    }
 }
 
+/// Rejects an object that is nested more deeply than both the limit and the object that it replaces.
 fn check_depth(levels: usize, stored: Option<&StoredObject>) -> Result<()> {
-    let mut versions = stored.into_iter().flat_map(|stored| stored.converted.iter().chain([&stored.bytes]));
-    if levels <= MAX_DEPTH || versions.any(|json| levels <= depth(json)) {
+    if levels <= MAX_DEPTH || stored.is_some_and(|stored| levels <= stored_depth(stored)) {
         return Ok(());
     }
     Err(Error::bad_request(format!(
@@ -43,9 +51,18 @@ fn check_depth(levels: usize, stored: Option<&StoredObject>) -> Result<()> {
     )))
 }
 
+/// Returns the depth of a stored object, in its storage version or in the requested one, whichever is greater.
+fn stored_depth(stored: &StoredObject) -> usize {
+    let converted_depth = stored.converted.as_deref().map_or(0, depth);
+    depth(&stored.bytes).max(converted_depth)
+}
+
 fn has_reserved_key(json: &[u8]) -> bool {
-    let follows_brace =
-        |text: &str| text.match_indices(RESERVED_KEY).any(|(at, _)| text[..at].ends_with('{'));
-    // The standard library searches with vector instructions only for up to 32 bytes.
-    std::str::from_utf8(json).is_ok_and(|text| text.contains(&RESERVED_KEY[..32]) && follows_brace(text))
+    let Ok(text) = std::str::from_utf8(json) else { return false };
+
+    // This runs for every write, so a fast search for the start of the key comes first.
+    if !text.contains(&RESERVED_KEY[..MAX_VECTORIZED_PATTERN]) {
+        return false;
+    }
+    text.match_indices(RESERVED_KEY).any(|(start, _)| text[..start].ends_with('{'))
 }

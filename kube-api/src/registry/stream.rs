@@ -1,11 +1,16 @@
 //! The `watch` verb, served as a stream of encoded events.
+//!
+//! A watch first sends its initial events, then the bookmark that ends them if the client asked for one, and then
+//! live events until it times out. The stream is pulled by the client's connection, so a slow client only lets its
+//! own queue in the watch cache grow.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::future::Either;
+use futures::{Stream, stream};
 use kube_api_http::request::{ListOptions, ResourceVersionMatch};
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
@@ -24,7 +29,7 @@ use crate::net::tenant_memory::{MIN_RESERVED_READ_BYTES, Reservation, TenantMemo
 struct WatchSession {
     kind: Arc<Kind>,
     watcher: CacheWatcher,
-    presenter: ResponseRenderer,
+    renderer: ResponseRenderer,
     frames: Arc<WatchFrameCache>,
     deadline: Pin<Box<Sleep>>,
     stage: WatchStage,
@@ -39,8 +44,11 @@ struct WatchSession {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WatchStage {
+    /// The watch sends the objects or changes that existed when it started.
     Initial,
+    /// The watch sends changes as they happen.
     Live,
+    /// The watch has fallen behind and has sent its error.
     Expired,
 }
 
@@ -50,7 +58,7 @@ impl Registry {
         &self,
         subject: &ResourceRequestContext,
         options: &ListOptions,
-        presenter: ResponseRenderer,
+        renderer: ResponseRenderer,
         memory: Option<TenantMemory>,
     ) -> Result<impl Stream<Item = Bytes> + Send + 'static> {
         let filter = self.filter(&subject.kind, &subject.namespace, &subject.name, options)?;
@@ -59,19 +67,32 @@ impl Registry {
 
         let start = wait_for_start(&cache, options).await;
         let send_initial_events_end = options.bookmarks && matches!(start, Ok(WatchStart::Current));
-        let watcher = match start {
+        let started = match start {
             Ok(start) => {
-                let begin = || self.start_watcher(&cache, filter.clone(), start, options.bookmarks);
-                read_reserved(memory.as_ref(), begin, CacheWatcher::initial_bytes).await
+                read_reserved(
+                    memory.as_ref(),
+                    || self.start_watcher(&cache, filter.clone(), start, options.bookmarks),
+                    CacheWatcher::initial_bytes,
+                )
+                .await
             }
             Err(error) => Err(error),
         };
 
-        let format = presenter.format();
-        let session = watcher.map(|(watcher, reservation)| WatchSession {
+        let (watcher, reservation) = match started {
+            Ok(started) => started,
+            Err(error @ (Error::Expired(_) | Error::Timeout { too_large_version: true, .. })) => {
+                let event = renderer.format().encode_watch_event("ERROR", &error.status());
+                return Ok(Either::Right(stream::iter(event)));
+            }
+            Err(error) => return Err(error),
+        };
+
+        // The stream moves its state for each event, so the session is boxed.
+        let session = Box::new(WatchSession {
             kind: Arc::clone(&subject.kind),
             watcher,
-            presenter,
+            renderer,
             frames: Arc::clone(&self.frames),
             deadline: Box::pin(tokio::time::sleep(self.watch_timeout(options))),
             stage: WatchStage::Initial,
@@ -80,17 +101,7 @@ impl Registry {
             memory,
             reservation,
         });
-        Ok(match session {
-            Ok(session) => futures::future::Either::Left(futures::stream::unfold(
-                Box::new(session),
-                WatchSession::next_frame,
-            )),
-            Err(error @ (Error::Expired(_) | Error::Timeout { too_large_version: true, .. })) => {
-                let event = format.encode_watch_event("ERROR", &error.status());
-                futures::future::Either::Right(futures::stream::iter(event))
-            }
-            Err(error) => return Err(error),
-        })
+        Ok(Either::Left(stream::unfold(session, WatchSession::next_frame)))
     }
 
     /// Creates the watcher, reading from the store if the cache lacks the initial objects or events.
@@ -107,81 +118,86 @@ impl Registry {
                 // Let the watch cache catch up first, because the store may have compacted the revision of an
                 // idle cache.
                 cache.wait_fresh().await?;
+
+                // Listing at the watcher's revision leaves no gap between the initial events and the live ones.
                 let mut watcher = cache.watch(filter.clone(), WatchStart::Now, bookmarks)?;
-                let entries = self.list_at(&filter, watcher.revision, None, 0).await?.entries;
-                watcher.set_initial(entries.into_iter().map(WatchMessage::added).collect());
+                let page = self.list_at(&filter, watcher.revision, None, 0).await?;
+                watcher.set_initial(page.entries.into_iter().map(WatchMessage::added).collect());
                 Ok(watcher)
             }
             _ => cache.watch(filter, start, bookmarks),
         }
     }
 
+    /// Returns the client's timeout, or else a random one, so that watches that began together do not end together.
     fn watch_timeout(&self, options: &ListOptions) -> Duration {
+        if let Some(timeout) = options.timeout {
+            return timeout;
+        }
         let min = self.config.min_watch_timeout;
-        options.timeout.unwrap_or_else(|| min + Duration::from_secs(self.random_below(min.as_secs())))
+        min + Duration::from_secs(self.random_below(min.as_secs()))
     }
 }
 
 /// Returns where a watch starts, once the cache is recent enough for it.
 async fn wait_for_start(cache: &WatchCache, options: &ListOptions) -> Result<WatchStart> {
-    Ok(match (options.version, options.send_initial) {
-        (ResourceVersionMatch::Latest, Some(false)) => {
-            cache.wait_fresh().await?;
-            WatchStart::Now
-        }
-        (ResourceVersionMatch::Latest, _) => {
-            cache.wait_fresh().await?;
-            WatchStart::Current
-        }
-        (ResourceVersionMatch::Any, Some(false)) => WatchStart::Now,
-        (ResourceVersionMatch::Any, _) => WatchStart::Current,
-        (
-            ResourceVersionMatch::NotOlderThan(revision) | ResourceVersionMatch::Exact(revision),
-            Some(true),
-        ) => {
+    match options.version {
+        ResourceVersionMatch::Any => {}
+        ResourceVersionMatch::Latest => cache.wait_fresh().await?,
+        ResourceVersionMatch::NotOlderThan(revision) | ResourceVersionMatch::Exact(revision) => {
+            // A watch resumes from its resourceVersion, unless it asks for initial events. Then that is only the
+            // oldest state that the client accepts.
+            if options.send_initial != Some(true) {
+                return Ok(WatchStart::After(revision));
+            }
             cache.wait_for(revision).await?;
-            WatchStart::Current
         }
-        (ResourceVersionMatch::NotOlderThan(revision) | ResourceVersionMatch::Exact(revision), _) => {
-            WatchStart::After(revision)
-        }
-    })
+    }
+
+    if options.send_initial == Some(false) { Ok(WatchStart::Now) } else { Ok(WatchStart::Current) }
 }
 
 impl WatchSession {
+    /// Returns the next encoded event and the session to continue with, or `None` when the watch has ended.
     async fn next_frame(mut self: Box<Self>) -> Option<(Bytes, Box<Self>)> {
         loop {
-            let delivery = match (self.stage, self.watcher.next_initial()) {
-                (_, Some(delivery)) => delivery,
-                (WatchStage::Live, None) => {
-                    self.reservation = None;
-                    let Some(delivery) = self.next_live_event().await else { return self.last_frame() };
-                    if let Some(memory) = &self.memory
-                        && delivery.size() >= MIN_RESERVED_READ_BYTES
-                    {
-                        self.reservation =
-                            Some(Box::pin(memory.wait_and_reserve(delivery.size())).await.ok()?);
-                    }
-                    delivery
-                }
-                (WatchStage::Expired, None) => return None,
-                (WatchStage::Initial, None) => {
+            let message = match self.watcher.next_initial() {
+                Some(message) => message,
+                None if self.stage == WatchStage::Initial => {
                     self.stage = WatchStage::Live;
                     if !self.send_initial_events_end {
                         continue;
                     }
-                    let bookmark = self.presenter.bookmark(&self.kind, self.watcher.revision, true);
-                    return Some((self.presenter.format().encode_watch_event("BOOKMARK", &bookmark)?, self));
+                    let bookmark = self.renderer.initial_events_end(&self.kind, self.watcher.revision);
+                    let frame = self.renderer.format().encode_watch_event("BOOKMARK", &bookmark)?;
+                    return Some((frame, self));
+                }
+                None if self.stage == WatchStage::Expired => return None,
+                None => {
+                    // An idle watch holds no memory.
+                    self.reservation = None;
+                    let Some(message) = self.next_live_event().await else { return self.last_frame() };
+
+                    if let Some(memory) = &self.memory
+                        && message.size() >= MIN_RESERVED_READ_BYTES
+                    {
+                        // If the tenant's memory stays exhausted, the watch ends and the client can resume it.
+                        let reserved = Box::pin(memory.wait_and_reserve(message.size())).await;
+                        self.reservation = Some(reserved.ok()?);
+                    }
+                    message
                 }
             };
-            if let Some(mut bytes) = self.encode_delivery(&delivery) {
-                if let Some(reservation) = &self.reservation
-                    && bytes.len() >= MIN_RESERVED_READ_BYTES
-                {
-                    bytes = reservation.attach_to(bytes);
-                }
-                return Some((bytes, self));
+
+            let Some(mut frame) = self.encode_message(&message) else { continue };
+
+            // A large frame counts against its tenant for as long as it waits in the connection's buffer.
+            if let Some(reservation) = &self.reservation
+                && frame.len() >= MIN_RESERVED_READ_BYTES
+            {
+                frame = reservation.attach_to(frame);
             }
+            return Some((frame, self));
         }
     }
 
@@ -190,44 +206,50 @@ impl WatchSession {
         if !self.watcher.is_expired() {
             return None;
         }
+        tracing::debug!(resource = %self.kind.plural, "ending a watch that fell too far behind");
         self.stage = WatchStage::Expired;
+
         let message = "too old resource version: the watch fell too far behind for the server's memory";
         let status = Error::Expired(message.to_owned()).status();
-        Some((self.presenter.format().encode_watch_event("ERROR", &status)?, self))
+        let frame = self.renderer.format().encode_watch_event("ERROR", &status)?;
+        Some((frame, self))
     }
 
     /// Returns the next live event, or `None` when the watch has ended.
     async fn next_live_event(&mut self) -> Option<WatchMessage> {
-        if let Ok(delivery) = self.watcher.try_next() {
-            return (!self.deadline.is_elapsed()).then_some(delivery);
+        // Queued events belong to the current batch, so they are sent without a delay.
+        if let Ok(message) = self.watcher.try_next() {
+            return if self.deadline.is_elapsed() { None } else { Some(message) };
         }
+
         self.watcher.batching_delay().await;
         tokio::select! {
             biased;
             () = &mut self.deadline => None,
-            delivery = self.watcher.next() => delivery,
+            message = self.watcher.next() => message,
         }
     }
 
-    fn encode_delivery(&mut self, delivery: &WatchMessage) -> Option<Bytes> {
-        match delivery {
+    /// Encodes a change or a bookmark. Returns `None` for an object that cannot be converted or encoded, which the
+    /// watch skips.
+    fn encode_message(&mut self, message: &WatchMessage) -> Option<Bytes> {
+        match message {
             WatchMessage::Bookmark(revision) => {
-                let bookmark = self.presenter.bookmark(&self.kind, *revision, false);
-                self.presenter.format().encode_watch_event("BOOKMARK", &bookmark)
+                let bookmark = self.renderer.bookmark(&self.kind, *revision);
+                self.renderer.format().encode_watch_event("BOOKMARK", &bookmark)
             }
             WatchMessage::Change(event) => self.encode_change(event),
         }
     }
 
     fn encode_change(&mut self, event: &SharedWatchEvent) -> Option<Bytes> {
-        let live = (self.stage == WatchStage::Live).then_some(&*self.frames);
+        // Only live events reach many watchers at the same time, so only their encodings are worth sharing.
+        let frames = if self.stage == WatchStage::Live { Some(&*self.frames) } else { None };
         if self.is_cached {
-            return self.presenter.encode_event(&self.kind, event, live);
+            return self.renderer.encode_event(&self.kind, event, frames);
         }
-        self.presenter.encode_event(
-            &self.kind,
-            &SharedWatchEvent::new(event.kind, event.entry.in_version_of(&self.kind).ok()?),
-            live,
-        )
+
+        let entry = event.entry.in_version_of(&self.kind).ok()?;
+        self.renderer.encode_event(&self.kind, &SharedWatchEvent::new(event.kind, entry), frames)
     }
 }

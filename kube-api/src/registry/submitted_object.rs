@@ -9,7 +9,7 @@ use kube_api_schema::decode::{Decoded, MediaType, decode};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::nesting::{PARSER_LIMIT, depth};
 use kube_api_schema::object::{is_same_managed_fields, meta, meta_mut, set_meta};
-use kube_api_schema::schema::{CheckError, MismatchedValue};
+use kube_api_schema::schema::CheckError;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -20,6 +20,7 @@ use crate::policy::admission::Recorder;
 #[derive(Debug, Clone)]
 pub(crate) struct SubmittedObject {
     pub(crate) object: Value,
+    /// The paths of the keys that the body has more than once.
     pub(crate) duplicates: Vec<String>,
     /// The patch that produced the object, if any.
     pub(crate) patch: Option<Bytes>,
@@ -56,40 +57,19 @@ pub(super) struct NormalizedUpdate {
     pub(super) warnings: Vec<String>,
 }
 
-impl Registry {
-    /// Checks a review object, such as a `TokenReview`, against its schema and applies defaults. Returns warnings.
-    pub(crate) fn normalize_and_default(
-        &self,
-        subject: &ResourceRequestContext,
-        object: &mut Value,
-        duplicates: &[String],
-        options: &WriteOptions,
-    ) -> Result<Vec<String>> {
-        let kind = &subject.kind;
-        let proposal = SubmittedObject { duplicates: duplicates.to_vec(), ..object.take().into() };
-        let (normalized, warnings) =
-            ExpectedBodyKind::for_kind(kind).normalize(proposal, options, &subject.recorder)?;
-        *object = normalized;
-        budget::with_default_budget(|| kind.default(object))?;
-        Ok(warnings)
-    }
-}
-
 impl SubmittedObject {
     /// Removes the client's `managedFields` from the submitted object, and returns them unless they equal `stored`.
     pub(super) fn take_client_managed_fields(&mut self, stored: &str) -> Result<Option<FieldManagers>> {
-        // An earlier release stored `managedFields` that are too deeply nested to decode. Treat those as
-        // unchanged, even if a client sends them back in a different order.
-        let is_too_deep = |text: &str| depth(text.as_bytes()) > PARSER_LIMIT;
-        let is_unchanged = |given: &str| {
-            is_same_managed_fields(given, stored) || (is_too_deep(given) && is_too_deep(stored))
-        };
-        if let Some(given) = self.client_managed_fields.take().filter(|given| !is_unchanged(given.get())) {
-            let given = decode(given.get().as_bytes(), MediaType::Json)
+        // Most clients send them back unchanged, and then they are never parsed.
+        if let Some(submitted) = self.client_managed_fields.take()
+            && !are_managed_fields_unchanged(submitted.get(), stored)
+        {
+            let decoded = decode(submitted.get().as_bytes(), MediaType::Json)
                 .map_err(|error| error.to_request_error(""))?;
-            self.duplicates
-                .extend(given.duplicates.iter().map(|path| format!("metadata.managedFields{path}")));
-            set_meta(&mut self.object, "managedFields", given.value);
+            for path in &decoded.duplicates {
+                self.duplicates.push(format!("metadata.managedFields{path}"));
+            }
+            set_meta(&mut self.object, "managedFields", decoded.value);
         }
         Ok(take_client_managed_fields(&mut self.object, stored))
     }
@@ -118,7 +98,7 @@ impl SubmittedObject {
         // If the repair fails or exceeds its budget, the client gets the original error.
         if matches!(error, CheckError::Type(_))
             && let Ok(Some(repaired)) =
-                budget::with_default_budget(|| drop_stored_faults(&body_type, object, current))
+                budget::with_default_budget(|| drop_stored_mismatches(&body_type, object, current))
         {
             return Ok(repaired);
         }
@@ -126,26 +106,27 @@ impl SubmittedObject {
     }
 }
 
-fn drop_stored_faults(
-    body_type: &ExpectedBodyKind<'_>,
-    mut object: Value,
-    mut current: Value,
-) -> Option<NormalizedUpdate> {
-    let stored_faults = body_type.schema.coerce(&mut current);
-    let faults = if stored_faults.is_empty() { return None } else { body_type.schema.coerce(&mut object) };
-    let warning = |(path, _): &MismatchedValue| format!("{path}: removed, the stored value was malformed");
-    let warnings = faults.iter().map(warning).collect();
-    faults.iter().all(|fault| stored_faults.contains(fault)).then_some(NormalizedUpdate {
-        object,
-        current,
-        warnings,
-    })
+impl Registry {
+    /// Checks a review object, such as a `TokenReview`, against its schema and applies defaults. Returns it with
+    /// warnings.
+    pub(crate) fn normalize_and_default(
+        &self,
+        subject: &ResourceRequestContext,
+        body: Decoded,
+        options: &WriteOptions,
+    ) -> Result<(Value, Vec<String>)> {
+        let kind = &subject.kind;
+        let (mut object, warnings) =
+            ExpectedBodyKind::for_kind(kind).normalize(body.into(), options, &subject.recorder)?;
+        budget::with_default_budget(|| kind.default(&mut object))?;
+        Ok((object, warnings))
+    }
 }
 
 /// Fills in the object's name and namespace from the URL, and rejects a mismatch.
 pub(crate) fn ensure_name_matches_url(subject: &ResourceRequestContext, object: &mut Value) -> Result<()> {
-    let namespace = meta(object, "namespace");
     if subject.kind.is_namespaced() {
+        let namespace = meta(object, "namespace");
         if !namespace.is_empty() && namespace != subject.namespace {
             let message =
                 "the namespace of the provided object does not match the namespace sent on the request";
@@ -156,14 +137,53 @@ pub(crate) fn ensure_name_matches_url(subject: &ResourceRequestContext, object: 
         metadata.remove("namespace");
     }
 
-    let url = &subject.name;
+    // The URL of a create has no name, so the body may have any.
+    let url_name = &subject.name;
+    if url_name.is_empty() {
+        return Ok(());
+    }
+
     let name = meta(object, "name");
-    if name.is_empty() && !url.is_empty() {
-        set_meta(object, "name", url.clone());
-    } else if !url.is_empty() && name != url {
+    if name.is_empty() {
+        set_meta(object, "name", url_name.clone());
+    } else if name != url_name {
         return Err(Error::bad_request(format!(
-            "the name of the object ({name}) does not match the name on the URL ({url})"
+            "the name of the object ({name}) does not match the name on the URL ({url_name})"
         )));
     }
     Ok(())
+}
+
+fn are_managed_fields_unchanged(submitted: &str, stored: &str) -> bool {
+    if is_same_managed_fields(submitted, stored) {
+        return true;
+    }
+
+    // An earlier release stored `managedFields` that are too deeply nested to decode. Treat those as unchanged,
+    // even if a client sends them back in a different order.
+    depth(submitted.as_bytes()) > PARSER_LIMIT && depth(stored.as_bytes()) > PARSER_LIMIT
+}
+
+/// Removes the values that do not match the schema from both objects. Returns `None` if the update introduces such
+/// a value.
+fn drop_stored_mismatches(
+    body_type: &ExpectedBodyKind<'_>,
+    mut object: Value,
+    mut current: Value,
+) -> Option<NormalizedUpdate> {
+    let stored_mismatches = body_type.schema.coerce(&mut current);
+    if stored_mismatches.is_empty() {
+        return None;
+    }
+
+    let mismatches = body_type.schema.coerce(&mut object);
+    if mismatches.iter().any(|mismatch| !stored_mismatches.contains(mismatch)) {
+        return None;
+    }
+
+    let warnings = mismatches
+        .iter()
+        .map(|(path, _)| format!("{path}: removed, the stored value was malformed"))
+        .collect();
+    Some(NormalizedUpdate { object, current, warnings })
 }

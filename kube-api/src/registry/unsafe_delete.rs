@@ -6,7 +6,6 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::status;
 use kube_api_storage::grpc::is_transient;
-use kube_api_storage::keys;
 use kube_api_storage::stored::StoredObject;
 use kube_store::{RangeRequest, Revision};
 
@@ -25,23 +24,36 @@ impl Registry {
         if !self.is_unreadable(subject).await? {
             let detail = "is exclusively used to delete corrupt object(s), try again by removing this option";
             let error = FieldError::invalid(DeleteOptions::IGNORE_READ_ERRORS, true, detail);
-            ExpectedBodyKind::for_kind(&subject.kind).fail_if_invalid(&subject.name, vec![error])?;
+            return Err(ExpectedBodyKind::for_kind(&subject.kind).invalid_error(&subject.name, vec![error]));
         }
+
         if !dry_run {
+            // The deletion needs only the revision.
             let stored =
                 StoredObject { bytes: Bytes::new(), revision, lease: 0, is_cached: false, converted: None };
-            self.remove(subject, &stored, None).await?.ok_or_else(|| Error::modified(subject.target()))?;
-            let object = subject.target();
-            let namespace = &subject.namespace;
-            tracing::warn!(%object, namespace, user = subject.user.name, "deleted an unreadable object");
+            let removed = self.remove(subject, &stored, None).await?;
+            if removed.is_none() {
+                return Err(Error::modified(subject.target()));
+            }
+            tracing::warn!(
+                object = %subject.target(),
+                namespace = subject.namespace,
+                user = subject.user.name,
+                "deleted an unreadable object without running its finalizers"
+            );
         }
-        Ok(WriteResult::new(status::success(&subject.target(), "").to_string().into(), 0))
+
+        let status = status::success(&subject.target(), "");
+        Ok(WriteResult::new(status.to_string().into(), 0))
     }
 
+    /// Returns the object's revision without reading its value, which may fail to decrypt.
     async fn stored_revision(&self, subject: &ResourceRequestContext) -> Result<Revision> {
-        let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
-        let found = self.store.range(RangeRequest::key(key).keys_only()).await?;
-        found.kvs.first().map(|kv| kv.mod_revision).ok_or_else(|| Error::NotFound(subject.target()))
+        let response = self.store.range(RangeRequest::key(subject.key()).keys_only()).await?;
+        match response.kvs.first() {
+            Some(kv) => Ok(kv.mod_revision),
+            None => Err(Error::NotFound(subject.target())),
+        }
     }
 
     /// Whether the stored object is corrupt. Fails if a KMS plugin is unavailable, because intact objects cannot be

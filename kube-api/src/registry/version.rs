@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kube_api_http::request::{ListOptions, ResourceVersionMatch};
-use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::convert;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::Result;
@@ -26,30 +25,40 @@ impl Registry {
         object: &Value,
         managed_fields: &str,
     ) -> Result<Bytes> {
-        let Some(converter) = kind.converter().filter(|_| !kind.is_storage_version()) else {
-            return stored_bytes(kind, object, managed_fields);
-        };
-        let mut stored =
-            converter.convert_verbatim(object.clone(), &kind.storage_api_version(), &*self.reader).await?;
-        if kind.rules.crd_versions().is_some() {
-            kind.rules.write_stored(&mut stored);
+        if !kind.is_storage_version()
+            && let Some(converter) = kind.converter()
+        {
+            let storage_version = kind.storage_api_version();
+            let mut stored =
+                converter.convert_verbatim(object.clone(), &storage_version, &*self.reader).await?;
+            if kind.rules.crd_versions().is_some() {
+                kind.rules.write_stored(&mut stored);
+            }
+            return object::encode_with_managed_fields(&stored, managed_fields);
         }
-        object::encode_with_managed_fields(&stored, managed_fields)
+        stored_bytes(kind, object, managed_fields)
     }
 
-    /// Returns a written object as a later read would, if that can be determined. The storage version may add
-    /// defaults or drop fields.
+    /// Returns a written object as a later read would, since the storage version may add defaults or drop fields.
+    ///
+    /// Returns `None` if that cannot be determined. The write does not fail for it: the caller responds with the
+    /// admitted object instead.
     pub(super) async fn as_read_back(&self, kind: &Kind, value: Bytes, revision: Revision) -> Option<Bytes> {
-        if kind.rules.reading() == 0 {
-            return kind.is_storage_version().then_some(value);
+        let is_served_as_stored = kind.rules.reading() == 0;
+        if is_served_as_stored {
+            return if kind.is_storage_version() { Some(value) } else { None };
         }
+
         let stored = StoredObject::from(KeyValue { value, mod_revision: revision, ..KeyValue::default() });
         if kind.converter().is_some() {
-            return Box::pin(self.convert_stored(kind, stored)).await.ok()?.converted;
+            let stored = Box::pin(self.convert_stored(kind, stored)).await.ok()?;
+            return stored.converted;
         }
-        let LiveObject { object: mut read, managed_fields, .. } = stored.live(kind).ok()?;
-        object::clear_meta(&mut read, "resourceVersion");
-        object::encode_with_managed_fields(&read, &managed_fields).ok()
+
+        // `WriteResult` adds the resourceVersion.
+        let mut live = stored.live(kind).ok()?;
+        object::clear_meta(&mut live.object, "resourceVersion");
+        object::encode_with_managed_fields(&live.object, &live.managed_fields).ok()
     }
 
     /// Returns the revision at which to list a namespace from the store, if it should not wait for the
@@ -61,22 +70,28 @@ impl Registry {
         options: &ListOptions,
     ) -> Result<Option<Revision>> {
         let kind = &subject.kind;
-        let stored = self.cache(kind)?;
-        stored.wait_ready().await?;
+        let storage_cache = self.cache(kind)?;
+        storage_cache.wait_ready().await?;
+
         let required = match options.version {
             ResourceVersionMatch::Any => 1,
             ResourceVersionMatch::Latest => self.store.revision().await?,
             ResourceVersionMatch::NotOlderThan(revision) => revision,
             ResourceVersionMatch::Exact(revision) => return Ok(Some(revision)),
         };
-        stored.wait_for(required).await?;
+        storage_cache.wait_for(required).await?;
 
-        let is_empty = !stored.may_contain_prefix(&keys::prefix(kind, &subject.namespace));
-        if is_empty || self.versioned_cache(kind)?.wait_for(required).await.is_err() {
-            let is_latest = matches!(options.version, ResourceVersionMatch::Latest);
-            return Ok(Some(if is_latest { required } else { self.store.revision().await? }));
+        // An empty namespace has nothing to convert, so its list need not wait for the converted cache.
+        let has_objects = storage_cache.may_contain_prefix(&keys::prefix(kind, &subject.namespace));
+        if has_objects && self.versioned_cache(kind)?.wait_for(required).await.is_ok() {
+            return Ok(None);
         }
-        Ok(None)
+
+        let latest = match options.version {
+            ResourceVersionMatch::Latest => required,
+            _ => self.store.revision().await?,
+        };
+        Ok(Some(latest))
     }
 
     /// Decodes key-values from the store into list entries. An undecodable object yields `None`, so that it
@@ -87,19 +102,22 @@ impl Registry {
         mut kvs: Vec<KeyValue>,
     ) -> Result<Vec<Option<Arc<CacheEntry>>>> {
         if kind.converter().is_some() {
-            let objects = kvs.iter().map(|kv| object::decode(&kv.value, kv.mod_revision));
             let objects =
-                convert::convert_stored(kind, objects.collect::<Result<_>>()?, &*self.reader).await?;
-            for (kv, object) in kvs.iter_mut().zip(&objects) {
+                kvs.iter().map(|kv| object::decode(&kv.value, kv.mod_revision)).collect::<Result<_>>()?;
+            let converted = convert::convert_stored(kind, objects, &*self.reader).await?;
+            for (kv, object) in kvs.iter_mut().zip(&converted) {
                 kv.value = object::encode(object)?;
             }
         }
+
         // Most objects of a page are unchanged since its revision, so reuse the cache's entries.
-        let cache = self.cache(kind).ok().filter(|cache| std::ptr::eq(&**cache.kind(), kind));
-        let entry = |kv: KeyValue| match &cache {
-            Some(cache) => cache.intern_entry(kv),
-            None => CacheEntry::new(kind, kv.key, kv.value, kv.mod_revision).ok().map(Arc::new),
-        };
-        Ok(kvs.into_iter().map(entry).collect())
+        if let Ok(cache) = self.cache(kind)
+            && std::ptr::eq(&**cache.kind(), kind)
+        {
+            return Ok(kvs.into_iter().map(|kv| cache.intern_entry(kv)).collect());
+        }
+
+        let entries = kvs.into_iter().map(|kv| CacheEntry::new(kind, kv.key, kv.value, kv.mod_revision));
+        Ok(entries.map(|entry| entry.ok().map(Arc::new)).collect())
     }
 }

@@ -35,9 +35,13 @@ impl ServiceIpOrPort {
 
     /// Parses the ClusterIP or NodePort in the name of its stored allocation record.
     pub(super) fn from_record_name(name: &str) -> Option<Self> {
-        name.parse().map(Self::Address).or_else(|_| name.parse().map(Self::Port)).ok()
+        if let Ok(address) = name.parse() {
+            return Some(Self::Address(address));
+        }
+        name.parse().ok().map(Self::Port)
     }
 
+    /// Returns the name of the allocation record: the IP or port as text.
     pub(super) fn name(self) -> String {
         match self {
             Self::Address(address) => address.to_string(),

@@ -26,15 +26,8 @@ impl Registry {
     }
 
     /// Releases a NodePort unless the stored Service still uses it.
-    pub(super) async fn release_bitmap_port(
-        &self,
-        port: i64,
-        [namespace, name]: OwningService<'_>,
-    ) -> Result<()> {
-        let service = self.lookup("", "services", namespace, name).await?;
-        if service.is_none_or(|service| {
-            !ServiceIpOrPort::all_in_service(&service).contains(&ServiceIpOrPort::Port(port))
-        }) {
+    pub(super) async fn release_bitmap_port(&self, port: i64, owner: OwningService<'_>) -> Result<()> {
+        if !self.is_used_by(owner, ServiceIpOrPort::Port(port)).await? {
             NodePortBitmap::set(&*self.store, &self.pool.ports, port, false).await?;
         }
         Ok(())

@@ -11,6 +11,9 @@ use kube_api_http::config::Config;
 use super::allocation::{ServiceIpOrPort, family};
 use crate::catalog::view::MaterializedView;
 
+/// Addresses are allocated dynamically from the first 2^32 of a CIDR at most.
+const MAX_HOST_BITS: u8 = 32;
+
 /// The ClusterIPs and NodePorts available for allocation.
 #[derive(Debug)]
 pub(crate) struct ServiceIpPortRanges {
@@ -21,21 +24,27 @@ pub(crate) struct ServiceIpPortRanges {
     pub(crate) has_bitmap: bool,
     /// The CIDRs from `ServiceCIDR` objects.
     pub(super) ranges: OnceLock<MaterializedView<Vec<IpNet>>>,
-    /// Search cursors for IPs and for ports. Each search resumes at the cursor, so that a released value is
-    /// not reused at once and concurrent searches start at different values.
-    cursors: [AtomicU64; 2],
+    /// The position at which the next search for an IP starts. It advances with each candidate, so that a
+    /// released value is not reused at once and concurrent searches start at different values.
+    address_cursor: AtomicU64,
+    /// The position at which the next search for a port starts.
+    port_cursor: AtomicU64,
 }
 
 impl ServiceIpPortRanges {
     pub(crate) fn new(config: &Config) -> Self {
-        let cidrs = std::iter::once(config.service_cidr).chain(config.secondary_service_cidr);
-        let cidrs = cidrs.map(|range| range.trunc()).collect();
+        let mut cidrs = vec![config.service_cidr.trunc()];
+        if let Some(secondary) = config.secondary_service_cidr {
+            cidrs.push(secondary.trunc());
+        }
+
         Self {
             cidrs,
             ports: config.node_ports.clone(),
             has_bitmap: false,
             ranges: OnceLock::new(),
-            cursors: Default::default(),
+            address_cursor: AtomicU64::new(0),
+            port_cursor: AtomicU64::new(0),
         }
     }
 
@@ -44,68 +53,88 @@ impl ServiceIpPortRanges {
         self.cidrs.first().map(|range| address_at(*range, 1))
     }
 
+    /// Returns the cluster's IP families, primary first.
     pub(super) fn families(&self) -> Vec<&'static str> {
         self.cidrs.iter().map(|range| family(range.addr())).collect()
     }
 
     /// Returns all service CIDRs, the configured ones first.
     fn all_ranges(&self) -> Vec<IpNet> {
-        let more = self.ranges.get().map(MaterializedView::get).unwrap_or_default();
-        self.cidrs.iter().chain(more.iter().filter(|range| !self.cidrs.contains(range))).copied().collect()
+        let from_objects = self.ranges.get().map_or_default(MaterializedView::get);
+        let additional = from_objects.iter().filter(|range| !self.cidrs.contains(range));
+        self.cidrs.iter().chain(additional).copied().collect()
     }
 
-    /// Returns an error message if the IP or port is outside the allocatable ranges.
+    /// Returns the validation message for an IP or port outside the allocatable ranges.
     pub(super) fn out_of_range_reason(&self, allocation: ServiceIpOrPort) -> Option<String> {
-        let low = self.ports.start();
-        let high = self.ports.end();
         match allocation {
-            ServiceIpOrPort::Address(address)
-                if self.all_ranges().iter().any(|range| is_allocatable(range, address)) =>
-            {
-                None
-            }
-            ServiceIpOrPort::Address(_) => {
+            ServiceIpOrPort::Address(address) => {
+                if self.all_ranges().iter().any(|range| is_allocatable(range, address)) {
+                    return None;
+                }
                 Some("the provided network does not match the current range".to_owned())
             }
-            ServiceIpOrPort::Port(port)
-                if port.try_into().is_ok_and(|port: u16| self.ports.contains(&port)) =>
-            {
-                None
+            ServiceIpOrPort::Port(port) => {
+                if u16::try_from(port).is_ok_and(|port| self.ports.contains(&port)) {
+                    return None;
+                }
+                let low = self.ports.start();
+                let high = self.ports.end();
+                Some(format!(
+                    "provided port is not in the valid range. The range of valid ports is {low}-{high}"
+                ))
             }
-            ServiceIpOrPort::Port(_) => Some(format!(
-                "provided port is not in the valid range. The range of valid ports is {low}-{high}"
-            )),
         }
     }
 
     /// Iterates over all allocatable IPs of a family, one CIDR after another.
     pub(super) fn addresses(&self, ip_family: String) -> impl Iterator<Item = ServiceIpOrPort> + Send {
         let ranges = self.all_ranges().into_iter().filter(move |range| family(range.addr()) == ip_family);
-        ranges.flat_map(|range| {
-            let size = 1_u64 << (range.max_prefix_len() - range.prefix_len()).min(32);
-            let offsets = allocation_order(size, (size / 16).clamp(16, 256), &self.cursors[0]);
-            let all = offsets.map(move |offset| address_at(range, offset));
-            all.filter(move |address| is_allocatable(&range, *address)).map(ServiceIpOrPort::Address)
-        })
+        ranges.flat_map(|range| self.addresses_in(range))
+    }
+
+    fn addresses_in(&self, range: IpNet) -> impl Iterator<Item = ServiceIpOrPort> + Send {
+        let host_bits = (range.max_prefix_len() - range.prefix_len()).min(MAX_HOST_BITS);
+        let size = 1_u64 << host_bits;
+
+        allocation_order(size, static_address_band(size), &self.address_cursor)
+            .map(move |offset| address_at(range, offset))
+            .filter(move |address| is_allocatable(&range, *address))
+            .map(ServiceIpOrPort::Address)
     }
 
     /// Iterates over all NodePorts in allocation order.
     pub(super) fn ports(&self) -> impl Iterator<Item = ServiceIpOrPort> + Send {
         let size = self.ports.len() as u64;
-        let offsets = allocation_order(size, (size / 32).clamp(16, 128), &self.cursors[1]);
-        offsets
+        allocation_order(size, static_port_band(size), &self.port_cursor)
             .filter_map(|offset| self.ports.clone().nth(offset.try_into().ok()?))
             .map(|port| ServiceIpOrPort::Port(port.into()))
     }
 }
 
-/// Yields each offset below `size` once. The first `lower` offsets come last, because that band is reserved
+/// Returns how many IPs at the start of a CIDR are reserved for static allocation, by upstream's formula.
+fn static_address_band(size: u64) -> u64 {
+    (size / 16).clamp(16, 256)
+}
+
+/// Returns how many of the first NodePorts are reserved for static allocation, by upstream's formula.
+fn static_port_band(size: u64) -> u64 {
+    (size / 32).clamp(16, 128)
+}
+
+/// Yields each offset below `size` once. The first `static_band` offsets come last, because they are reserved
 /// for static allocation.
-fn allocation_order(size: u64, lower: u64, cursor: &AtomicU64) -> impl Iterator<Item = u64> + Send {
-    let lower = lower.min(size / 2);
+fn allocation_order(size: u64, static_band: u64, cursor: &AtomicU64) -> impl Iterator<Item = u64> + Send {
+    let static_band = static_band.min(size / 2);
+    let dynamic_band = size - static_band;
+
     let start = cursor.load(Ordering::Relaxed);
-    let upper = (0..size - lower).map(move |step| lower + start.wrapping_add(step) % (size - lower));
-    upper.inspect(|_| _ = cursor.fetch_add(1, Ordering::Relaxed)).chain(0..lower)
+    let dynamic_offsets = (0..dynamic_band).map(move |step| {
+        // The iterator is lazy, so the cursor passes only the candidates that the caller has taken.
+        cursor.fetch_add(1, Ordering::Relaxed);
+        static_band + start.wrapping_add(step) % dynamic_band
+    });
+    dynamic_offsets.chain(0..static_band)
 }
 
 /// Whether an IP is allocatable in a CIDR. The network address and the IPv4 broadcast address are not.

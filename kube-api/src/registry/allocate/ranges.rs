@@ -1,8 +1,7 @@
 //! Reads the ClusterIP ranges from `ServiceCIDR` objects.
 
 use ipnet::IpNet;
-use kube_api_schema::object::is_deleting;
-use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_schema::object::{is_deleting, list};
 use serde_json::Value;
 
 use crate::catalog::view::{StaticGroupResource, WatchedObjects};
@@ -15,15 +14,19 @@ pub(super) const RANGE_KINDS: &[StaticGroupResource] = &[SERVICE_CIDRS];
 /// Returns the CIDRs of ready `ServiceCIDR`s. An object without a `Ready` condition counts as ready, so that
 /// it works without a controller.
 pub(super) fn usable_ranges(objects: &WatchedObjects) -> Vec<IpNet> {
-    let ready = objects.list(SERVICE_CIDRS.0, SERVICE_CIDRS.1).filter(|range| is_ready(range));
-    let texts = ready.filter_map(|range| range.at("/spec/cidrs")?.as_array()).flatten();
-    texts.filter_map(|text| text.as_str()?.parse().ok()).collect()
+    let (group, plural) = SERVICE_CIDRS;
+    objects
+        .list(group, plural)
+        .filter(|service_cidr| is_ready(service_cidr))
+        .flat_map(|service_cidr| list(service_cidr, "/spec/cidrs"))
+        .filter_map(|cidr| cidr.as_str()?.parse().ok())
+        .collect()
 }
 
-fn is_ready(range: &Value) -> bool {
-    let conditions = range.at("/status/conditions").and_then(Value::as_array).into_iter().flatten();
-    let mut ready = conditions.filter(|condition| condition["type"] == "Ready");
-    !is_deleting(range) && ready.next().is_none_or(|condition| condition["status"] == "True")
+fn is_ready(service_cidr: &Value) -> bool {
+    let conditions = list(service_cidr, "/status/conditions");
+    let ready = conditions.iter().find(|condition| condition["type"] == "Ready");
+    !is_deleting(service_cidr) && ready.is_none_or(|condition| condition["status"] == "True")
 }
 
 #[cfg(test)]

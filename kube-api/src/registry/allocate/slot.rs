@@ -7,6 +7,7 @@ use kube_api_schema::object::{list, text};
 use serde_json::{Value, json};
 
 use super::allocation::ServiceIpOrPort;
+use crate::registry::{ExpectedBodyKind, ResourceRequestContext};
 
 /// A field of a Service spec that holds a ClusterIP or NodePort.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,51 +21,65 @@ pub(super) enum ServiceIpOrPortField {
 }
 
 /// Returns the fields that need a ClusterIP or NodePort, in a spec whose IP families are filled in.
-/// Explicitly requested ports come first, so that they are not allocated dynamically to another field.
 pub(super) fn allocation_slots(spec: &Value) -> Vec<ServiceIpOrPortField> {
-    let has_address = service_needs::needs_cluster_ip(spec) && text(spec, "/clusterIP") != "None";
-    let addresses =
-        (0..list(spec, "/ipFamilies").len()).filter(|_| has_address).map(ServiceIpOrPortField::Address);
-    let ports = (0..list(spec, "/ports").len())
-        .filter(|_| service_needs::needs_node_ports(spec))
-        .map(ServiceIpOrPortField::Port);
-    let ports =
-        ports.filter(|slot| service_needs::allocates_node_ports(spec) || slot.requested(spec).is_some());
-    let mut ports: Vec<ServiceIpOrPortField> = ports
-        .chain(service_needs::needs_health_check_node_port(spec).then_some(ServiceIpOrPortField::HealthCheck))
-        .collect();
-    ports.sort_by_key(|slot| slot.requested(spec).is_none());
-    addresses.chain(ports).collect()
+    let mut slots = Vec::new();
+    if service_needs::needs_cluster_ip(spec) && text(spec, "/clusterIP") != "None" {
+        let family_count = list(spec, "/ipFamilies").len();
+        slots.extend((0..family_count).map(ServiceIpOrPortField::Address));
+    }
+
+    let first_port = slots.len();
+    if service_needs::needs_node_ports(spec) {
+        for index in 0..list(spec, "/ports").len() {
+            // A LoadBalancer that opts out of NodePorts still gets those that it names.
+            let slot = ServiceIpOrPortField::Port(index);
+            if service_needs::allocates_node_ports(spec) || slot.requested(spec).is_some() {
+                slots.push(slot);
+            }
+        }
+    }
+    if service_needs::needs_health_check_node_port(spec) {
+        slots.push(ServiceIpOrPortField::HealthCheck);
+    }
+
+    // Explicitly requested ports come first, so that they are not allocated dynamically to another field.
+    slots[first_port..].sort_by_key(|slot| slot.requested(spec).is_none());
+    slots
 }
 
 impl ServiceIpOrPortField {
     /// Returns the ClusterIP or NodePort that the Service spec requests in this field.
     pub(super) fn requested(self, spec: &Value) -> Option<ServiceIpOrPort> {
-        ServiceIpOrPort::from_field(match self {
-            Self::Address(at) => &spec["clusterIPs"][at],
-            Self::Port(at) => &spec["ports"][at]["nodePort"],
+        let field = match self {
+            Self::Address(index) => &spec["clusterIPs"][index],
+            Self::Port(index) => &spec["ports"][index]["nodePort"],
             Self::HealthCheck => &spec["healthCheckNodePort"],
-        })
+        };
+        ServiceIpOrPort::from_field(field)
     }
 
     /// Returns the NodePort of a Service port with the same port number and another protocol.
     pub(super) fn same_port_allocation(self, spec: &Value) -> Option<ServiceIpOrPort> {
-        let Self::Port(at) = self else { return None };
-        let same_port = list(spec, "/ports").iter().filter(|port| port["port"] == spec["ports"][at]["port"]);
-        same_port.map(|port| &port["nodePort"]).find_map(ServiceIpOrPort::from_field)
+        let Self::Port(index) = self else { return None };
+        let number = &spec["ports"][index]["port"];
+        list(spec, "/ports")
+            .iter()
+            .filter(|port| port["port"] == *number)
+            .find_map(|port| ServiceIpOrPort::from_field(&port["nodePort"]))
     }
 
     /// Writes an allocated ClusterIP or NodePort into this field of the Service spec.
     pub(super) fn assign(self, spec: &mut Value, allocation: ServiceIpOrPort) {
         match self {
-            Self::Address(at) => {
+            Self::Address(index) => {
                 let mut addresses = list(spec, "/clusterIPs").to_vec();
-                addresses.resize(addresses.len().max(at + 1), Value::Null);
-                addresses[at] = allocation.to_value();
+                addresses.resize(addresses.len().max(index + 1), Value::Null);
+                addresses[index] = allocation.to_value();
+
                 spec["clusterIP"] = addresses[0].clone();
                 spec["clusterIPs"] = addresses.into();
             }
-            Self::Port(at) => spec["ports"][at]["nodePort"] = allocation.to_value(),
+            Self::Port(index) => spec["ports"][index]["nodePort"] = allocation.to_value(),
             Self::HealthCheck => spec["healthCheckNodePort"] = allocation.to_value(),
         }
     }
@@ -72,32 +87,35 @@ impl ServiceIpOrPortField {
     /// Builds the error for a requested ClusterIP or NodePort that cannot be allocated.
     pub(super) fn unavailable_error(
         self,
+        subject: &ResourceRequestContext,
         spec: &Value,
         allocation: ServiceIpOrPort,
         reason: &str,
-    ) -> Result<FieldError, Error> {
+    ) -> Error {
         let name = allocation.name();
-        match self {
+        let error = match self {
             Self::Address(_) => {
                 let detail = format!("failed to allocate IP {name}: {reason}");
-                Ok(FieldError::invalid("spec.clusterIPs", json!(spec["clusterIPs"]), detail))
+                FieldError::invalid("spec.clusterIPs", json!(spec["clusterIPs"]), detail)
             }
-            Self::Port(at) => {
-                Ok(FieldError::invalid(format!("spec.ports[{at}].nodePort"), allocation.to_value(), reason))
+            Self::Port(index) => {
+                FieldError::invalid(format!("spec.ports[{index}].nodePort"), allocation.to_value(), reason)
             }
-            Self::HealthCheck => Err(Error::internal(format!(
-                "failed to allocate requested HealthCheck NodePort {name}: {reason}"
-            ))),
-        }
+            Self::HealthCheck => {
+                let message = format!("failed to allocate requested HealthCheck NodePort {name}: {reason}");
+                return Error::internal(message);
+            }
+        };
+        ExpectedBodyKind::for_kind(&subject.kind).invalid_error(&subject.name, vec![error])
     }
 
     /// Builds the error for an exhausted ClusterIP or NodePort range.
     pub(super) fn range_full_error(self) -> Error {
-        let what = match self {
+        let field = match self {
             Self::Address(_) => "serviceIP",
             Self::Port(_) => "nodePort",
             Self::HealthCheck => "HealthCheck NodePort 0",
         };
-        Error::internal(format!("failed to allocate a {what}: range is full"))
+        Error::internal(format!("failed to allocate a {field}: range is full"))
     }
 }

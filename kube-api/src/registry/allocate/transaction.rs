@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::mem::DropGuard;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 
 use bytes::Bytes;
 use kube_api_http::user::User;
 use kube_api_schema::error::Result;
+use kube_api_storage::cache::WatchCache;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
@@ -28,7 +29,8 @@ pub(crate) struct AllocationTxn<'c> {
 }
 
 impl Registry {
-    /// Allocates the ClusterIPs and NodePorts that a Service needs and does not hold yet.
+    /// Allocates the ClusterIPs and NodePorts that a Service needs and does not hold yet. For any other kind,
+    /// the transaction is empty.
     pub(crate) async fn allocate<'c>(
         &'c self,
         subject: &'c ResourceRequestContext,
@@ -38,11 +40,13 @@ impl Registry {
     ) -> Result<AllocationTxn<'c>> {
         let mut txn =
             AllocationTxn { registry: self, subject, dry_run, allocated: BTreeSet::new(), used_ports: None };
-        if subject.kind.rules.lifecycle().allocates_ips_and_ports
-            && subject.subresource.is_empty()
-            && let Some(spec) = object.get_mut("spec").filter(|spec| spec.is_object())
-            && let Err(error) = Box::pin(txn.allocate_unless_cancelled(spec, old)).await
-        {
+        if !subject.kind.rules.lifecycle().allocates_ips_and_ports || !subject.subresource.is_empty() {
+            return Ok(txn);
+        }
+        let Some(spec) = object.get_mut("spec").filter(|spec| spec.is_object()) else { return Ok(txn) };
+
+        let result = Box::pin(txn.allocate_unless_cancelled(spec, old)).await;
+        if let Err(error) = result {
             txn.rollback().await;
             return Err(error);
         }
@@ -51,13 +55,13 @@ impl Registry {
 
     /// Releases the ClusterIPs and NodePorts that `old` holds and `new` does not. `new` is `None` after a deletion.
     pub(crate) async fn release(&self, subject: &ResourceRequestContext, old: &Value, new: Option<&Value>) {
-        if subject.kind.rules.lifecycle().allocates_ips_and_ports {
-            let allocated = &ServiceIpOrPort::all_in_service(old)
-                - &new.map(ServiceIpOrPort::all_in_service).unwrap_or_default();
-            AllocationTxn { registry: self, subject, dry_run: false, allocated, used_ports: None }
-                .rollback()
-                .await;
+        if !subject.kind.rules.lifecycle().allocates_ips_and_ports {
+            return;
         }
+
+        let allocated = unused_allocations(old, new);
+        let txn = AllocationTxn { registry: self, subject, dry_run: false, allocated, used_ports: None };
+        txn.rollback().await;
     }
 }
 
@@ -82,59 +86,69 @@ impl AllocationTxn<'_> {
     /// Releases the allocations that the stored Service does not use. A failed release is repaired when the
     /// value is next requested, or at startup.
     async fn rollback(&self) {
-        self.rollback_if_cancelled(std::pin::pin!(self.release_all())).await;
+        self.rollback_if_cancelled(pin!(self.release_all())).await;
+    }
+
+    /// Releases all allocations in a new task, because a destructor cannot wait for the store.
+    fn rollback_in_background(&self) {
+        if self.allocated.is_empty() {
+            return;
+        }
+
+        // If the server or its runtime is gone, the repair at the next startup releases them.
+        let Some(registry) = self.registry.this.upgrade() else { return };
+        let Ok(runtime) = Handle::try_current() else { return };
+
+        let subject = self.subject.clone();
+        let dry_run = self.dry_run;
+        let allocated = self.allocated.clone();
+        runtime.spawn(async move {
+            let txn = AllocationTxn {
+                registry: &registry,
+                subject: &subject,
+                dry_run,
+                allocated,
+                used_ports: None,
+            };
+            txn.release_all().await;
+        });
     }
 
     async fn release_all(&self) {
-        for share in self.allocated.iter().filter(|_| !self.dry_run) {
-            if let Err(error) = Box::pin(self.release_one(*share)).await {
-                tracing::warn!(share = share.name(), %error, "failed to release cluster IP or node port");
+        // A dry run has created no records.
+        if self.dry_run {
+            return;
+        }
+
+        for allocation in &self.allocated {
+            if let Err(error) = Box::pin(self.release_one(*allocation)).await {
+                tracing::warn!(
+                    allocation = allocation.name(),
+                    %error,
+                    "failed to release a cluster IP or node port, so it stays allocated until it is repaired"
+                );
             }
         }
     }
 
-    fn rollback_in_background(&self) {
-        if !self.allocated.is_empty()
-            && let Some(registry) = self.registry.this.upgrade()
-            && let Ok(runtime) = Handle::try_current()
-        {
-            let subject = self.subject.clone();
-            let dry_run = self.dry_run;
-            let allocated = self.allocated.clone();
-            runtime.spawn(async move {
-                AllocationTxn {
-                    registry: &registry,
-                    subject: &subject,
-                    dry_run,
-                    allocated,
-                    used_ports: None,
-                }
-                .release_all()
-                .await;
-            });
-        }
-    }
-
-    async fn release_one(&self, share: ServiceIpOrPort) -> Result<()> {
-        if let Some(port) = self.registry.bitmap_port(share) {
+    async fn release_one(&self, allocation: ServiceIpOrPort) -> Result<()> {
+        if let Some(port) = self.registry.bitmap_port(allocation) {
             return self.registry.release_bitmap_port(port, self.owner()).await;
         }
-        match self
-            .registry
-            .get_allocation_record(share)
-            .await?
-            .filter(|record| record.owner() == self.owner())
-        {
-            Some(record) => self.registry.delete_unused_record(&record).await.map(drop),
-            None => Ok(()),
+
+        let Some(record) = self.registry.get_allocation_record(allocation).await? else { return Ok(()) };
+        if record.owner() == self.owner() {
+            self.registry.delete_unused_record(&record).await?;
         }
+        Ok(())
     }
 
     fn owner(&self) -> OwningService<'_> {
-        [&self.subject.namespace, &self.subject.name]
+        OwningService { namespace: &self.subject.namespace, name: &self.subject.name }
     }
 
-    /// A Service with thousands of ports may outlast its request, and would then leak those that it has taken.
+    /// Allocates all that a Service needs, and rolls back if the request is cancelled meanwhile. A Service with
+    /// thousands of ports may outlast its request, and would then leak those that it has taken.
     async fn allocate_unless_cancelled(&mut self, spec: &mut Value, old: Option<&Value>) -> Result<()> {
         let mut txn = DropGuard::new(self, |txn| txn.rollback_in_background());
         let result = txn.allocate_all(spec, old).await;
@@ -143,113 +157,181 @@ impl AllocationTxn<'_> {
     }
 
     async fn allocate_all(&mut self, spec: &mut Value, old: Option<&Value>) -> Result<()> {
+        // The IP families come first, because they determine how many ClusterIPs the Service needs.
         let subject = self.subject;
-        let invalid =
-            |errors| ExpectedBodyKind::for_kind(&subject.kind).fail_if_invalid(&subject.name, errors);
-        families::init_ip_families(spec, old.map(|old| &old["spec"]), &self.registry.pool.families())
-            .or_else(invalid)?;
-        let existing = old.map(ServiceIpOrPort::all_in_service).unwrap_or_default();
+        let old_spec = old.map(|old| &old["spec"]);
+        families::init_ip_families(spec, old_spec, &self.registry.pool.families()).map_err(|errors| {
+            ExpectedBodyKind::for_kind(&subject.kind).invalid_error(&subject.name, errors)
+        })?;
+
+        let existing = old.map_or_default(ServiceIpOrPort::all_in_service);
         for slot in allocation_slots(spec) {
-            // Service ports with the same port number and different protocols share one NodePort.
-            let share = match slot
-                .requested(spec)
-                .or_else(|| slot.same_port_allocation(spec).filter(|_| old.is_none()))
-            {
-                Some(share) if existing.contains(&share) => share,
-                Some(share)
-                    if self.allocated.contains(&share) && slot != ServiceIpOrPortField::HealthCheck =>
-                {
-                    share
-                }
-                Some(share) => match self.allocate_requested(share).await? {
-                    Some(reason) => return invalid(vec![slot.unavailable_error(spec, share, &reason)?]),
-                    None => share,
-                },
-                None => self.allocate_next(slot, spec).await?.ok_or_else(|| slot.range_full_error())?,
+            let mut requested = slot.requested(spec);
+            if requested.is_none() && old.is_none() {
+                // A new Service's ports with the same number and different protocols share one NodePort.
+                requested = slot.same_port_allocation(spec);
+            }
+
+            let Some(requested) = requested else {
+                let next = self.allocate_next(slot, spec).await?.ok_or_else(|| slot.range_full_error())?;
+                slot.assign(spec, next);
+                continue;
             };
-            slot.assign(spec, share);
+
+            // Ports may share a NodePort with each other, but not with the health check.
+            let is_shared = slot != ServiceIpOrPortField::HealthCheck && self.allocated.contains(&requested);
+            if !is_shared
+                && !existing.contains(&requested)
+                && let Some(reason) = self.allocate_requested(requested).await?
+            {
+                return Err(slot.unavailable_error(subject, spec, requested, &reason));
+            }
+            slot.assign(spec, requested);
         }
         Ok(())
     }
 
-    /// Allocates a ClusterIP or NodePort. Returns `false` if it is already in use.
-    async fn try_allocate(&mut self, share: ServiceIpOrPort) -> Result<bool> {
-        let is_free = match (self.registry.bitmap_port(share), self.dry_run) {
-            (Some(port), true) => self.registry.read_node_port_bitmap().await?.is_free(port),
-            (None, true) => self.registry.get_allocation_record(share).await?.is_none(),
-            (_, false) => self.registry.create_allocation_record(share, self.owner()).await?,
-        };
-        Ok(is_free && self.allocated.insert(share))
-    }
-
-    /// Allocates an explicitly requested ClusterIP or NodePort. Returns the reason if it is unavailable.
-    async fn allocate_requested(&mut self, share: ServiceIpOrPort) -> Result<Option<String>> {
-        if let Some(reason) = self.registry.pool.out_of_range_reason(share) {
+    /// Allocates an explicitly requested ClusterIP or NodePort. Returns the validation message if it is
+    /// unavailable.
+    async fn allocate_requested(&mut self, allocation: ServiceIpOrPort) -> Result<Option<String>> {
+        if let Some(reason) = self.registry.pool.out_of_range_reason(allocation) {
             return Ok(Some(reason));
         }
-        let is_allocated =
-            self.try_allocate(share).await? || (!self.dry_run && self.reclaim_leaked(share).await?);
-        let what = if matches!(share, ServiceIpOrPort::Address(_)) { "IP" } else { "port" };
-        Ok((!is_allocated).then(|| format!("provided {what} is already allocated")))
+        if self.try_allocate(allocation).await? {
+            return Ok(None);
+        }
+
+        // Reclaiming deletes a record, which a dry run must not do.
+        if !self.dry_run && self.reclaim_leaked(allocation).await? {
+            return Ok(None);
+        }
+
+        let reason = match allocation {
+            ServiceIpOrPort::Address(_) => "provided IP is already allocated",
+            ServiceIpOrPort::Port(_) => "provided port is already allocated",
+        };
+        Ok(Some(reason.to_owned()))
     }
 
-    /// Reclaims a ClusterIP or NodePort that an interrupted write leaked.
-    async fn reclaim_leaked(&mut self, share: ServiceIpOrPort) -> Result<bool> {
-        let Some(record) = self.registry.get_allocation_record(share).await? else {
-            return self.try_allocate(share).await;
+    /// Reclaims a ClusterIP or NodePort that an interrupted write leaked. Returns whether the Service may use it.
+    async fn reclaim_leaked(&mut self, allocation: ServiceIpOrPort) -> Result<bool> {
+        let Some(record) = self.registry.get_allocation_record(allocation).await? else {
+            return self.try_allocate(allocation).await;
         };
+
         // API servers that start concurrently create the same Service, so they may reuse its existing allocation.
         if record.owner() == self.owner() && self.subject.user == User::server() {
             return Ok(true);
         }
-        let is_leaked = record.owner() != ["", ""] && self.registry.is_past_grace_period(&record);
-        Ok(is_leaked
-            && self.registry.delete_unused_record(&record).await?
-            && self.try_allocate(share).await?)
+
+        if record.owner() == OwningService::SEVERAL || !self.registry.is_past_grace_period(&record) {
+            return Ok(false);
+        }
+        let is_deleted = self.registry.delete_unused_record(&record).await?;
+        if !is_deleted {
+            return Ok(false);
+        }
+
+        tracing::debug!(allocation = allocation.name(), "released a leaked cluster IP or node port");
+        self.try_allocate(allocation).await
     }
 
+    /// Allocates any free value for a field. Returns `None` if the range is full.
     async fn allocate_next(
         &mut self,
         slot: ServiceIpOrPortField,
         spec: &Value,
     ) -> Result<Option<ServiceIpOrPort>> {
-        let registry = self.registry;
-        let ServiceIpOrPortField::Address(at) = slot else {
-            if registry.pool.has_bitmap {
-                let bitmap = registry.read_node_port_bitmap().await?;
-                let is_free = |share: &ServiceIpOrPort| matches!(share, ServiceIpOrPort::Port(port) if bitmap.is_free(*port));
-                return self.allocate_first_free(registry.pool.ports().filter(is_free)).await;
+        match slot {
+            ServiceIpOrPortField::Address(index) => {
+                let family = spec["ipFamilies"][index].as_str().unwrap_or_default();
+                self.allocate_next_address(family).await
             }
-            let used = match self.used_ports.take() {
-                Some(used) => used,
-                None => registry.port_keys().await?,
-            };
-            let free = registry.pool.ports().filter(|port| !used.contains(&record_key(*port)));
-            let found = self.allocate_first_free(free).await;
-            self.used_ports = Some(used);
-            return found;
-        };
-        let cache = registry.watch_source(("networking.k8s.io", "ipaddresses")).map(|(cache, _)| cache);
-        let is_free = |share: &ServiceIpOrPort| {
-            cache.as_ref().is_none_or(|cache| cache.object_len(&record_key(*share)) == 0)
-        };
-        let family = spec["ipFamilies"][at].as_str().unwrap_or_default();
-        let found = self.allocate_first_free(registry.pool.addresses(family.into()).filter(is_free)).await?;
-        let (None, Some(cache)) = (found, &cache) else { return Ok(found) };
+            ServiceIpOrPortField::Port(_) | ServiceIpOrPortField::HealthCheck => {
+                self.allocate_next_port().await
+            }
+        }
+    }
+
+    async fn allocate_next_address(&mut self, family: &str) -> Result<Option<ServiceIpOrPort>> {
+        let cache = self.registry.watch_source(("networking.k8s.io", "ipaddresses")).map(|(cache, _)| cache);
+        if let Some(address) = self.allocate_uncached_address(family, cache.as_ref()).await? {
+            return Ok(Some(address));
+        }
+
         // The cache may not yet reflect the release of the last free address.
+        let Some(cache) = &cache else { return Ok(None) };
         cache.wait_fresh().await?;
-        self.allocate_first_free(registry.pool.addresses(family.into()).filter(is_free)).await
+        self.allocate_uncached_address(family, Some(cache)).await
+    }
+
+    /// Allocates an address without a record in the watch cache, which saves a failed write for each one in use.
+    async fn allocate_uncached_address(
+        &mut self,
+        family: &str,
+        cache: Option<&WatchCache>,
+    ) -> Result<Option<ServiceIpOrPort>> {
+        let registry = self.registry;
+        let addresses = registry.pool.addresses(family.into());
+        let candidates = addresses
+            .filter(|address| cache.is_none_or(|cache| cache.object_len(&record_key(*address)) == 0));
+        self.allocate_first_free(candidates).await
+    }
+
+    async fn allocate_next_port(&mut self) -> Result<Option<ServiceIpOrPort>> {
+        let registry = self.registry;
+        if registry.pool.has_bitmap {
+            let bitmap = registry.read_node_port_bitmap().await?;
+            let candidates = registry.pool.ports().filter(|candidate| match candidate {
+                ServiceIpOrPort::Port(port) => bitmap.is_free(*port),
+                ServiceIpOrPort::Address(_) => false,
+            });
+            return self.allocate_first_free(candidates).await;
+        }
+
+        let used_ports = match self.used_ports.take() {
+            Some(used_ports) => used_ports,
+            None => registry.port_keys().await?,
+        };
+        let candidates = registry.pool.ports().filter(|port| !used_ports.contains(&record_key(*port)));
+        let result = self.allocate_first_free(candidates).await;
+        self.used_ports = Some(used_ports);
+        result
     }
 
     async fn allocate_first_free(
         &mut self,
         candidates: impl Iterator<Item = ServiceIpOrPort> + Send,
     ) -> Result<Option<ServiceIpOrPort>> {
-        for share in candidates {
-            if self.try_allocate(share).await? {
-                return Ok(Some(share));
+        for candidate in candidates {
+            if self.try_allocate(candidate).await? {
+                return Ok(Some(candidate));
             }
         }
         Ok(None)
     }
+
+    /// Allocates a ClusterIP or NodePort. Returns `false` if it is already in use.
+    async fn try_allocate(&mut self, allocation: ServiceIpOrPort) -> Result<bool> {
+        let is_free = if !self.dry_run {
+            self.registry.create_allocation_record(allocation, self.owner()).await?
+        } else if let Some(port) = self.registry.bitmap_port(allocation) {
+            self.registry.read_node_port_bitmap().await?.is_free(port)
+        } else {
+            self.registry.get_allocation_record(allocation).await?.is_none()
+        };
+        if !is_free {
+            return Ok(false);
+        }
+
+        // A dry run leaves no records, so only this set keeps it from taking a value twice.
+        Ok(self.allocated.insert(allocation))
+    }
+}
+
+/// Returns the ClusterIPs and NodePorts that the Service `old` holds and `new` does not.
+fn unused_allocations(old: &Value, new: Option<&Value>) -> BTreeSet<ServiceIpOrPort> {
+    let before = ServiceIpOrPort::all_in_service(old);
+    let after = new.map_or_default(ServiceIpOrPort::all_in_service);
+    before.difference(&after).copied().collect()
 }

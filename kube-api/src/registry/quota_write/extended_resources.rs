@@ -19,24 +19,39 @@ impl Registry {
         namespace: &str,
         change: &QuotaObjectChange<'_>,
     ) -> Result<Amounts> {
-        let is_new_claim = change.kind == (GROUP, "resourceclaims") && change.old.is_none();
-        let Some(claim) = change.new.filter(|_| is_new_claim) else { return Ok(Amounts::new()) };
+        if change.kind != (GROUP, "resourceclaims") || change.old.is_some() {
+            return Ok(Amounts::new());
+        }
+        let Some(claim) = change.new else { return Ok(Amounts::new()) };
+
         let classes = self.list_from_store(GROUP, "deviceclasses", "").await?;
         let classes = ExtendedResourceClasses::new(classes.iter().map(|class| &**class));
         let Some(owner) = pod_of_extended_claim(claim) else { return Ok(classes.usage([claim], |_| None)) };
+
         // The pod's own usage is deducted only once, so its other claims matter.
         let pod = self.lookup("", "pods", namespace, text(owner, "/name")).await?;
         let claims = self.list_from_store(GROUP, "resourceclaims", namespace).await?;
-        let has_same_pod = |other: &&Value| {
-            pod_of_extended_claim(other).is_some_and(|other| other["uid"] == owner["uid"])
-                && other["metadata"]["name"] != claim["metadata"]["name"]
-        };
-        let others = || claims.iter().map(|other| &**other).filter(has_same_pod);
-        let pod_named = |_: &str| pod.as_deref().cloned();
-        let mut added = classes.usage(others().chain([claim]), pod_named);
-        for (name, before) in classes.usage(others(), pod_named) {
-            added.entry(name).and_modify(|after| *after = after.with_nanos(after.nanos() - before.nanos()));
+        let other_claims: Vec<&Value> = claims
+            .iter()
+            .map(|other| &**other)
+            .filter(|other| {
+                is_claim_of(other, owner) && other["metadata"]["name"] != claim["metadata"]["name"]
+            })
+            .collect();
+
+        // The new claim adds the difference between the usage with it and without it.
+        let all_claims = other_claims.iter().copied().chain([claim]);
+        let mut added = classes.usage(all_claims, |_| pod.as_deref().cloned());
+        for (name, before) in classes.usage(other_claims, |_| pod.as_deref().cloned()) {
+            if let Some(after) = added.get_mut(&name) {
+                *after = after.with_nanos(after.nanos() - before.nanos());
+            }
         }
         Ok(added)
     }
+}
+
+/// Whether a claim was created for the extended resources of the pod that the owner reference names.
+fn is_claim_of(claim: &Value, pod_reference: &Value) -> bool {
+    pod_of_extended_claim(claim).is_some_and(|owner| owner["uid"] == pod_reference["uid"])
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kube_api_http::request::WriteOptions;
-use kube_api_kinds::kinds::metadata;
+use kube_api_kinds::kinds::metadata::{validate_annotations, validate_labels};
 use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{meta, text};
@@ -11,10 +11,11 @@ use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_values::names;
 use serde_json::Value;
 
-use super::{SubresourceResponse, created_status};
-use crate::policy::admission::{Operation, Review, WebhookVisibleMetadata};
+use super::{SubresourceResponse, created_status, run_mutating_admission, run_validating_admission};
+use crate::policy::admission::{Operation, Review};
 use crate::registry::{ExpectedBodyKind, PodBinding, Registry, ResourceRequestContext};
 
+/// Admits and validates a Binding, and then binds its pod.
 pub(super) async fn bind(
     registry: &Registry,
     subject: &ResourceRequestContext,
@@ -22,20 +23,16 @@ pub(super) async fn bind(
     mut binding: Value,
     options: &WriteOptions,
 ) -> Result<SubresourceResponse> {
+    // The object under review is a Binding, although the URL names a pod.
     let catalog = registry.catalog();
     let kind = catalog.kinds.by_kind("", "v1", "Binding").unwrap_or(&subject.kind);
     let context = subject.admission_context(&options.admission);
     let review = Review { kind, ..subject.review(Operation::Create, options.dry_run, &context) };
 
-    registry
-        .admission
-        .admit(&*registry.reader, &review, &mut binding, None, &mut WebhookVisibleMetadata::default())
-        .await?;
+    run_mutating_admission(registry, &review, &mut binding).await?;
     body_type.fail_if_invalid(&subject.name, validate(&binding))?;
-    registry
-        .admission
-        .validate(&*registry.reader, &review, Some(&binding), None, &WebhookVisibleMetadata::default())
-        .await?;
+    run_validating_admission(registry, &review, &binding).await?;
+
     let pod_binding = PodBinding {
         node: text(&binding, "/target/name").to_owned(),
         uid: meta(&binding, "uid").to_owned(),
@@ -47,27 +44,30 @@ pub(super) async fn bind(
     Ok(created_status())
 }
 
-fn string_map(binding: &Value, pointer: &str) -> BTreeMap<String, String> {
-    let map = binding.pointer(pointer).and_then(Value::as_object).into_iter().flatten();
-    map.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect()
-}
-
 /// Validates the Binding, so that it cannot make the pod invalid.
 fn validate(binding: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    match text(binding, "/target/kind") {
-        "" | "Node" => {}
-        other => errors.push(FieldError::not_supported("target.kind", other, &["Node", "<empty>"])),
+
+    let kind = text(binding, "/target/kind");
+    if !matches!(kind, "" | "Node") {
+        errors.push(FieldError::not_supported("target.kind", kind, &["Node", "<empty>"]));
     }
-    match text(binding, "/target/name") {
-        "" => errors.push(FieldError::required("target.name", "")),
-        node => {
-            let messages = names::dns1123_subdomain(node).into_iter();
-            errors.extend(messages.map(|c| FieldError::invalid("target.name", node, c)));
+
+    let node = text(binding, "/target/name");
+    if node.is_empty() {
+        errors.push(FieldError::required("target.name", ""));
+    } else {
+        for message in names::dns1123_subdomain(node) {
+            errors.push(FieldError::invalid("target.name", node, message));
         }
     }
-    errors.extend(metadata::validate_labels(binding.at("/metadata/labels"), "metadata.labels"));
+
+    errors.extend(validate_labels(binding.at("/metadata/labels"), "metadata.labels"));
+    errors.extend(validate_annotations(binding.at("/metadata/annotations"), "metadata.annotations"));
     errors
-        .extend(metadata::validate_annotations(binding.at("/metadata/annotations"), "metadata.annotations"));
-    errors
+}
+
+fn string_map(binding: &Value, pointer: &str) -> BTreeMap<String, String> {
+    let Some(Value::Object(map)) = binding.at(pointer) else { return BTreeMap::new() };
+    map.iter().filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect()
 }

@@ -1,104 +1,75 @@
 //! Checks a pod eviction against a PodDisruptionBudget (PDB).
 
 use kube_api_schema::error::{Error, Result, Target};
-use kube_api_schema::object::{field_mut, meta, text};
-use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_schema::object::{field_mut, list, map_mut, meta, text};
 use kube_api_values::selector::LabelSelector;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 /// The maximum size of `status.disruptedPods`: evictions that the disruption controller has not observed yet.
 const MAX_DISRUPTED_PODS: usize = 2000;
+/// The `Retry-After` of an eviction that has to wait for the disruption controller or for other evictions.
+pub(super) const RETRY_AFTER_SECONDS: u32 = 10;
 
-fn status_int(budget: &Value, key: &str) -> i64 {
-    budget.get("status").and_then(|status| status.get(key)).and_then(Value::as_i64).unwrap_or_default()
-}
-
-fn condition<'v>(object: &'v Value, ty: &str) -> Option<&'v Value> {
-    let list = object.at("/status/conditions").and_then(Value::as_array)?;
-    list.iter().find(|condition| condition["type"] == ty)
-}
-
-/// Whether a PDB selects a pod. A PDB without a selector selects no pods.
+/// Whether a PDB selects a pod. A PDB without a valid selector selects no pods.
 pub(super) fn selects_pod(budget: &Value, pod: &Value) -> bool {
-    let labels = pod.at("/metadata/labels").unwrap_or(&Value::Null);
-    let selector = budget.at("/spec/selector").filter(|selector| !selector.is_null());
-    let selector = selector.and_then(|selector| LabelSelector::from_object(selector).ok());
-    selector.is_some_and(|selector| selector.matches_object(labels))
-}
-
-fn disruption_error(message: String, retry_after: u32) -> Error {
-    Error::Disruption { message, retry_after }
-}
-
-/// Returns the error for a PDB whose status is out of date.
-pub(super) fn stale_budget_error(name: &str) -> Error {
-    disruption_error(format!("The disruption budget {name} is still being processed by the server."), 10)
-}
-
-/// Returns the 403 for a PDB with an invalid status. Its cause tells it apart from a denial by an authorizer.
-fn invalid_budget_error(name: &str, detail: &str, cause: &str) -> Error {
-    let mut status = Error::forbidden(Target::new("policy", "poddisruptionbudget", name), detail).status();
-    let message = format!("The disruption budget {name} does not allow evicting pods currently: {cause}");
-    status["details"]["causes"] = json!([{"reason": "DisruptionBudget", "message": message}]);
-    Error::Refused(Box::new(status))
+    let selector = &budget["spec"]["selector"];
+    if selector.is_null() {
+        return false;
+    }
+    LabelSelector::from_object(selector)
+        .is_ok_and(|selector| selector.matches_object(&pod["metadata"]["labels"]))
 }
 
 /// Returns the PDB with `disruptionsAllowed` decremented and `pod` recorded in `disruptedPods`.
 pub(super) fn check_and_decrement(budget: &Value, pod: &str, now: &str) -> Result<Value> {
+    check_disruption_allowed(budget)?;
+    let remaining = status_int(budget, "disruptionsAllowed") - 1;
+    let observed_generation = status_int(budget, "observedGeneration");
+
+    // `disruptedPods` keeps the controller from counting the pod as healthy until it has seen the deletion.
+    let mut budget = budget.clone();
+    let status = field_mut(&mut budget, "status");
+    status.insert("disruptionsAllowed".to_owned(), remaining.into());
+    let disrupted_pods = map_mut(status.entry("disruptedPods").or_insert(Value::Null));
+    disrupted_pods.insert(pod.to_owned(), now.into());
+
+    if remaining == 0 {
+        let condition = json!({
+            "status": "False",
+            "reason": "InsufficientPods",
+            "message": "",
+            "observedGeneration": observed_generation,
+        });
+        set_condition(&mut budget, "DisruptionAllowed", condition, now);
+    }
+    Ok(budget)
+}
+
+/// Fails unless the PDB's status is current and allows at least one more disruption.
+fn check_disruption_allowed(budget: &Value) -> Result<()> {
     let name = meta(budget, "name");
-    let generation = budget.at("/metadata/generation").and_then(Value::as_i64).unwrap_or_default();
-    let allowed = status_int(budget, "disruptionsAllowed");
-    let disrupted_pods =
-        budget.at("/status/disruptedPods").and_then(Value::as_object).map_or(0, |map| map.len());
+    let generation = budget["metadata"]["generation"].as_i64().unwrap_or_default();
     if status_int(budget, "observedGeneration") < generation {
         return Err(stale_budget_error(name));
     }
+
+    let allowed = status_int(budget, "disruptionsAllowed");
     if allowed < 0 {
         let detail = "pdb disruptions allowed is negative";
         return Err(invalid_budget_error(name, detail, detail));
     }
+
+    let disrupted_pods = budget["status"]["disruptedPods"].as_object().map_or(0, Map::len);
     if disrupted_pods > MAX_DISRUPTED_PODS {
         let detail = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
         let cause = "too many pending evictions not confirmed by PDB controller";
         return Err(invalid_budget_error(name, detail, cause));
     }
-    if allowed == 0 {
-        return Err(disruption_error(rejection_message(budget, name), 0));
-    }
-    let mut budget = budget.clone();
-    let status = field_mut(&mut budget, "status");
-    status.insert("disruptionsAllowed".to_owned(), (allowed - 1).into());
-    kube_api_schema::object::map_mut(status.entry("disruptedPods").or_insert(Value::Null))
-        .insert(pod.to_owned(), now.into());
-    if allowed == 1 {
-        let observed = status_int(&budget, "observedGeneration");
-        set_condition(
-            &mut budget,
-            "DisruptionAllowed",
-            json!({"status": "False", "reason": "InsufficientPods", "message": "", "observedGeneration": observed}),
-            now,
-        );
-    }
-    Ok(budget)
-}
 
-/// Explains why a PDB allows no disruptions.
-fn rejection_message(budget: &Value, name: &str) -> String {
-    let healthy = status_int(budget, "currentHealthy");
-    let desired = status_int(budget, "desiredHealthy");
-    let disallowed = condition(budget, "DisruptionAllowed")
-        .filter(|condition| condition["status"] == "False" && !text(condition, "/message").is_empty());
-    let (condition_reason, message) =
-        disallowed.map_or(("", ""), |disallowed| (text(disallowed, "/reason"), text(disallowed, "/message")));
-    let prefix = format!("The disruption budget {name} does not allow evicting pods currently");
-    match condition_reason {
-        "SyncFailed" => format!("{prefix} because it failed sync: {message}"),
-        _ if healthy <= desired => {
-            format!("The disruption budget {name} needs {desired} healthy pods and has {healthy} currently")
-        }
-        _ if disallowed.is_some() => format!("{prefix} ({condition_reason}): {message}"),
-        _ => prefix,
+    if allowed == 0 {
+        return Err(Error::Disruption { message: rejection_message(budget, name), retry_after: 0 });
     }
+    Ok(())
 }
 
 /// Returns the pod with the `DisruptionTarget` condition for an eviction.
@@ -110,20 +81,75 @@ pub(super) fn with_disruption_target(pod: &Value, now: &str) -> Value {
     pod
 }
 
-/// Sets a condition, keeping `lastTransitionTime` if the status is unchanged.
-fn set_condition(object: &mut Value, ty: &str, mut new: Value, now: &str) {
-    let existing = condition(object, ty).filter(|existing| existing["status"] == new["status"]);
-    new["lastTransitionTime"] =
-        existing.map_or_else(|| now.into(), |existing| existing["lastTransitionTime"].clone());
-    new["type"] = ty.into();
-    let list = field_mut(object, "status").entry("conditions").or_insert(Value::Null);
-    match list {
-        Value::Array(list) => match list.iter_mut().find(|condition| condition["type"] == ty) {
-            Some(existing) => *existing = new,
-            None => list.push(new),
-        },
-        other => *other = json!([new]),
+/// Returns the error for a PDB whose status is out of date.
+pub(super) fn stale_budget_error(name: &str) -> Error {
+    let message = format!("The disruption budget {name} is still being processed by the server.");
+    Error::Disruption { message, retry_after: RETRY_AFTER_SECONDS }
+}
+
+/// Returns the 403 for a PDB with an invalid status. Its cause tells it apart from a denial by an authorizer.
+fn invalid_budget_error(name: &str, detail: &str, cause: &str) -> Error {
+    let mut status = Error::forbidden(Target::new("policy", "poddisruptionbudget", name), detail).status();
+    let message = format!("The disruption budget {name} does not allow evicting pods currently: {cause}");
+    status["details"]["causes"] = json!([{"reason": "DisruptionBudget", "message": message}]);
+    Error::Refused(Box::new(status))
+}
+
+/// Explains why a PDB allows no disruptions.
+fn rejection_message(budget: &Value, name: &str) -> String {
+    let prefix = format!("The disruption budget {name} does not allow evicting pods currently");
+    let explanation = condition(budget, "DisruptionAllowed")
+        .filter(|condition| condition["status"] == "False" && !text(condition, "/message").is_empty());
+
+    // After a failed sync the pod counts are not current, so they would mislead.
+    if let Some(explanation) = explanation
+        && explanation["reason"] == "SyncFailed"
+    {
+        return format!("{prefix} because it failed sync: {}", text(explanation, "/message"));
     }
+
+    let healthy = status_int(budget, "currentHealthy");
+    let desired = status_int(budget, "desiredHealthy");
+    if healthy <= desired {
+        return format!(
+            "The disruption budget {name} needs {desired} healthy pods and has {healthy} currently"
+        );
+    }
+
+    match explanation {
+        Some(explanation) => {
+            format!("{prefix} ({}): {}", text(explanation, "/reason"), text(explanation, "/message"))
+        }
+        None => prefix,
+    }
+}
+
+/// Sets a condition, keeping `lastTransitionTime` if the status is unchanged.
+fn set_condition(object: &mut Value, condition_type: &str, mut new: Value, now: &str) {
+    let transition_time = match condition(object, condition_type) {
+        Some(existing) if existing["status"] == new["status"] => existing["lastTransitionTime"].clone(),
+        _ => now.into(),
+    };
+    new["lastTransitionTime"] = transition_time;
+    new["type"] = condition_type.into();
+
+    let conditions = field_mut(object, "status").entry("conditions").or_insert(Value::Null);
+    let Value::Array(conditions) = conditions else {
+        *conditions = json!([new]);
+        return;
+    };
+    match conditions.iter_mut().find(|condition| condition["type"] == condition_type) {
+        Some(existing) => *existing = new,
+        None => conditions.push(new),
+    }
+}
+
+fn condition<'v>(object: &'v Value, condition_type: &str) -> Option<&'v Value> {
+    list(object, "/status/conditions").iter().find(|condition| condition["type"] == condition_type)
+}
+
+fn status_int(budget: &Value, key: &str) -> i64 {
+    budget["status"][key].as_i64().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -5,23 +5,27 @@ use kube_api_http::request::WriteOptions;
 use kube_api_pki::token::{Audiences, BoundObjectRef, Claims, KubernetesClaim};
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::field::FieldError;
-use kube_api_schema::object::{field_mut, meta, set_meta, text};
+use kube_api_schema::object::{field_mut, list, meta, set_meta, text};
 use kube_api_schema::pointer::JsonLookupExt;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use super::SubresourceResponse;
-use crate::policy::admission::{Operation, Recorder, WebhookVisibleMetadata};
+use super::{SubresourceResponse, run_mutating_admission, run_validating_admission};
+use crate::policy::admission::{Operation, Recorder};
 use crate::policy::auth::{Authenticator, ServiceAccountAuthenticator};
 use crate::registry::{ExpectedBodyKind, Registry, ResourceRequestContext};
 
-/// The default, minimum and maximum `expirationSeconds`.
+// The default, minimum and maximum `expirationSeconds`.
 const DEFAULT_TTL: i64 = 3600;
 const MIN_TTL: i64 = 600;
 const MAX_TTL: i64 = 1 << 32;
 /// The `expirationSeconds` of an automatically mounted pod token.
 const AUTOMOUNT_TTL: i64 = 3607;
 
+/// The audit annotation with the token's ID, by which later requests can be traced back to this one.
+const CREDENTIAL_ID_ANNOTATION: &str = "authentication.kubernetes.io/issued-credential-id";
+
+/// Admits a TokenRequest, signs its token, and returns the request with the token in its status.
 pub(super) async fn issue(
     registry: &Registry,
     authenticator: &Authenticator,
@@ -30,8 +34,10 @@ pub(super) async fn issue(
     mut request: Value,
     options: &WriteOptions,
 ) -> Result<SubresourceResponse> {
-    let unavailable = || Error::Unavailable("this server has no key to sign tokens".to_owned());
-    let tokens = authenticator.tokens.as_ref().filter(|tokens| tokens.can_sign()).ok_or_else(unavailable)?;
+    let Some(tokens) = authenticator.tokens.as_ref().filter(|tokens| tokens.can_sign()) else {
+        return Err(Error::Unavailable("this server has no key to sign tokens".to_owned()));
+    };
+
     let account = registry.get(subject).await?;
     let account: ClaimSource = serde_json::from_slice(&account.bytes).map_err(Error::internal)?;
     let uid = account.uid();
@@ -39,17 +45,12 @@ pub(super) async fn issue(
 
     let context = subject.admission_context(&options.admission);
     let review = subject.review(Operation::Create, options.dry_run, &context);
-    registry
-        .admission
-        .admit(&*registry.reader, &review, &mut request, None, &mut WebhookVisibleMetadata::default())
-        .await?;
+    run_mutating_admission(registry, &review, &mut request).await?;
     set_defaults(&mut request, uid, tokens);
-    let seconds = expiration_seconds(&request);
-    check_ttl(subject, body_type, seconds)?;
-    registry
-        .admission
-        .validate(&*registry.reader, &review, Some(&request), None, &WebhookVisibleMetadata::default())
-        .await?;
+    let requested_ttl = request["spec"]["expirationSeconds"].as_i64().unwrap_or(DEFAULT_TTL);
+    check_ttl(subject, body_type, requested_ttl)?;
+    run_validating_admission(registry, &review, &request).await?;
+
     let mut kubernetes = KubernetesClaim {
         namespace: subject.namespace.clone(),
         serviceaccount: BoundObjectRef { name: subject.name.clone(), uid: uid.to_owned() },
@@ -59,28 +60,28 @@ pub(super) async fn issue(
         bind_to_object(registry, subject, reference, &mut kubernetes).await?;
     }
 
-    let seconds = cap_expiration(seconds, tokens, &subject.recorder);
-    let now = registry.config.clock.now();
-    let lifetime = actual_lifetime(&request, seconds, tokens);
-    let start = now.as_second();
-    kubernetes.warn_after = (lifetime > seconds).then_some(start + seconds);
+    // A token that outlives its reported expiration records when its holder should have renewed it.
+    let reported_ttl = cap_expiration(requested_ttl, tokens, &subject.recorder);
+    let actual_ttl = actual_lifetime(&request, reported_ttl, tokens);
+    let now = registry.config.clock.now().as_second();
+    if actual_ttl > reported_ttl {
+        kubernetes.warn_after = Some(now + reported_ttl);
+    }
+
     let claims = Claims {
         iss: String::new(),
         sub: format!("system:serviceaccount:{}:{}", subject.namespace, subject.name),
         aud: Audiences(audiences(&request)),
-        exp: start + lifetime,
-        nbf: start,
-        iat: start,
+        exp: now + actual_ttl,
+        nbf: now,
+        iat: now,
         jti: registry.uid(),
         kubernetes,
     };
-
     let token = tokens.sign(&claims).await?;
-    subject.recorder.annotate(
-        "authentication.kubernetes.io/issued-credential-id".to_owned(),
-        format!("JTI={}", claims.jti),
-    );
-    set_token_status(&mut request, token, seconds, now);
+    subject.recorder.annotate(CREDENTIAL_ID_ANNOTATION.to_owned(), format!("JTI={}", claims.jti));
+
+    set_token_status(&mut request, token, now, reported_ttl);
     Ok(SubresourceResponse { value: request, created: true, warnings: Vec::new() })
 }
 
@@ -89,38 +90,33 @@ fn check_uid(subject: &ResourceRequestContext, expected: &str, uid: &str) -> Res
     if expected.is_empty() || expected == uid {
         return Ok(());
     }
+
+    let target = Target::new("authentication.k8s.io", "TokenRequest", &subject.name);
     let detail = format!(
         "the UID in the token request ({expected}) does not match the UID of the service account ({uid})"
     );
-    Err(Error::Conflict {
-        target: Target::new("authentication.k8s.io", "TokenRequest", &subject.name),
-        detail,
-    })
+    Err(Error::Conflict { target, detail })
 }
 
 /// Fills in the UID and the default audiences.
 fn set_defaults(request: &mut Value, uid: &str, tokens: &ServiceAccountAuthenticator) {
     set_meta(request, "uid", uid);
-    let spec = field_mut(request, "spec");
-    if spec.get("audiences").and_then(Value::as_array).is_none_or(Vec::is_empty) {
-        spec.insert("audiences".to_owned(), json!(tokens.audiences));
+    if list(request, "/spec/audiences").is_empty() {
+        field_mut(request, "spec").insert("audiences".to_owned(), json!(tokens.audiences));
     }
 }
 
-fn expiration_seconds(request: &Value) -> i64 {
-    request.at("/spec/expirationSeconds").and_then(Value::as_i64).unwrap_or(DEFAULT_TTL)
-}
-
 fn check_ttl(subject: &ResourceRequestContext, body_type: &ExpectedBodyKind<'_>, seconds: i64) -> Result<()> {
-    let path = "spec.expirationSeconds";
-    let error = match seconds {
-        s if s < MIN_TTL => FieldError::invalid(path, s, "may not specify a duration less than 10 minutes"),
-        s if s > MAX_TTL => {
-            FieldError::invalid(path, s, "may not specify a duration larger than 2^32 seconds")
-        }
-        _ => return Ok(()),
+    let detail = if seconds < MIN_TTL {
+        "may not specify a duration less than 10 minutes"
+    } else if seconds > MAX_TTL {
+        "may not specify a duration larger than 2^32 seconds"
+    } else {
+        return Ok(());
     };
-    body_type.fail_if_invalid(&subject.name, vec![error])
+
+    let error = FieldError::invalid("spec.expirationSeconds", seconds, detail);
+    Err(body_type.invalid_error(&subject.name, vec![error]))
 }
 
 /// Caps the requested lifetime at the configured maximum, with a warning to the client.
@@ -133,8 +129,7 @@ fn cap_expiration(seconds: i64, tokens: &ServiceAccountAuthenticator, recorder: 
 }
 
 fn audiences(request: &Value) -> Vec<String> {
-    let audiences = request.at("/spec/audiences").and_then(Value::as_array).into_iter().flatten();
-    audiences.filter_map(|audience| audience.as_str().map(str::to_owned)).collect()
+    list(request, "/spec/audiences").iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 /// Returns the token's actual lifetime in seconds. An automatically mounted pod token for this server
@@ -147,61 +142,95 @@ fn actual_lifetime(request: &Value, seconds: i64, tokens: &ServiceAccountAuthent
     if is_extended { tokens.extended_lifetime().as_secs().cast_signed() } else { seconds }
 }
 
-/// Turns the `TokenRequest` into the response by setting its status.
-fn set_token_status(request: &mut Value, token: String, seconds: i64, now: Timestamp) {
-    let time = |at: i64| Timestamp::from_second(at).unwrap_or(Timestamp::MAX).to_string();
-    set_meta(request, "creationTimestamp", time(now.as_second()));
-    field_mut(request, "spec").insert("expirationSeconds".to_owned(), seconds.into());
-    let end = time(now.as_second() + seconds);
-    *field_mut(request, "status") =
-        Map::from_iter([("token".to_owned(), token.into()), ("expirationTimestamp".to_owned(), end.into())]);
+/// Turns the `TokenRequest` into the response by setting its status. `issued_at` is a Unix time.
+fn set_token_status(request: &mut Value, token: String, issued_at: i64, ttl: i64) {
+    set_meta(request, "creationTimestamp", rfc3339(issued_at));
+    field_mut(request, "spec").insert("expirationSeconds".to_owned(), ttl.into());
+
+    let status = field_mut(request, "status");
+    status.clear();
+    status.insert("token".to_owned(), token.into());
+    status.insert("expirationTimestamp".to_owned(), rfc3339(issued_at + ttl).into());
 }
 
+fn rfc3339(unix_seconds: i64) -> String {
+    Timestamp::from_second(unix_seconds).unwrap_or(Timestamp::MAX).to_string()
+}
+
+/// The kinds of object that a token can be bound to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum BoundKind {
+    Pod,
+    Secret,
+    Node,
+}
+
+impl BoundKind {
+    /// Parses the type of a `boundObjectRef`. All supported kinds are in the core group.
+    fn parse(api_version: &str, kind: &str) -> Result<Self> {
+        let is_core = !api_version.contains('/');
+        match kind {
+            "Pod" if is_core => Ok(Self::Pod),
+            "Secret" if is_core => Ok(Self::Secret),
+            "Node" if is_core => Ok(Self::Node),
+            _ => {
+                let slash = if is_core { "/" } else { "" };
+                let message =
+                    format!("cannot bind token to object of type {slash}{api_version}, Kind={kind}");
+                Err(Error::bad_request(message))
+            }
+        }
+    }
+
+    fn plural(self) -> &'static str {
+        match self {
+            Self::Pod => "pods",
+            Self::Secret => "secrets",
+            Self::Node => "nodes",
+        }
+    }
+}
+
+/// Adds the object that `reference` names to the claims, so that the token is valid only while the object exists.
 async fn bind_to_object(
     registry: &Registry,
     subject: &ResourceRequestContext,
     reference: &Value,
     claims: &mut KubernetesClaim,
 ) -> Result<()> {
-    let version = text(reference, "/apiVersion");
-    let kind = text(reference, "/kind");
+    let kind_name = text(reference, "/kind");
+    let kind = BoundKind::parse(text(reference, "/apiVersion"), kind_name)?;
     let name = text(reference, "/name");
-    let (plural, namespace) = match kind {
-        "Pod" if !version.contains('/') => ("pods", subject.namespace.as_str()),
-        "Secret" if !version.contains('/') => ("secrets", subject.namespace.as_str()),
-        "Node" if !version.contains('/') => ("nodes", ""),
-        _ => {
-            let version = if version.contains('/') { version.to_owned() } else { format!("/{version}") };
-            let message = format!("cannot bind token to object of type {version}, Kind={kind}");
-            return Err(Error::bad_request(message));
-        }
+    let namespace = if kind == BoundKind::Node { "" } else { subject.namespace.as_str() };
+    let Some(object) = ClaimSource::read(registry, kind.plural(), namespace, name).await? else {
+        return Err(Error::NotFound(Target::new("", kind.plural(), name)));
     };
-    let missing = || Error::NotFound(Target::new("", plural, name));
-    let object = ClaimSource::read(registry, plural, namespace, name).await?.ok_or_else(missing)?;
-    let account = object.spec.service_account_name.as_deref().unwrap_or_default();
-    if kind == "Pod" && account != subject.name {
-        let message = format!(
+
+    let pod_account = object.spec.service_account_name.as_deref().unwrap_or_default();
+    if kind == BoundKind::Pod && pod_account != subject.name {
+        return Err(Error::bad_request(format!(
             "cannot bind token for serviceaccount {:?} to pod running with different serviceaccount name.",
             subject.name
-        );
-        return Err(Error::bad_request(message));
+        )));
     }
-    let expected = text(reference, "/uid");
-    let uid = object.uid();
-    if !expected.is_empty() && expected != uid {
+
+    let expected_uid = text(reference, "/uid");
+    if !expected_uid.is_empty() && expected_uid != object.uid() {
         let detail = format!(
-            "the UID in the bound object reference ({expected}) does not match the UID in record. The object might have been deleted and then recreated"
+            "the UID in the bound object reference ({expected_uid}) does not match the UID in record. \
+             The object might have been deleted and then recreated"
         );
-        return Err(Error::Conflict { target: Target::new("", kind, name), detail });
+        return Err(Error::Conflict { target: Target::new("", kind_name, name), detail });
     }
-    let bound = Some(BoundObjectRef { name: name.to_owned(), uid: uid.to_owned() });
+
+    let bound = Some(BoundObjectRef { name: name.to_owned(), uid: object.uid().to_owned() });
     match kind {
-        "Pod" => {
+        BoundKind::Pod => {
             claims.pod = bound;
             claims.node = node_claim(registry, object.spec.node_name.as_deref().unwrap_or_default()).await?;
         }
-        "Secret" => claims.secret = bound,
-        _ => claims.node = bound,
+        BoundKind::Secret => claims.secret = bound,
+        BoundKind::Node => claims.node = bound,
     }
     Ok(())
 }
@@ -212,7 +241,7 @@ async fn node_claim(registry: &Registry, name: &str) -> Result<Option<BoundObjec
         return Ok(None);
     }
     let node = ClaimSource::read(registry, "nodes", "", name).await?;
-    let uid = node.map(|node| node.uid().to_owned()).unwrap_or_default();
+    let uid = node.map_or_default(|node| node.uid().to_owned());
     Ok(Some(BoundObjectRef { name: name.to_owned(), uid }))
 }
 
@@ -242,10 +271,13 @@ impl ClaimSource {
         let Some(kind) = registry.catalog().resource("", plural) else { return Ok(None) };
         let Some(stored) = registry.find(&kind, namespace, name).await? else { return Ok(None) };
 
-        Ok(Some(serde_json::from_slice(&stored.bytes).unwrap_or_else(|error| {
-            tracing::error!(plural, namespace, name, %error, "failed to decode stored object, treating it as empty");
-            Self::default()
-        })))
+        match serde_json::from_slice(&stored.bytes) {
+            Ok(source) => Ok(Some(source)),
+            Err(error) => {
+                tracing::error!(plural, namespace, name, %error, "failed to decode stored object, treating it as empty");
+                Ok(Some(Self::default()))
+            }
+        }
     }
 
     fn uid(&self) -> &str {

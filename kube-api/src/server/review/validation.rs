@@ -17,27 +17,31 @@ const IGNORED_METADATA: [&str; 7] = [
 
 /// Rejects metadata such as a name or labels: a review is not stored.
 pub(super) fn metadata_error(metadata: &Value) -> Option<FieldError> {
-    let has_own_field = metadata.as_object()?.keys().any(|key| !IGNORED_METADATA.contains(&key.as_str()));
-    has_own_field.then(|| FieldError::invalid("metadata", metadata.clone(), "must be empty"))
+    let fields = metadata.as_object()?;
+    if fields.keys().all(|key| IGNORED_METADATA.contains(&key.as_str())) {
+        return None;
+    }
+    Some(FieldError::invalid("metadata", metadata.clone(), "must be empty"))
 }
 
 /// Validates that each selector of `resourceAttributes` has either a `rawSelector` or `requirements`.
-pub(super) fn selector_errors(attributes: &Value) -> impl Iterator<Item = FieldError> {
-    ["fieldSelector", "labelSelector"].into_iter().filter_map(move |key| {
-        let selector = attributes.get(key)?;
+pub(super) fn selector_errors(attributes: &Value) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    for key in ["fieldSelector", "labelSelector"] {
+        let Some(selector) = attributes.get(key) else { continue };
         let path = format!("spec.resourceAttributes.{key}");
-        match (text(selector, "/rawSelector"), list(selector, "/requirements")) {
-            ("", []) => {
-                let detail = format!("when {path} is specified, requirements or rawSelector is required");
-                Some(FieldError::required(format!("{path}.requirements"), detail))
-            }
-            ("", _) | (_, []) => None,
-            (raw, _) => {
-                let detail = "may not specified at the same time as requirements";
-                Some(FieldError::invalid(format!("{path}.rawSelector"), raw, detail))
-            }
+        let raw = text(selector, "/rawSelector");
+        let has_requirements = !list(selector, "/requirements").is_empty();
+
+        if raw.is_empty() && !has_requirements {
+            let detail = format!("when {path} is specified, requirements or rawSelector is required");
+            errors.push(FieldError::required(format!("{path}.requirements"), detail));
+        } else if !raw.is_empty() && has_requirements {
+            let detail = "may not specified at the same time as requirements";
+            errors.push(FieldError::invalid(format!("{path}.rawSelector"), raw, detail));
         }
-    })
+    }
+    errors
 }
 
 #[cfg(test)]
@@ -61,7 +65,7 @@ mod tests {
             (json!({"requirements": requirements}), 0),
             (json!({"rawSelector": "a", "requirements": requirements}), 1),
         ] {
-            assert_eq!(selector_errors(&json!({"labelSelector": selector})).count(), count, "{selector}");
+            assert_eq!(selector_errors(&json!({"labelSelector": selector})).len(), count, "{selector}");
         }
     }
 }
