@@ -74,6 +74,7 @@ impl EndpointClient {
     pub(super) async fn send(&self, method: &str, request: &Value) -> Result<Response<Incoming>, Failure> {
         let (mut sender, connection) = http1::handshake(TokioIo::new(self.connect().await?)).await?;
         tokio::spawn(connection);
+
         let host = match &self.address {
             DialAddress::Tcp(address) => address,
             DialAddress::Unix(_) => "localhost",
@@ -81,30 +82,41 @@ impl EndpointClient {
         let request =
             Request::post(format!("/v3/{method}")).header("host", host).body(request.to_string())?;
         let response = sender.send_request(request).await?;
-        if response.status().is_success() {
+        let status = response.status();
+        if status.is_success() {
             return Ok(response);
         }
-        let status = response.status();
-        let text = response.into_body().collect().await?.to_bytes();
-        let error_body: Value = serde_json::from_slice(&text).unwrap_or_default();
-        Err(error_body["message"].as_str().map_or_else(|| status.to_string(), str::to_owned).into())
+
+        // An error whose body is not etcd's JSON is reported by its HTTP status.
+        let body = response.into_body().collect().await?.to_bytes();
+        let error: Value = serde_json::from_slice(&body).unwrap_or_default();
+        match error["message"].as_str() {
+            Some(message) => Err(message.into()),
+            None => Err(status.to_string().into()),
+        }
     }
 
     /// Streams a snapshot to `out`. `idle_timeout` applies to each chunk, including the first.
     pub async fn snapshot(&self, mut out: tokio::fs::File, idle_timeout: Duration) -> Result<(), Failure> {
         let mut body = self.send("maintenance/snapshot", &json!({})).await?.into_body();
+
+        // The response has one JSON message per line, and a line may span several frames.
         let mut buffer = Vec::new();
         while let Some(frame) = timeout(idle_timeout, body.frame()).await? {
-            buffer.extend_from_slice(frame?.data_ref().map(|data| &data[..]).unwrap_or_default());
+            if let Some(data) = frame?.data_ref() {
+                buffer.extend_from_slice(data);
+            }
             while let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
                 let message: Value = serde_json::from_slice(buffer.drain(..=end).as_slice())?;
                 if let Some(error) = message["error"]["message"].as_str() {
                     return Err(error.into());
                 }
-                out.write_all(&STANDARD.decode(message["result"]["blob"].as_str().unwrap_or_default())?)
-                    .await?;
+                let chunk = STANDARD.decode(message["result"]["blob"].as_str().unwrap_or_default())?;
+                out.write_all(&chunk).await?;
             }
         }
+
+        // An unterminated line means that the snapshot is incomplete.
         if !buffer.is_empty() {
             return Err(String::from_utf8_lossy_owned(buffer).into());
         }

@@ -1,4 +1,4 @@
-//! The request and output of each etcdctl command.
+//! Dispatches etcdctl's commands, and implements those for keys, members and snapshots.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,102 +7,104 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kube_cluster_compose::Failure;
 use serde_json::{Value, json};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::client::EndpointClient;
 use super::flags::{
     EndpointCommand, EtcdctlCommand, EtcdctlFlags, GetArgs, KeyRangeArgs, MemberCommand, OutputFormat,
     SnapshotCommand,
 };
-use super::maintenance;
-use super::table::{size, table};
+use super::table::table;
+use super::{endpoint, maintenance};
 use crate::output::stdio;
 
 pub(super) async fn run(flags: &EtcdctlFlags) -> Result<(), Failure> {
     match &flags.command {
-        EtcdctlCommand::Get(get) => {
-            print_range(flags, get, &call_any(flags, "kv/range", range_request(get)).await?)
-        }
-        EtcdctlCommand::Put { key, value } => {
-            let response =
-                call_any(flags, "kv/put", json!({"key": encode(key), "value": encode(value)})).await?;
-            stdio::print_line(if flags.write_out == OutputFormat::Json {
-                response.to_string()
-            } else {
-                "OK".into()
-            });
-            Ok(())
-        }
-        EtcdctlCommand::Del(keys) => {
-            if keys.key.is_empty() && !keys.prefix && keys.range_end.is_none() {
-                return Err("key is not provided".into());
-            }
-            let response = call_any(flags, "kv/deleterange", key_range(keys)).await?;
-            print(flags, &["DELETED"], &[vec![number(&response["deleted"]).to_string()]], &response)
-        }
+        EtcdctlCommand::Get(args) => get(flags, args).await,
+        EtcdctlCommand::Put { key, value } => put(flags, key, value).await,
+        EtcdctlCommand::Del(keys) => delete(flags, keys).await,
         EtcdctlCommand::Compaction { revision, physical } => {
-            call_any(flags, "kv/compaction", json!({"revision": revision.to_string(), "physical": physical}))
-                .await?;
+            let request = json!({"revision": revision.to_string(), "physical": physical});
+            call_any(flags, "kv/compaction", request).await?;
             stdio::print_line(format!("compacted revision {revision}"));
             Ok(())
         }
         EtcdctlCommand::Defrag { cluster } => maintenance::defragment(flags, *cluster).await,
         EtcdctlCommand::Alarm { command } => maintenance::alarm(flags, command).await,
-        EtcdctlCommand::Member { command: MemberCommand::List } => {
-            let response = call_any(flags, "cluster/member/list", json!({})).await?;
-            let headings = ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
-            let rows: Vec<_> = response["members"].as_array().into_iter().flatten().map(member_row).collect();
-            print(flags, &headings, &rows, &response)
-        }
-        EtcdctlCommand::Member { command: MemberCommand::Remove { id } } => {
-            let response = call_any(flags, "cluster/member/remove", json!({"ID": id.to_string()})).await?;
-            stdio::print_line(format!(
-                "Member {id:16x} removed from cluster {:16x}",
-                number(&response["header"]["cluster_id"])
-            ));
-            Ok(())
-        }
-        EtcdctlCommand::Endpoint { command: EndpointCommand::Health } => health(flags).await,
-        EtcdctlCommand::Endpoint { command: EndpointCommand::Status } => status(flags).await,
+        EtcdctlCommand::Member { command: MemberCommand::List } => list_members(flags).await,
+        EtcdctlCommand::Member { command: MemberCommand::Remove { id } } => remove_member(flags, *id).await,
+        EtcdctlCommand::Endpoint { command: EndpointCommand::Health } => endpoint::health(flags).await,
+        EtcdctlCommand::Endpoint { command: EndpointCommand::Status } => endpoint::status(flags).await,
         EtcdctlCommand::Snapshot { command: SnapshotCommand::Save { file } } => save(flags, file).await,
         EtcdctlCommand::Version => {
-            stdio::print_line(format!(
-                "etcdctl version: {}\nAPI version: 3.5",
-                kube_store::EtcdServer::RELEASE
-            ));
+            let release = kube_store::EtcdServer::RELEASE;
+            stdio::print_line(format!("etcdctl version: {release}\nAPI version: 3.5"));
             Ok(())
         }
     }
 }
 
-fn command_timeout(flags: &EtcdctlFlags) -> Duration {
-    flags.command_timeout.unsigned_abs()
-}
+async fn get(flags: &EtcdctlFlags, args: &GetArgs) -> Result<(), Failure> {
+    let mut request = key_range(&args.keys);
+    request["keys_only"] = args.keys_only.into();
+    request["limit"] = args.limit.to_string().into();
+    let response = call_any(flags, "kv/range", request).await?;
 
-/// Tries the endpoints in order and returns the first successful response.
-pub(super) async fn call_any(flags: &EtcdctlFlags, method: &str, request: Value) -> Result<Value, Failure> {
-    let mut failure: Failure = "no endpoint".into();
-    for server in flags.servers()? {
-        match call_endpoint(flags, &server, method, &request).await {
-            Ok(response) => return Ok(response),
-            Err(error) => failure = format!("{}: {error}", server.url).into(),
-        }
+    if flags.write_out == OutputFormat::Json {
+        stdio::print_line(response);
+        return Ok(());
     }
-    Err(failure)
+    for pair in items(&response["kvs"]) {
+        if !args.print_value_only {
+            print_bytes(&pair["key"])?;
+        }
+        print_bytes(&pair["value"])?;
+    }
+    Ok(())
 }
 
-pub(super) async fn call_endpoint(
-    flags: &EtcdctlFlags,
-    server: &EndpointClient,
-    method: &str,
-    request: &Value,
-) -> Result<Value, Failure> {
-    let response = timeout(command_timeout(flags), server.call(method, request)).await;
-    response.map_err(|_| "context deadline exceeded")?
+/// Prints a base64 field as a line. Keys and values may be binary, so they are written as raw bytes.
+fn print_bytes(field: &Value) -> Result<(), Failure> {
+    let mut line = STANDARD.decode(field.as_str().unwrap_or_default())?;
+    line.push(b'\n');
+    stdio::print(line);
+    Ok(())
 }
 
-fn encode(text: &str) -> String {
-    STANDARD.encode(text)
+async fn put(flags: &EtcdctlFlags, key: &str, value: &str) -> Result<(), Failure> {
+    let request = json!({"key": STANDARD.encode(key), "value": STANDARD.encode(value)});
+    let response = call_any(flags, "kv/put", request).await?;
+
+    match flags.write_out {
+        OutputFormat::Json => stdio::print_line(response),
+        OutputFormat::Simple | OutputFormat::Table => stdio::print_line("OK"),
+    }
+    Ok(())
+}
+
+async fn delete(flags: &EtcdctlFlags, keys: &KeyRangeArgs) -> Result<(), Failure> {
+    if keys.key.is_empty() && !keys.prefix && keys.range_end.is_none() {
+        return Err("key is not provided".into());
+    }
+
+    let response = call_any(flags, "kv/deleterange", key_range(keys)).await?;
+    let deleted = number(&response["deleted"]);
+    print(flags, &["DELETED"], &[vec![deleted.to_string()]], &response);
+    Ok(())
+}
+
+/// Returns the `key` and `range_end` fields of a request.
+fn key_range(keys: &KeyRangeArgs) -> Value {
+    // etcd rejects an empty key, so a range that starts there starts at the smallest valid one.
+    let key = if keys.key.is_empty() { "\0" } else { &keys.key };
+
+    let mut request = json!({"key": STANDARD.encode(key)});
+    if let Some(end) = &keys.range_end {
+        request["range_end"] = STANDARD.encode(end).into();
+    } else if keys.prefix {
+        request["range_end"] = STANDARD.encode(prefix_range_end(keys.key.as_bytes())).into();
+    }
+    request
 }
 
 /// Returns the exclusive range end for a key prefix. A single zero byte means no upper bound.
@@ -117,152 +119,35 @@ fn prefix_range_end(prefix: &[u8]) -> Vec<u8> {
     vec![0]
 }
 
-fn key_range(keys: &KeyRangeArgs) -> Value {
-    let mut request = json!({"key": encode(if keys.key.is_empty() { "\0" } else { &keys.key })});
-    let end = match (&keys.range_end, keys.prefix) {
-        (Some(end), _) => Some(end.clone().into_bytes()),
-        (None, true) => Some(prefix_range_end(keys.key.as_bytes())),
-        (None, false) => None,
-    };
-    if let Some(end) = end {
-        request["range_end"] = STANDARD.encode(end).into();
-    }
-    request
-}
+async fn list_members(flags: &EtcdctlFlags) -> Result<(), Failure> {
+    let response = call_any(flags, "cluster/member/list", json!({})).await?;
 
-fn range_request(get: &GetArgs) -> Value {
-    let mut request = key_range(&get.keys);
-    request["keys_only"] = get.keys_only.into();
-    request["limit"] = get.limit.to_string().into();
-    request
-}
-
-fn print_range(flags: &EtcdctlFlags, get: &GetArgs, response: &Value) -> Result<(), Failure> {
-    if flags.write_out == OutputFormat::Json {
-        stdio::print_line(response);
-        return Ok(());
-    }
-    for kv in response["kvs"].as_array().into_iter().flatten() {
-        // Keys and values may be binary, so they are written as raw bytes.
-        for field in ["key", "value"].into_iter().skip(usize::from(get.print_value_only)) {
-            let mut line = STANDARD.decode(kv[field].as_str().unwrap_or_default())?;
-            line.push(b'\n');
-            stdio::print(line);
-        }
-    }
+    let headings = ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
+    let rows: Vec<_> = items(&response["members"]).iter().map(member_row).collect();
+    print(flags, &headings, &rows, &response);
     Ok(())
-}
-
-pub(super) fn print(
-    flags: &EtcdctlFlags,
-    headings: &[&str],
-    rows: &[Vec<String>],
-    response: &Value,
-) -> Result<(), Failure> {
-    match flags.write_out {
-        OutputFormat::Json => stdio::print_line(response),
-        OutputFormat::Table => stdio::print(table(headings, rows)),
-        OutputFormat::Simple => rows.iter().for_each(|row| stdio::print_line(row.join(", "))),
-    }
-    Ok(())
-}
-
-/// Reads a `uint64` from etcd's JSON, which encodes it as a string and omits zero.
-pub fn number(value: &Value) -> u64 {
-    value.as_str().and_then(|text| text.parse().ok()).or_else(|| value.as_u64()).unwrap_or_default()
 }
 
 fn member_row(member: &Value) -> Vec<String> {
-    let list = |field: &str| {
-        let items = member[field].as_array().into_iter().flatten().filter_map(Value::as_str);
-        items.collect::<Vec<_>>().join(",")
-    };
+    // A member that was added has no name until it starts.
     let name = member["name"].as_str().unwrap_or_default();
-    let state = if name.is_empty() { "unstarted" } else { "started" };
-    let learner = member["isLearner"].as_bool().unwrap_or_default().to_string();
-    let id = format!("{:x}", number(&member["ID"]));
-    vec![id, state.to_owned(), name.to_owned(), list("peerURLs"), list("clientURLs"), learner]
-}
+    let status = if name.is_empty() { "unstarted" } else { "started" };
 
-async fn health(flags: &EtcdctlFlags) -> Result<(), Failure> {
-    let mut rows = Vec::new();
-    let mut all = Vec::new();
-    for server in flags.servers()? {
-        let start = Instant::now();
-        // Like etcdctl, checks health with a linearizable read, which needs quorum.
-        let response = call_endpoint(flags, &server, "kv/range", &json!({"key": encode("health")})).await;
-        let took = format!("{:?}", start.elapsed());
-        let url = server.url;
-        let error = response.err().map(|error| error.to_string()).unwrap_or_default();
-        all.push(json!({"endpoint": url, "health": error.is_empty(), "took": took, "error": error}));
-        rows.push(vec![url, error.is_empty().to_string(), took, error]);
-    }
-    match flags.write_out {
-        OutputFormat::Simple => rows.iter().for_each(|row| match row.as_slice() {
-            [url, _, took, error] if error.is_empty() => {
-                stdio::print_line(format!(
-                    "{url} is healthy: successfully committed proposal: took = {took}"
-                ));
-            }
-            [url, .., error] => {
-                stdio::eprint_line(format!("{url} is unhealthy: failed to commit proposal: {error}"))
-            }
-            _ => {}
-        }),
-        _ => print(flags, &["ENDPOINT", "HEALTH", "TOOK", "ERROR"], &rows, &all.into())?,
-    }
-    let is_healthy = rows.iter().all(|row| row.last().is_some_and(String::is_empty));
-    if is_healthy { Ok(()) } else { Err("unhealthy cluster".into()) }
-}
-
-const STATUS_HEADINGS: [&str; 10] = [
-    "ENDPOINT",
-    "ID",
-    "VERSION",
-    "DB SIZE",
-    "IS LEADER",
-    "IS LEARNER",
-    "RAFT TERM",
-    "RAFT INDEX",
-    "RAFT APPLIED INDEX",
-    "ERRORS",
-];
-
-async fn status(flags: &EtcdctlFlags) -> Result<(), Failure> {
-    let mut rows = Vec::new();
-    let mut all = Vec::new();
-    let mut failed = false;
-    for server in flags.servers()? {
-        match call_endpoint(flags, &server, "maintenance/status", &json!({})).await {
-            Ok(response) => {
-                rows.push(status_row(&server.url, &response));
-                all.push(json!({"Endpoint": server.url, "Status": response}));
-            }
-            Err(error) => {
-                failed = true;
-                stdio::eprint_line(format!("Failed to get the status of endpoint {} ({error})", server.url));
-            }
-        }
-    }
-    print(flags, &STATUS_HEADINGS, &rows, &all.into())?;
-    if failed { Err("some endpoints are unreachable".into()) } else { Ok(()) }
-}
-
-fn status_row(url: &str, response: &Value) -> Vec<String> {
-    let id = number(&response["header"]["member_id"]);
-    let errors = response["errors"].as_array().into_iter().flatten().filter_map(Value::as_str);
     vec![
-        url.to_owned(),
-        format!("{id:x}"),
-        response["version"].as_str().unwrap_or_default().to_owned(),
-        size(number(&response["dbSize"])),
-        (number(&response["leader"]) == id).to_string(),
-        response["isLearner"].as_bool().unwrap_or_default().to_string(),
-        number(&response["raftTerm"]).to_string(),
-        number(&response["raftIndex"]).to_string(),
-        number(&response["raftAppliedIndex"]).to_string(),
-        errors.collect::<Vec<_>>().join(", "),
+        format!("{:x}", number(&member["ID"])),
+        status.to_owned(),
+        name.to_owned(),
+        strings(&member["peerURLs"]).join(","),
+        strings(&member["clientURLs"]).join(","),
+        member["isLearner"].as_bool().unwrap_or_default().to_string(),
     ]
+}
+
+async fn remove_member(flags: &EtcdctlFlags, id: u64) -> Result<(), Failure> {
+    let response = call_any(flags, "cluster/member/remove", json!({"ID": id.to_string()})).await?;
+    let cluster_id = number(&response["header"]["cluster_id"]);
+    stdio::print_line(format!("Member {id:16x} removed from cluster {cluster_id:16x}"));
+    Ok(())
 }
 
 /// Saves a snapshot to a `.part` file and renames it when complete.
@@ -271,12 +156,75 @@ async fn save(flags: &EtcdctlFlags, file: &Path) -> Result<(), Failure> {
     let [server] = servers.as_slice() else {
         return Err("snapshot must be requested to one selected node".into());
     };
+
     let mut part = file.as_os_str().to_owned();
     part.push(".part");
     server.snapshot(tokio::fs::File::create(&part).await?, command_timeout(flags)).await?;
     tokio::fs::rename(&part, file).await?;
+
     stdio::print_line(format!("Snapshot saved at {}", file.display()));
     Ok(())
+}
+
+fn command_timeout(flags: &EtcdctlFlags) -> Duration {
+    flags.command_timeout.unsigned_abs()
+}
+
+/// Tries the endpoints in order and returns the first successful response, or else the last error.
+pub(super) async fn call_any(flags: &EtcdctlFlags, method: &str, request: Value) -> Result<Value, Failure> {
+    let mut failure: Failure = "no endpoint".into();
+    for server in flags.servers()? {
+        match call_endpoint(flags, &server, method, &request).await {
+            Ok(response) => return Ok(response),
+            Err(error) => failure = format!("{}: {error}", server.url).into(),
+        }
+    }
+    Err(failure)
+}
+
+/// Calls one endpoint, within `--command-timeout`.
+pub(super) async fn call_endpoint(
+    flags: &EtcdctlFlags,
+    server: &EndpointClient,
+    method: &str,
+    request: &Value,
+) -> Result<Value, Failure> {
+    let response = timeout(command_timeout(flags), server.call(method, request)).await;
+    response.map_err(|_| "context deadline exceeded")?
+}
+
+/// Prints the rows, or the whole response if the output format is JSON.
+pub(super) fn print(flags: &EtcdctlFlags, headings: &[&str], rows: &[Vec<String>], response: &Value) {
+    match flags.write_out {
+        OutputFormat::Json => stdio::print_line(response),
+        OutputFormat::Table => stdio::print(table(headings, rows)),
+        OutputFormat::Simple => {
+            for row in rows {
+                stdio::print_line(row.join(", "));
+            }
+        }
+    }
+}
+
+/// Reads a `uint64` from etcd's JSON, which encodes it as a string and omits zero.
+pub fn number(value: &Value) -> u64 {
+    match value.as_str() {
+        Some(text) => text.parse().unwrap_or_default(),
+        None => value.as_u64().unwrap_or_default(),
+    }
+}
+
+/// Reads a list from etcd's JSON, which omits an empty one.
+pub(super) fn items(value: &Value) -> &[Value] {
+    match value {
+        Value::Array(items) => items,
+        _ => &[],
+    }
+}
+
+/// Reads a list of strings from etcd's JSON.
+pub(super) fn strings(value: &Value) -> Vec<&str> {
+    items(value).iter().filter_map(Value::as_str).collect()
 }
 
 #[cfg(test)]
@@ -291,12 +239,9 @@ mod tests {
     }
 
     #[test]
-    fn member_and_status_responses_format_as_rows() {
+    fn member_formats_as_row() {
         let response =
             json!({"ID": "255", "name": "n", "peerURLs": [], "clientURLs": ["https://a:1", "https://b:1"]});
         assert_eq!(member_row(&response).join(", "), "ff, started, n, , https://a:1,https://b:1, false");
-        let response = json!({"header": {"member_id": "1"}, "version": "3.5.21", "dbSize": "20480", "leader": "1",
-            "raftIndex": "7", "raftTerm": "2", "raftAppliedIndex": "7"});
-        assert_eq!(status_row("x", &response).join(", "), "x, 1, 3.5.21, 20 kB, true, false, 2, 7, 7, ");
     }
 }

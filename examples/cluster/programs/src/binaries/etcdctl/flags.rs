@@ -11,6 +11,7 @@ use kube_cluster_compose::Failure;
 use rustls::ClientConfig;
 
 use super::client::EndpointClient;
+use crate::flags::files::read_text;
 use crate::storage::etcd_member;
 
 /// The certificate directory inside a control plane container.
@@ -167,36 +168,62 @@ pub(super) enum SnapshotCommand {
     Save { file: PathBuf },
 }
 
-fn env_var(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.is_empty())
-}
-
-/// Reads a PEM file. A missing path under `/etc/kubernetes/pki` is looked up under `$KUBERNETES_PKI` instead.
-fn read(path: &Path) -> Result<String, Failure> {
-    let fallback = || Some(Path::new(&env_var(PKI_VARIABLE)?).join(path.strip_prefix(PKI).ok()?));
-    let path = if path.exists() { path.to_owned() } else { fallback().unwrap_or_else(|| path.to_owned()) };
-    kube_shared_base::text::read(&path).map_err(|error| format!("{}: {error}", path.display()).into())
-}
-
 impl EtcdctlFlags {
     /// Returns a client for each configured endpoint.
     pub(super) fn servers(&self) -> Result<Vec<EndpointClient>, Failure> {
         let tls = self.tls()?;
-        let default_urls = env_var("ETCDCTL_ENDPOINTS").unwrap_or_else(|| "127.0.0.1:2379".to_owned());
-        let default_urls: Vec<String> = default_urls.split(',').map(str::to_owned).collect();
-        let urls = if self.endpoints.is_empty() { &default_urls } else { &self.endpoints };
-        urls.iter().map(|url| EndpointClient::new(url, tls.as_ref())).collect()
+        self.endpoint_urls().iter().map(|url| EndpointClient::new(url, tls.as_ref())).collect()
     }
 
-    pub(super) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, Failure> {
-        let file = |flag: &Option<PathBuf>, name| flag.clone().or_else(|| env_var(name).map(PathBuf::from));
-        let Some(ca) = file(&self.cacert, "ETCDCTL_CACERT") else { return Ok(None) };
-        let client_identity = match file(&self.cert, "ETCDCTL_CERT").zip(file(&self.key, "ETCDCTL_KEY")) {
-            Some((cert, key)) => Some(Identity { cert_pem: read(&cert)?, key_pem: read(&key)? }),
-            None => None,
-        };
-        Ok(Some(Arc::new(etcd_member::client_tls(client_identity.as_ref(), &read(&ca)?)?)))
+    fn endpoint_urls(&self) -> Vec<String> {
+        if !self.endpoints.is_empty() {
+            return self.endpoints.clone();
+        }
+        match env_var("ETCDCTL_ENDPOINTS") {
+            Some(list) => list.split(',').map(str::to_owned).collect(),
+            None => vec!["127.0.0.1:2379".to_owned()],
+        }
     }
+
+    /// Returns the TLS configuration, or `None` if no CA is given.
+    pub(super) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, Failure> {
+        let Some(ca) = flag_or_env(self.cacert.as_deref(), "ETCDCTL_CACERT") else { return Ok(None) };
+
+        let cert = flag_or_env(self.cert.as_deref(), "ETCDCTL_CERT");
+        let key = flag_or_env(self.key.as_deref(), "ETCDCTL_KEY");
+        let identity = match (cert, key) {
+            (Some(cert), Some(key)) => {
+                Some(Identity { cert_pem: read_pem(&cert)?, key_pem: read_pem(&key)? })
+            }
+            _ => None,
+        };
+
+        let config = etcd_member::client_tls(identity.as_ref(), &read_pem(&ca)?)?;
+        Ok(Some(Arc::new(config)))
+    }
+}
+
+/// Returns an environment variable. An empty one counts as unset.
+fn env_var(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+fn flag_or_env(flag: Option<&Path>, variable: &str) -> Option<PathBuf> {
+    match flag {
+        Some(path) => Some(path.to_owned()),
+        None => env_var(variable).map(PathBuf::from),
+    }
+}
+
+/// Reads a PEM file. A missing path under `/etc/kubernetes/pki` is looked up under `$KUBERNETES_PKI` instead.
+fn read_pem(path: &Path) -> Result<String, Failure> {
+    if !path.exists()
+        && let Some(pki_dir) = env_var(PKI_VARIABLE)
+        && let Ok(relative) = path.strip_prefix(PKI)
+    {
+        return read_text(&Path::new(&pki_dir).join(relative));
+    }
+    read_text(path)
 }
 
 #[cfg(test)]

@@ -1,18 +1,19 @@
 //! The etcdctl `alarm` and `defrag` commands.
 
 use kube_cluster_compose::Failure;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::client::EndpointClient;
-use super::commands::{call_any, call_endpoint, number, print};
+use super::commands::{call_any, call_endpoint, items, number, print};
 use super::flags::{AlarmCommand, EtcdctlFlags};
 use crate::output::stdio;
 
 /// Lists or disarms the active alarms, and prints them.
 pub(super) async fn alarm(flags: &EtcdctlFlags, command: &AlarmCommand) -> Result<(), Failure> {
     let response = call_any(flags, "maintenance/alarm", json!({"action": "GET"})).await?;
+
     let mut rows = Vec::new();
-    for alarm in response["alarms"].as_array().into_iter().flatten() {
+    for alarm in items(&response["alarms"]) {
         let member = number(&alarm["memberID"]);
         let kind = alarm["alarm"].as_str().unwrap_or_default();
         if let AlarmCommand::Disarm = command {
@@ -21,12 +22,17 @@ pub(super) async fn alarm(flags: &EtcdctlFlags, command: &AlarmCommand) -> Resul
         }
         rows.push(vec![format!("memberID:{member} alarm:{kind} ")]);
     }
-    print(flags, &["ALARM"], &rows, &response)
+
+    print(flags, &["ALARM"], &rows, &response);
+    Ok(())
 }
 
+/// Defragments the endpoints, or all members, one after the other. A failure does not stop the others.
 pub(super) async fn defragment(flags: &EtcdctlFlags, whole_cluster: bool) -> Result<(), Failure> {
+    let servers = if whole_cluster { members(flags).await? } else { flags.servers()? };
+
     let mut outcome = Ok(());
-    for server in if whole_cluster { members(flags).await? } else { flags.servers()? } {
+    for server in servers {
         match call_endpoint(flags, &server, "maintenance/defragment", &json!({})).await {
             Ok(_) => stdio::print_line(format!("Finished defragmenting etcd member[{}]", server.url)),
             Err(error) => {
@@ -38,10 +44,14 @@ pub(super) async fn defragment(flags: &EtcdctlFlags, whole_cluster: bool) -> Res
     outcome
 }
 
+/// Returns a client for each member that has a client URL.
 async fn members(flags: &EtcdctlFlags) -> Result<Vec<EndpointClient>, Failure> {
-    let list = call_any(flags, "cluster/member/list", json!({})).await?;
+    let response = call_any(flags, "cluster/member/list", json!({})).await?;
     let tls = flags.tls()?;
-    let url =
-        |member: &Value| member["clientURLs"][0].as_str().map(|url| EndpointClient::new(url, tls.as_ref()));
-    list["members"].as_array().into_iter().flatten().filter_map(url).collect()
+
+    items(&response["members"])
+        .iter()
+        .filter_map(|member| member["clientURLs"][0].as_str())
+        .map(|url| EndpointClient::new(url, tls.as_ref()))
+        .collect()
 }

@@ -3,6 +3,7 @@
 
 mod client;
 mod commands;
+mod endpoint;
 mod flags;
 mod maintenance;
 mod table;

@@ -1,45 +1,49 @@
 //! Formats tables and byte sizes like etcdctl.
 
-use std::fmt::Write;
-
 /// Formats a bordered table with centered headings and right-aligned cells.
 pub(super) fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
-    let length = |text: &str| text.chars().count();
-    let widths: Vec<usize> = (0..headings.len())
-        .map(|column| {
-            let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| length(cell));
-            cells.chain([length(headings[column])]).max().unwrap_or_default()
-        })
-        .collect();
-    let border: String = widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect();
-    let mut text = format!("{border}+\n");
-    for (heading, width) in headings.iter().zip(&widths) {
-        let _infallible = write!(text, "| {heading:^width$} ");
+    let mut widths: Vec<usize> = headings.iter().map(|heading| heading.chars().count()).collect();
+    for row in rows {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = (*width).max(cell.chars().count());
+        }
     }
-    let _infallible = write!(text, "|\n{border}+\n");
+
+    // A cell has a space on either side.
+    let mut border: String = widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect();
+    border.push_str("+\n");
+
+    let mut header = String::new();
+    for (heading, width) in headings.iter().zip(&widths) {
+        header.push_str(&format!("| {heading:^width$} "));
+    }
+
+    let mut body = String::new();
     for row in rows {
         for (cell, width) in row.iter().zip(&widths) {
-            let _infallible = write!(text, "| {cell:>width$} ");
+            body.push_str(&format!("| {cell:>width$} "));
         }
-        text.push_str("|\n");
+        body.push_str("|\n");
     }
-    text + &border + "+\n"
+
+    format!("{border}{header}|\n{border}{body}{border}")
 }
 
 /// Formats a byte count in decimal units, such as `20 kB` or `1.5 MB`.
-#[expect(clippy::cast_precision_loss, reason = "two digits are left of it")]
+#[expect(clippy::cast_precision_loss, reason = "only the leading digits are printed")]
 pub(super) fn size(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
+
+    // The thresholds are the values from which rounding would print `1000` and `10.0`.
     let mut value = bytes as f64;
     let mut unit = 0;
     while value >= 999.5 && unit + 1 < UNITS.len() {
         value /= 1000.0;
         unit += 1;
     }
-    match value < 9.95 && unit > 0 {
-        true => format!("{value:.1} {}", UNITS[unit]),
-        false => format!("{value:.0} {}", UNITS[unit]),
-    }
+    let decimals = if value < 9.95 && unit > 0 { 1 } else { 0 };
+
+    format!("{value:.decimals$} {}", UNITS[unit])
 }
 
 #[cfg(test)]

@@ -9,6 +9,8 @@ use kube_cluster_compose::Failure;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::flags::files::{in_file, read_text};
+
 /// Flags that enable, disable and configure admission plugins.
 #[derive(Args)]
 pub(crate) struct AdmissionFlags {
@@ -77,10 +79,9 @@ struct ManifestsConfiguration {
 }
 
 fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Failure> {
-    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let text = kube_shared_base::text::read(path).map_err(|error| with_path(&error))?;
-    let read = decode(text.as_bytes(), MediaType::Yaml).map_err(|error| with_path(&error))?;
-    Ok(serde_json::from_value(read.value).map_err(|error| with_path(&error))?)
+    let text = read_text(path)?;
+    let decoded = decode(text.as_bytes(), MediaType::Yaml).map_err(|error| in_file(path, error))?;
+    serde_json::from_value(decoded.value).map_err(|error| in_file(path, error))
 }
 
 impl AdmissionFlags {
@@ -101,17 +102,11 @@ impl AdmissionFlags {
                 | "ValidatingAdmissionPolicy"
                 | "ValidatingAdmissionWebhook" => {
                     let directory = plugin.parse::<ManifestsConfiguration>(path)?.static_manifests_dir;
-                    if !directory.as_os_str().is_empty() {
+                    if !directory.is_empty() {
                         config.static_manifests.insert(plugin.name.clone(), directory);
                     }
                 }
-                name => {
-                    return Err(format!(
-                        "{}: there is no configuration of the plugin {name}",
-                        path.display()
-                    )
-                    .into());
-                }
+                name => return Err(in_file(path, format!("there is no configuration of the plugin {name}"))),
             }
         }
         Ok((config, standards))
@@ -131,19 +126,24 @@ impl AdmissionFlags {
 impl PluginConfiguration {
     /// Parses the inline configuration, or the file at `path`, which is relative to the admission configuration `file`.
     fn parse<T: serde::de::DeserializeOwned>(&self, file: &Path) -> Result<T, Failure> {
-        match &self.configuration {
-            Some(inline) => Ok(T::deserialize(inline)
-                .map_err(|error| format!("{}: {}: {error}", file.display(), self.name))?),
-            None => read(&file.parent().unwrap_or(Path::new("")).join(&self.path)),
+        if let Some(inline) = &self.configuration {
+            return T::deserialize(inline).map_err(|error| in_file(file, format!("{}: {error}", self.name)));
         }
+
+        let directory = file.parent().unwrap_or(Path::new(""));
+        read(&directory.join(&self.path))
     }
 }
 
 impl PodSecurityConfiguration {
     fn into_config(self) -> PodSecurityConfig {
         let mut standards = PodSecurityConfig::default();
-        let label = |(mode, level)| (format!("pod-security.kubernetes.io/{mode}"), level);
-        standards.defaults = self.defaults.into_iter().map(label).collect();
+        // The plugin takes its defaults in the form of namespace labels.
+        standards.defaults = self
+            .defaults
+            .into_iter()
+            .map(|(mode, level)| (format!("pod-security.kubernetes.io/{mode}"), level))
+            .collect();
         standards.exempt_namespaces = self.exemptions.namespaces;
         standards.exempt_users = self.exemptions.usernames;
         standards.exempt_runtime_classes = self.exemptions.runtime_classes;

@@ -29,12 +29,15 @@ pub(super) struct ServingCertFlags {
 impl ServingCertFlags {
     /// Returns the certificate and key paths. A missing certificate is generated for localhost and `address`.
     pub(super) fn files(&self, address: IpAddr) -> Result<(PathBuf, PathBuf), Failure> {
-        if let Some(given) = self.tls_cert_file.clone().zip(self.tls_private_key_file.clone()) {
-            return Ok(given);
+        if let (Some(certificate), Some(key)) = (&self.tls_cert_file, &self.tls_private_key_file) {
+            return Ok((certificate.clone(), key.clone()));
         }
+
         let dir = self.cert_dir.as_ref().ok_or("--tls-cert-file or --cert-dir is required")?;
         let certificate = dir.join("apiserver.crt");
         let key = dir.join("apiserver.key");
+
+        // If only one of the two files exists, it is not overwritten, and loading the pair fails.
         if !certificate.exists() && !key.exists() {
             let names = ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc"];
             let pki = Pki::open(dir, jiff::Timestamp::now())?;

@@ -29,10 +29,16 @@ pub(crate) struct ApiEnablementFlags {
 
 impl ApiEnablementFlags {
     /// Sets the emulated version and the enabled APIs on the builder.
-    pub(crate) fn apply(&self, builder: Builder) -> Builder {
+    pub(crate) fn apply(&self, mut builder: Builder) -> Builder {
+        if let Some(level) = self.emulated_version {
+            builder = builder.level(level);
+        }
+
+        // Without the flag the version is the cluster's, so the APIs can be chosen only once the store is read.
         let settings = self.runtime_config.clone();
-        let kinds = move |level| Kinds::configured(level, settings.iter().map(String::as_str)).map(Arc::new);
-        self.emulated_version.into_iter().fold(builder, Builder::level).kinds_at(kinds)
+        builder.kinds_at(move |level| {
+            Kinds::configured(level, settings.iter().map(String::as_str)).map(Arc::new)
+        })
     }
 
     /// Returns the default config with the feature gates applied.
@@ -40,8 +46,11 @@ impl ApiEnablementFlags {
         let mut feature_gates = FeatureGates::default();
         let known: Vec<_> = feature_gates.names().chain([CBOR]).collect();
         let mut given = stock_flags::gates(&self.feature_gates, &known)?;
+
         let cbor = given.remove(CBOR).unwrap_or_default();
-        given.iter().try_for_each(|(name, is_on)| feature_gates.set(name, *is_on))?;
+        for (name, is_on) in &given {
+            feature_gates.set(name, *is_on)?;
+        }
         Ok(Config { cbor, feature_gates, ..Config::default() })
     }
 }

@@ -20,6 +20,7 @@ use kube_store::{MemoryStore, Store};
 use super::endpoints::EndpointFlags;
 use super::{ApiServerOptions, ignored};
 use crate::flags::etcd_flags::EtcdFlags;
+use crate::flags::files::read_text;
 use crate::flags::stock_defaults::StockDefaults;
 use crate::flags::stock_flags;
 use crate::flags::tls_flags::TlsFlags;
@@ -112,10 +113,6 @@ pub(crate) struct ApiServerFlags {
     v: Option<u8>,
 }
 
-pub(super) fn read(path: &Path) -> Result<String, Failure> {
-    kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()).into())
-}
-
 impl ApiServerFlags {
     /// Parses the command line and warns on stderr about flags that have no effect.
     ///
@@ -131,9 +128,13 @@ impl ApiServerFlags {
     }
 
     fn advertise_address(&self) -> IpAddr {
+        if let Some(address) = self.advertise_address {
+            return address;
+        }
+
+        // Upstream advertises the bind address if other machines can reach it.
         let is_routable = !self.bind_address.is_unspecified() && !self.bind_address.is_loopback();
-        let bound = (self.stock_defaults.is_enabled && is_routable).then_some(self.bind_address);
-        self.advertise_address.or(bound).unwrap_or_else(host::node_ip)
+        if self.stock_defaults.is_enabled && is_routable { self.bind_address } else { host::node_ip() }
     }
 
     pub(crate) fn listen_address(&self) -> IpAddr {
@@ -141,35 +142,40 @@ impl ApiServerFlags {
     }
 
     pub(crate) fn config(&self) -> Result<Config, Failure> {
-        let ([service_cidr] | [service_cidr, _]) = self.service_cluster_ip_range[..] else {
-            return Err("--service-cluster-ip-range must not contain more than two entries".into());
+        let (service_cidr, secondary_service_cidr) = match self.service_cluster_ip_range[..] {
+            [primary] => (primary, None),
+            [primary, secondary] => (primary, Some(secondary)),
+            _ => return Err("--service-cluster-ip-range must not contain more than two entries".into()),
         };
-        let needs_key =
-            self.service_account_signing_key_file.is_some() || !self.options.users.has_external_signer();
+
         Ok(Config {
             service_cidr,
-            secondary_service_cidr: self.service_cluster_ip_range.get(1).copied(),
+            secondary_service_cidr,
             advertise_address: self.advertise_address(),
             advertise_port: self.secure_port,
-            service_account_key: needs_key.then(|| self.signing_key()).transpose()?,
+            service_account_key: self.signing_key()?,
             endpoint_reconciler: self.endpoints.reconciler(),
             compaction_interval: EtcdOptions::from(self.etcd.clone()).compaction_interval(),
             ..self.options.config()?
         })
     }
 
-    /// Returns the service account signing key, generating one if needed, because controllers cannot work
-    /// without tokens.
-    fn signing_key(&self) -> Result<String, Failure> {
+    /// Returns the service account signing key. Without a key file or an external signer, one is generated,
+    /// because controllers cannot work without tokens.
+    fn signing_key(&self) -> Result<Option<String>, Failure> {
         if let Some(path) = &self.service_account_signing_key_file {
-            return read(path);
+            return Ok(Some(read_text(path)?));
         }
+        if self.options.users.has_external_signer() {
+            return Ok(None);
+        }
+
         tracing::warn!(
             "without --service-account-signing-key-file, service account tokens become invalid when this process exits"
         );
         let dir = tempfile::tempdir()?;
         let pki = Pki::open(dir.path(), Timestamp::now())?;
-        Ok(pki.service_account_key().to_owned())
+        Ok(Some(pki.service_account_key().to_owned()))
     }
 
     /// Opens the store that the flags select and returns an API server builder for it.
@@ -177,14 +183,15 @@ impl ApiServerFlags {
         let dialer = super::install_egress_selector(self.options.egress_selector_config_file.as_deref())?;
         let etcd = EtcdConnector::new(self.etcd.clone().into(), dialer);
         let (store, stock_prefix) = match self.etcd_servers.as_slice() {
-            [] => (
-                Arc::new(MemoryStore::with_config(kube_cluster_compose::store::config(None))?)
-                    as Arc<dyn Store>,
-                None,
-            ),
+            [] => {
+                let config = kube_cluster_compose::store::config(None);
+                let store: Arc<dyn Store> = Arc::new(MemoryStore::with_config(config)?);
+                (store, None)
+            }
             urls if self.wait_for_etcd => (etcd.open_with_quorum(urls).await?, None),
             urls => etcd.open_any(urls).await?,
         };
+
         // With a stock prefix the store is not rooted, so a marker would be another cluster's.
         if stock_prefix.is_none() {
             crate::storage::etcd::refuse_unfinished_restore(&*store).await?;
@@ -228,37 +235,41 @@ impl ApiServerFlags {
 
     /// Configures API aggregation: the client CA published to aggregated servers, front proxy authentication
     /// and the proxy client certificate.
-    pub(crate) fn aggregation(&self, builder: Builder, serving: &ServeConfig) -> Result<Builder, Failure> {
-        let mut builder = match &serving.client_ca {
-            Some(authorities) => builder.client_authorities(authorities.clone()),
-            None => builder,
-        };
+    pub(crate) fn aggregation(
+        &self,
+        mut builder: Builder,
+        serving: &ServeConfig,
+    ) -> Result<Builder, Failure> {
+        if let Some(authorities) = &serving.client_ca {
+            builder = builder.client_authorities(authorities.clone());
+        }
         if let Some(proxies) = &serving.front_proxies {
             builder = builder.front_proxies(proxies, self.request_headers());
         }
-        if let Some((cert, key)) =
-            self.proxy_client_cert_file.as_ref().zip(self.proxy_client_key_file.as_ref())
-        {
+        if let (Some(cert), Some(key)) = (&self.proxy_client_cert_file, &self.proxy_client_key_file) {
             builder = builder.proxy_client_files(IdentityFiles::open(cert, key)?);
         }
         Ok(builder)
     }
 
+    /// Returns the CA that verifies kubelets, or `None` if they are not verified, which is upstream's default.
     fn kubelet_ca(&self) -> Option<&Path> {
-        let default = (!self.stock_defaults.is_enabled).then_some(self.client_ca_file.as_path());
-        self.kubelet_certificate_authority.as_deref().or(default)
+        match &self.kubelet_certificate_authority {
+            Some(path) => Some(path.as_path()),
+            None if self.stock_defaults.is_enabled => None,
+            None => Some(self.client_ca_file.as_path()),
+        }
     }
 
+    /// Returns the connector for requests to kubelets, if there is a client certificate for them.
     pub(crate) fn kubelet_connector(&self) -> Result<Option<TlsConnector>, Failure> {
-        let Some((cert, key)) =
-            self.kubelet_client_certificate.as_ref().zip(self.kubelet_client_key.as_ref())
-        else {
+        let (Some(cert), Some(key)) = (&self.kubelet_client_certificate, &self.kubelet_client_key) else {
             return Ok(None);
         };
 
-        let identity = Identity { cert_pem: read(cert)?, key_pem: read(key)? };
+        let identity = Identity { cert_pem: read_text(cert)?, key_pem: read_text(key)? };
         let connector = match self.kubelet_ca() {
-            Some(path) => TlsConnector::new(&identity, &read(path)?)?,
+            Some(path) => TlsConnector::new(&identity, &read_text(path)?)?,
             None => {
                 tracing::warn!("kubelet certificates are not verified: set --kubelet-certificate-authority");
                 TlsConnector::unverified(&identity)?

@@ -1,5 +1,6 @@
 //! The API server flags that are independent of listeners and storage. `cluster` passes them through.
 
+use std::num::ParseIntError;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use super::peers::PeerFlags;
 use crate::flags::audit_flags::AuditFlags;
 use crate::flags::authorizers::AuthorizationFlags;
 use crate::flags::encryption::EncryptionFlags;
+use crate::flags::files::{in_file, read_text};
 use crate::flags::users::UserFlags;
 use crate::network::health::zpages;
 
@@ -119,36 +121,61 @@ impl ApiServerOptions {
         let mut builder =
             builder.flags(zpages::flags("kube-apiserver")).identity_lease(crate::system::host::host_name());
         if let Some(file) = &self.tracing_config_file {
-            let config = ApiServer::parse_tracing_config(&super::flags::read(file)?);
-            builder = builder.tracing(config.map_err(|error| format!("{}: {error}", file.display()))?);
+            let config =
+                ApiServer::parse_tracing_config(&read_text(file)?).map_err(|error| in_file(file, error))?;
+            builder = builder.tracing(config);
         }
-        let mut builder = self.encryption.apply(self.features.apply(builder)).await?;
+        builder = self.features.apply(builder);
+        builder = self.encryption.apply(builder).await?;
+
+        // The audit log's defaults depend on the emulated version, which the server reports once it knows it.
         let log_defaults = self.audit.versioned_defaults();
         let audit = self.audit.open_with(&log_defaults)?;
         builder = builder.on_level(move |level| log_defaults.set_level(level));
         if let Some((policy, sink)) = &audit {
             builder = builder.audit(policy.clone(), Arc::clone(sink));
         }
+
         let (admission, pod_security) = self.admission.config()?;
         builder = self.peers.apply(builder)?.pod_security(pod_security).admission_config(admission);
+
+        // Authentication comes last, because the authorizers decide whether anonymous access is allowed.
         let (builder, steps) = self.authorization_flags.apply(builder)?;
         let builder = builder.authentication(self.users.authentication(&steps)?);
         Ok(AppliedOptions { builder, authorization_steps: steps, audit: audit.map(|(_, sink)| sink) })
     }
 }
 
+/// An invalid value of `--service-node-port-range`.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum PortRangeError {
+    // clap prints only the outermost error, so the message includes the cause.
+    #[error("{text:?}: {cause}")]
+    InvalidNumber { text: String, cause: ParseIntError },
+    #[error("not a port range")]
+    InvalidRange,
+}
+
 /// Parses a port range: `30000-32767`, `30000+100` or a single port.
-fn parse_port_range(text: &str) -> Result<RangeInclusive<u16>, String> {
-    let number = |text: &str| text.trim().parse::<u16>().map_err(|error| format!("{text:?}: {error}"));
-    let (first, last) = match (text.split_once('-'), text.split_once('+')) {
-        (Some((first, last)), _) => (number(first)?, number(last)?),
-        (_, Some((first, offset))) => {
-            let first = number(first)?;
-            (first, first.saturating_add(number(offset)?))
-        }
-        _ => (number(text)?, number(text)?),
+fn parse_port_range(text: &str) -> Result<RangeInclusive<u16>, PortRangeError> {
+    let range = if let Some((first, last)) = text.split_once('-') {
+        parse_number(first)?..=parse_number(last)?
+    } else if let Some((first, offset)) = text.split_once('+') {
+        let first = parse_number(first)?;
+        first..=first.saturating_add(parse_number(offset)?)
+    } else {
+        let port = parse_number(text)?;
+        port..=port
     };
-    if first == 0 || first > last { Err("not a port range".to_owned()) } else { Ok(first..=last) }
+
+    if range.is_empty() || range.contains(&0) {
+        return Err(PortRangeError::InvalidRange);
+    }
+    Ok(range)
+}
+
+fn parse_number(text: &str) -> Result<u16, PortRangeError> {
+    text.trim().parse().map_err(|cause| PortRangeError::InvalidNumber { text: text.to_owned(), cause })
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ use clap::Args;
 use kube_api::{Builder, PeerProxyConfig};
 use kube_cluster_compose::Failure;
 
+use crate::flags::files::read_text;
+
 #[derive(Args)]
 pub(super) struct PeerFlags {
     /// The CAs of the other API servers' serving certificates. If set, a request for a resource that only another
@@ -22,12 +24,14 @@ pub(super) struct PeerFlags {
 }
 
 impl PeerFlags {
+    /// Enables the peer proxy on the builder, if `--peer-ca-file` is set.
     pub(super) fn apply(&self, builder: Builder) -> Result<Builder, Failure> {
         let Some(path) = &self.ca_file else { return Ok(builder) };
-        let ca_pem =
-            kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-        let mut config = PeerProxyConfig::new(ca_pem);
-        config.advertise_address = self.peer_advertise_ip.zip(self.peer_advertise_port).map(SocketAddr::from);
+
+        let mut config = PeerProxyConfig::new(read_text(path)?);
+        if let (Some(ip), Some(port)) = (self.peer_advertise_ip, self.peer_advertise_port) {
+            config.advertise_address = Some(SocketAddr::new(ip, port));
+        }
         Ok(builder.peer_proxy(config))
     }
 }

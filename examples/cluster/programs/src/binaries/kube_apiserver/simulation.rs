@@ -20,27 +20,40 @@ pub struct SimulatedClusterFlags {
 impl SimulatedClusterFlags {
     /// Converts these settings back to command-line arguments.
     pub fn args(&self) -> Vec<String> {
-        let nodes = (self.simulated_nodes > 0).then(|| format!("--simulated-nodes={}", self.simulated_nodes));
-        self.with_controllers.then(|| "--with-controllers".to_owned()).into_iter().chain(nodes).collect()
+        let mut args = Vec::new();
+        if self.with_controllers {
+            args.push("--with-controllers".to_owned());
+        }
+        if self.simulated_nodes > 0 {
+            args.push(format!("--simulated-nodes={}", self.simulated_nodes));
+        }
+        args
     }
 
     /// Starts the API server and, if the flags request it, an in-process cluster that runs until it is dropped.
     pub(super) async fn start(
         &self,
-        api: kube_api::Builder,
+        mut api: kube_api::Builder,
         kubelets: Option<TlsConnector>,
     ) -> Result<(ApiServer, Option<Cluster>), Failure> {
-        let kubelets = kubelets.into_iter().map(|kubelets| Arc::new(kubelets) as _);
-        if self.args().is_empty() {
-            return Ok((kubelets.fold(api, kube_api::Builder::node_connector).build().await?, None));
+        if !self.with_controllers && self.simulated_nodes == 0 {
+            if let Some(connector) = kubelets {
+                api = api.node_connector(Arc::new(connector));
+            }
+            return Ok((api.build().await?, None));
         }
+
         // envtest does not enable the Node authorizer.
-        let builder = Cluster::builder().api_server(|_| api).privileged_components();
-        let builder = kubelets
-            .fold(builder, kube_cluster_compose::Builder::node_connector)
-            .simulated_nodes(self.simulated_nodes);
-        let cluster =
-            if self.simulated_nodes > 0 { builder } else { builder.without_scheduler() }.start().await?;
+        let mut builder = Cluster::builder().api_server(|_| api).privileged_components();
+        if let Some(connector) = kubelets {
+            builder = builder.node_connector(Arc::new(connector));
+        }
+        builder = builder.simulated_nodes(self.simulated_nodes);
+        if self.simulated_nodes == 0 {
+            builder = builder.without_scheduler();
+        }
+
+        let cluster = builder.start().await?;
         Ok((cluster.api().clone(), Some(cluster)))
     }
 }

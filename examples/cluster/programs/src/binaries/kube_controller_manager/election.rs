@@ -29,8 +29,12 @@ pub(crate) struct LeaderElectionFlags {
 }
 
 impl LeaderElectionFlags {
+    /// Returns the leader election config, or `None` if leader election is disabled.
     pub(crate) fn lease(&self) -> Option<ElectionConfig> {
-        self.leader_elect.then(|| ElectionConfig {
+        if !self.leader_elect {
+            return None;
+        }
+        Some(ElectionConfig {
             name: self.leader_elect_resource_name.clone(),
             namespace: self.leader_elect_resource_namespace.clone(),
             lease_duration: self.leader_elect_lease_duration,

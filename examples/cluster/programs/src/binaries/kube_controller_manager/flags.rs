@@ -13,6 +13,7 @@ use super::election::LeaderElectionFlags;
 use super::settings::ControllerTuningFlags;
 use super::signers::SignerFlags;
 use super::{ignored, multiplex};
+use crate::flags::files::read_text;
 use crate::flags::serving_flags::ServingFlags;
 use crate::flags::stock_defaults::StockDefaults;
 use crate::flags::stock_flags;
@@ -98,8 +99,7 @@ impl ControllerManagerFlags {
         }
 
         if let Some(path) = &self.root_ca_file {
-            config.root_ca =
-                kube_shared_base::text::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+            config.root_ca = read_text(path)?;
         }
         if config.root_ca.is_empty() {
             tracing::warn!(
@@ -110,7 +110,9 @@ impl ControllerManagerFlags {
     }
 }
 
+/// Disables a controller that upstream's `*` leaves out, unless `--controllers` names it.
 fn disable_unless_named(config: &mut Config, controller: &str) {
+    // `Config::runs` is asked because it also knows a controller's older name, such as `tokencleaner`.
     let controllers = config.controllers.iter().filter(|name| *name != "*").cloned().collect();
     let named = Config { controllers, ..Config::default() };
     if !named.runs(controller) {
@@ -119,7 +121,10 @@ fn disable_unless_named(config: &mut Config, controller: &str) {
 }
 
 fn certificate_pem(der: &[u8]) -> String {
-    let lines: String = der.chunks(48).map(|line| BASE64_STANDARD.encode(line) + "\n").collect();
+    /// The bytes that encode to one PEM line of 64 characters.
+    const BYTES_PER_LINE: usize = 48;
+
+    let lines: String = der.chunks(BYTES_PER_LINE).map(|line| BASE64_STANDARD.encode(line) + "\n").collect();
     format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
 }
 

@@ -26,12 +26,22 @@ use crate::network::reach;
 /// The connect timeout, the delay between connection attempts, and the keepalive ping interval.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
+const BUFFER_BYTES: usize = 64 * 1024;
+const HTTPS_PORT: u16 = 443;
+
 struct MultiplexedClient {
     config: Config,
+    /// The layers that the `kube` client would apply to a request.
     layers: (BaseUriLayer, ExtraHeadersLayer),
     http1: Client,
-    /// The HTTP/2 connection, and the earliest time for the next connection attempt.
-    shared: Mutex<(Option<SendRequest<Body>>, Instant)>,
+    http2: Mutex<Http2Connection>,
+}
+
+/// The shared HTTP/2 connection, which is established on demand.
+struct Http2Connection {
+    sender: Option<SendRequest<Body>>,
+    /// The earliest time for the next connection attempt.
+    next_attempt: Instant,
 }
 
 /// Creates a multiplexing client for `config`. Returns a plain `kube` client if a proxy or credentials other
@@ -42,10 +52,11 @@ pub(crate) fn client(config: Config) -> Result<Client, Failure> {
     if !is_direct || config.auth_info.exec.is_some() || config.auth_layer()?.is_some() {
         return Ok(http1);
     }
+
     let namespace = config.default_namespace.clone();
     let layers = (config.base_uri_layer(), config.extra_headers_layer()?);
-    let multiplexed =
-        Arc::new(MultiplexedClient { config, layers, http1, shared: Mutex::new((None, Instant::now())) });
+    let http2 = Mutex::new(Http2Connection { sender: None, next_attempt: Instant::now() });
+    let multiplexed = Arc::new(MultiplexedClient { config, layers, http1, http2 });
     Ok(Client::new(service_fn(move |request| Arc::clone(&multiplexed).send(request)), namespace))
 }
 
@@ -56,7 +67,10 @@ impl MultiplexedClient {
     ) -> Result<Response<Either<Incoming, Body>>, BoxError> {
         let is_watch = request.uri().query().is_some_and(|query| query.contains("watch=true"));
         let (head, body) = request.into_parts();
-        if let Some(copy) = body.try_clone().filter(|_| !is_watch)
+
+        // A copy is sent, because the request may have to be repeated over HTTP/1.1.
+        if !is_watch
+            && let Some(copy) = body.try_clone()
             && let Some(mut sender) = self.sender().await
         {
             let service =
@@ -67,37 +81,55 @@ impl MultiplexedClient {
                 return Ok(response.map(Either::Left));
             }
         }
-        Ok(Box::pin(self.http1.send(Request::from_parts(head, body))).await?.map(Either::Right))
+
+        let response = Box::pin(self.http1.send(Request::from_parts(head, body))).await?;
+        Ok(response.map(Either::Right))
     }
 
+    /// Returns a handle of the HTTP/2 connection, and connects first if an attempt is due.
     async fn sender(&self) -> Option<SendRequest<Body>> {
-        let (sender, next_attempt) = &mut *self.shared.lock().await;
-        sender.take_if(|sender| sender.is_closed());
-        if sender.is_none() && Instant::now() >= *next_attempt {
-            // Connection errors are dropped here, because the HTTP/1.1 client will report them.
-            *sender =
-                timeout(CONNECTION_TIMEOUT, Box::pin(connect(&self.config))).await.ok().and_then(Result::ok);
-            *next_attempt = Instant::now() + CONNECTION_TIMEOUT;
+        // The lock is held while connecting, so that concurrent requests share one attempt.
+        let mut http2 = self.http2.lock().await;
+        if http2.sender.as_ref().is_some_and(|sender| sender.is_closed()) {
+            http2.sender = None;
         }
-        sender.clone()
+
+        if http2.sender.is_none() && Instant::now() >= http2.next_attempt {
+            // A failure is no error here, because the HTTP/1.1 client reports an unreachable server.
+            match timeout(CONNECTION_TIMEOUT, Box::pin(connect(&self.config))).await {
+                Ok(Ok(sender)) => http2.sender = Some(sender),
+                Ok(Err(error)) => {
+                    tracing::debug!(%error, "failed to connect with HTTP/2, so HTTP/1.1 is used")
+                }
+                Err(_) => tracing::debug!("connecting with HTTP/2 timed out, so HTTP/1.1 is used"),
+            }
+            http2.next_attempt = Instant::now() + CONNECTION_TIMEOUT;
+        }
+        http2.sender.clone()
     }
 }
 
 async fn connect(config: &Config) -> Result<SendRequest<Body>, BoxError> {
     let host = config.cluster_url.host().unwrap_or_default().trim_matches(['[', ']']);
-    let stream = kube_shared_transport::connect((host, config.cluster_url.port_u16().unwrap_or(443))).await?;
+    let port = config.cluster_url.port_u16().unwrap_or(HTTPS_PORT);
+    let stream = kube_shared_transport::connect((host, port)).await?;
+
     let mut tls = config.rustls_client_config()?;
     tls.alpn_protocols = vec![b"h2".to_vec()];
     let name = config.tls_server_name.as_deref().unwrap_or(host).to_owned().try_into()?;
+
     // Buffers on both sides of TLS, so that one record holds many frames and one system call reads many records.
-    let stream = TlsConnector::from(Arc::new(tls))
-        .connect(name, tokio::io::BufReader::with_capacity(1 << 16, stream))
-        .await?;
-    stream.get_ref().1.alpn_protocol().ok_or("the API server does not support HTTP/2")?;
+    let stream = tokio::io::BufReader::with_capacity(BUFFER_BYTES, stream);
+    let stream = TlsConnector::from(Arc::new(tls)).connect(name, stream).await?;
+    let (_, session) = stream.get_ref();
+    if session.alpn_protocol().is_none() {
+        return Err("the API server does not support HTTP/2".into());
+    }
+    let stream = tokio::io::BufWriter::with_capacity(BUFFER_BYTES, stream);
+
     let mut builder = Builder::new(TokioExecutor::new());
     builder.timer(TokioTimer::new()).keep_alive_interval(CONNECTION_TIMEOUT);
-    let (sender, connection) =
-        builder.handshake(TokioIo::new(tokio::io::BufWriter::with_capacity(1 << 16, stream))).await?;
+    let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection);
     Ok(sender)
 }

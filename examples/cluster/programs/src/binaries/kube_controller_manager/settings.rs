@@ -114,18 +114,24 @@ impl AutoscalingFlags {
 }
 
 impl ControllerTuningFlags {
+    /// Returns the default controller config with these flags applied.
     pub fn config(&self) -> Result<Config, Failure> {
         if self.node_cidr_mask_size.is_some() && self.cluster_cidr.contains(',') {
             return Err("usage of --node-cidr-mask-size is not allowed with dual-stack clusters".into());
         }
+        // No gate changes this config, but the gates are still validated, reported and recorded.
         Component::ControllerManager.gates(&self.feature_gates)?;
-        let switches = [
-            (self.allocate_node_cidrs, "-node-ipam-controller"),
-            (self.enable_garbage_collector, "-garbage-collector-controller"),
-        ];
-        let disabled = switches.into_iter().filter(|(is_on, _)| !is_on).map(|(_, name)| name.to_owned());
+
+        let mut controllers = self.controllers.clone();
+        if !self.allocate_node_cidrs {
+            controllers.push("-node-ipam-controller".to_owned());
+        }
+        if !self.enable_garbage_collector {
+            controllers.push("-garbage-collector-controller".to_owned());
+        }
+
         Ok(Config {
-            controllers: self.controllers.iter().cloned().chain(disabled).collect(),
+            controllers,
             cluster_cidr: self.cluster_cidr.clone(),
             node_cidr_mask: self.node_cidr_mask_size.unwrap_or(self.node_cidr_mask_size_ipv4),
             node_cidr_mask_ipv6: self.node_cidr_mask_size.unwrap_or(self.node_cidr_mask_size_ipv6),

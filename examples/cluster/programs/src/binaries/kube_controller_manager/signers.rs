@@ -1,11 +1,14 @@
 //! The `--cluster-signing-*` flags for signing CertificateSigningRequests.
 
+use std::path::Path;
 use std::time::Duration;
 
 use kube_api_values::duration;
 use kube_cluster_compose::Failure;
 use kube_ctrl::ControllerManager;
 use kube_ctrl::certificates::Authority;
+
+use crate::flags::files::read_text;
 
 /// The CA files for signing CertificateSigningRequests. The paths are strings because kubeadm passes empty
 /// values when the CA is external.
@@ -47,53 +50,84 @@ pub(crate) struct SignerFlags {
     cluster_signing_duration: Duration,
 }
 
-type CertKeyFlags<'f> = [&'f Option<String>; 2];
+/// The values of one pair of `-cert-file` and `-key-file` flags.
+struct CaFlags<'f> {
+    /// The part of both flag names before `-cert-file` and `-key-file`.
+    prefix: &'static str,
+    cert_file: Option<&'f str>,
+    key_file: Option<&'f str>,
+}
 
 impl SignerFlags {
-    /// Configures the controller manager's signing CAs.
+    /// Configures the controller manager's signing CAs: either one for all signers, or one for each.
     pub(crate) fn apply(&self, mut manager: ControllerManager) -> Result<ControllerManager, Failure> {
-        let shared_ca =
-            self.load_ca("", [&self.cluster_signing_cert_file, &self.cluster_signing_key_file])?;
-        for (flag, signer, files) in self.per_signer_flags() {
-            let Some(authority) = self.load_ca(flag, files)? else { continue };
+        let shared_ca = self.load_ca(&CaFlags {
+            prefix: "--cluster-signing",
+            cert_file: self.cluster_signing_cert_file.as_deref(),
+            key_file: self.cluster_signing_key_file.as_deref(),
+        })?;
+
+        for (signer, flags) in self.per_signer_flags() {
+            let Some(authority) = self.load_ca(&flags)? else { continue };
             if shared_ca.is_some() {
-                let both = format!(
-                    "--cluster-signing-{{cert,key}}-file and --cluster-signing-{flag}{{cert,key}}-file"
-                );
+                let both =
+                    format!("--cluster-signing-{{cert,key}}-file and {}-{{cert,key}}-file", flags.prefix);
                 return Err(format!("cannot specify {both} at the same time").into());
             }
-            manager = manager.signing_for(&format!("kubernetes.io/{signer}"), authority)?;
+            manager = manager.signing_for(signer, authority)?;
         }
-        Ok(shared_ca.into_iter().fold(manager, ControllerManager::signing))
+
+        if let Some(authority) = shared_ca {
+            manager = manager.signing(authority);
+        }
+        Ok(manager)
     }
 
-    /// Returns each signer's part of its flag names, its signer name and its CA files.
-    #[rustfmt::skip]
-    fn per_signer_flags(&self) -> [(&'static str, &'static str, CertKeyFlags<'_>); 4] {
+    /// Returns each signer's name with its flags.
+    fn per_signer_flags(&self) -> [(&'static str, CaFlags<'_>); 4] {
+        let api_server_client = CaFlags {
+            prefix: "--cluster-signing-kube-apiserver-client",
+            cert_file: self.cluster_signing_kube_apiserver_client_cert_file.as_deref(),
+            key_file: self.cluster_signing_kube_apiserver_client_key_file.as_deref(),
+        };
+        let kubelet_client = CaFlags {
+            prefix: "--cluster-signing-kubelet-client",
+            cert_file: self.cluster_signing_kubelet_client_cert_file.as_deref(),
+            key_file: self.cluster_signing_kubelet_client_key_file.as_deref(),
+        };
+        let kubelet_serving = CaFlags {
+            prefix: "--cluster-signing-kubelet-serving",
+            cert_file: self.cluster_signing_kubelet_serving_cert_file.as_deref(),
+            key_file: self.cluster_signing_kubelet_serving_key_file.as_deref(),
+        };
+        let legacy_unknown = CaFlags {
+            prefix: "--cluster-signing-legacy-unknown",
+            cert_file: self.cluster_signing_legacy_unknown_cert_file.as_deref(),
+            key_file: self.cluster_signing_legacy_unknown_key_file.as_deref(),
+        };
+
         [
-            ("kube-apiserver-client-", "kube-apiserver-client",
-                [&self.cluster_signing_kube_apiserver_client_cert_file, &self.cluster_signing_kube_apiserver_client_key_file]),
-            ("kubelet-client-", "kube-apiserver-client-kubelet",
-                [&self.cluster_signing_kubelet_client_cert_file, &self.cluster_signing_kubelet_client_key_file]),
-            ("kubelet-serving-", "kubelet-serving",
-                [&self.cluster_signing_kubelet_serving_cert_file, &self.cluster_signing_kubelet_serving_key_file]),
-            ("legacy-unknown-", "legacy-unknown",
-                [&self.cluster_signing_legacy_unknown_cert_file, &self.cluster_signing_legacy_unknown_key_file]),
+            ("kubernetes.io/kube-apiserver-client", api_server_client),
+            ("kubernetes.io/kube-apiserver-client-kubelet", kubelet_client),
+            ("kubernetes.io/kubelet-serving", kubelet_serving),
+            ("kubernetes.io/legacy-unknown", legacy_unknown),
         ]
     }
 
-    fn load_ca(&self, flag: &str, files: CertKeyFlags<'_>) -> Result<Option<Authority>, Failure> {
-        let read =
-            |path: &str| kube_shared_base::text::read(path).map_err(|error| format!("{path}: {error}"));
-        match files.map(|path| path.as_deref().filter(|path| !path.is_empty())) {
-            [None, None] => Ok(None),
-            [Some(cert), Some(key)] => Ok(Some(
-                Authority::new(&read(cert)?, &read(key)?)?.for_at_most(self.cluster_signing_duration),
-            )),
-            _ => Err(format!(
-                "--cluster-signing-{flag}cert-file and --cluster-signing-{flag}key-file go together"
-            )
-            .into()),
+    /// Loads a CA, or returns `None` if both of its flags are absent or empty.
+    fn load_ca(&self, flags: &CaFlags<'_>) -> Result<Option<Authority>, Failure> {
+        let cert_file = flags.cert_file.unwrap_or_default();
+        let key_file = flags.key_file.unwrap_or_default();
+        if cert_file.is_empty() && key_file.is_empty() {
+            return Ok(None);
         }
+        if cert_file.is_empty() || key_file.is_empty() {
+            let prefix = flags.prefix;
+            return Err(format!("{prefix}-cert-file and {prefix}-key-file go together").into());
+        }
+
+        let cert = read_text(Path::new(cert_file))?;
+        let key = read_text(Path::new(key_file))?;
+        Ok(Some(Authority::new(&cert, &key)?.for_at_most(self.cluster_signing_duration)))
     }
 }

@@ -7,6 +7,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube_cluster_compose::Failure;
 use kube_ctrl::Config;
 
+use crate::flags::files::{in_file, read_text};
+
 #[derive(clap::Args)]
 pub(crate) struct VolumeFlags {
     /// The image of the recycler pod, which runs `find` to empty volumes with the reclaim policy Recycle.
@@ -27,17 +29,21 @@ impl VolumeFlags {
     /// Returns the default controller config with these flags applied.
     pub(crate) fn config(&self) -> Result<Config, Failure> {
         let mut config = Config { recycler_image: self.pv_recycler_image.clone(), ..Config::default() };
-        let read = |path: &Option<PathBuf>| path.as_deref().map(read_pod_template).transpose();
-        config.recycler_templates.host_path = read(&self.pv_recycler_pod_template_filepath_hostpath)?;
-        config.recycler_templates.nfs = read(&self.pv_recycler_pod_template_filepath_nfs)?;
-        config.force_detach_after.take_if(|_| self.disable_force_detach_on_timeout);
+        if let Some(path) = &self.pv_recycler_pod_template_filepath_hostpath {
+            config.recycler_templates.host_path = Some(read_pod_template(path)?);
+        }
+        if let Some(path) = &self.pv_recycler_pod_template_filepath_nfs {
+            config.recycler_templates.nfs = Some(read_pod_template(path)?);
+        }
+        if self.disable_force_detach_on_timeout {
+            config.force_detach_after = None;
+        }
         Ok(config)
     }
 }
 
 fn read_pod_template(path: &Path) -> Result<Pod, Failure> {
-    let read = || -> Result<Pod, Failure> {
-        Ok(kube_api_values::yaml::Document::parse(&kube_shared_base::text::read(path)?)?.decode_as_json()?)
-    };
-    read().map_err(|error| format!("{}: {error}", path.display()).into())
+    let text = read_text(path)?;
+    let document = kube_api_values::yaml::Document::parse(&text).map_err(|error| in_file(path, error))?;
+    document.decode_as_json().map_err(|error| in_file(path, error))
 }

@@ -13,12 +13,14 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// restarts it. Never returns if there is no file.
 pub(crate) async fn wait_for_change(file: Option<&Path>) -> Failure {
     let Some(file) = file else { return std::future::pending().await };
-    let read = tokio::fs::read(file).await.ok();
+    // Without the original content there is nothing to compare with.
+    let Ok(original) = tokio::fs::read(file).await else { return std::future::pending().await };
+
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         // The file may be missing while it is being replaced.
         if let Ok(current) = tokio::fs::read(file).await
-            && read.as_ref().is_some_and(|before| *before != current)
+            && current != original
         {
             return "content of the proxy server's configuration file was updated".into();
         }

@@ -35,9 +35,15 @@ pub(crate) struct ConntrackFlags {
 impl ConntrackFlags {
     /// Returns these flags as the `conntrack` section of a `KubeProxyConfiguration`.
     pub(crate) fn section(&self) -> Value {
-        json!({"maxPerCore": self.conntrack_max_per_core, "min": self.conntrack_min, "tcpBeLiberal": self.conntrack_tcp_be_liberal,
-            "tcpEstablishedTimeout": self.conntrack_tcp_timeout_established, "tcpCloseWaitTimeout": self.conntrack_tcp_timeout_close_wait,
-            "udpTimeout": self.conntrack_udp_timeout, "udpStreamTimeout": self.conntrack_udp_timeout_stream})
+        json!({
+            "maxPerCore": self.conntrack_max_per_core,
+            "min": self.conntrack_min,
+            "tcpBeLiberal": self.conntrack_tcp_be_liberal,
+            "tcpEstablishedTimeout": self.conntrack_tcp_timeout_established,
+            "tcpCloseWaitTimeout": self.conntrack_tcp_timeout_close_wait,
+            "udpTimeout": self.conntrack_udp_timeout,
+            "udpStreamTimeout": self.conntrack_udp_timeout_stream,
+        })
     }
 }
 
@@ -47,7 +53,7 @@ pub(crate) fn set_sysctls(settings: &Settings, dir: &Path) {
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
     for (name, value) in settings.conntrack_sysctls(cores) {
         if let Err(error) = std::fs::write(dir.join(name), value.to_string()) {
-            tracing::warn!(name, value, %error, "failed to set a conntrack limit");
+            tracing::warn!(name, value, %error, "failed to set a conntrack limit, so the host's value stays");
         }
     }
 }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::conntrack::ConntrackFlags;
 use super::ignored;
+use crate::flags::files::read_component_config;
 use crate::flags::stock_defaults::StockDefaults;
 use crate::flags::{component_gates, stock_flags};
 
@@ -97,7 +98,7 @@ struct ConfigFileFlags {
     #[arg(long, value_delimiter = ',', value_name = "NAME=BOOL")]
     feature_gates: Vec<String>,
     #[command(flatten)]
-    tracking: ConntrackFlags,
+    conntrack: ConntrackFlags,
 }
 
 impl KubeProxyFlags {
@@ -117,8 +118,7 @@ impl KubeProxyFlags {
     /// Returns the settings from `--config`, or from the flags if there is no config file.
     pub(crate) fn settings(&self) -> Result<Settings, Failure> {
         let text = match &self.config {
-            Some(path) => kube_shared_base::text::read(path)
-                .map_err(|error| format!("open {}: {error}", path.display()))?,
+            Some(path) => read_component_config(path)?,
             None => self.document.to_json(),
         };
         let mut settings = Settings::from_yaml(&text)?;
@@ -163,16 +163,38 @@ impl KubeProxyFlags {
 }
 
 impl ConfigFileFlags {
+    /// Returns these flags as a `KubeProxyConfiguration`, so that they are validated like a config file.
     fn to_json(&self) -> String {
-        let rules = json!({"masqueradeAll": self.masquerade_all, "masqueradeBit": self.iptables_masquerade_bit,
-            "minSyncPeriod": self.iptables_min_sync_period, "syncPeriod": self.iptables_sync_period});
-        let cluster = (!self.cluster_cidr.is_empty()).then(|| self.cluster_cidr.join(","));
-        let document = json!({"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration",
-            "clientConnection": {"kubeconfig": self.kubeconfig}, "mode": self.proxy_mode, "iptables": rules, "nftables": rules,
-            "conntrack": self.tracking.section(), "clusterCIDR": cluster, "detectLocalMode": self.detect_local_mode,
-            "detectLocal": {"bridgeInterface": self.pod_bridge_interface, "interfaceNamePrefix": self.pod_interface_name_prefix}, "bindAddress": self.bind_address,
-            "healthzBindAddress": self.healthz_bind_address, "metricsBindAddress": self.metrics_bind_address,
-            "bindAddressHardFail": self.bind_address_hard_fail, "nodePortAddresses": self.nodeport_addresses});
+        // The `--iptables-*` flags apply to the nftables mode too, which has none of its own.
+        let rules = json!({
+            "masqueradeAll": self.masquerade_all,
+            "masqueradeBit": self.iptables_masquerade_bit,
+            "minSyncPeriod": self.iptables_min_sync_period,
+            "syncPeriod": self.iptables_sync_period,
+        });
+        let cluster_cidr =
+            if self.cluster_cidr.is_empty() { None } else { Some(self.cluster_cidr.join(",")) };
+
+        let document = json!({
+            "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
+            "kind": "KubeProxyConfiguration",
+            "clientConnection": {"kubeconfig": self.kubeconfig},
+            "mode": self.proxy_mode,
+            "iptables": rules,
+            "nftables": rules,
+            "conntrack": self.conntrack.section(),
+            "clusterCIDR": cluster_cidr,
+            "detectLocalMode": self.detect_local_mode,
+            "detectLocal": {
+                "bridgeInterface": self.pod_bridge_interface,
+                "interfaceNamePrefix": self.pod_interface_name_prefix,
+            },
+            "bindAddress": self.bind_address,
+            "healthzBindAddress": self.healthz_bind_address,
+            "metricsBindAddress": self.metrics_bind_address,
+            "bindAddressHardFail": self.bind_address_hard_fail,
+            "nodePortAddresses": self.nodeport_addresses,
+        });
         document.to_string()
     }
 }

@@ -11,6 +11,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::system::host;
 
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Returns the proxy config with the node IPs and pod CIDRs from the Node. Waits for the Node if a setting
 /// depends on it.
 pub(crate) async fn complete_config(
@@ -26,17 +28,19 @@ pub(crate) async fn complete_config(
         match nodes.get_opt(&node_name).await {
             Ok(node) if node.is_some() || !needs_node => break node,
             Err(error) if !needs_node => {
-                tracing::warn!(%error, "failed to get the Node");
+                tracing::warn!(%error, "failed to get the Node, so kube-proxy starts without its addresses");
                 break None;
             }
             Ok(_) => outage.unreachable("get the Node", &"it does not exist"),
             Err(error) => outage.unreachable("get the Node", &error),
         }
+
         tokio::select! {
             () = shutdown.cancelled() => return Err("interrupted while waiting for the Node".into()),
-            () = tokio::time::sleep(Duration::from_secs(1)) => {}
+            () = tokio::time::sleep(RETRY_INTERVAL) => {}
         }
     };
+
     Ok(Config { node_name, ..settings.config_for(&node.unwrap_or_default()) })
 }
 
@@ -47,8 +51,9 @@ pub(crate) fn health_addresses(config: &Config) -> Vec<IpAddr> {
         let has_ipv6 = config.node_ips.iter().any(IpAddr::is_ipv6);
         return vec![if has_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }];
     }
-    let served = |ip: &IpAddr| config.node_port_addresses.iter().any(|range| range.contains(ip));
-    config.node_ips.iter().copied().filter(served).collect()
+
+    let ranges = &config.node_port_addresses;
+    config.node_ips.iter().copied().filter(|ip| ranges.iter().any(|range| range.contains(ip))).collect()
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! Reloads the client CA of a kubelet whose serving certificate comes from rotation instead of a file.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use kube_api::serve::{ServeConfig, TlsLimits};
 use kube_cluster_compose::Failure;
+use kube_shared_base::text;
 use rustls::ServerConfig;
 use rustls::server::ResolvesServerCert;
 use tokio::sync::watch;
@@ -19,32 +20,58 @@ pub(super) fn follow(
     limits: TlsLimits,
     config: &mut ServeConfig,
 ) -> Result<Arc<ServerConfig>, Failure> {
-    let load = move |pem: Result<String, String>| {
-        limits.config_with(Arc::clone(&resolver), &pem?).map_err(|error| error.to_string())
-    };
-    let (path, mut previous) = (path.to_owned(), read(path));
-    let tls = load(previous.clone())?;
+    let mut ca = ClientCa { path: path.to_owned(), resolver, limits, last_pem: None };
+    let pem = ca.read()?;
+    let tls = ca.load(pem)?;
+
     let (sender, receiver) = watch::channel(Arc::clone(&tls));
     config.tls = Some(receiver);
     tokio::spawn(async move {
+        // The task ends when the server drops its receiver.
         while tokio::time::timeout(POLL_INTERVAL, sender.closed()).await.is_err() {
-            let pem = read(&path);
-            if pem != previous {
-                match load(pem.clone()) {
-                    Ok(tls) => _ = sender.send_replace(tls),
-                    Err(error) => {
-                        tracing::error!(%error, "client CA reload failed, keeping the previous one")
-                    }
+            match ca.reload() {
+                Ok(Some(tls)) => {
+                    sender.send_replace(tls);
                 }
-                previous = pem;
+                Ok(None) => {}
+                Err(error) => tracing::error!(%error, "client CA reload failed, keeping the previous one"),
             }
         }
     });
     Ok(tls)
 }
 
-fn read(path: &Path) -> Result<String, String> {
-    kube_shared_base::text::read(path).map_err(|error| format!("open {}: {error}", path.display()))
+/// The client CA file, with the other parts of the TLS configuration.
+struct ClientCa {
+    path: PathBuf,
+    resolver: Arc<dyn ResolvesServerCert>,
+    limits: TlsLimits,
+    /// The contents at the last poll, valid or not, or `None` if the file was unreadable.
+    last_pem: Option<String>,
+}
+
+impl ClientCa {
+    fn read(&self) -> Result<String, Failure> {
+        text::read(&self.path).map_err(|error| format!("open {}: {error}", self.path.display()).into())
+    }
+
+    fn load(&mut self, pem: String) -> Result<Arc<ServerConfig>, Failure> {
+        let pem = self.last_pem.insert(pem);
+        Ok(self.limits.config_with(Arc::clone(&self.resolver), pem)?)
+    }
+
+    /// Returns a new configuration if the file has changed. An error is returned once, and not at every poll.
+    fn reload(&mut self) -> Result<Option<Arc<ServerConfig>>, Failure> {
+        match self.read() {
+            Ok(pem) if self.last_pem.as_ref() == Some(&pem) => Ok(None),
+            Ok(pem) => self.load(pem).map(Some),
+            Err(_) if self.last_pem.is_none() => Ok(None),
+            Err(error) => {
+                self.last_pem = None;
+                Err(error)
+            }
+        }
+    }
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::fields::KubeletConfigOverrides;
 use super::ignored;
+use crate::flags::files::{in_file, read_component_config};
 use crate::flags::stock_defaults::StockDefaults;
 use crate::flags::stock_flags;
 use crate::node::node_role::{CniFlags, ImageFlags};
@@ -95,16 +96,25 @@ impl KubeletFlags {
 
     /// Returns the config file, or an empty configuration without one.
     pub(super) fn config_document(&self) -> Result<Value, Failure> {
-        let empty = || json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"});
-        self.config.as_deref().map_or_else(|| Ok(empty()), read_config_file)
+        match &self.config {
+            Some(path) => read_config_file(path),
+            None => {
+                Ok(json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}))
+            }
+        }
     }
 
     /// Takes the verbosity and the format out of the config file's `logging`. The flags override them.
     pub(super) fn log_setup(&self, document: &mut Value) -> LogSetup<'static> {
-        let verbosity = take_logging_field::<u32>(document, "verbosity").filter(|verbosity| *verbosity > 0);
-        let verbosity = self.v.or(verbosity.map(|verbosity| u8::try_from(verbosity).unwrap_or(u8::MAX)));
+        let configured_verbosity = match take_logging_field::<u32>(document, "verbosity") {
+            // Zero is the field's default, so it leaves the level to `RUST_LOG`.
+            None | Some(0) => None,
+            Some(verbosity) => Some(u8::try_from(verbosity).unwrap_or(u8::MAX)),
+        };
+        let level = stock_flags::level(self.v.or(configured_verbosity));
+
         let configured = LogFlags { log_level: None, log_format: take_logging_field(document, "format") };
-        LogSetup::server(stock_flags::log_flags().or(configured)).or_level(stock_flags::level(verbosity))
+        LogSetup::server(stock_flags::log_flags().or(configured)).or_level(level)
     }
 
     /// Returns the settings from the config file, overridden by the flags.
@@ -114,17 +124,20 @@ impl KubeletFlags {
         crate::flags::component_gates::apply_to_kubelet(&mut document)?;
         let mut settings = Settings::from_yaml(&document.to_string())
             .map_err(|error| self.with_source_line(&error.to_string()))?;
+
+        // The remaining flags have no field in the config file.
         let kubelet = &mut settings.agent;
         kubelet.node_name = self.hostname_override.clone().unwrap_or_else(host::host_name);
-        kubelet.node_ips.clone_from(&self.node_ip);
-        if kubelet.node_ips.is_empty() {
-            kubelet.node_ips.push(host::node_ip());
+        kubelet.node_ips = if self.node_ip.is_empty() { vec![host::node_ip()] } else { self.node_ip.clone() };
+
+        kubelet.labels = self.node_labels.iter().map(|label| parse_label(label)).collect();
+        if self.local_volumes.is_some() {
+            kubelet.labels.extend(volumes::worker_labels());
         }
-        let labels =
-            self.node_labels.iter().map(|label| label.split_once('=').unwrap_or((label.as_str(), "")));
-        kubelet.labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        kubelet.labels.extend(self.local_volumes.iter().flat_map(|_| volumes::worker_labels()));
-        kubelet.taints.extend(self.cloud_provider.as_deref().and_then(cloud_provider_taint));
+        if let Some(taint) = self.cloud_provider.as_deref().and_then(cloud_provider_taint) {
+            kubelet.taints.push(taint);
+        }
+
         kubelet.root_dir.clone_from(&self.root_dir);
         if document["podLogsDir"].as_str().unwrap_or_default().is_empty() {
             kubelet.log_dir = self.root_dir.join("logs");
@@ -138,19 +151,31 @@ impl KubeletFlags {
     /// error.
     fn with_source_line(&self, error: &str) -> String {
         let Some((before, cause)) = error.split_once("line 1: ") else { return error.to_owned() };
-        let text = self.config.as_ref().and_then(|path| kube_shared_base::text::read(path).ok());
-        let file_error =
-            text.and_then(|text| Settings::from_yaml(&text).err()).map(|error| error.to_string());
-        file_error
-            .filter(|file_error| file_error.ends_with(cause))
-            .unwrap_or_else(|| format!("{before}{cause}"))
+
+        if let Some(path) = &self.config
+            && let Ok(text) = kube_shared_base::text::read(path)
+            && let Err(file_error) = Settings::from_yaml(&text)
+            && file_error.to_string().ends_with(cause)
+        {
+            return file_error.to_string();
+        }
+        format!("{before}{cause}")
     }
+}
+
+/// Splits `name=value`. A label without `=` has an empty value.
+fn parse_label(label: &str) -> (String, String) {
+    let (name, value) = label.split_once('=').unwrap_or((label, ""));
+    (name.to_owned(), value.to_owned())
 }
 
 /// Returns the taint for a value of `--cloud-provider`. The cloud-controller-manager removes it after initializing
 /// the node.
 pub fn cloud_provider_taint(provider: &str) -> Option<Taint> {
-    (provider == "external").then(|| Taint {
+    if provider != "external" {
+        return None;
+    }
+    Some(Taint {
         key: "node.cloudprovider.kubernetes.io/uninitialized".into(),
         value: Some("true".into()),
         effect: "NoSchedule".into(),
@@ -167,12 +192,10 @@ fn take_logging_field<T: DeserializeOwned>(document: &mut Value, name: &str) -> 
 }
 
 pub(super) fn read_config_file(path: &Path) -> Result<Value, Failure> {
-    let text =
-        kube_shared_base::text::read(path).map_err(|error| format!("open {}: {error}", path.display()))?;
-    let document: Value =
-        kube_api_values::yaml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+    let text = read_component_config(path)?;
+    let document: Value = kube_api_values::yaml::from_str(&text).map_err(|error| in_file(path, error))?;
     if !document.is_object() {
-        return Err(format!("{}: not a KubeletConfiguration", path.display()).into());
+        return Err(in_file(path, "not a KubeletConfiguration"));
     }
     Ok(document)
 }

@@ -34,15 +34,16 @@ pub(crate) async fn client(
     if flags.bootstrap_kubeconfig.is_none() && !settings.rotate_certificates {
         return client::from_kubeconfig(&flags.kubeconfig).await;
     }
-    let bootstrap = flags.bootstrap_kubeconfig.as_ref().filter(|file| file.exists());
-    let bootstrap = bootstrap.map(|path| client::read_kubeconfig(path)).transpose()?;
-    let identity = node_identity::obtain(
-        &flags.kubeconfig,
-        bootstrap,
-        &identity_config(flags, settings),
-        crate::network::reach::client,
-    )
-    .await?;
+
+    // A kubelet that already has its certificate does not need the bootstrap kubeconfig, so it may be missing.
+    let bootstrap = match &flags.bootstrap_kubeconfig {
+        Some(path) if path.exists() => Some(client::read_kubeconfig(path)?),
+        _ => None,
+    };
+    let config = identity_config(flags, settings);
+    let identity =
+        node_identity::obtain(&flags.kubeconfig, bootstrap, &config, crate::network::reach::client).await?;
+
     let client = identity.client();
     if settings.rotate_certificates {
         supervisor.spawn_infallible("client certificate", identity.run(supervisor.shutdown()));
@@ -65,10 +66,13 @@ pub(crate) async fn listen(
     let ca = required(settings.client_ca_file.as_deref(), "--client-ca-file")?;
     let cert = settings.tls_cert_file.as_deref();
     let key = settings.tls_private_key_file.as_deref();
-    let mut config = ServeConfig::default();
+    let has_files = cert.is_some() || key.is_some();
     let limits = crate::flags::tls_flags::kubelet_limits(&settings.agent);
-    let tls = if cert.or(key).is_some() || !settings.rotate_server_certificates {
-        let mut files = if cert.or(key).is_none() && flags.stock_defaults.is_enabled {
+
+    // Certificate files take precedence over rotation.
+    let mut config = ServeConfig::default();
+    let tls = if has_files || !settings.rotate_server_certificates {
+        let mut files = if !has_files && flags.stock_defaults.is_enabled {
             self_signed(&cert_dir(flags), settings, ca)?
         } else {
             let cert = required(cert, "--tls-cert-file or --rotate-server-certificates")?;

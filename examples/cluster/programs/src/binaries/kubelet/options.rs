@@ -29,7 +29,10 @@ impl KubeletOptions {
 
     /// Returns the `KubeletConfiguration` fields set by the config file and the flags.
     pub fn document(&self) -> Result<Value, Failure> {
-        let mut document = self.config.as_deref().map_or(Ok(json!({})), super::flags::read_config_file)?;
+        let mut document = match &self.config {
+            Some(path) => super::flags::read_config_file(path)?,
+            None => json!({}),
+        };
         self.fields.write(&mut document);
         crate::flags::component_gates::apply_to_kubelet(&mut document)?;
         Ok(document)

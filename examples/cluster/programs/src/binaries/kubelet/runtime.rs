@@ -18,27 +18,29 @@ pub(crate) async fn open(
     settings: &Settings,
     supervisor: &TaskSupervisor,
 ) -> Result<Arc<dyn Runtime>, Failure> {
+    if flags.fake_runtime {
+        return Ok(Arc::new(FakeRuntime::new(Clock::system(), Vec::new())));
+    }
+
     let image_options = flags.images.clone().into();
-    Ok(match &settings.runtime_endpoint {
-        _ if flags.fake_runtime => Arc::new(FakeRuntime::new(Clock::system(), Vec::new())),
+    match &settings.runtime_endpoint {
         Some(url) => {
             cni::reject_settings(
                 &flags.network.clone().into(),
                 "are for the embedded runtime: a CRI runtime has its own",
             )?;
+
             let socket = Path::new(url.trim_prefix("unix://"));
             let runtime = open_cri(socket, settings.cgroup_driver).await?;
-            supervisor.spawn_until_shutdown(
-                "images",
-                images::beside_cri(&image_options, &flags.root_dir, &runtime)?,
-            );
-            Arc::new(runtime)
+            let images = images::beside_cri(&image_options, &flags.root_dir, &runtime)?;
+            supervisor.spawn_until_shutdown("images", images);
+            Ok(Arc::new(runtime))
         }
         None => {
             let network = network::pod_network_plugin(flags, settings).await?;
             let (runtime, images) = images::open_embedded(&image_options, &flags.root_dir, network).await?;
             supervisor.spawn_until_shutdown("images", images);
-            Arc::new(runtime)
+            Ok(Arc::new(runtime))
         }
-    })
+    }
 }

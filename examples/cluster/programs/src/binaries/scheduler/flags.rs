@@ -1,6 +1,7 @@
 //! The command-line flags of kube-scheduler, and how they combine with the config file.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Parser};
 use jiff::SignedDuration;
@@ -12,6 +13,7 @@ use kube_sched::plugins::DynamicResources;
 use kube_sched::{LeaderElection, Settings};
 
 use super::gates::SchedulerFeatureGates;
+use crate::flags::files::read_component_config;
 use crate::flags::serving_flags::{IGNORED, ServingFlags};
 use crate::flags::stock_defaults::StockDefaults;
 use crate::flags::stock_flags;
@@ -110,11 +112,7 @@ impl SchedulerFlags {
         let gates = SchedulerFeatureGates::parse(&self.feature_gates)?;
         let registry = self.with_gates(plugins, gates.clone());
         let mut settings = match &self.config {
-            Some(path) => {
-                let text = kube_shared_base::text::read(path)
-                    .map_err(|error| format!("open {}: {error}", path.display()))?;
-                Settings::from_yaml(&text, &registry)?
-            }
+            Some(path) => Settings::from_yaml(&read_component_config(path)?, &registry)?,
             None => {
                 let mut settings = Settings::from_yaml(EMPTY_CONFIG, &registry)?;
                 let flags = &self.deprecated;
@@ -125,6 +123,7 @@ impl SchedulerFlags {
                 settings
             }
         };
+
         self.election.apply(&mut settings.leader_election)?;
         let max_unschedulable = self.deprecated.pod_max_in_unschedulable_pods_duration;
         settings.scheduler.queue.max_unschedulable = max_unschedulable.unsigned_abs();
@@ -157,18 +156,11 @@ const EMPTY_CONFIG: &str = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: Ku
 
 impl LeaderElectionFlags {
     fn apply(&self, election: &mut LeaderElection) -> Result<(), Failure> {
-        let mut durations = [
-            (&mut election.lease_duration, self.leader_elect_lease_duration),
-            (&mut election.renew_deadline, self.leader_elect_renew_deadline),
-            (&mut election.retry_period, self.leader_elect_retry_period),
-        ];
-        for (setting, flag) in &mut durations {
-            if let Some(flag) = flag {
-                // A negative duration becomes zero, which the validation below rejects by field name.
-                **setting = std::time::Duration::try_from(*flag).unwrap_or_default();
-            }
-        }
         election.leader_elect = self.leader_elect.unwrap_or(election.leader_elect);
+        override_duration(&mut election.lease_duration, self.leader_elect_lease_duration);
+        override_duration(&mut election.renew_deadline, self.leader_elect_renew_deadline);
+        override_duration(&mut election.retry_period, self.leader_elect_retry_period);
+
         if let Some(name) = &self.leader_elect_resource_name {
             election.resource_name.clone_from(name);
         }
@@ -179,9 +171,19 @@ impl LeaderElectionFlags {
     }
 }
 
+fn override_duration(setting: &mut Duration, flag: Option<SignedDuration>) {
+    if let Some(flag) = flag {
+        // A negative duration becomes zero, which validation rejects by field name.
+        *setting = Duration::try_from(flag).unwrap_or_default();
+    }
+}
+
 /// Returns the leader election config, or `None` if leader election is disabled.
 pub(super) fn lease(settings: &LeaderElection) -> Option<ElectionConfig> {
-    settings.leader_elect.then(|| ElectionConfig {
+    if !settings.leader_elect {
+        return None;
+    }
+    Some(ElectionConfig {
         namespace: settings.resource_namespace.clone(),
         name: settings.resource_name.clone(),
         lease_duration: settings.lease_duration,

@@ -30,15 +30,18 @@ impl SchedulerFeatureGates {
         if gates.is_empty() {
             return args;
         }
-        if args.is_null() {
-            args = json!({});
+
+        // Args of the wrong type are left for the plugin to reject.
+        if !args.is_null() && !args.is_object() {
+            return args;
         }
-        if let Some(fields) = args.as_object_mut() {
-            if gates.remove(FILTER_TIMEOUT) == Some(false) {
-                fields.insert("filterTimeout".to_owned(), json!("0s"));
-            }
-            fields.insert("featureGates".to_owned(), json!(gates));
+
+        // This gate is passed as the value of the `filterTimeout` argument, where zero means no timeout.
+        let has_filter_timeout = gates.remove(FILTER_TIMEOUT).unwrap_or(true);
+        if !has_filter_timeout {
+            args["filterTimeout"] = json!("0s");
         }
+        args["featureGates"] = json!(gates);
         args
     }
 }
