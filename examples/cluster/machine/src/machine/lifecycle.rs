@@ -209,7 +209,7 @@ async fn wait_for_restart(running: &RunningMachine, health: &HealthBoard) -> Fai
     let RunningMachine { machine, assembly, .. } = running;
 
     let empty_config = if machine.settings.sources.keeps_settings {
-        Some("the config file is empty, so its settings are kept".into())
+        Some("the config file is empty, so its settings are kept".to_owned())
     } else {
         None
     };

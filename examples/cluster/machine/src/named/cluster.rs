@@ -138,10 +138,12 @@ impl NamedCluster {
         let nodes = self.nodes();
         let prefixed = format!("{}-{name}", self.name());
 
-        nodes.iter().find(|node| node.name == name || node.name == prefixed).cloned().ok_or_else(|| {
-            let names = Vec::from_iter(nodes.iter().map(NamedNode::name)).join(", ");
-            Error::new(ErrorKind::Refused, format!("there is no node {name}, only {names}"))
-        })
+        if let Some(node) = nodes.iter().find(|node| node.name == name || node.name == prefixed) {
+            return Ok(node.clone());
+        }
+
+        let names: Vec<_> = nodes.iter().map(NamedNode::name).collect();
+        Err(Error::new(ErrorKind::Refused, format!("there is no node {name}, only {}", names.join(", "))))
     }
 
     /// Returns the state of the nodes, and the addresses on the host.
@@ -155,18 +157,18 @@ impl NamedCluster {
             None => Vec::new(),
         };
 
-        let describe = |node: NamedNode| {
-            let pid = node.init().map(|init| init.pid);
-            NodeStatus { role: node.role(), ip: node.ip, name: node.name, pid }
+        let mut limitations = match &supervisor {
+            Some(supervisor) if !host::is_root() => rootless_limitations(supervisor),
+            _ => Vec::new(),
         };
-        let rootless = supervisor.iter().filter(|_| !host::is_root()).flat_map(limitations);
-        let hidden = host_checks::hidden_networks(&self.current_record().spec).unwrap_or_default();
+        limitations.extend(host_checks::hidden_networks(&self.current_record().spec).unwrap_or_default());
+
         Ok(ClusterStatus {
             name: self.name().to_owned(),
             pid: supervisor.as_ref().map(|supervisor| supervisor.process.pid),
-            nodes: self.nodes().into_iter().map(describe).collect(),
+            nodes: self.nodes().into_iter().map(node_status).collect(),
             endpoints,
-            limitations: rootless.chain(hidden).collect(),
+            limitations,
         })
     }
 
@@ -182,10 +184,13 @@ impl NamedCluster {
         super::copy::refuse_shared_volumes(&record, &self.dir)?;
 
         self.start_supervisor().await?;
-        let explain = |error| {
-            host_checks::unsupported_file_system(&self.dir).filter(|_| is_first_start).unwrap_or(error)
+        let endpoints = match self.request_start(Request::Start).await {
+            Ok(endpoints) => endpoints,
+            Err(error) if is_first_start => {
+                return Err(host_checks::unsupported_file_system(&self.dir).unwrap_or(error).into());
+            }
+            Err(error) => return Err(error.into()),
         };
-        let endpoints = self.request_start(Request::Start).await.map_err(explain)?;
 
         let client = self.client().await?;
         let nodes = record.nodes(&self.dir);
@@ -198,7 +203,7 @@ impl NamedCluster {
             if is_first_start {
                 context::add(kubeconfig, self.context_name(), &self.kubeconfig())?;
             } else if let Err(error) = context::restore(kubeconfig, self.context_name(), &self.kubeconfig()) {
-                tracing::warn!(%error, "failed to restore the context");
+                tracing::warn!(%error, "failed to restore the context, so {} may lack it", kubeconfig.display());
             }
         }
 
@@ -258,8 +263,11 @@ impl NamedCluster {
                 .map_err(|error| Error::new(ErrorKind::Refused, format!("{error}: {remedy}")))?;
         }
 
-        let incomplete = |error| format!("the nodes are deleted, but not the context: {error}: {remedy}");
-        self.delete_with(|error| Err(Failure::from(incomplete(error)).into())).await
+        self.delete_with(|error| {
+            let message = format!("the nodes are deleted, but not the context: {error}: {remedy}");
+            Err(Failure::from(message).into())
+        })
+        .await
     }
 
     /// Like [`delete`](Self::delete), but skips the kubeconfigs that cannot be edited, and returns a warning for each.
@@ -268,21 +276,23 @@ impl NamedCluster {
     /// Refuses a directory in which the host has a mount. After a failure, the call can be repeated.
     pub async fn force_delete(&self) -> Result<Vec<String>, Error> {
         let mut warnings = Vec::new();
-        let warn = |error| {
+        self.delete_with(|error| {
             warnings.push(format!("the context was not removed: {error}"));
             Ok(())
-        };
-
-        self.delete_with(warn).await?;
+        })
+        .await?;
         Ok(warnings)
     }
 
+    /// Deletes the cluster. `on_context_error` decides whether to go on if a context cannot be removed.
     async fn delete_with(
         &self,
-        mut on_context_error: impl FnMut(String) -> Result<(), Error>,
+        mut on_context_error: impl FnMut(Failure) -> Result<(), Error>,
     ) -> Result<(), Error> {
         removal::refuse_mounts(&self.dir)?;
-        self.nodes().iter().for_each(removal::warn_of_volumes_outside_mount);
+        for node in self.nodes() {
+            removal::warn_of_volumes_outside_mount(&node);
+        }
 
         let lock = self.lock().await?;
         self.kill().await?;
@@ -293,11 +303,14 @@ impl NamedCluster {
 
         // Once the CA is deleted, nothing identifies the entries.
         for kubeconfig in ClusterRecord::read(&self.dir)?.kubeconfigs {
-            context::remove(&kubeconfig, &self.kubeconfig())
-                .or_else(|error| on_context_error(error.to_string()))?;
+            if let Err(error) = context::remove(&kubeconfig, &self.kubeconfig()) {
+                on_context_error(error)?;
+            }
         }
 
-        Ok(removal::remove_records(&self.dir).map(|()| lock.unlock())?)
+        removal::remove_records(&self.dir)?;
+        lock.unlock();
+        Ok(())
     }
 
     /// Adds or updates the cluster's context, and makes it current. A cluster that has never started
@@ -358,11 +371,9 @@ impl NamedCluster {
         if is_changed {
             let refused = |cause: Failure| Error::new(ErrorKind::Refused, cause.to_string());
             record.spec.check().map_err(refused)?;
-            record
-                .has_started()
-                .then(|| record.spec.check_change_from(&before))
-                .transpose()
-                .map_err(refused)?;
+            if record.has_started() {
+                record.spec.check_change_from(&before).map_err(refused)?;
+            }
             record.write(&self.dir)?;
         }
         lock.unlock();
@@ -378,21 +389,17 @@ impl NamedCluster {
     }
 
     async fn start_supervisor(&self) -> Result<(), Failure> {
-        let dir = self.dir.clone();
-        let launch = move || {
-            fs::create_dir_all(dir.join(layout::RUN))?;
-            let (holder, starting) = StartingHolder::start_as(helper::SUPERVISOR, &dir)?;
-            layout::write_process(&dir, SUPERVISOR, &holder)?;
-            starting.keep()
-        };
-
         let lock = self.lock().await?;
         if self.supervisor().is_some() {
             return Ok(());
         }
 
+        // A supervisor that has crashed leaves its record and its cgroup behind.
         self.kill().await?;
-        run_locked(lock, launch).await.map(StateDir::unlock)
+
+        let dir = self.dir.clone();
+        run_locked(lock, move || launch_supervisor(&dir)).await?.unlock();
+        Ok(())
     }
 
     /// Stops the pods of `nodes`, and kills the nodes. Does nothing without a grace period.
@@ -402,17 +409,23 @@ impl NamedCluster {
         }
 
         // All machines run until the last pod has stopped, since it may need the API, DNS or a Service.
-        let _stopped = join_all(Vec::from_iter(nodes.iter().map(|node| self.ask_kubelet(node)))).await;
-        let killed = join_all(Vec::from_iter(nodes.iter().map(|node| self.stop_remaining_pods(node)))).await;
-        killed.into_iter().collect()
+        let requests: Vec<_> = nodes.iter().map(|node| self.ask_kubelet(node)).collect();
+        let _stopped = join_all(requests).await;
+
+        let kills: Vec<_> = nodes.iter().map(|node| self.stop_remaining_pods(node)).collect();
+        join_all(kills).await.into_iter().collect()
     }
 
+    /// Asks a node's kubelet to stop its pods. They stay stopped until the result is dropped.
     async fn ask_kubelet(&self, node: &NamedNode) -> Option<StoppedPods> {
         let init = node.init()?;
-        let stopped = within(self.stop_timeout(), stop_socket::stop_pods(&init, self.max_grace_period)).await;
-        stopped
-            .inspect_err(|error| tracing::debug!(%error, node = node.name, "no kubelet stops the pods"))
-            .ok()
+        match within(self.stop_timeout(), stop_socket::stop_pods(&init, self.max_grace_period)).await {
+            Ok(stopped) => Some(stopped),
+            Err(error) => {
+                tracing::debug!(%error, node = node.name, "no kubelet stops the pods");
+                None
+            }
+        }
     }
 
     /// Stops the static pods and those that the kubelet has not, and kills the node before its machine starts again.
@@ -461,7 +474,7 @@ impl NamedCluster {
 
         for kubeconfig in ClusterRecord::read(&self.dir)?.kubeconfigs {
             if let Err(error) = context::refresh(&kubeconfig, &previous, &self.kubeconfig()) {
-                tracing::warn!(%error, "failed to update the context");
+                tracing::warn!(%error, "failed to update the context, so {} may be stale", kubeconfig.display());
             }
         }
         Ok(endpoints)
@@ -503,10 +516,23 @@ async fn run_locked(
     tokio::task::spawn_blocking(move || work().map(|()| lock)).await?
 }
 
-fn limitations(supervisor: &Holder) -> Vec<String> {
+/// Starts the supervisor, and records it before it is allowed to outlive this process. Blocks.
+fn launch_supervisor(dir: &Path) -> Result<(), Failure> {
+    fs::create_dir_all(dir.join(layout::RUN))?;
+    let (holder, starting) = StartingHolder::start_as(helper::SUPERVISOR, dir)?;
+    layout::write_process(dir, SUPERVISOR, &holder)?;
+    starting.keep()
+}
+
+fn node_status(node: NamedNode) -> NodeStatus {
+    let pid = node.init().map(|init| init.pid);
+    NodeStatus { role: node.role(), ip: node.ip, name: node.name, pid }
+}
+
+fn rootless_limitations(supervisor: &Holder) -> Vec<String> {
     let namespace = UserNamespace::read(&supervisor.process.proc_dir());
     let ids = limitation::ids_with_remedy(namespace.as_ref(), "then stop and start the cluster");
 
-    let all = ids.into_iter().chain(limitation::cgroup_limitation(supervisor));
+    let all = [ids, limitation::cgroup_limitation(supervisor)].into_iter().flatten();
     all.map(|limitation| format!("{}: {}", limitation.message, limitation.remedy)).collect()
 }

@@ -86,7 +86,11 @@ impl Clusters {
             layer_cache: Some(layer_cache::path(&self.dir)),
             home: None,
         };
-        record.write(&dir).inspect_err(|_| drop(fs::remove_dir(&dir)))?;
+        if let Err(error) = record.write(&dir) {
+            // A directory without a record would block the name. The write's error is the one to report.
+            let _ = fs::remove_dir(&dir);
+            return Err(error.into());
+        }
         self.open(name)
     }
 
@@ -131,20 +135,25 @@ impl Clusters {
         };
 
         let entries = entries.flatten().filter(|entry| entry.path().join(RECORD).exists());
-        let mut names = Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()));
+        let mut names: Vec<_> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
         names.sort();
 
-        let open = |name: &String| self.open(name).inspect_err(|error| tracing::warn!("{error}")).ok();
-        Ok(names.iter().filter_map(open).collect())
+        let mut clusters = Vec::new();
+        for name in names {
+            match self.open(&name) {
+                Ok(cluster) => clusters.push(cluster),
+                Err(error) => tracing::warn!("skipping the cluster {name}: {error}"),
+            }
+        }
+        Ok(clusters)
     }
 
     /// Returns the cluster of a context, by default the current one, in the kubeconfigs that kubectl merges.
     pub fn of_context(&self, kubeconfigs: &[PathBuf], context: Option<&str>) -> Option<NamedCluster> {
         let (name, text) = context::find(kubeconfigs, context)?;
-        let has_context = |cluster: &NamedCluster| {
+        self.list().ok()?.into_iter().find(|cluster| {
             context::names_in(&text, &cluster.kubeconfig()).is_ok_and(|names| names.contains(&name))
-        };
-        self.list().ok()?.into_iter().find(has_context)
+        })
     }
 }
 
@@ -166,13 +175,19 @@ pub fn prune_layers(clusters: &Clusters) -> Result<Vec<CachedLayer>, Error> {
 
 fn fit_to_host(mut spec: ClusterSpec) -> Result<ClusterSpec, Failure> {
     // The spec may be that of another cluster.
-    spec.nodes.iter_mut().for_each(|node| node.identity = None);
+    for node in &mut spec.nodes {
+        node.identity = None;
+    }
     spec.honors_volume_mount = true;
+
     spec.check()?;
-    spec.nodes.iter().flat_map(|node| &node.mounts).try_for_each(mounts::check_effect)?;
+    for mount in spec.nodes.iter().flat_map(|node| &node.mounts) {
+        mounts::check_effect(mount)?;
+    }
 
     host_checks::choose_ranges(&mut spec)?;
-    spec.check().map(|()| spec)
+    spec.check()?;
+    Ok(spec)
 }
 
 fn refuse_foreign(dir: &Path) -> Result<(), Error> {

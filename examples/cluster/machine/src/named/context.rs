@@ -76,7 +76,7 @@ pub(super) fn names_in(existing: &str, own: &Path) -> Result<Vec<String>, Failur
 
 /// Returns the name of a context, by default the current one, and the text of the first file that defines it.
 pub(super) fn find(files: &[PathBuf], name: Option<&str>) -> Option<(String, String)> {
-    let texts = Vec::from_iter(files.iter().filter_map(|file| kubeconfig::read(file).ok()));
+    let texts: Vec<_> = files.iter().filter_map(|file| kubeconfig::read(file).ok()).collect();
     let name = name.map(str::to_owned).or_else(|| texts.iter().find_map(|text| current_context(text)))?;
 
     let text = texts.into_iter().find(|text| KubeconfigContext::exists_in(text, &name).unwrap_or(false))?;
@@ -120,17 +120,28 @@ pub(super) fn refresh(target: &Path, previous: &str, own: &Path) -> Result<(), F
         let before: Value = yaml::from_str(existing)?;
 
         let mut config = before.clone();
-        for (list, kind) in [("clusters", "cluster"), ("users", "user")] {
-            let is_ours = |entry: &&mut Value| {
-                foreign[list].as_array().into_iter().flatten().all(|other| other["name"] != entry["name"])
-            };
-            let entries = config.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
-            for settings in entries.filter(is_ours).filter_map(|entry| entry.get_mut(kind)) {
-                refresh_entry(settings, &own[list][0][kind]);
-            }
+        refresh_list(&mut config, &foreign, &own, "cluster");
+        refresh_list(&mut config, &foreign, &own, "user");
+
+        if config == before {
+            return Ok(None);
         }
-        Ok((config != before).then(|| kubeconfig_yaml(&config)).transpose()?)
+        Ok(Some(kubeconfig_yaml(&config)?))
     })
+}
+
+/// Refreshes the entries of one `kind` in `config` from the kubeconfig `own`, except those that `foreign` has too.
+fn refresh_list(config: &mut Value, foreign: &Value, own: &Value, kind: &str) {
+    let list = format!("{kind}s");
+    let Some(entries) = config.get_mut(&list).and_then(Value::as_array_mut) else { return };
+    let foreign_entries = foreign[&list].as_array().map(Vec::as_slice).unwrap_or_default();
+
+    for entry in entries {
+        let is_foreign = foreign_entries.iter().any(|other| other["name"] == entry["name"]);
+        if !is_foreign && let Some(settings) = entry.get_mut(kind) {
+            refresh_entry(settings, &own[&list][0][kind]);
+        }
+    }
 }
 
 /// Leaves the entries of other users alone, and those that reach the cluster at another host.
@@ -142,9 +153,11 @@ fn refresh_entry(settings: &mut Value, current: &Value) {
     }
 }
 
+/// Returns a cluster entry's URL without its port, or the subject of a user entry's certificate.
 fn host_or_subject(settings: &Value) -> Option<String> {
     if let Some(server) = settings["server"].as_str() {
-        return Some(server.rsplit_once(':')?.0.to_owned());
+        let (host, _port) = server.rsplit_once(':')?;
+        return Some(host.to_owned());
     }
 
     let text = STANDARD.decode(settings["client-certificate-data"].as_str()?).ok()?;

@@ -20,14 +20,14 @@ pub(super) fn original(record: &ClusterRecord, dir: &Path) -> Option<PathBuf> {
 
     let identity = |dir| Some(DataDirRecord::read(&record.nodes(dir).first()?.data_dir())?.id);
     let is_copy = identity(dir)? == identity(&home)?;
-    is_copy.then_some(home)
+    if is_copy { Some(home) } else { None }
 }
 
 /// Refuses a copy whose nodes would keep their volumes in the same mount as the original's.
 pub(super) fn refuse_shared_volumes(record: &ClusterRecord, dir: &Path) -> Result<(), Error> {
     let Some(original) = original(record, dir) else { return Ok(()) };
     let originals = ClusterRecord::read(&original)?.nodes(&original);
-    let taken = Vec::from_iter(originals.iter().flat_map(volume_dirs_on_host));
+    let taken: Vec<_> = originals.iter().flat_map(volume_dirs_on_host).collect();
 
     let mut own = record.nodes(dir).into_iter().flat_map(|node| volume_dirs_on_host(&node));
     let Some(shared) = own.find(|own| taken.iter().any(|other| is_same_file(own, other))) else {
@@ -49,8 +49,11 @@ pub(super) fn refuse_shared_volumes(record: &ClusterRecord, dir: &Path) -> Resul
 fn volume_dirs_on_host(node: &NamedNode) -> Vec<PathBuf> {
     let mut on_host = Vec::new();
     for dir in volume_dirs::external(&node.data_dir()) {
-        let through = |mount: &Mount| Some(mount.host.join(dir.strip_prefix(&mount.node).ok()?));
-        on_host.extend(node.spec.mounts.iter().filter_map(through));
+        for Mount { host, node: target, .. } in &node.spec.mounts {
+            if let Ok(relative) = dir.strip_prefix(target) {
+                on_host.push(host.join(relative));
+            }
+        }
     }
     on_host
 }

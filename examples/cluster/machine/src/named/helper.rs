@@ -45,7 +45,10 @@ pub(crate) fn maybe_run() -> Option<ExitCode> {
 }
 
 pub(super) fn require_hook() -> Result<(), Error> {
-    helper_hook::is_installed().ok_or(Error::new(ErrorKind::MissingHook, helper_hook::MISSING))
+    if !helper_hook::is_installed() {
+        return Err(Error::new(ErrorKind::MissingHook, helper_hook::MISSING));
+    }
+    Ok(())
 }
 
 /// Returns a command that runs this executable, even if its file has been replaced, with a node's environment.
@@ -68,8 +71,16 @@ pub(super) fn no_proxy(spec: &ClusterSpec) -> String {
         return "*".to_owned();
     }
 
-    let own = HOST_NAMES.map(str::to_owned).into_iter().chain([GATEWAY.trunc().to_string()]);
-    Vec::from_iter(inherited.into_iter().chain(own).chain(spec.registry.clone())).join(",")
+    let mut entries = Vec::new();
+    if let Some(inherited) = inherited {
+        entries.push(inherited);
+    }
+    entries.extend(HOST_NAMES.map(str::to_owned));
+    entries.push(GATEWAY.trunc().to_string());
+    if let Some(registry) = &spec.registry {
+        entries.push(registry.clone());
+    }
+    entries.join(",")
 }
 
 fn print_failure(error: &Failure) -> ExitCode {

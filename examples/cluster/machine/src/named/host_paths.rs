@@ -37,8 +37,8 @@ fn writable_volumes(pod: &Pod) -> Vec<&Volume> {
     let Some(spec) = &pod.spec else { return Vec::new() };
     let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let mounts = containers.flat_map(|container| container.volume_mounts.iter().flatten());
-    let writable =
-        Vec::from_iter(mounts.filter(|mount| mount.read_only != Some(true)).map(|mount| &mount.name));
+    let writable: Vec<_> =
+        mounts.filter(|mount| mount.read_only != Some(true)).map(|mount| &mount.name).collect();
 
     spec.volumes.iter().flatten().filter(|volume| writable.contains(&&volume.name)).collect()
 }

@@ -47,7 +47,12 @@ pub(super) fn open(cluster: &ClusterRecord, cluster_dir: &Path) -> io::Result<Op
     if dir.parent() != cluster_dir.parent() {
         let hash = digest(&SHA256, cluster_dir.as_os_str().as_encoded_bytes());
         let link = dir.join(format!("{MOVED_CLUSTER_PREFIX}{}", hex::encode(hash)));
-        symlink(cluster_dir, &link).or_else(|error| if link.is_symlink() { Ok(()) } else { Err(error) })?;
+        // Without the link, a prune would not see this cluster, and would delete its layers.
+        if let Err(error) = symlink(cluster_dir, &link)
+            && !link.is_symlink()
+        {
+            return Err(error);
+        }
     }
     Ok(Some(dir))
 }
@@ -73,7 +78,9 @@ pub(super) fn prune(clusters_dir: &Path) -> Result<Vec<CachedLayer>, Failure> {
     unused.retain(|layer| layer.clusters.is_empty());
 
     let garbage = cache.discard(unused.iter().map(|layer| layer.id.as_str()))?;
-    garbage.iter().try_for_each(|tree| removal::remove_tree(tree))?;
+    for tree in &garbage {
+        removal::remove_tree(tree)?;
+    }
     Ok(unused)
 }
 
@@ -86,26 +93,36 @@ pub(super) fn remove_if_empty(clusters_dir: &Path) {
 
 /// Returns the clusters that link to each layer. A directory that cannot be read is an error, since it may have links.
 fn users(clusters_dir: &Path) -> Result<BTreeMap<String, BTreeSet<String>>, Failure> {
-    let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let is_own = |dir: &PathBuf| fs::metadata(dir).is_ok_and(|dir| dir.uid() == geteuid().as_raw());
-    let links =
-        entries(&path(clusters_dir))?.into_iter().filter(|it| name(it).starts_with(MOVED_CLUSTER_PREFIX));
-    let moved = links.filter_map(|link| link.read_link().ok());
+    let moved = entries(&path(clusters_dir))?
+        .into_iter()
+        .filter(|entry| file_name(entry).starts_with(MOVED_CLUSTER_PREFIX))
+        .filter_map(|link| link.read_link().ok());
 
     let mut users = BTreeMap::<_, BTreeSet<_>>::new();
-    for cluster in entries(clusters_dir)?.into_iter().chain(moved).filter(is_own) {
+    for cluster in entries(clusters_dir)?.into_iter().chain(moved) {
+        // Another user's clusters have a cache of their own.
+        if !fs::metadata(&cluster).is_ok_and(|dir| dir.uid() == geteuid().as_raw()) {
+            continue;
+        }
+
         for node in entries(&cluster.join(NODES))? {
             for layer in entries(&below(node, NODE_DATA_DIR).join("layers"))? {
-                users.entry(name(&layer)).or_default().insert(name(&cluster));
+                users.entry(file_name(&layer)).or_default().insert(file_name(&cluster));
             }
         }
     }
     Ok(users)
 }
 
+fn file_name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Lists a directory. A path that is missing, or is no directory, has no entries.
 fn entries(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let read = || fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>();
-    match read() {
+    let listed: io::Result<Vec<PathBuf>> =
+        fs::read_dir(dir).and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect());
+    match listed {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             Ok(Vec::new())
         }

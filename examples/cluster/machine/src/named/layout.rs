@@ -99,7 +99,10 @@ pub(super) fn write_process(dir: &Path, name: &str, process: &impl Serialize) ->
 /// Returns a recorded process, which may have exited.
 pub(super) fn read_process<T: DeserializeOwned>(dir: &Path, name: &str) -> Option<T> {
     let record: ProcessRecord<T> = json_file::read(&process_file(dir, name)).ok()??;
-    (record.directory == identity(dir).ok()?).then_some(record.process)
+    if record.directory != identity(dir).ok()? {
+        return None;
+    }
+    Some(record.process)
 }
 
 pub(super) fn process_file(dir: &Path, name: &str) -> PathBuf {

@@ -40,15 +40,22 @@ impl NamedCluster {
     /// # Errors
     /// Refuses a stopped cluster and an invalid node. A node that fails to join stays, with its log, until it is removed.
     pub async fn add_node(&self, spec: NodeSpec) -> Result<NamedNode, Error> {
-        let is_new = |mount: &&Mount| self.spec().nodes.iter().all(|node| !node.mounts.contains(mount));
-        let checked = spec.mounts.iter().filter(is_new).try_for_each(mounts::check_effect);
-        checked.map_err(|cause| Error::new(ErrorKind::Refused, cause.to_string()))?;
+        for mount in &spec.mounts {
+            // A cluster of an earlier release may have a mount that would be refused, which its new nodes inherit.
+            let is_new = self.spec().nodes.iter().all(|node| !node.mounts.contains(mount));
+            if is_new && let Err(cause) = mounts::check_effect(mount) {
+                return Err(Error::new(ErrorKind::Refused, cause.to_string()));
+            }
+        }
 
         let credentials = run_in(&self.running_control_plane()?, AdminRequest::Issue(spec.role)).await?;
         let credentials = credentials.ok_or_else(|| Failure::from("no token was issued"))?;
 
         let mut ip = None;
-        self.update_spec(|cluster| cluster.add_node(spec).map(|added| ip = Some(added)))?;
+        self.update_spec(|cluster| {
+            ip = Some(cluster.add_node(spec)?);
+            Ok(())
+        })?;
         let node = self.nodes().into_iter().find(|node| Some(node.ip) == ip);
         let node = node.ok_or_else(|| Failure::from("the node has been removed"))?;
 
@@ -124,20 +131,26 @@ impl NamedCluster {
 
     fn running_control_plane(&self) -> Result<NamedNode, Error> {
         let mut members = self.nodes().into_iter().filter(|node| node.role() == NodeRole::ControlPlane);
-        let stopped =
-            || Error::new(ErrorKind::Refused, format!("{} is stopped: start it first", self.name()));
-        let member = members.find(NamedNode::is_running).ok_or_else(stopped)?;
+        let Some(member) = members.find(NamedNode::is_running) else {
+            return Err(Error::new(
+                ErrorKind::Refused,
+                format!("{} is stopped: start it first", self.name()),
+            ));
+        };
 
-        self.require_control_plane(&member).map(|()| member)
+        self.require_control_plane(&member)?;
+        Ok(member)
     }
 
     /// Returns the claims of the volumes on a node, or the names of those that have none.
     async fn volumes_on(&self, node: &NamedNode) -> Result<Vec<String>, Failure> {
         let volumes =
             objects::all::<PersistentVolume>(&self.client().await?).list(&Default::default()).await?;
-        let describe = |volume| VolumeInfo::new(&ResourceExt::name_any(volume), &json!(volume));
 
-        let own = volumes.iter().map(describe).filter(|volume| volume.node.as_ref() == Some(&node.name));
+        let own = volumes
+            .iter()
+            .map(|volume| VolumeInfo::new(&volume.name_any(), &json!(volume)))
+            .filter(|volume| volume.node.as_ref() == Some(&node.name));
         Ok(own.map(|volume| volume.claim.unwrap_or(volume.name)).collect())
     }
 
@@ -164,12 +177,13 @@ impl NamedCluster {
 
         let identity = node.spec.identity;
         tokio::task::spawn_blocking(move || removal::remove_node(&node)).await.map_err(Failure::from)??;
-        let remove = |spec: &mut ClusterSpec| {
+
+        self.update_spec(|spec: &mut ClusterSpec| {
             spec.pin_nodes();
             spec.nodes.retain(|other| other.identity != identity);
             Ok(())
-        };
-        self.update_spec(remove).map(drop)
+        })?;
+        Ok(())
     }
 }
 
@@ -177,11 +191,14 @@ fn needs_force(cause: &str) -> Error {
     Error::new(ErrorKind::NeedsForce, format!("{cause}; to remove the node anyway, use --force"))
 }
 
+/// Runs `request` in a helper process in the node's namespaces.
 pub(super) async fn run_in(node: &NamedNode, request: AdminRequest) -> Result<AdminResponse, Failure> {
     let mut command = tokio::process::Command::from(node.command(NODE_PROGRAM)?);
     let output = command.arg(helper::ADMIN).arg(json!(request).to_string()).output().await?;
 
-    let unexpected = |_| format!("{}: {}", node.name, String::from_utf8_lossy(&output.stderr).trim());
-    let response: Result<_, String> = serde_json::from_slice(&output.stdout).map_err(unexpected)?;
-    Ok(response?)
+    // The helper prints its result as JSON, with an error as text. If it has not got that far, stderr says why.
+    match serde_json::from_slice::<Result<AdminResponse, String>>(&output.stdout) {
+        Ok(response) => Ok(response?),
+        Err(_) => Err(format!("{}: {}", node.name, String::from_utf8_lossy(&output.stderr).trim()).into()),
+    }
 }

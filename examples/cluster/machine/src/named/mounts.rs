@@ -26,7 +26,7 @@ const WITHOUT_EFFECT: [(&str, &str); 5] = [
 /// Returns the directory for a node's volumes, if a mount of the user's is meant for them.
 pub(super) fn volumes_dir(node: &NamedNode) -> Option<PathBuf> {
     let is_mounted = node.spec.mounts.iter().any(|mount| mount.node == *VOLUMES && !mount.read_only);
-    is_mounted.then(|| Path::new(VOLUMES).join(&node.name))
+    if is_mounted { Some(Path::new(VOLUMES).join(&node.name)) } else { None }
 }
 
 /// Refuses a mount that would not do what it does in kind. Clusters of earlier releases may have one.

@@ -34,21 +34,25 @@ pub(super) fn check_name(name: &str) -> Result<(), Failure> {
 
 /// Returns the nodes, control plane nodes first. The first one creates the cluster.
 pub(super) fn nodes(name: &str, spec: &ClusterSpec, dir: &Path) -> Vec<NamedNode> {
-    let numbered = [NodeRole::ControlPlane, NodeRole::Worker]
-        .into_iter()
-        .flat_map(|role| spec.nodes.iter().filter(move |node| node.role == role).zip(1..));
+    // The network's first address is the gateway's.
+    let mut addresses = GATEWAY.hosts().skip(1);
+    let mut nodes = Vec::new();
 
-    let describe = |((node, number), ip): ((&NodeSpec, u32), Ipv4Addr)| {
-        let identity = node.identity.unwrap_or(NodeIdentity { number, ip });
-        let suffix = if identity.number == 1 { String::new() } else { identity.number.to_string() };
-        NamedNode {
-            name: format!("{name}-{}{suffix}", node.role),
-            ip: identity.ip,
-            spec: NodeSpec { identity: Some(identity), ..node.clone() },
-            cluster_dir: dir.to_owned(),
+    for role in [NodeRole::ControlPlane, NodeRole::Worker] {
+        for (node, number) in spec.nodes.iter().filter(|node| node.role == role).zip(1..) {
+            let Some(ip) = addresses.next() else { return nodes };
+            let identity = node.identity.unwrap_or(NodeIdentity { number, ip });
+            let suffix = if identity.number == 1 { String::new() } else { identity.number.to_string() };
+
+            nodes.push(NamedNode {
+                name: format!("{name}-{role}{suffix}"),
+                ip: identity.ip,
+                spec: NodeSpec { identity: Some(identity), ..node.clone() },
+                cluster_dir: dir.to_owned(),
+            });
         }
-    };
-    numbered.zip(GATEWAY.hosts().skip(1)).map(describe).collect()
+    }
+    nodes
 }
 
 impl ClusterSpec {
@@ -69,9 +73,17 @@ impl ClusterSpec {
         }
 
         check_ranges(&self.first_machine()?.cidrs())?;
-        self.registry.as_deref().map(registry::port).transpose()?;
-        self.nodes.iter().try_for_each(check_node)?;
-        self.unnamed_nodes().iter().try_for_each(|node| self.check_machine(node))
+        if let Some(name) = &self.registry {
+            registry::port(name)?;
+        }
+
+        for node in &self.nodes {
+            check_node(node)?;
+        }
+        for node in self.unnamed_nodes() {
+            self.check_machine(&node)?;
+        }
+        Ok(())
     }
 
     /// Records each node's name and address, so that they no longer depend on the other nodes.
@@ -85,7 +97,7 @@ impl ClusterSpec {
         let peers = self.nodes.iter().filter(|other| other.role == node.role);
         let number = peers.filter_map(|other| other.identity).map(|it| it.number + 1).max().unwrap_or(1);
 
-        let taken = Vec::from_iter(self.nodes.iter().filter_map(|other| other.identity).map(|it| it.ip));
+        let taken: Vec<_> = self.nodes.iter().filter_map(|other| other.identity).map(|it| it.ip).collect();
         let ip = GATEWAY.hosts().skip(1).find(|ip| !taken.contains(ip)).ok_or("no address is free")?;
 
         self.nodes.push(NodeSpec { identity: Some(NodeIdentity { number, ip }), ..node });
@@ -94,7 +106,8 @@ impl ClusterSpec {
 
     /// Returns the IP at which the host's clients reach the API server.
     pub(super) fn api_ip(&self) -> IpAddr {
-        Some(self.api_address.ip()).filter(|ip| !ip.is_unspecified()).unwrap_or(Ipv4Addr::LOCALHOST.into())
+        let ip = self.api_address.ip();
+        if ip.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { ip }
     }
 
     /// Returns the API server's port on the host, or 0 for a free one.
@@ -114,8 +127,9 @@ impl ClusterSpec {
         node.spec.settings.apply(&mut config)?;
 
         config.node.name = Some(node.name.clone());
-        let mounted = mounts::volumes_dir(node).filter(|_| self.honors_volume_mount);
-        config.roles.local_storage_path = config.roles.local_storage_path.or(mounted);
+        if self.honors_volume_mount && config.roles.local_storage_path.is_none() {
+            config.roles.local_storage_path = mounts::volumes_dir(node);
+        }
         Ok(config)
     }
 
@@ -138,8 +152,8 @@ impl ClusterSpec {
         }
 
         if node.is_first() {
-            config.ranges.pods = Vec::from_iter(self.pod_cidr);
-            config.ranges.services = Vec::from_iter(self.service_cidr);
+            config.ranges.pods = self.pod_cidr.into_iter().collect();
+            config.ranges.services = self.service_cidr.into_iter().collect();
             config.ranges.load_balancers = self.load_balancer_cidr;
             config.control_plane.demo = self.demo;
 
@@ -157,19 +171,12 @@ impl ClusterSpec {
 
     /// Refuses to change what a cluster fixes at its first start.
     pub(super) fn check_change_from(&self, before: &Self) -> Result<(), Failure> {
-        let fixed = |machine: MachineConfig| {
-            [
-                ("service-cidr", machine.cidrs().services.to_string()),
-                ("cluster-cidr", machine.cidrs().pods.to_string()),
-                ("cluster-domain", machine.settings().cluster_domain),
-            ]
-        };
+        let old = before.first_machine()?;
+        let new = self.first_machine()?;
 
-        let mut pairs = fixed(before.first_machine()?).into_iter().zip(fixed(self.first_machine()?));
-        match pairs.find(|(old, new)| old != new) {
-            Some(((flag, value), _)) => Err(format!("{flag} is {value}, and cannot change").into()),
-            None => Ok(()),
-        }
+        check_unchanged("service-cidr", &old.cidrs().services, &new.cidrs().services)?;
+        check_unchanged("cluster-cidr", &old.cidrs().pods, &new.cidrs().pods)?;
+        check_unchanged("cluster-domain", &old.settings().cluster_domain, &new.settings().cluster_domain)
     }
 
     fn check_machine(&self, node: &NamedNode) -> Result<(), Failure> {
@@ -193,6 +200,13 @@ impl ClusterSpec {
     fn unnamed_nodes(&self) -> Vec<NamedNode> {
         nodes("any", self, Path::new(""))
     }
+}
+
+fn check_unchanged<T: PartialEq + std::fmt::Display>(flag: &str, old: &T, new: &T) -> Result<(), Failure> {
+    if old != new {
+        return Err(format!("{flag} is {old}, and cannot change").into());
+    }
+    Ok(())
 }
 
 fn check_ranges(ranges: &ResolvedCidrs) -> Result<(), Failure> {

@@ -26,6 +26,7 @@ pub(super) enum Request {
     StopNode(String),
 }
 
+/// The supervisor's response: the cluster's endpoints, or the text of an error, which the command prints.
 pub(super) type Response = Result<Vec<Endpoint>, String>;
 
 /// The supervisor's message on the stdin of a node.

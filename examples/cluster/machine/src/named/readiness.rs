@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Node, ServiceAccount};
 use k8s_openapi::api::storage::v1::StorageClass;
-use kube::Client;
 use kube::api::{Patch, PatchParams};
+use kube::{Api, Client};
 use kube_cluster_compose::{CONTROL_PLANE_LABEL, Failure, objects, volumes};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{ClusterSpec, NamedNode, NodeRole, registry, supervisor};
@@ -72,12 +72,13 @@ pub(super) fn has_quorum_with(starting: &NamedNode, nodes: &[NamedNode]) -> bool
 }
 
 async fn check_node(client: &Client, name: &str) -> Result<(), Failure> {
-    let node = objects::all::<Node>(client).get(name).await?.data;
-    let items = |pointer| node.pointer(pointer).and_then(Value::as_array).into_iter().flatten();
+    let node = Api::<Node>::all(client.clone()).get(name).await?;
+    let conditions = node.status.and_then(|status| status.conditions).unwrap_or_default();
+    let taints = node.spec.and_then(|spec| spec.taints).unwrap_or_default();
 
     let is_ready =
-        items("/status/conditions").any(|item| item["type"] == "Ready" && item["status"] == "True");
-    let is_tainted = items("/spec/taints").any(|taint| STARTUP_TAINTS.iter().any(|key| taint["key"] == *key));
+        conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True");
+    let is_tainted = taints.iter().any(|taint| STARTUP_TAINTS.contains(&taint.key.as_str()));
     if !is_ready || is_tainted {
         return Err(format!("the node {name} is not Ready").into());
     }

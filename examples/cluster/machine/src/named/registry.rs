@@ -31,12 +31,20 @@ pub(super) fn port(registry: &str) -> Result<u16, Failure> {
 
 /// Returns the DNS name of a registry, such as `registry.localhost`, unless it leads to another host.
 pub(super) async fn local_name(registry: Option<&str>) -> Option<String> {
-    let registry =
-        registry.filter(|it| loopback_address(it).is_none() && it.parse::<SocketAddr>().is_err())?;
-    let mut addresses = tokio::net::lookup_host(registry).await.into_iter().flatten();
+    let registry = registry?;
+    if loopback_address(registry).is_some() || registry.parse::<SocketAddr>().is_ok() {
+        return None;
+    }
 
-    let (name, _) = registry.rsplit_once(':')?;
-    addresses.all(|address| address.ip().is_loopback()).then(|| name.to_owned())
+    // A name that does not resolve counts as local.
+    if let Ok(mut addresses) = tokio::net::lookup_host(registry).await
+        && addresses.any(|address| !address.ip().is_loopback())
+    {
+        return None;
+    }
+
+    let (name, _port) = registry.rsplit_once(':')?;
+    Some(name.to_owned())
 }
 
 /// Returns the address of a registry on the host's loopback, at which each node has to offer it too.
@@ -48,8 +56,11 @@ pub(super) fn loopback_address(registry: &str) -> Option<SocketAddr> {
 /// Makes a node pull over plain HTTP from `registry`, and from its `endpoint` for pods. Neither is a mirror of the
 /// other, since a mirror gets no Secret.
 pub(super) fn configure(data_dir: &Path, registry: &str, endpoint: SocketAddr) -> Result<(), Failure> {
-    let plain = |name: String| (name.clone(), vec![format!("http://{name}")]);
-    add_mirrors(data_dir, &[registry.to_owned(), endpoint.to_string()].map(plain).into())
+    let mirrors = BTreeMap::from([
+        (registry.to_owned(), vec![format!("http://{registry}")]),
+        (endpoint.to_string(), vec![format!("http://{endpoint}")]),
+    ]);
+    add_mirrors(data_dir, &mirrors)
 }
 
 /// Sets the endpoints of these registries on a node.

@@ -17,6 +17,7 @@ use super::layout::{self, CONFIG, ClusterRecord, KUBECONFIG, NODES, RECORD, RUN}
 use super::{NamedCluster, NamedNode, layer_cache, mounts};
 use crate::Error;
 use crate::config::local_storage;
+use crate::host::directory::readable_entries;
 use crate::procedures::helper_process::HelperProcess;
 
 pub(super) fn refuse_mounts(dir: &Path) -> Result<(), Error> {
@@ -32,9 +33,10 @@ pub(super) fn refuse_mounts(dir: &Path) -> Result<(), Error> {
 
 /// Warns of the volumes that an earlier release has stored in a node, although a mount was meant to keep them.
 pub(super) fn warn_of_volumes_outside_mount(node: &NamedNode) {
-    let volumes = fs::read_dir(local_storage::default_path(&node.data_dir())).into_iter().flatten().flatten();
-    let names = volumes.map(|volume| volume.file_name().to_string_lossy().into_owned());
-    let names = Vec::from_iter(names.filter(|name| name.starts_with("pvc-")));
+    let names: Vec<_> = readable_entries(&local_storage::default_path(&node.data_dir()))
+        .map(|volume| volume.file_name().to_string_lossy().into_owned())
+        .filter(|name| name.starts_with("pvc-"))
+        .collect();
 
     if mounts::volumes_dir(node).is_some() && !names.is_empty() {
         let mount = mounts::VOLUMES;
@@ -45,16 +47,19 @@ pub(super) fn warn_of_volumes_outside_mount(node: &NamedNode) {
 /// Deletes the files of one stopped node.
 pub(super) fn remove_node(node: &NamedNode) -> Result<(), Failure> {
     let logs = layout::logs(&node.cluster_dir, &node.name);
-    let files = [logs.current, logs.previous, layout::process_file(&node.cluster_dir, &node.name)];
-    files.iter().try_for_each(|file| json_file::remove(file))?;
+    json_file::remove(&logs.current)?;
+    json_file::remove(&logs.previous)?;
+    json_file::remove(&layout::process_file(&node.cluster_dir, &node.name))?;
 
     remove_tree(&node.root()).map_err(|error| format!("{}: {error}", node.root().display()).into())
 }
 
 /// Deletes the nodes and the logs, and needs no free space.
 pub(super) fn remove_data(cluster: &NamedCluster) -> Result<(), Failure> {
-    let mut logs = cluster.logs().into_iter().flat_map(|logs| [logs.current, logs.previous]);
-    logs.try_for_each(|file| json_file::remove(&file))?;
+    for logs in cluster.logs() {
+        json_file::remove(&logs.current)?;
+        json_file::remove(&logs.previous)?;
+    }
 
     for tree in [NODES, RUN].map(|name| cluster.dir().join(name)) {
         remove_tree(&tree).map_err(|error| format!("{}: {error}", tree.display()))?;
@@ -73,9 +78,13 @@ pub(super) fn remove_records(dir: &Path) -> Result<(), Failure> {
         json_file::remove(&dir.join(name))?;
     }
 
-    if let (Ok(()), Some(parent)) = (fs::remove_dir(dir), dir.parent()) {
+    // The directory stays if the user has put other files in it.
+    let is_removed = fs::remove_dir(dir).is_ok();
+    if is_removed && let Some(parent) = dir.parent() {
         layer_cache::remove_if_empty(parent);
-        let _not_empty = parent.ends_with(DEFAULT_DIR_NAME).then(|| fs::remove_dir(parent));
+        if parent.ends_with(DEFAULT_DIR_NAME) {
+            let _not_empty = fs::remove_dir(parent);
+        }
     }
     Ok(())
 }

@@ -110,7 +110,9 @@ impl MachineSettings {
     /// Returns the part of a cluster's settings that concerns `node`.
     pub(super) fn part_for(&self, node: &NamedNode) -> Self {
         let mut part = self.clone();
-        part.roles.local_storage_path.iter_mut().for_each(|shared| shared.push(&node.name));
+        if let Some(shared) = &mut part.roles.local_storage_path {
+            shared.push(&node.name);
+        }
 
         if !node.is_first() {
             part.first_node.clear();
@@ -132,8 +134,9 @@ impl MachineSettings {
         fields.extend(self.first_node.clone());
         serde_json::from_value::<FirstNodeSettings>(fields.into())?.write_to(config)?;
 
-        let missing =
-            Vec::from_iter(disabled.into_iter().filter(|part| !config.cluster.disable.contains(part)));
+        // A stated list of disabled components has replaced the spec's, but is meant to add to it.
+        let missing: Vec<_> =
+            disabled.into_iter().filter(|part| !config.cluster.disable.contains(part)).collect();
         config.cluster.disable.extend(missing);
         Ok(())
     }
@@ -161,8 +164,8 @@ impl FirstNodeSettings {
 
     fn write_to(self, config: &mut MachineConfig) -> Result<(), Failure> {
         config.cluster = self.cluster;
-        config.ranges.services = Vec::from_iter(self.service_cidr);
-        config.ranges.pods = Vec::from_iter(self.cluster_cidr);
+        config.ranges.services = self.service_cidr.into_iter().collect();
+        config.ranges.pods = self.cluster_cidr.into_iter().collect();
         config.ranges.load_balancers = self.load_balancer_cidr;
 
         let modes = self.authorization_mode.iter().map(|mode| mode.parse());
@@ -208,7 +211,9 @@ fn merge(base: &mut Value, stated: Value) {
         (_, Value::Null) => {}
         (Value::Array(base), Value::Array(stated)) => base.extend(stated),
         (Value::Object(base), Value::Object(stated)) => {
-            stated.into_iter().for_each(|(key, value)| merge(base.entry(key).or_insert(Value::Null), value));
+            for (key, value) in stated {
+                merge(base.entry(key).or_insert(Value::Null), value);
+            }
         }
         (base, stated) => *base = stated,
     }

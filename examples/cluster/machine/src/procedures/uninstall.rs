@@ -382,7 +382,7 @@ mod tests {
             }
             DataDir::inspect(&dir).unwrap().claim().unwrap();
 
-            let kept = delete_files(&Removal::all(&dir), &dir, b"").unwrap();
+            let kept = delete_files(&Removal::all(&dir), &dir, &[]).unwrap();
             let aside = kept.iter().find_map(|entry| entry.strip_suffix(" (the CA that was provided)"));
             let key = aside.map(|pki| std::fs::read_to_string(format!("{pki}/ca.key")).unwrap());
             assert_eq!(key.as_deref(), (!is_prepared).then_some("mine"));

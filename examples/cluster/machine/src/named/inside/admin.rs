@@ -78,8 +78,12 @@ async fn leave(force: bool) -> Result<(), Failure> {
         LeaveProcedure { data_dir: NODE_DATA_DIR.into(), timeout, force, ..LeaveProcedure::default() };
 
     fs::create_dir_all(NO_RESTART_MARKER)?;
-    let outcome = procedure.execute().await.inspect_err(|_| drop(fs::remove_dir(NO_RESTART_MARKER)));
-    Ok(outcome.map(drop)?)
+    if let Err(error) = procedure.execute().await {
+        // The node stays, so its machine has to restart again. The procedure's error is the one to report.
+        let _ = fs::remove_dir(NO_RESTART_MARKER);
+        return Err(error.into());
+    }
+    Ok(())
 }
 
 /// If the caller has been interrupted and does not kill the node next, the machine starts again with its pods.

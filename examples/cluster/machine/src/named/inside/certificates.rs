@@ -1,8 +1,8 @@
-//! The further mounts with which a node trusts the CAs that its host and its user do.
+//! The additional mounts that make a node trust the CAs of its host and of its user.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::host::directory::readable_entries;
 use crate::named::{Mount, mounts};
 
 const TRUSTED_DIR: &str = "/etc/ssl/certs";
@@ -11,15 +11,17 @@ const MAX_SYMLINKS: usize = 40;
 
 /// Returns the files that the links in the host's stores lead to, if they leave the `visible` mounts.
 pub(super) fn link_targets(visible: &[Mount]) -> Vec<Mount> {
-    let follow = |link: &PathBuf| Some(link.parent()?.join(link.read_link().ok()?));
-    let is_visible = |path: &PathBuf| visible.iter().any(|mount| path.starts_with(&mount.node));
-    let target = |link: PathBuf| {
-        let node = std::iter::successors(Some(link), follow).take(MAX_SYMLINKS).find(|it| !is_visible(it))?;
-        Some(Mount { host: node.canonicalize().ok()?, node, read_only: true })
-    };
+    let mut targets = Vec::new();
+    for store in STORES {
+        for entry in readable_entries(Path::new(store)) {
+            if let Some(node) = first_hidden_path(entry.path(), visible)
+                && let Ok(host) = node.canonicalize()
+            {
+                targets.push(Mount { host, node, read_only: true });
+            }
+        }
+    }
 
-    let mut targets =
-        Vec::from_iter(STORES.into_iter().flat_map(|dir| files(dir.as_ref())).filter_map(target));
     targets.sort_by(|a, b| a.node.cmp(&b.node));
     targets.dedup();
     targets
@@ -31,16 +33,29 @@ pub(super) fn trusted(mount: &Mount) -> Vec<Mount> {
         return Vec::new();
     }
 
-    let in_store = |host: PathBuf, name: &Path| {
-        let node = Path::new(TRUSTED_DIR).join(format!("mounted-{}", name.file_name()?.display()));
-        Some(Mount { host: host.canonicalize().ok().filter(|host| host.is_file())?, node, read_only: true })
-    };
-    match mount.host.is_dir() {
-        true => files(&mount.host).filter_map(|file| in_store(file.clone(), &file)).collect(),
-        false => Vec::from_iter(in_store(mount.host.clone(), &mount.node)),
+    if mount.host.is_dir() {
+        let files = readable_entries(&mount.host).map(|entry| entry.path());
+        files.filter_map(|file| mount_in_store(&file, &file)).collect()
+    } else {
+        mount_in_store(&mount.host, &mount.node).into_iter().collect()
     }
 }
 
-fn files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+/// Follows symbolic links from `path`, and returns the first path that none of the `visible` mounts covers.
+fn first_hidden_path(mut path: PathBuf, visible: &[Mount]) -> Option<PathBuf> {
+    for _ in 0..MAX_SYMLINKS {
+        if !visible.iter().any(|mount| path.starts_with(&mount.node)) {
+            return Some(path);
+        }
+        let target = path.read_link().ok()?;
+        path = path.parent()?.join(target);
+    }
+    None
+}
+
+/// Returns a mount of the host's `file` in the store, named after `name`, if it is a regular file.
+fn mount_in_store(file: &Path, name: &Path) -> Option<Mount> {
+    let node = Path::new(TRUSTED_DIR).join(format!("mounted-{}", name.file_name()?.display()));
+    let host = file.canonicalize().ok().filter(|host| host.is_file())?;
+    Some(Mount { host, node, read_only: true })
 }

@@ -33,6 +33,7 @@ pub(in crate::named) fn run(
     let status = Command::new(&program).args(command).status();
     let status = status.map_err(|error| format!("{}: {error}", program.display()))?;
 
+    // As in a shell, death by a signal becomes 128 plus its number.
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
     Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
 }

@@ -30,7 +30,10 @@ pub(in crate::named) fn run() -> ExitCode {
 
 async fn serve(shutdown: CancellationToken) -> Result<(), Failure> {
     let started = shutdown.run_until_cancelled(start()).await.ok_or("interrupted")?;
-    let machine = started.inspect_err(|error| NodeState::Stopped(reach::explained(&**error)).report())?;
+    if let Err(error) = &started {
+        NodeState::Stopped(reach::explained(&**error)).report();
+    }
+    let machine = started?;
 
     shutdown.run_until_cancelled(machine.stopped()).await;
     Ok(machine.stop().await?)
@@ -43,7 +46,9 @@ async fn start() -> Result<Machine, Failure> {
     config.backends = config
         .backends
         .node(|node| node.configure_agent(|kubelet| Ok(kubelet.with_shutdown_source(Arc::new(StopSocket)))));
-    launch.cluster.spec.registry.as_deref().map(registry_relay::start).transpose()?;
+    if let Some(registry) = &launch.cluster.spec.registry {
+        registry_relay::start(registry)?;
+    }
 
     let machine = match &launch.bootstrap {
         Bootstrap::Join(credentials) => {
@@ -70,7 +75,11 @@ async fn start() -> Result<Machine, Failure> {
 }
 
 fn join_request(credentials: &JoinCredentials, role: NodeRole) -> Result<JoinRequest, Failure> {
-    let key = credentials.certificate_key.as_deref().filter(|_| role == NodeRole::ControlPlane);
+    // A worker may get credentials that were issued for a control plane node. The key would make it one.
+    let key = match role {
+        NodeRole::ControlPlane => credentials.certificate_key.as_deref(),
+        NodeRole::Worker => None,
+    };
     Ok(JoinRequest {
         address: credentials.address.clone(),
         token: Some(credentials.token.parse()?),

@@ -67,7 +67,9 @@ pub(super) fn enter(launch: &NodeLaunch, node: &NamedNode) -> Result<(), Failure
     mounts.extend(certificates::link_targets(&mounts));
     let cache =
         layer_cache::open(cluster, &node.cluster_dir).map_err(|error| format!("the layer cache: {error}"))?;
-    mounts.extend(cache.iter().map(|cache| Mount::new(cache, NODE_LAYER_CACHE)));
+    if let Some(cache) = &cache {
+        mounts.push(Mount::new(cache, NODE_LAYER_CACHE));
+    }
     mounts.extend(user_mounts(node)?);
 
     pivot(node).map_err(|error| format!("{}: {error}", node.root().display()))?;
@@ -100,13 +102,18 @@ fn pivot(node: &NamedNode) -> io::Result<()> {
     rustix::process::pivot_root(&root, below(&root, HOST))?;
     std::env::set_current_dir("/")?;
 
-    Path::new(NODE_PROGRAM).parent().map_or(Ok(()), fs::create_dir_all)?;
+    if let Some(dir) = Path::new(NODE_PROGRAM).parent() {
+        fs::create_dir_all(dir)?;
+    }
     let _absent = fs::remove_file(NODE_PROGRAM);
     fs::rename("/.cluster", NODE_PROGRAM)
 }
 
 fn mount_kernel_file_systems() -> io::Result<()> {
-    ["/proc", "/sys", "/run"].into_iter().try_for_each(fs::create_dir_all)?;
+    for dir in ["/proc", "/sys", "/run"] {
+        fs::create_dir_all(dir)?;
+    }
+
     let flags = MountFlags::NOSUID | MountFlags::NODEV;
     mount("proc", "/proc", "proc", flags | MountFlags::NOEXEC, None)?;
     mount("tmpfs", "/run", "tmpfs", flags, c"mode=755")?;
@@ -115,21 +122,29 @@ fn mount_kernel_file_systems() -> io::Result<()> {
     if mount("sysfs", "/sys", "sysfs", flags | MountFlags::NOEXEC, None).is_err() {
         return bind(&Mount::new("/sys", "/sys"));
     }
-    let mut present = KERNEL_PATHS.into_iter().filter(|path| Path::new(path).exists());
-    present.try_for_each(|path| bind(&Mount::new(path, path)))
+    for path in KERNEL_PATHS {
+        if Path::new(path).exists() {
+            bind(&Mount::new(path, path))?;
+        }
+    }
+    Ok(())
 }
 
+/// Creates the standard directories, and writes each of `files`, given as a path and its text.
 fn populate(files: &[(&str, String)]) -> io::Result<()> {
-    ["/etc", "/root", "/tmp", "/var/log"].into_iter().try_for_each(fs::create_dir_all)?;
+    for dir in ["/etc", "/root", "/tmp", "/var/log"] {
+        fs::create_dir_all(dir)?;
+    }
     fs::set_permissions("/tmp", Permissions::from_mode(0o1777))?;
     let _exists = symlink("../run", "/var/run");
 
     if !Path::new("/etc/machine-id").exists() {
         fs::write("/etc/machine-id", format!("{}\n", uuid::Uuid::new_v4().simple()))?;
     }
-    files
-        .iter()
-        .try_for_each(|(path, text)| kube_shared_base::file::replace(path.as_ref(), 0o644, text.as_bytes()))
+    for (path, text) in files {
+        kube_shared_base::file::replace(path.as_ref(), 0o644, text.as_bytes())?;
+    }
+    Ok(())
 }
 
 /// Writes `registries.yaml`, unless the node has one, which the user may have edited.
@@ -145,23 +160,26 @@ fn configure_registries(spec: &ClusterSpec) -> Result<(), Failure> {
     registry::configure(data_dir, name, supervisor::registry_endpoint(name)?)
 }
 
-fn etc_files(
-    NodeLaunch { cluster, local_registry_name, .. }: &NodeLaunch,
-    node: &NamedNode,
-) -> [(&'static str, String); 4] {
-    let nodes = cluster.nodes(&node.cluster_dir);
-    let nodes = String::from_iter(nodes.iter().map(|node| format!("{} {}\n", node.ip, node.name)));
-    let hosts = fs::read_to_string("/etc/hosts").unwrap_or_default();
-    let registry =
-        String::from_iter(local_registry_name.iter().map(|name| format!("{} {name}\n", GATEWAY.addr())));
+/// Returns the node's files for name resolution. They are derived from the host's, so this precedes the pivot.
+fn etc_files(launch: &NodeLaunch, node: &NamedNode) -> [(&'static str, String); 4] {
+    let mut hosts = vec!["127.0.0.1 localhost".to_owned()];
+    for peer in launch.cluster.nodes(&node.cluster_dir) {
+        hosts.push(format!("{} {}", peer.ip, peer.name));
+    }
+    if let Some(name) = &launch.local_registry_name {
+        hosts.push(format!("{} {name}", GATEWAY.addr()));
+    }
+    hosts.push(fs::read_to_string("/etc/hosts").unwrap_or_default());
 
-    let searches = cluster.spec.dns_search.clone();
-    let searches = searches.unwrap_or_else(|| resolv::read("/etc/resolv.conf".as_ref()).searches).join(" ");
+    let searches = match &launch.cluster.spec.dns_search {
+        Some(domains) => domains.join(" "),
+        None => resolv::read("/etc/resolv.conf".as_ref()).searches.join(" "),
+    };
     let search = if searches.is_empty() { searches } else { format!("search {searches}\n") };
 
     [
         ("/etc/hostname", format!("{}\n", node.name)),
-        ("/etc/hosts", format!("127.0.0.1 localhost\n{nodes}{registry}{hosts}")),
+        ("/etc/hosts", hosts.join("\n")),
         ("/etc/nsswitch.conf", "hosts: files dns\n".to_owned()),
         ("/etc/resolv.conf", format!("nameserver {}\n{search}", GATEWAY.addr())),
     ]
@@ -186,7 +204,8 @@ fn user_mounts(node: &NamedNode) -> Result<Vec<Mount>, Failure> {
         }
     }
 
-    mounts.extend(Vec::from_iter(mounts.iter().flat_map(certificates::trusted)));
+    let trusted: Vec<_> = mounts.iter().flat_map(certificates::trusted).collect();
+    mounts.extend(trusted);
     mounts.sort_by(|a, b| a.node.cmp(&b.node));
     Ok(mounts)
 }
@@ -211,7 +230,9 @@ fn create_mount_point(source: &Path, target: &Path) -> io::Result<()> {
     if source.is_dir() {
         fs::create_dir_all(target)?;
     } else if !target.exists() {
-        target.parent().map_or(Ok(()), fs::create_dir_all)?;
+        if let Some(dir) = target.parent() {
+            fs::create_dir_all(dir)?;
+        }
         File::create_new(target)?;
     }
     Ok(())

@@ -1,4 +1,6 @@
 //! Converts kind's cluster file to a [`ClusterSpec`]. Does no I/O.
+//!
+//! The errors are validation messages, which the user sees after the name of the refused field.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -53,7 +55,13 @@ impl Conversion {
 
     /// Records an error as the refusal of `field`.
     pub(super) fn check<T>(&mut self, field: &str, result: Result<T, impl ToString>) -> Option<T> {
-        result.map_err(|cause| self.refuse(field, &cause.to_string())).ok()
+        match result {
+            Ok(value) => Some(value),
+            Err(cause) => {
+                self.refuse(field, &cause.to_string());
+                None
+            }
+        }
     }
 
     fn add_node(&mut self, field: &str, node: &KindNode, working_dir: &Path) {
@@ -61,33 +69,39 @@ impl Conversion {
         spec.labels = node.labels.iter().map(|(key, value)| (key.clone(), text(value))).collect();
 
         for (index, port) in node.extra_port_mappings.iter().enumerate() {
-            spec.ports.extend(self.check(&format!("{field}.extraPortMappings[{index}]"), port_mapping(port)));
+            match port_mapping(port) {
+                Ok(mapping) => spec.ports.push(mapping),
+                Err(cause) => self.refuse(&format!("{field}.extraPortMappings[{index}]"), &cause),
+            }
         }
         for (index, extra) in node.extra_mounts.iter().enumerate() {
-            spec.mounts
-                .extend(self.check(&format!("{field}.extraMounts[{index}]"), mount(extra, working_dir)));
+            match mount(extra, working_dir) {
+                Ok(mount) => spec.mounts.push(mount),
+                Err(cause) => self.refuse(&format!("{field}.extraMounts[{index}]"), &cause),
+            }
         }
         self.spec.nodes.push(spec);
 
-        if !matches!(node.image.as_str(), "" | "any") {
-            let outcome = self.set_version(&node.image).map_err(|cause| format!("{cause}; {IMAGE_REMEDY}"));
-            self.check(&format!("{field}.image"), outcome);
+        if !matches!(node.image.as_str(), "" | "any")
+            && let Err(cause) = self.set_version(&node.image)
+        {
+            self.refuse(&format!("{field}.image"), &format!("{cause}; {IMAGE_REMEDY}"));
         }
     }
 
+    /// Sets the cluster's Kubernetes version to the major and minor version in the tag of a node's image.
     fn set_version(&mut self, image: &str) -> Result<(), String> {
         let (_, tag) = image
             .split_once("kindest/node:v")
             .ok_or("nodes run no image, and only kindest/node:vVERSION selects a Kubernetes version")?;
-        let version = Vec::from_iter(tag.split(['.', '@']).take(2)).join(".");
+        let version = tag.split(['.', '@']).take(2).collect::<Vec<_>>().join(".");
         kube_apiserver::emulated_version(&version).map_err(|error| error.to_string())?;
 
-        match self.spec.components.emulated_version.get_or_insert_with(|| version.clone()) {
-            other if *other != version => {
-                Err(format!("all nodes have one version, and another asks for {other}"))
-            }
-            _ => Ok(()),
+        let chosen = self.spec.components.emulated_version.get_or_insert_with(|| version.clone());
+        if *chosen != version {
+            return Err(format!("all nodes have one version, and another asks for {chosen}"));
         }
+        Ok(())
     }
 
     fn set_networking(&mut self, networking: &KindNetworking) {

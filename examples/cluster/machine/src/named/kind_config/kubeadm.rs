@@ -142,18 +142,20 @@ fn flatten(path: Vec<String>, value: &Value) -> Vec<Setting> {
 /// As in kind, `kubeadm init` configures the first control plane node and the cluster, and `kubeadm join` each other
 /// node. A patch of a document that its node does not read has no effect.
 fn apply(spec: &mut ClusterSpec, node: Option<usize>, setting: &Setting) -> Result<(), Failure> {
-    let path = Vec::from_iter(setting.path.iter().map(String::as_str));
+    let path: Vec<_> = setting.path.iter().map(String::as_str).collect();
     let value = &setting.value;
     let first = spec.nodes.iter().position(|node| node.role == NodeRole::ControlPlane);
 
     match &path[..] {
         [_, "kind" | "apiVersion" | "metadata", ..] => Ok(()),
         [kind @ ("InitConfiguration" | "JoinConfiguration"), "nodeRegistration", rest @ ..] => {
-            let is_init = *kind == "InitConfiguration";
-            let is_target =
-                |index| node.is_none_or(|node| node == index) && is_init == (Some(index) == first);
-            let mut targets = spec.nodes.iter_mut().enumerate().filter(|(index, _)| is_target(*index));
-            targets.try_for_each(|(_, node)| set_registration(node, rest, value))
+            for (index, target) in spec.nodes.iter_mut().enumerate() {
+                let document = if Some(index) == first { "InitConfiguration" } else { "JoinConfiguration" };
+                if *kind == document && node.is_none_or(|node| node == index) {
+                    set_registration(target, rest, value)?;
+                }
+            }
+            Ok(())
         }
         ["ClusterConfiguration", ..] if node.is_some() && node != first => Ok(()),
         _ if node.is_some() && node != first => Err("not supported for a single node".into()),
@@ -250,8 +252,11 @@ fn set_argument(
     let mut value = text(value);
 
     if flag == "feature-gates" {
-        let gates = Vec::from_iter(value.split_terminator(',').filter(|gate| !enables_stable_feature(gate)));
-        gates.iter().try_for_each(|gate| check_feature_gate(gate))?;
+        let gates: Vec<_> =
+            value.split_terminator(',').filter(|gate| !enables_stable_feature(gate)).collect();
+        for gate in &gates {
+            check_feature_gate(gate)?;
+        }
         if gates.is_empty() {
             return Ok(());
         }

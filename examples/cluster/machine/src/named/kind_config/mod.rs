@@ -63,7 +63,9 @@ impl KindConfig {
             cluster.nodes.push(KindNode::default());
         }
         if let Some(image) = image {
-            cluster.nodes.iter_mut().for_each(|node| image.clone_into(&mut node.image));
+            for node in &mut cluster.nodes {
+                image.clone_into(&mut node.image);
+            }
         }
 
         let spec = Conversion::run(&cluster, working_dir)

@@ -43,8 +43,13 @@ pub(in crate::named) fn run(dir: &Path) -> ExitCode {
         Builder::new_current_thread(),
         LogSetup::server(LogFlags::default()),
         |shutdown| async move {
-            let (supervisor, listener) =
-                Supervisor::new(dir, cgroup).inspect_err(|error| _ = hold::fail_step(error))?;
+            let (supervisor, listener) = match Supervisor::new(dir, cgroup) {
+                Ok(started) => started,
+                Err(error) => {
+                    hold::fail_step(&error);
+                    return Err(error);
+                }
+            };
             tokio::spawn(files::rotate_logs(supervisor.cluster.clone()));
             tokio::spawn(Arc::new(supervisor).serve(listener));
 
@@ -54,11 +59,19 @@ pub(in crate::named) fn run(dir: &Path) -> ExitCode {
     )
 }
 
+/// Creates a network namespace on a thread of its own, so that the supervisor stays in the host's.
+fn create_network_namespace() -> Result<File, Failure> {
+    let thread = std::thread::Builder::new().spawn(|| {
+        unshare_net_ipc_uts()?;
+        File::open("/proc/thread-self/ns/net")
+    })?;
+    let namespace = thread.join().map_err(|_| "a thread has panicked")??;
+    Ok(namespace)
+}
+
 impl Supervisor {
     fn new(dir: &Path, cgroup: Option<String>) -> Result<(Self, UnixListener), Failure> {
-        let create = || unshare_net_ipc_uts().and_then(|()| File::open("/proc/thread-self/ns/net"));
-        let namespace =
-            std::thread::Builder::new().spawn(create)?.join().map_err(|_| "a thread has panicked")??;
+        let namespace = create_network_namespace()?;
         hold::next_step()?;
 
         let cluster = NamedCluster::read(dir)?;

@@ -48,7 +48,7 @@ pub(super) fn write_kubeconfig(cluster: &NamedCluster, api_port: u16) -> Result<
         Some((indent, _)) => format!("{indent} server: https://{address}\n"),
         None => format!("{line}\n"),
     });
-    Ok(kubeconfig::replace(&cluster.kubeconfig(), &String::from_iter(lines))?)
+    Ok(kubeconfig::replace(&cluster.kubeconfig(), &lines.collect::<String>())?)
 }
 
 /// Returns once the open directory has been deleted, after which no command could stop the cluster.

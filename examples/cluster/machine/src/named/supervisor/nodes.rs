@@ -46,12 +46,14 @@ impl Nodes {
         let recorded = self.cluster.nodes();
         let mut nodes = self.nodes.lock();
 
-        let supervise = |node: NamedNode| {
-            let known = nodes.iter().find(|entry| entry.node.name == node.name).map(|it| it.state.clone());
-            let state = known.unwrap_or_else(|| watch::Sender::new(NodeState::Stopped(String::new())));
-            SupervisedNode { node, state }
-        };
-        *nodes = recorded.into_iter().map(supervise).collect();
+        let known = std::mem::take(&mut *nodes);
+        for node in recorded {
+            let state = match known.iter().find(|entry| entry.node.name == node.name) {
+                Some(entry) => entry.state.clone(),
+                None => watch::Sender::new(NodeState::Stopped(String::new())),
+            };
+            nodes.push(SupervisedNode { node, state });
+        }
     }
 
     pub(super) fn address_of(&self, name: &str) -> Option<Ipv4Addr> {
@@ -68,17 +70,22 @@ impl Nodes {
     /// Starts the members of the control plane together, since they need a quorum. New members then join one at a
     /// time, as etcd requires, and the workers come last.
     pub(super) async fn start_all(&self) -> Result<(), Failure> {
-        let with_role = |role| self.select(|entry| entry.node.role() == role);
-        let (new, members): (Vec<_>, Vec<_>) =
-            with_role(NodeRole::ControlPlane).into_iter().partition(SupervisedNode::must_join);
+        let control_plane = self.select(|entry| entry.node.role() == NodeRole::ControlPlane);
+        let (new, members): (Vec<_>, Vec<_>) = control_plane.into_iter().partition(SupervisedNode::must_join);
 
-        try_join_all(Vec::from_iter(members.into_iter().map(|entry| self.start(entry, None)))).await?;
+        self.start_together(members).await?;
         for entry in new {
             self.start(entry, None).await?;
         }
 
-        let workers = with_role(NodeRole::Worker).into_iter().map(|entry| self.start(entry, None));
-        try_join_all(Vec::from_iter(workers)).await.map(drop)
+        let workers = self.select(|entry| entry.node.role() == NodeRole::Worker);
+        self.start_together(workers).await
+    }
+
+    async fn start_together(&self, entries: Vec<SupervisedNode>) -> Result<(), Failure> {
+        let starts: Vec<_> = entries.into_iter().map(|entry| self.start(entry, None)).collect();
+        try_join_all(starts).await?;
+        Ok(())
     }
 
     pub(super) async fn start_one(
@@ -143,8 +150,13 @@ impl Nodes {
             ));
         }
 
-        let joining = nodes.iter().find(|other| entry.node.is_first() && other.must_join());
-        Ok(joining.map_or(Bootstrap::None, |other| Bootstrap::Issue(other.node.role())))
+        // Control plane nodes come first in the list, and their credentials also serve the workers.
+        if entry.node.is_first()
+            && let Some(joining) = nodes.iter().find(|other| other.must_join())
+        {
+            return Ok(Bootstrap::Issue(joining.node.role()));
+        }
+        Ok(Bootstrap::None)
     }
 }
 
@@ -220,7 +232,9 @@ impl SupervisedNode {
             match serde_json::from_slice(&line?) {
                 Ok(NodeState::Stopped(cause)) => return Ok(cause),
                 Ok(state) => _ = self.state.send_replace(state),
-                Err(_) => {}
+                Err(_) => {
+                    tracing::debug!(node = self.node.name, "ignoring output that is not a state report")
+                }
             }
         }
         Ok("it was killed".to_owned())

@@ -71,11 +71,13 @@ impl Ports {
         let addresses = AddressChoice { ports: spec.host_ports, dir: cluster.dir().to_owned() };
         open_gateway(spec, &machine.cidrs(), nodes)?;
 
-        let tcp = |name: &str, target| Forward { name: name.to_owned(), protocol: Protocol::Tcp, target };
-        let last_port = cluster.record.api_port.filter(|_| spec.api_port() == 0);
-        let api_ports = Vec::from_iter(last_port.into_iter().chain([spec.api_port()]));
-        let api =
-            tcp(Endpoint::API_SERVER, Target::ApiServer).open(nodes, spec.api_address.ip(), &api_ports)?;
+        // If any port will do, that of the last start is preferred, which the kubeconfigs have.
+        let api_ports = match cluster.record.api_port {
+            Some(last_port) if spec.api_port() == 0 => vec![last_port, 0],
+            _ => vec![spec.api_port()],
+        };
+        let api = Forward::tcp(Endpoint::API_SERVER, Target::ApiServer);
+        let api = api.open(nodes, spec.api_address.ip(), &api_ports)?;
         let api_port = api.endpoint.address.port();
         let mut fixed = vec![api];
 
@@ -93,7 +95,7 @@ impl Ports {
             [("HTTP ingress", settings.ingress_http_port), ("HTTPS ingress", settings.ingress_https_port)]
         {
             if settings.has(BuiltinComponent::Ingress) && port != 0 {
-                fixed.push(tcp(name, Target::AnyNode(port)).open_with_fallback(nodes, &addresses)?);
+                fixed.push(Forward::tcp(name, Target::AnyNode(port)).open_with_fallback(nodes, &addresses)?);
             }
         }
         Ok(Self { api_port, nodes: nodes.clone(), addresses, fixed, services: Mutex::default() })
@@ -105,8 +107,8 @@ impl Ports {
 
     /// Closes the ports of Services that are gone, and then opens the new ones, which may have the same numbers.
     pub(super) async fn sync_services(&self, desired: BTreeSet<Forward>) {
-        let stale =
-            Vec::from_iter(self.services.lock().keys().filter(|open| !desired.contains(open)).cloned());
+        let stale: Vec<_> =
+            self.services.lock().keys().filter(|open| !desired.contains(open)).cloned().collect();
         for forward in stale {
             let Some(mut port) = self.services.lock().remove(&forward) else { continue };
             port.relay.shutdown().await;
@@ -159,6 +161,10 @@ impl AddressChoice {
 }
 
 impl Forward {
+    fn tcp(name: &str, target: Target) -> Self {
+        Self { name: name.to_owned(), protocol: Protocol::Tcp, target }
+    }
+
     /// Listens on a chosen address, or else on a free port.
     fn open_with_fallback(&self, nodes: &Arc<Nodes>, addresses: &AddressChoice) -> Result<OpenPort, Failure> {
         let (ip, mut ports) = addresses.candidates(self);
@@ -168,44 +174,49 @@ impl Forward {
 
     /// Listens on the first of `ports` that is available.
     fn open(&self, nodes: &Arc<Nodes>, ip: IpAddr, ports: &[u16]) -> Result<OpenPort, Failure> {
+        let listener = self.bind_first(ip, ports)?;
         let Self { name, protocol, target } = self.clone();
-        let bind = |address| {
-            Listener::bind(protocol, address).map_err(|error| {
-                let remedy =
-                    if error.kind() == io::ErrorKind::PermissionDenied { LOW_PORT_REMEDY } else { "" };
-                format!("listen on {address} for {name}: {error}{remedy}")
-            })
-        };
-
-        let mut listener = Err(String::new());
-        for port in ports {
-            listener = listener.or_else(|_| bind(SocketAddr::new(ip, *port)));
-        }
-
-        let listener = listener?;
         let endpoint = Endpoint { name, protocol, address: listener.address()? };
+
         let mut relay = JoinSet::new();
         relay.spawn(Relay { nodes: nodes.clone(), target }.serve(listener));
         Ok(OpenPort { endpoint, relay })
     }
+
+    /// Tries `ports` in order. If none is available, the error is that of the last.
+    fn bind_first(&self, ip: IpAddr, ports: &[u16]) -> Result<Listener, Failure> {
+        let mut last_error = Failure::from("no port to listen on");
+        for port in ports {
+            let address = SocketAddr::new(ip, *port);
+            let error = match Listener::bind(self.protocol, address) {
+                Ok(listener) => return Ok(listener),
+                Err(error) => error,
+            };
+
+            let remedy = if error.kind() == io::ErrorKind::PermissionDenied { LOW_PORT_REMEDY } else { "" };
+            last_error = format!("listen on {address} for {}: {error}{remedy}", self.name).into();
+        }
+        Err(last_error)
+    }
 }
 
+/// Opens the listeners through which nodes reach DNS, the registry and everything outside the cluster.
 fn open_gateway(spec: &ClusterSpec, ranges: &ResolvedCidrs, nodes: &Arc<Nodes>) -> Result<(), Failure> {
-    let open = |protocol, port: u16, target| -> io::Result<()> {
-        let listener =
-            Lan::run_in(&nodes.lan.namespace(), || Listener::bind(protocol, (GATEWAY.addr(), port).into()))?;
-        tokio::spawn(Relay { nodes: nodes.clone(), target }.serve(listener));
-        Ok(())
-    };
-
     for protocol in [Protocol::Tcp, Protocol::Udp] {
-        open(protocol, DNS_PORT, Target::Resolver)?;
-        open(protocol, OUTBOUND_PORT, Target::Outbound)?;
+        open_gateway_port(nodes, protocol, DNS_PORT, Target::Resolver)?;
+        open_gateway_port(nodes, protocol, OUTBOUND_PORT, Target::Outbound)?;
     }
     if let Some(name) = &spec.registry {
-        open(Protocol::Tcp, registry::port(name)?, Target::Host(name.clone()))?;
+        open_gateway_port(nodes, Protocol::Tcp, registry::port(name)?, Target::Host(name.clone()))?;
     }
     Ok(nodes.lan.redirect_outbound(OUTBOUND_PORT, &ranges.primary())?)
+}
+
+fn open_gateway_port(nodes: &Arc<Nodes>, protocol: Protocol, port: u16, target: Target) -> io::Result<()> {
+    let address = SocketAddr::from((GATEWAY.addr(), port));
+    let listener = Lan::run_in(&nodes.lan.namespace(), || Listener::bind(protocol, address))?;
+    tokio::spawn(Relay { nodes: nodes.clone(), target }.serve(listener));
+    Ok(())
 }
 
 /// Derives `127.A.B.1` from the directory, so that it stays the same. `A` is not 0, and `B` is even.

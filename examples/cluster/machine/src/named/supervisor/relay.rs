@@ -121,7 +121,11 @@ impl Relay {
                 sleep(RETRY_DELAY).await;
                 continue;
             };
-            if std::iter::from_fn(|| flows.try_join_next()).count() > 0 {
+
+            // A client whose flow has ended gets a new one.
+            let flows_before = flows.len();
+            while flows.try_join_next().is_some() {}
+            if flows.len() < flows_before {
                 queues.retain(|_, queue| !queue.is_closed());
             }
 
@@ -175,7 +179,10 @@ impl Relay {
         loop {
             tokio::select! {
                 Some(datagram) = flow.queued.recv() => server.send(&datagram.payload).await?,
-                reply = timeout(UDP_IDLE_TIMEOUT, receive(&server)) => flow.socket.send_to(&reply??.0, client).await?,
+                reply = timeout(UDP_IDLE_TIMEOUT, receive(&server)) => {
+                    let (payload, _) = reply??;
+                    flow.socket.send_to(&payload, client).await?
+                }
             };
         }
     }
@@ -202,12 +209,17 @@ impl QueuedDatagram {
 
 /// Returns the first answer to a DNS query. The next name server is asked when one fails or is slow.
 async fn resolve(route: &Route, query: &[u8]) -> io::Result<Vec<u8>> {
-    let ask = |address| async move {
-        let server = route.connect_udp(address)?;
-        server.send(query).await?;
-        Ok(receive(&server).await?.0)
-    };
-    timeout(DNS_TIMEOUT, kube_shared_transport::connect_with(route.addresses.clone(), ask)).await?
+    let answer = kube_shared_transport::connect_with(route.addresses.clone(), |server| {
+        query_server(route, server, query)
+    });
+    timeout(DNS_TIMEOUT, answer).await?
+}
+
+async fn query_server(route: &Route, server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
+    let socket = route.connect_udp(server)?;
+    socket.send(query).await?;
+    let (answer, _) = receive(&socket).await?;
+    Ok(answer)
 }
 
 /// Receives a datagram, without holding a buffer while it waits.

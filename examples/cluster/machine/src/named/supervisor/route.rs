@@ -65,25 +65,27 @@ impl Target {
             Self::Host(name) => from_host(tokio::net::lookup_host(name).await?.collect()),
             Self::Resolver => from_host(name_servers()),
             Self::Outbound => {
-                let destination =
-                    Some(original_destination.await?).filter(|address| is_routable(address.ip()));
-                from_host(vec![destination.ok_or(ErrorKind::HostUnreachable)?])
+                let destination = original_destination.await?;
+                if !is_routable(destination.ip()) {
+                    return Err(ErrorKind::HostUnreachable.into());
+                }
+                from_host(vec![destination])
             }
         })
     }
 }
 
 impl Route {
+    /// Connects to the first of the addresses that accepts.
     pub(super) async fn connect_tcp(&self) -> io::Result<TcpStream> {
-        let dial = |address: SocketAddr| async move {
-            let socket = self.open(if address.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 })?;
-            socket.connect(address).await
-        };
-        tokio::time::timeout(
-            CONNECT_TIMEOUT,
-            kube_shared_transport::connect_with(self.addresses.clone(), dial),
-        )
-        .await?
+        let connect =
+            kube_shared_transport::connect_with(self.addresses.clone(), |address| self.dial(address));
+        tokio::time::timeout(CONNECT_TIMEOUT, connect).await?
+    }
+
+    async fn dial(&self, address: SocketAddr) -> io::Result<TcpStream> {
+        let socket = self.open(if address.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 })?;
+        socket.connect(address).await
     }
 
     pub(super) fn connect_udp(&self, address: SocketAddr) -> io::Result<UdpSocket> {

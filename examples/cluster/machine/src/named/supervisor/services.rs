@@ -48,13 +48,20 @@ fn port_forwards(service: &Service, port: &ServicePort) -> Option<Vec<Forward>> 
     };
     let number = u16::try_from(port.port).ok()?;
     let name = format!("{}/{}:{number}", service.namespace()?, service.name_any());
-    let forward = |kind, target| Forward { name: format!("{kind} {name}"), protocol, target };
 
-    let node_port = port.node_port.and_then(|port| u16::try_from(port).ok());
-    let node_port = node_port.map(|port| forward("NodePort", Target::AnyNode(port)));
-    let load_balancer =
-        load_balancer_ip(service).map(|ip| forward("LoadBalancer", Target::Service((ip, number).into())));
-    Some(node_port.into_iter().chain(load_balancer).collect())
+    let mut forwards = Vec::new();
+    if let Some(node_port) = port.node_port.and_then(|port| u16::try_from(port).ok()) {
+        forwards.push(Forward {
+            name: format!("NodePort {name}"),
+            protocol,
+            target: Target::AnyNode(node_port),
+        });
+    }
+    if let Some(ip) = load_balancer_ip(service) {
+        let target = Target::Service((ip, number).into());
+        forwards.push(Forward { name: format!("LoadBalancer {name}"), protocol, target });
+    }
+    Some(forwards)
 }
 
 fn load_balancer_ip(service: &Service) -> Option<Ipv4Addr> {
