@@ -87,11 +87,12 @@ impl Machine {
     /// machine restarts, and fail once it has stopped. Requires a tokio runtime.
     pub fn client(&self) -> Client {
         let current = self.current.clone();
-        let send = move |request: Request<Body>| {
+        // Each request looks up the client, because a restart replaces it.
+        let service = tower::service_fn(move |request: Request<Body>| {
             let current = current.clone();
             async move { Ok::<_, Failure>(ready_client(current).await?.send(request).await?) }
-        };
-        Client::new(tower::service_fn(send), "default")
+        });
+        Client::new(service, "default")
     }
 
     /// Whether the components have started, and are neither restarting nor stopped.

@@ -233,5 +233,9 @@ fn check_node(node: &NodeSpec) -> Result<(), Failure> {
         return Err(format!("{} cannot forward to port 0", port.host).into());
     }
     node.settings.check_for_one_node()?;
-    node.mounts.iter().try_for_each(mounts::check)
+
+    for mount in &node.mounts {
+        mounts::check(mount)?;
+    }
+    Ok(())
 }
