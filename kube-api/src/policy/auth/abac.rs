@@ -44,28 +44,47 @@ impl AbacAuthorizer {
     /// # Errors
     /// Fails on the first invalid line.
     pub fn from_lines(lines: &str) -> Result<Self, ConfigurationError> {
-        let lines = (1..).zip(lines.lines());
-        let rule_lines =
-            lines.filter(|(_, line)| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
-        let read = |(at, line): (usize, &str)| {
-            AbacRule::parse(line)
-                .map_err(|error| ConfigurationError::Shape(format!("line {at}: {line}: {error}")))
-        };
-        rule_lines.map(read).collect::<Result<_, _>>().map(Self)
+        let mut rules = Vec::new();
+        for (index, line) in lines.lines().enumerate() {
+            let content = line.trim();
+            if content.is_empty() || content.starts_with('#') {
+                continue;
+            }
+
+            let rule = AbacRule::parse(line)
+                .map_err(|error| ConfigurationError::Shape(format!("line {}: {line}: {error}", index + 1)))?;
+            rules.push(rule);
+        }
+        Ok(Self(rules))
     }
 }
 
+/// An invalid line of a policy file.
+#[derive(Debug, thiserror::Error)]
+enum AbacRuleError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("no kind {kind:?} is registered for version {version:?}")]
+    UnknownKind { kind: String, version: String },
+}
+
 impl AbacRule {
-    fn parse(line: &str) -> Result<Self, String> {
-        let policy: Value = serde_json::from_str(line).map_err(|error| error.to_string())?;
+    fn parse(line: &str) -> Result<Self, AbacRuleError> {
+        let policy: Value = serde_json::from_str(line)?;
         let version = text(&policy, "/apiVersion");
         let kind = text(&policy, "/kind");
-        let parse = |spec: &Value| Self::deserialize(spec).map_err(|error| error.to_string());
         let mut rule = match (version, kind) {
-            (VERSION, "Policy") => parse(policy.get("spec").unwrap_or(&Value::Null))?,
-            ("", _) => parse(&policy)?.convert_unversioned(),
-            _ => return Err(format!("no kind {kind:?} is registered for version {version:?}")),
+            (VERSION, "Policy") => Self::deserialize(&policy["spec"])?,
+            ("", _) => Self::deserialize(&policy)?.convert_unversioned(),
+            _ => {
+                return Err(AbacRuleError::UnknownKind {
+                    kind: kind.to_owned(),
+                    version: version.to_owned(),
+                });
+            }
         };
+
+        // A wildcard subject stands for all authenticated users, so it grants nothing to anonymous ones.
         if rule.user == "*" || rule.group == "*" {
             rule.user = String::new();
             rule.group = AUTHENTICATED.to_owned();
@@ -75,32 +94,31 @@ impl AbacRule {
 
     /// Converts an unversioned rule, in which an omitted field matches everything.
     fn convert_unversioned(mut self) -> Self {
-        let any = || "*".to_owned();
         if self.user.is_empty() && self.group.is_empty() {
-            self.group = any();
+            self.group = "*".to_owned();
         }
         if self.namespace.is_empty() && self.resource.is_empty() {
-            self.non_resource_path = any();
+            self.non_resource_path = "*".to_owned();
         }
-        for field in [&mut self.namespace, &mut self.resource] {
-            if field.is_empty() {
-                *field = any();
-            }
+        if self.namespace.is_empty() {
+            self.namespace = "*".to_owned();
         }
-        self.api_group = any();
+        if self.resource.is_empty() {
+            self.resource = "*".to_owned();
+        }
+        self.api_group = "*".to_owned();
         self
     }
 
+    /// Whether the user has the rule's name and is in its group. A rule with neither matches nobody.
     fn matches_subject(&self, user: &User) -> bool {
-        let by_name = !self.user.is_empty();
-        let by_group = !self.group.is_empty();
-        (by_name || by_group)
-            && (!by_name || self.user == user.name)
-            && (!by_group || user.is_in(&self.group))
+        if self.user.is_empty() && self.group.is_empty() {
+            return false;
+        }
+        (self.user.is_empty() || self.user == user.name) && (self.group.is_empty() || user.is_in(&self.group))
     }
 
     fn allows(&self, info: &RequestInfo) -> bool {
-        let field_matches = |rule: &str, given: &str| rule == "*" || rule == given;
         if self.readonly && !matches!(info.verb.as_str(), "get" | "list" | "watch") {
             return false;
         }
@@ -119,20 +137,28 @@ impl AbacRule {
     }
 }
 
+fn field_matches(pattern: &str, value: &str) -> bool {
+    pattern == "*" || pattern == value
+}
+
 #[async_trait]
 impl Authorizer for AbacAuthorizer {
     async fn authorize(&self, request: &Request) -> Decision {
         let Request { user, info, .. } = request;
-        match self.0.iter().any(|rule| rule.matches_subject(user) && rule.allows(info)) {
-            true => Decision::Allow(Arc::default()),
-            false => Decision::NoOpinion("No policy matched.".into()),
+        if self.0.iter().any(|rule| rule.matches_subject(user) && rule.allows(info)) {
+            Decision::Allow(Arc::default())
+        } else {
+            Decision::NoOpinion("No policy matched.".into())
         }
     }
 
     async fn rules(&self, user: &User, namespace: &str) -> RuleList {
-        let in_namespace = |rule: &&AbacRule| rule.namespace == "*" || rule.namespace == namespace;
         let mut rules = Vec::new();
-        for rule in self.0.iter().filter(|rule| rule.matches_subject(user)).filter(in_namespace) {
+        for rule in &self.0 {
+            if !rule.matches_subject(user) || !field_matches(&rule.namespace, namespace) {
+                continue;
+            }
+
             let verbs = rule.verbs().iter().copied();
             if !rule.resource.is_empty() {
                 rules.push(PolicyRule::new(verbs.clone(), [&rule.api_group], [&rule.resource]));

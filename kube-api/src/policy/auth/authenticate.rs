@@ -6,16 +6,15 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
-use kube_api_http::user::AUTHENTICATED;
-use kube_api_http::user::InProcessUser;
-use kube_api_http::user::User;
+use kube_api_http::user::{AUTHENTICATED, InProcessUser, User};
+use kube_api_pki::token::TokenError;
 use kube_api_schema::error::{Error, Result};
 use serde_json::Value;
 
 use super::account::{AuthenticatedToken, ServiceAccountAuthenticator};
 use super::bearer::BootstrapTokens;
 use super::credential::bearer_token;
-use super::{Anonymous, Authentication, AuthenticationFile, RequestHeaders, TokenAuthenticator};
+use super::{Anonymous, Authentication, RequestHeaders, TokenAuthenticator, TokenOwner, format_error_list};
 use crate::catalog::ApiStateReader;
 use crate::net::serve::{CertificateInfo, ClientCertificate, FrontProxyCertificate, RejectedCertificate};
 use crate::policy::admission::AuditAnnotations;
@@ -52,7 +51,10 @@ impl Authenticator {
             token_authenticators.push(Arc::new(BootstrapTokens::start(reader).await?));
         }
         token_authenticators.extend(custom);
-        token_authenticators.extend(file.map(AuthenticationFile::into_authenticator));
+        if let Some(file) = file {
+            token_authenticators.push(file.into_authenticator());
+        }
+
         let tokens = ServiceAccountAuthenticator::start(&reader.config, service_accounts).await?;
         Ok(Self {
             tokens,
@@ -115,7 +117,9 @@ impl Authenticator {
     }
 
     /// Authenticates a bearer token for `audiences`, which default to the server's own. Returns its user and
-    /// valid audiences, or the reason why it is rejected.
+    /// valid audiences, or the message for a TokenReview's `status.error`.
+    ///
+    /// The outer error means that the objects that a token is bound to could not be read.
     pub(crate) async fn authenticate_token(
         &self,
         token: &str,
@@ -123,52 +127,49 @@ impl Authenticator {
         objects: &dyn AuthnStorage,
     ) -> Result<Result<AuthenticatedToken, String>> {
         let requested = if audiences.is_empty() { &self.audiences } else { audiences };
-        let mut reasons = Vec::new();
+
+        // A rejection is not final, because a later authenticator may accept the token.
+        let mut rejections = Vec::new();
         if let Some(tokens) = &self.tokens {
             match tokens.authenticate(token, requested, objects).await? {
                 Ok(Some(accepted)) => return Ok(Ok(accepted)),
                 Ok(None) => {}
-                Err(reason) => reasons.push(reason.to_string()),
+                Err(error) => rejections.push(error),
             }
         }
+
         for authenticator in &self.token_authenticators {
             match authenticator.authenticate(token, requested).await {
-                Ok(Some(owner)) => match self.intersect_audiences(owner.audiences.as_ref(), requested) {
-                    Some(valid_audiences) => {
-                        let owner = owner.with_audiences(valid_audiences);
-                        return Ok(Ok(AuthenticatedToken::from(with_authenticated_group(owner))));
-                    }
-                    None => {
-                        reasons.push("the token's audiences do not match the requested audiences".to_owned())
-                    }
+                Ok(Some(owner)) => match self.restrict_audiences(owner, requested) {
+                    Ok(owner) => return Ok(Ok(AuthenticatedToken::from(with_authenticated_group(owner)))),
+                    Err(error) => rejections.push(error),
                 },
                 Ok(None) => {}
-                Err(reason) => reasons.push(reason.to_string()),
+                Err(error) => rejections.push(error),
             }
         }
-        Ok(Err(match reasons.as_slice() {
-            [] => "invalid bearer token".to_owned(),
-            [reason] => reason.clone(),
-            reasons => format!("[{}]", reasons.join(", ")),
-        }))
+
+        if rejections.is_empty() {
+            return Ok(Err("invalid bearer token".to_owned()));
+        }
+        Ok(Err(format_error_list(&rejections)))
     }
 
-    /// Intersects the requested audiences with the token's, which default to the server's own. Returns `None`
-    /// if they do not overlap.
-    fn intersect_audiences(
-        &self,
-        token_audiences: Option<&Vec<String>>,
-        requested: &[String],
-    ) -> Option<Vec<String>> {
-        let token_audiences = token_audiences.unwrap_or(&self.audiences);
+    /// Restricts a token's audiences, which default to the server's own, to the requested ones. Fails if they do
+    /// not overlap.
+    fn restrict_audiences(&self, owner: TokenOwner, requested: &[String]) -> Result<TokenOwner, TokenError> {
+        let token_audiences = owner.audiences.as_ref().unwrap_or(&self.audiences);
         let valid_audiences: Vec<String> =
             requested.iter().filter(|audience| token_audiences.contains(audience)).cloned().collect();
-        (requested.is_empty() || !valid_audiences.is_empty()).then_some(valid_audiences)
+        if valid_audiences.is_empty() && !requested.is_empty() {
+            return Err(TokenError::Audience);
+        }
+        Ok(owner.with_audiences(valid_audiences))
     }
 }
 
 /// Adds the group `system:authenticated` to a token's user, unless the user is explicitly unauthenticated.
-fn with_authenticated_group(mut owner: super::TokenOwner) -> super::TokenOwner {
+fn with_authenticated_group(mut owner: TokenOwner) -> TokenOwner {
     let groups = &mut owner.user.groups;
     if !groups.iter().any(|group| group == AUTHENTICATED || group == "system:unauthenticated") {
         groups.push(AUTHENTICATED.to_owned());

@@ -71,6 +71,7 @@ pub trait Authorizer: Send + Sync + Debug + 'static {
 pub struct SystemAuthorizer;
 
 const PUBLIC_PATHS: [&str; 4] = ["/healthz", "/livez", "/readyz", "/version"];
+const DISCOVERY_PATHS: [&str; 3] = ["/api", "/apis", "/openapi"];
 const SELF_REVIEWS: [&str; 3] = ["selfsubjectaccessreviews", "selfsubjectrulesreviews", "selfsubjectreviews"];
 
 #[async_trait]
@@ -88,12 +89,7 @@ impl Authorizer for SystemAuthorizer {
 }
 
 fn is_public(info: &RequestInfo) -> bool {
-    let is_under = |root: &str| {
-        info.path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    !info.is_resource
-        && info.verb == Verb::Http("get".to_owned())
-        && PUBLIC_PATHS.iter().any(|root| is_under(root))
+    !info.is_resource && is_get_under(info, &PUBLIC_PATHS)
 }
 
 /// Whether the request is one that every authenticated user may make: discovery or a self review.
@@ -101,9 +97,16 @@ fn is_discovery_or_self_review(info: &RequestInfo) -> bool {
     if info.is_resource {
         return info.verb == Verb::Create && SELF_REVIEWS.contains(&info.resource.as_str());
     }
-    let get = info.verb == Verb::Http("get".to_owned());
-    let roots = ["/api", "/apis", "/openapi"];
-    get && roots
+    is_get_under(info, &DISCOVERY_PATHS)
+}
+
+/// Whether a non-resource request is a GET of one of `roots`, or of a path below one.
+fn is_get_under(info: &RequestInfo, roots: &[&str]) -> bool {
+    if !matches!(&info.verb, Verb::Http(method) if method == "get") {
+        return false;
+    }
+    roots
         .iter()
-        .any(|r| info.path.strip_prefix(r).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
+        .filter_map(|root| info.path.strip_prefix(root))
+        .any(|rest| rest.is_empty() || rest.starts_with('/'))
 }

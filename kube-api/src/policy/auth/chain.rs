@@ -23,23 +23,19 @@ pub enum AuthorizationMode {
     AlwaysDeny,
 }
 
-const NAMES: [(&str, AuthorizationMode); 4] = [
-    ("Node", AuthorizationMode::Node),
-    ("RBAC", AuthorizationMode::Rbac),
-    ("AlwaysAllow", AuthorizationMode::AlwaysAllow),
-    ("AlwaysDeny", AuthorizationMode::AlwaysDeny),
-];
-
 impl FromStr for AuthorizationMode {
     type Err = ConfigurationError;
 
     fn from_str(name: &str) -> Result<Self, ConfigurationError> {
-        let found = NAMES.iter().find(|(known, _)| *known == name);
-        found.map(|(_, mode)| *mode).ok_or_else(|| {
-            ConfigurationError::UnknownName(format!(
+        match name {
+            "Node" => Ok(Self::Node),
+            "RBAC" => Ok(Self::Rbac),
+            "AlwaysAllow" => Ok(Self::AlwaysAllow),
+            "AlwaysDeny" => Ok(Self::AlwaysDeny),
+            _ => Err(ConfigurationError::UnknownName(format!(
                 "unknown authorization mode {name:?}: expected Node, RBAC, AlwaysAllow or AlwaysDeny"
-            ))
-        })
+            ))),
+        }
     }
 }
 
@@ -56,7 +52,12 @@ impl AuthorizationMode {
 
 impl fmt::Display for AuthorizationMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(NAMES.iter().find(|(_, mode)| mode == self).map_or("", |(name, _)| name))
+        f.write_str(match self {
+            Self::Node => "Node",
+            Self::Rbac => "RBAC",
+            Self::AlwaysAllow => "AlwaysAllow",
+            Self::AlwaysDeny => "AlwaysDeny",
+        })
     }
 }
 
@@ -81,15 +82,15 @@ impl Authorizer for UnionAuthorizer {
     async fn rules(&self, user: &User, namespace: &str) -> RuleList {
         let mut all = RuleList::default();
         for authorizer in &self.0 {
-            let list = authorizer.rules(user, namespace).await;
-            let is_new = |rule: &_| !all.rules.contains(rule);
-            let new: Vec<_> = list.rules.into_iter().filter(is_new).collect();
-            all.rules.extend(new);
+            let mut list = authorizer.rules(user, namespace).await;
+            list.rules.retain(|rule| !all.rules.contains(rule));
+            all.rules.append(&mut list.rules);
             all.is_incomplete |= list.is_incomplete;
-            if !list.error.is_empty() {
-                let comma = if all.error.is_empty() { "" } else { ", " };
-                all.error = format!("{}{comma}{}", all.error, list.error);
+
+            if !all.error.is_empty() && !list.error.is_empty() {
+                all.error.push_str(", ");
             }
+            all.error.push_str(&list.error);
         }
         all
     }
@@ -102,9 +103,10 @@ pub(crate) struct PrivilegedGroupAuthorizer;
 #[async_trait]
 impl Authorizer for PrivilegedGroupAuthorizer {
     async fn authorize(&self, request: &Request) -> Decision {
-        match request.user.is_in("system:masters") {
-            true => Decision::Allow(Arc::default()),
-            false => Decision::NoOpinion(Arc::default()),
+        if request.user.is_in("system:masters") {
+            Decision::Allow(Arc::default())
+        } else {
+            Decision::NoOpinion(Arc::default())
         }
     }
 

@@ -15,8 +15,8 @@ pub(super) fn bearer_token(headers: &HeaderMap) -> Option<String> {
         let Ok(header) = header.to_str() else { return Some(String::new()) };
         let mut parts = header.trim().split(' ');
         let is_bearer = parts.next().is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer"));
-        let token = parts.next().filter(|token| is_bearer && !token.is_empty());
-        if let Some(token) = token {
+        let token = parts.next().unwrap_or_default();
+        if is_bearer && !token.is_empty() {
             return Some(token.to_owned());
         }
     }
@@ -24,13 +24,21 @@ pub(super) fn bearer_token(headers: &HeaderMap) -> Option<String> {
 }
 
 fn websocket_token(headers: &HeaderMap) -> Option<String> {
-    let is_websocket = headers.get(UPGRADE)?.as_bytes().eq_ignore_ascii_case(b"websocket");
-    let protocols =
-        headers.get_all(SEC_WEBSOCKET_PROTOCOL).into_iter().filter_map(|value| value.to_str().ok());
-    let mut protocols = protocols.flat_map(|value| value.split(',')).map(str::trim);
-    let token = protocols.find_map(|offer| offer.strip_prefix(TOKEN_PROTOCOL)).filter(|_| is_websocket)?;
-    let token = URL_SAFE_NO_PAD.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    Some(token.unwrap_or_default())
+    let upgrade = headers.get(UPGRADE)?;
+    if !upgrade.as_bytes().eq_ignore_ascii_case(b"websocket") {
+        return None;
+    }
+
+    let encoded = headers
+        .get_all(SEC_WEBSOCKET_PROTOCOL)
+        .into_iter()
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|value| value.split(','))
+        .find_map(|protocol| protocol.trim().strip_prefix(TOKEN_PROTOCOL))?;
+
+    // An undecodable token becomes an empty one, so that the request fails and is not treated as anonymous.
+    let bytes = URL_SAFE_NO_PAD.decode(encoded).unwrap_or_default();
+    Some(String::from_utf8(bytes).unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -14,8 +14,19 @@ use parking_lot::RwLock;
 use super::chain::UnionAuthorizer;
 use super::{
     Anonymous, AuthenticationConfiguration, AuthorizationConfiguration, AuthorizationMode, AuthorizationStep,
-    Authorizer, Decision, OidcUsers, Request, RuleList, TokenAuthenticator, TokenOwner,
+    Authorizer, ConfigurationError, Decision, OidcUsers, Request, RuleList, TokenAuthenticator, TokenOwner,
 };
+
+/// The reason why a changed file is not applied. The previous configuration stays in effect.
+#[derive(Debug, thiserror::Error)]
+enum ReloadError {
+    #[error(transparent)]
+    Invalid(#[from] ConfigurationError),
+    #[error("anonymous: Forbidden: changed from initial configuration file")]
+    AnonymousChanged,
+    #[error("authorizer type {0} is not allowed if it was not enabled at initial server startup")]
+    ModeNotStarted(AuthorizationMode),
+}
 
 /// The `--authentication-config` file, for [`Authentication::file`](super::Authentication::file). Its JWT
 /// providers are reloaded when it changes. As upstream, its anonymous settings must not change.
@@ -31,6 +42,23 @@ pub struct AuthenticationFile {
 /// A token authenticator for the OIDC providers that the file currently configures.
 #[derive(Debug)]
 struct ReloadableOidcAuthenticator(RwLock<Arc<OidcUsers>>);
+
+impl ReloadableOidcAuthenticator {
+    fn reload(
+        &self,
+        text: &str,
+        disallowed_issuers: &[String],
+        initial_anonymous: Option<&Anonymous>,
+    ) -> Result<(), ReloadError> {
+        let parsed = AuthenticationConfiguration::from_yaml(text, disallowed_issuers, Clock::system())?;
+        if parsed.anonymous.as_ref() != initial_anonymous {
+            return Err(ReloadError::AnonymousChanged);
+        }
+
+        *self.0.write() = Arc::new(parsed.users);
+        Ok(())
+    }
+}
 
 #[async_trait]
 impl TokenAuthenticator for ReloadableOidcAuthenticator {
@@ -70,16 +98,9 @@ impl AuthenticationFile {
     /// Starts watching the file, and returns an authenticator that follows its changes.
     pub(super) fn into_authenticator(self) -> Arc<dyn TokenAuthenticator> {
         let Self { watched, disallowed_issuers, users, anonymous } = self;
-        let reload = move |users: &ReloadableOidcAuthenticator, text: &str| {
-            let parsed = AuthenticationConfiguration::from_yaml(text, &disallowed_issuers, Clock::system());
-            let parsed = parsed.map_err(|error| error.to_string())?;
-            if parsed.anonymous != anonymous {
-                return Err("anonymous: Forbidden: changed from initial configuration file".to_owned());
-            }
-            *users.0.write() = Arc::new(parsed.users);
-            Ok(())
-        };
-        tokio::spawn(watched.run(Arc::downgrade(&users), reload));
+        tokio::spawn(watched.run(Arc::downgrade(&users), move |users, text| {
+            users.reload(text, &disallowed_issuers, anonymous.as_ref()).map_err(|error| error.to_string())
+        }));
         users
     }
 }
@@ -130,26 +151,33 @@ impl ReloadableAuthorizer {
         current: UnionAuthorizer,
     ) -> Arc<dyn Authorizer> {
         let authorizer = Arc::new(Self { first, started, current: RwLock::new(Arc::new(current)) });
-        tokio::spawn(watched.run(Arc::downgrade(&authorizer), Self::reload));
+        tokio::spawn(watched.run(Arc::downgrade(&authorizer), |authorizer, text| {
+            authorizer.reload(text).map_err(|error| error.to_string())
+        }));
         authorizer
     }
 
-    fn reload(&self, text: &str) -> Result<(), String> {
-        let parsed = AuthorizationConfiguration::from_yaml(text).map_err(|error| error.to_string())?;
+    fn reload(&self, text: &str) -> Result<(), ReloadError> {
+        let parsed = AuthorizationConfiguration::from_yaml(text)?;
         let mut chain = self.first.clone();
         for step in parsed.authorizers {
-            chain.push(match step {
+            let authorizer = match step {
                 AuthorizationStep::Own(custom) => custom,
-                AuthorizationStep::Mode(mode) => match self.started.iter().find(|(known, _)| *known == mode) {
-                    Some((_, started)) => Arc::clone(started),
-                    None => mode.stateless_authorizer().ok_or_else(|| {
-                        format!("authorizer type {mode} is not allowed if it was not enabled at initial server startup")
-                    })?,
-                },
-            });
+                AuthorizationStep::Mode(mode) => self.authorizer_for(mode)?,
+            };
+            chain.push(authorizer);
         }
+
         *self.current.write() = Arc::new(UnionAuthorizer(chain));
         Ok(())
+    }
+
+    /// Returns the authorizer for a built-in mode. One that watches cluster state is created only at startup.
+    fn authorizer_for(&self, mode: AuthorizationMode) -> Result<Arc<dyn Authorizer>, ReloadError> {
+        match self.started.iter().find(|(started_mode, _)| *started_mode == mode) {
+            Some((_, authorizer)) => Ok(Arc::clone(authorizer)),
+            None => mode.stateless_authorizer().ok_or(ReloadError::ModeNotStarted(mode)),
+        }
     }
 
     fn current(&self) -> Arc<UnionAuthorizer> {

@@ -1,3 +1,5 @@
+//! Authentication by the request headers that a trusted front proxy sets.
+
 use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderName};
@@ -23,13 +25,12 @@ pub struct RequestHeaders {
 
 impl Default for RequestHeaders {
     fn default() -> Self {
-        let one = |name: &str| vec![name.to_owned()];
         Self {
             allowed_names: Vec::new(),
-            username: one("X-Remote-User"),
-            uid: one("X-Remote-Uid"),
-            group: one("X-Remote-Group"),
-            extra_prefixes: one("X-Remote-Extra-"),
+            username: vec!["X-Remote-User".to_owned()],
+            uid: vec!["X-Remote-Uid".to_owned()],
+            group: vec!["X-Remote-Group".to_owned()],
+            extra_prefixes: vec!["X-Remote-Extra-".to_owned()],
         }
     }
 }
@@ -42,34 +43,38 @@ impl RequestHeaders {
             tracing::warn!(proxy, "rejected front proxy: name is not in the allowed names");
             return None;
         }
-        let header_values = |names: &[String]| -> Option<Vec<String>> {
-            let values = names.iter().flat_map(|name| headers.get_all(name.as_str()));
-            let texts = values.map(|value| Some(std::str::from_utf8(value.as_bytes()).ok()?.to_owned()));
-            texts.filter(|text| text.as_ref().is_none_or(|text| !text.is_empty())).collect()
-        };
-        let name = header_values(&self.username)?.into_iter().next()?;
-        let mut groups = header_values(&self.group)?;
+
+        let name = header_values(headers, &self.username)?.into_iter().next()?;
+        let uid = header_values(headers, &self.uid)?.into_iter().next().unwrap_or_default();
+
+        let mut groups = header_values(headers, &self.group)?;
         let has_authn_group =
             groups.iter().any(|group| group == AUTHENTICATED || group == "system:unauthenticated");
         if !has_authn_group && name != "system:anonymous" {
             groups.push(AUTHENTICATED.to_owned());
         }
-        let uid = header_values(&self.uid)?.into_iter().next().unwrap_or_default();
+
         let mut extra: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for (header, key) in headers.keys().filter_map(|header| Some((header, self.extra_key(header)?))) {
+        for header in headers.keys() {
+            let Some(key) = self.extra_key(header) else { continue };
+            // Keys are percent-encoded, because a header name cannot contain characters such as `/`.
             let key = url::path_unescape(key).unwrap_or_else(|| key.to_owned()).to_lowercase();
-            extra.entry(key).or_default().extend(header_values(&[header.as_str().to_owned()])?);
+            let values = header_values(headers, &[header.as_str()])?;
+            extra.entry(key).or_default().extend(values);
         }
         Some(User { name, uid, groups, extra })
     }
 
     /// Returns the `extra` key of a header that has one of the extra prefixes. Header names are in lower case.
     fn extra_key<'h>(&self, header: &'h HeaderName) -> Option<&'h str> {
-        let mut prefixes = self.extra_prefixes.iter();
-        prefixes.find_map(|prefix| {
-            let (head, key) = header.as_str().split_at_checked(prefix.len())?;
-            head.eq_ignore_ascii_case(prefix).then_some(key)
-        })
+        for prefix in &self.extra_prefixes {
+            if let Some((head, key)) = header.as_str().split_at_checked(prefix.len())
+                && head.eq_ignore_ascii_case(prefix)
+            {
+                return Some(key);
+            }
+        }
+        None
     }
 
     /// Removes all identity headers, so that no backend behind this server trusts them.
@@ -79,8 +84,24 @@ impl RequestHeaders {
         }
         let extra: Vec<HeaderName> =
             headers.keys().filter(|header| self.extra_key(header).is_some()).cloned().collect();
-        extra.iter().for_each(|header| _ = headers.remove(header));
+        for header in extra {
+            headers.remove(header);
+        }
     }
+}
+
+/// Returns the non-empty values of the named headers, or `None` if a value is not UTF-8.
+fn header_values(headers: &HeaderMap, names: &[impl AsRef<str>]) -> Option<Vec<String>> {
+    let mut values = Vec::new();
+    for name in names {
+        for value in headers.get_all(name.as_ref()) {
+            let value = std::str::from_utf8(value.as_bytes()).ok()?;
+            if !value.is_empty() {
+                values.push(value.to_owned());
+            }
+        }
+    }
+    Some(values)
 }
 
 #[cfg(test)]

@@ -43,6 +43,7 @@ pub(crate) async fn impersonate(
     let Some(mut requested) = ImpersonationRequest::take_from_headers(headers)? else {
         return Ok((caller, None));
     };
+
     let constraint = match request {
         Some(request) => requested.authorize_constrained(&request, authorizer).await,
         None => None,
@@ -50,8 +51,10 @@ pub(crate) async fn impersonate(
     if constraint.is_none() {
         authorize_all(requested.required_checks(&caller), authorizer).await?;
     } else if requested.node_name().is_some() {
+        // The constrained modes let a caller name no groups for a node, but a node is recognized by this one.
         requested.groups = vec!["system:nodes".to_owned()];
     }
+
     let user = requested.user();
     tracing::debug!(caller = caller.name, user = user.name, groups = ?user.groups, "impersonating user");
     Ok((user, constraint))
@@ -78,32 +81,39 @@ impl ImpersonationRequest {
     /// Parses and removes the impersonation headers.
     fn take_from_headers(headers: &mut HeaderMap) -> Result<Option<Self>> {
         // Header names are already in lower case here, however the client sent them.
-        let is_impersonation_header = |name: &&http::HeaderName| name.as_str().starts_with(HEADER_PREFIX);
-        let names: Vec<_> = headers.keys().filter(is_impersonation_header).cloned().collect();
+        let names: Vec<_> =
+            headers.keys().filter(|name| name.as_str().starts_with(HEADER_PREFIX)).cloned().collect();
         if names.is_empty() {
             return Ok(None);
         }
+
         let mut requested = Self::default();
         for name in names {
-            let values = headers.get_all(&name).iter().map(|value| std::str::from_utf8(value.as_bytes()));
-            let values: Result<Vec<&str>, _> = values.collect();
-            let values = values.map_err(|_| Error::bad_request(format!("the header {name} is no text")))?;
-            requested.set_from_header(name.as_str(), values.into_iter().map(str::to_owned).collect())?;
+            let mut values = Vec::new();
+            for value in headers.get_all(&name) {
+                let value = std::str::from_utf8(value.as_bytes())
+                    .map_err(|_| Error::bad_request(format!("the header {name} is no text")))?;
+                values.push(value.to_owned());
+            }
+            requested.set_from_header(name.as_str(), values)?;
             headers.remove(name);
         }
+
         if requested.user.is_empty() {
             return Err(Error::internal("requested groups, extras or a uid without impersonating a user"));
         }
         Ok(Some(requested))
     }
 
+    /// Stores the values of one header, of which there is at least one.
     fn set_from_header(&mut self, header: &str, mut values: Vec<String>) -> Result<()> {
         match (header, header.strip_prefix(EXTRA_HEADER_PREFIX)) {
             ("impersonate-user", _) => self.user = values.swap_remove(0),
             ("impersonate-uid", _) => self.uid = values.swap_remove(0),
             ("impersonate-group", _) => self.groups = values,
             (_, Some(key)) => {
-                _ = self.extra.insert(url::path_unescape(key).unwrap_or_else(|| key.to_owned()), values);
+                let key = url::path_unescape(key).unwrap_or_else(|| key.to_owned());
+                self.extra.insert(key, values);
             }
             // Reject unknown `Impersonate-*` headers, because ignoring such a header could grant more than
             // the client asked for.
@@ -114,41 +124,55 @@ impl ImpersonationRequest {
 
     /// Returns all the authorization checks that the caller must pass, in upstream's order.
     fn required_checks(&self, caller: &User) -> Vec<Request> {
-        let (resource, namespace, name) = match parse_service_account(&self.user) {
-            Some((namespace, name)) => ("serviceaccounts", namespace, name),
-            None => ("users", "", self.user.as_str()),
+        let verb = "impersonate";
+        let identity = match parse_service_account(&self.user) {
+            Some((namespace, name)) => {
+                Request::of_resource(caller, verb, ["", "serviceaccounts", ""], namespace, name)
+            }
+            None => Request::of_resource(caller, verb, ["", "users", ""], "", &self.user),
         };
-        let identity = Request::of_resource(caller, "impersonate", ["", resource, ""], namespace, name);
-        [vec![identity], self.attribute_checks(caller, "impersonate", "")].concat()
+
+        let mut checks = vec![identity];
+        checks.extend(self.attribute_checks(caller, verb, ""));
+        checks
     }
 
     /// Returns the authorization checks for the groups, extras and UID. `groups_api_group` is the API group
     /// of the `groups` resource.
     fn attribute_checks(&self, caller: &User, verb: &str, groups_api_group: &str) -> Vec<Request> {
-        let check_for =
-            |resource: [&str; 3], name: &str| Request::of_resource(caller, verb, resource, "", name);
-        let mut checks = Vec::from_iter(
-            self.groups.iter().map(|group| check_for([groups_api_group, "groups", ""], group)),
-        );
+        let mut checks = Vec::new();
+        for group in &self.groups {
+            checks.push(Request::of_resource(caller, verb, [groups_api_group, "groups", ""], "", group));
+        }
         for (key, values) in &self.extra {
-            checks.extend(
-                values.iter().map(|value| check_for([AUTHENTICATION_GROUP, "userextras", key], value)),
-            );
+            let resource = [AUTHENTICATION_GROUP, "userextras", key.as_str()];
+            for value in values {
+                checks.push(Request::of_resource(caller, verb, resource, "", value));
+            }
         }
         if !self.uid.is_empty() {
-            checks.push(check_for([AUTHENTICATION_GROUP, "uids", ""], &self.uid));
+            checks.push(Request::of_resource(
+                caller,
+                verb,
+                [AUTHENTICATION_GROUP, "uids", ""],
+                "",
+                &self.uid,
+            ));
         }
         checks
     }
 
+    /// Builds the impersonated user, with the groups that authentication would have added.
     fn user(self) -> User {
         let Self { user: name, mut groups, uid, extra } = self;
-        if let (true, Some((namespace, _))) = (groups.is_empty(), parse_service_account(&name)) {
+        if groups.is_empty()
+            && let Some((namespace, _)) = parse_service_account(&name)
+        {
             groups = vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
         }
-        let is_in = |group: &str| groups.iter().any(|existing| existing == group);
+
         let implied = if name == ANONYMOUS { UNAUTHENTICATED } else { AUTHENTICATED };
-        if !is_in(UNAUTHENTICATED) && !is_in(implied) {
+        if !groups.iter().any(|group| group == UNAUTHENTICATED || group == implied) {
             groups.push(implied.to_owned());
         }
         User { name, uid, groups, extra }

@@ -49,6 +49,7 @@ mod bearer;
 mod chain;
 mod configuration;
 mod credential;
+mod error_list;
 mod expression;
 mod files;
 mod front_proxy;
@@ -81,6 +82,7 @@ pub use webhook::{
 pub(crate) use account::ServiceAccountAuthenticator;
 pub(crate) use authenticate::{Authenticator, AuthnStorage};
 pub(crate) use configuration::parse_config;
+pub(crate) use error_list::format_error_list;
 pub(crate) use impersonate::{associated_node, impersonate};
 pub(crate) use node::{VertexType, node_identity, visit_pod_references};
 pub(crate) use oidc::JwtMetricsCollector;

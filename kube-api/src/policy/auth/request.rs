@@ -53,11 +53,13 @@ impl Request {
     pub(crate) fn forbidden_error(&self, reason: &str) -> Error {
         let Self { user, info, .. } = self;
         if !info.is_resource {
-            let user = user.name.clone();
-            let verb = info.verb.as_str().to_owned();
-            let path = info.path.clone();
-            return Error::ForbiddenPath { user, verb, path };
+            return Error::ForbiddenPath {
+                user: user.name.clone(),
+                verb: info.verb.as_str().to_owned(),
+                path: info.path.clone(),
+            };
         }
+
         let resource = match info.subresource.as_str() {
             "" => info.resource.clone(),
             sub => format!("{}/{sub}", info.resource),

@@ -28,9 +28,14 @@ pub(crate) async fn start(
     if steps.is_empty() {
         return Ok(custom.unwrap_or_else(|| Arc::new(SystemAuthorizer)));
     }
+
+    // `system:masters` comes first, so that no configuration can lock out the server's internal clients.
     let mut chain: Vec<Arc<dyn Authorizer>> = vec![Arc::new(PrivilegedGroupAuthorizer)];
-    chain.extend(custom);
+    if let Some(custom) = custom {
+        chain.push(custom);
+    }
     let fixed_prefix = chain.clone();
+
     let mut started = Vec::new();
     let mut rbac_index = None;
     for step in steps {
@@ -54,10 +59,12 @@ pub(crate) async fn start(
         started.push((*mode, Arc::clone(&authorizer)));
         chain.push(authorizer);
     }
+
     let authorizer: Arc<dyn Authorizer> = match file {
         None => Arc::new(UnionAuthorizer(chain)),
         Some(file) => ReloadableAuthorizer::start(file, fixed_prefix, started, UnionAuthorizer(chain)),
     };
+
     if has_mode(steps, AuthorizationMode::Node) {
         // NodeRestriction runs first, so that it sees the node's object before other plugins mutate it.
         admission.plugins.insert(0, Arc::new(NodeRestriction { authorizer: Arc::clone(&authorizer) }));

@@ -1,3 +1,5 @@
+//! The entries that configure the authorizer chain.
+
 use std::sync::Arc;
 
 use super::{AuthorizationMode, Authorizer};

@@ -10,6 +10,57 @@ use crate::policy::auth::{Authorizer, Request};
 
 const NODE_NAME_KEY: &str = "authentication.kubernetes.io/node-name";
 
+/// A mode of constrained impersonation, with the identity that is impersonated in it.
+#[derive(Debug, Clone, Copy)]
+enum Mode<'a> {
+    /// The node that the caller's own pod runs on.
+    AssociatedNode,
+    ArbitraryNode {
+        name: &'a str,
+    },
+    ServiceAccount {
+        namespace: &'a str,
+        name: &'a str,
+    },
+    /// Any user that is neither a node nor a service account.
+    UserInfo {
+        name: &'a str,
+    },
+}
+
+impl Mode<'_> {
+    /// Returns the mode's name, as it appears in verbs.
+    fn name(self) -> &'static str {
+        match self {
+            Self::AssociatedNode => "associated-node",
+            Self::ArbitraryNode { .. } => "arbitrary-node",
+            Self::ServiceAccount { .. } => "serviceaccount",
+            Self::UserInfo { .. } => "user-info",
+        }
+    }
+
+    /// Returns the check that the caller may impersonate the identity.
+    fn identity_check(self, caller: &User, verb: &str) -> Request {
+        let check = |resource: &str, namespace: &str, name: &str| {
+            Request::of_resource(caller, verb, [AUTHENTICATION_GROUP, resource, ""], namespace, name)
+        };
+        match self {
+            Self::AssociatedNode => check("nodes", "", "*"),
+            Self::ArbitraryNode { name } => check("nodes", "", name),
+            Self::ServiceAccount { namespace, name } => check("serviceaccounts", namespace, name),
+            Self::UserInfo { name } => check("users", "", name),
+        }
+    }
+
+    /// Returns the check that the caller may make `request` while it impersonates in this mode.
+    fn action_check(self, request: &Request) -> Request {
+        let mut check = request.clone();
+        check.info.verb =
+            Verb::Http(format!("impersonate-on:{}:{}", self.name(), request.info.verb.as_str()));
+        check
+    }
+}
+
 /// Returns the node that a service account token's pod runs on.
 pub(crate) fn associated_node(user: &User) -> Option<&str> {
     match user.extra.get(NODE_NAME_KEY)?.as_slice() {
@@ -27,19 +78,13 @@ impl ImpersonationRequest {
         authorizer: &dyn Authorizer,
     ) -> Option<String> {
         let caller = &request.user;
-        for (mode, resource, namespace, name) in self.modes(caller) {
-            let mut action = request.clone();
-            let info = &mut action.info;
-            info.verb = Verb::Http(format!("impersonate-on:{mode}:{}", info.verb.as_str()));
-            let verb = format!("impersonate:{mode}");
-            let identity =
-                Request::of_resource(caller, &verb, [AUTHENTICATION_GROUP, resource, ""], namespace, name);
-            let checks = [action, identity].into_iter().chain(self.attribute_checks(
-                caller,
-                &verb,
-                AUTHENTICATION_GROUP,
-            ));
-            if authorize_all(checks.collect(), authorizer).await.is_ok() {
+        for mode in self.modes(caller) {
+            let verb = format!("impersonate:{}", mode.name());
+            let mut checks = vec![mode.action_check(request), mode.identity_check(caller, &verb)];
+            checks.extend(self.attribute_checks(caller, &verb, AUTHENTICATION_GROUP));
+
+            // A denial is not final: the next mode or unconstrained impersonation may allow the request.
+            if authorize_all(checks, authorizer).await.is_ok() {
                 return Some(verb);
             }
         }
@@ -50,37 +95,41 @@ impl ImpersonationRequest {
         self.user.strip_prefix("system:node:").filter(|name| names::dns1123_subdomain(name).is_empty())
     }
 
-    /// Returns the impersonation modes that apply to this identity, each with the resource, namespace and
-    /// name to authorize. Nodes and service accounts may not have custom groups, extras or a UID.
-    fn modes(&self, caller: &User) -> Vec<(&'static str, &'static str, &str, &str)> {
+    /// Returns the impersonation modes that apply to this identity. Nodes and service accounts may not have
+    /// custom groups, extras or a UID.
+    fn modes(&self, caller: &User) -> Vec<Mode<'_>> {
         let is_name_only = self.groups.is_empty() && self.uid.is_empty() && self.extra.is_empty();
-        match (self.node_name(), parse_service_account(&self.user)) {
-            (Some(node), _) if is_name_only => {
-                let associated =
-                    (associated_node(caller) == Some(node)).then_some(("associated-node", "nodes", "", "*"));
-                associated.into_iter().chain([("arbitrary-node", "nodes", "", node)]).collect()
+
+        let mut modes = Vec::new();
+        if let Some(name) = self.node_name() {
+            if is_name_only {
+                if associated_node(caller) == Some(name) {
+                    modes.push(Mode::AssociatedNode);
+                }
+                modes.push(Mode::ArbitraryNode { name });
             }
-            (_, Some((namespace, name))) if is_name_only => {
-                vec![("serviceaccount", "serviceaccounts", namespace, name)]
+        } else if let Some((namespace, name)) = parse_service_account(&self.user) {
+            if is_name_only {
+                modes.push(Mode::ServiceAccount { namespace, name });
             }
-            (None, None) if self.has_valid_groups_and_extra() => vec![("user-info", "users", "", &self.user)],
-            _ => Vec::new(),
+        } else if self.has_valid_groups_and_extra() {
+            modes.push(Mode::UserInfo { name: &self.user });
         }
+        modes
     }
 
     /// Whether the groups and extras are allowed in `user-info` mode. An empty name would match all names in
     /// an authorization check, and `system:masters` bypasses every constraint.
     fn has_valid_groups_and_extra(&self) -> bool {
-        let is_key = |key: &str| {
-            let is_prefixed = |(domain, rest): (&str, &str)| {
-                names::dns1123_subdomain(domain).is_empty() && !rest.is_empty()
-            };
-            key.split_once('/').is_some_and(is_prefixed) && !key.contains(char::is_uppercase)
-        };
-        self.groups.iter().all(|group| !group.is_empty() && group != "system:masters")
-            && self
-                .extra
-                .iter()
-                .all(|(key, values)| is_key(key) && values.iter().all(|value| !value.is_empty()))
+        if self.groups.iter().any(|group| group.is_empty() || group == "system:masters") {
+            return false;
+        }
+        self.extra.iter().all(|(key, values)| is_valid_extra_key(key) && !values.iter().any(String::is_empty))
     }
+}
+
+/// Whether the key of an extra is a lower-case path with a domain prefix.
+fn is_valid_extra_key(key: &str) -> bool {
+    let Some((domain, path)) = key.split_once('/') else { return false };
+    names::dns1123_subdomain(domain).is_empty() && !path.is_empty() && !key.contains(char::is_uppercase)
 }

@@ -69,12 +69,9 @@ impl ClassicProvider {
             ("", _) => format!("{}#", self.issuer_url),
             (prefix, _) => prefix.to_owned(),
         };
-        let source = |claim: String, prefix: String| {
-            let prefix = (!claim.is_empty()).then_some(prefix);
-            PrefixedClaimOrExpression { claim, prefix, expression: String::new() }
-        };
-        let required = self.required_claims.into_iter();
-        let required = required.map(|(claim, required_value)| ClaimValidationRule {
+
+        // The flags become a configuration file with one provider, so that both share their validation.
+        let required = self.required_claims.into_iter().map(|(claim, required_value)| ClaimValidationRule {
             claim,
             required_value,
             ..ClaimValidationRule::default()
@@ -88,17 +85,22 @@ impl ClassicProvider {
             },
             claim_validation_rules: required.collect(),
             claim_mappings: ClaimMappings {
-                username: source(self.username_claim, username_prefix),
-                groups: source(self.groups_claim, self.groups_prefix),
+                username: prefixed_claim(self.username_claim, username_prefix),
+                groups: prefixed_claim(self.groups_claim, self.groups_prefix),
                 ..ClaimMappings::default()
             },
             user_validation_rules: Vec::new(),
         };
-        OidcUsers::new(
-            AuthenticationConfigFile { jwt: vec![jwt], anonymous: None },
-            own,
-            &self.signing_algorithms,
-            clock,
-        )
+
+        let file = AuthenticationConfigFile { jwt: vec![jwt], anonymous: None };
+        OidcUsers::new(file, own, &self.signing_algorithms, clock)
     }
+}
+
+/// Returns the mapping of a claim, which is unset if `claim` is empty.
+fn prefixed_claim(claim: String, prefix: String) -> PrefixedClaimOrExpression {
+    if claim.is_empty() {
+        return PrefixedClaimOrExpression::default();
+    }
+    PrefixedClaimOrExpression { claim, prefix: Some(prefix), expression: String::new() }
 }

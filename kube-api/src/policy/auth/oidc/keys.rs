@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube_api_pki::token::{PublicKey, TokenError, UnverifiedToken};
-use kube_api_schema::object::text;
+use kube_api_schema::object::{list, text};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -21,6 +21,21 @@ const KEY_TTL: Duration = Duration::from_secs(3600);
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of keys read from a JWKS, more than any real provider has.
 const MAX_KEYS: usize = 256;
+
+/// An error from fetching a document from a provider.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FetchError {
+    /// A URL or access token from the provider is unusable. Holds the message of the [`OutboundTarget`].
+    #[error("{0}")]
+    Target(String),
+    /// The request failed. Holds the message of the [`OutboundClient`].
+    #[error("{0}")]
+    Request(String),
+    #[error("the document is that of another issuer than {expected:?}")]
+    WrongIssuer { expected: String },
+    #[error("the key set is not JSON")]
+    MalformedKeySet(#[source] serde_json::Error),
+}
 
 /// A provider's discovery endpoint and its cached signing keys.
 #[derive(Debug)]
@@ -40,7 +55,7 @@ struct CachedKeys {
     fetched_at: Option<Instant>,
     /// The time of the last fetch attempt, and its error if it failed.
     last_attempt: Option<Instant>,
-    last_error: Option<String>,
+    last_error: Option<Arc<FetchError>>,
 }
 
 impl CachedKeys {
@@ -72,12 +87,13 @@ impl RemoteKeySet {
     }
 
     /// Creates the outbound request target for a URL that the OIDC provider returned.
-    pub(super) fn target_for(&self, url: &str) -> Result<OutboundTarget, String> {
-        self.discovery.target.for_referenced_url(url)
+    pub(super) fn target_for(&self, url: &str) -> Result<OutboundTarget, FetchError> {
+        self.discovery.target.for_referenced_url(url).map_err(FetchError::Target)
     }
 
     /// Verifies a token's signature. An unknown key triggers a rate-limited refetch.
     pub(super) async fn verify(self: &Arc<Self>, signed: &UnverifiedToken<'_>) -> Result<(), TokenError> {
+        // Stale keys are used without waiting for a fetch only if the provider is known to be down.
         let mut cached = self.cached();
         if (cached.is_fresh() || cached.last_error.is_some()) && cached.verify(signed) {
             if !cached.is_fresh() && cached.can_refresh() {
@@ -85,23 +101,28 @@ impl RemoteKeySet {
             }
             return Ok(());
         }
+
+        // Read the keys again, because another request may have fetched them while this one waited.
         let _guard = self.refresh_lock.lock().await;
         cached = self.cached();
         if cached.can_refresh() {
             cached = self.refresh(cached).await;
         }
+
+        if cached.verify(signed) {
+            return Ok(());
+        }
         match cached.last_error {
-            _ if cached.verify(signed) => Ok(()),
-            Some(reason) => Err(TokenError::Unavailable(reason)),
+            Some(error) => Err(TokenError::Unavailable(error.to_string())),
             None => Err(TokenError::Signature),
         }
     }
 
     /// Refreshes the keys in the background, so that no request waits for a provider that is known to be down.
     fn refresh_in_background(self: &Arc<Self>) {
-        let (Ok(guard), this) = (Arc::clone(&self.refresh_lock).try_lock_owned(), Arc::clone(self)) else {
-            return;
-        };
+        // If the lock is taken, a fetch is already under way.
+        let Ok(guard) = Arc::clone(&self.refresh_lock).try_lock_owned() else { return };
+        let this = Arc::clone(self);
         tokio::spawn(async move {
             this.refresh(this.cached()).await;
             drop(guard);
@@ -116,27 +137,34 @@ impl RemoteKeySet {
         let fetched = self.fetch().await;
         let last_attempt = Some(Instant::now());
         self.metrics.record_fetch(&fetched);
+
         let cached = match fetched {
             Ok(keys) => CachedKeys { keys, fetched_at: last_attempt, last_attempt, last_error: None },
-            Err(reason) => {
-                tracing::warn!(issuer = self.issuer, reason, "failed to fetch OIDC provider keys");
-                CachedKeys { last_attempt, last_error: Some(reason), ..before }
+            Err(error) => {
+                tracing::warn!(
+                    issuer = self.issuer,
+                    reason = %error,
+                    "failed to fetch OIDC provider keys, keeping any previous ones"
+                );
+                CachedKeys { last_attempt, last_error: Some(Arc::new(error)), ..before }
             }
         };
         self.cached.lock().clone_from(&cached);
         cached
     }
 
-    async fn fetch(&self) -> Result<Arc<[PublicKey]>, String> {
-        let document = self.discovery.fetch_json(FETCH_TIMEOUT).await?;
-        if text(&document, "/issuer") != self.issuer {
-            return Err(format!("the document is that of another issuer than {:?}", self.issuer));
+    /// Fetches the discovery document, and then the key set that it names.
+    async fn fetch(&self) -> Result<Arc<[PublicKey]>, FetchError> {
+        let discovery = self.discovery.fetch_json(FETCH_TIMEOUT).await.map_err(FetchError::Request)?;
+        if text(&discovery, "/issuer") != self.issuer {
+            return Err(FetchError::WrongIssuer { expected: self.issuer.clone() });
         }
-        let keys = OutboundClient::new(self.target_for(text(&document, "/jwks_uri"))?);
-        let document = keys.fetch(FETCH_TIMEOUT).await?;
-        let keys: Value = serde_json::from_slice(&document).map_err(|_| "the key set is not JSON")?;
-        self.metrics.record_key_set(&document);
-        let keys = keys.get("keys").and_then(Value::as_array).into_iter().flatten().take(MAX_KEYS);
-        Ok(keys.filter_map(PublicKey::from_jwk).collect())
+
+        let client = OutboundClient::new(self.target_for(text(&discovery, "/jwks_uri"))?);
+        let body = client.fetch(FETCH_TIMEOUT).await.map_err(FetchError::Request)?;
+        let key_set: Value = serde_json::from_slice(&body).map_err(FetchError::MalformedKeySet)?;
+        self.metrics.record_key_set(&body);
+
+        Ok(list(&key_set, "/keys").iter().take(MAX_KEYS).filter_map(PublicKey::from_jwk).collect())
     }
 }

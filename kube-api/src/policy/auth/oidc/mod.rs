@@ -36,8 +36,9 @@ use validation::{ValidatedProvider, validate_configuration};
 
 /// The allowed clock skew for a token's `nbf` claim, in seconds.
 const CLOCK_SKEW_SECONDS: f64 = 60.0;
-/// Google's issuer without and with the scheme. Its tokens may use either form.
-const GOOGLE_ISSUERS: (&str, &str) = ("accounts.google.com", "https://accounts.google.com");
+const GOOGLE_ISSUER: &str = "https://accounts.google.com";
+/// Google's tokens may name their issuer without the scheme.
+const GOOGLE_ISSUER_WITHOUT_SCHEME: &str = "accounts.google.com";
 
 /// Authenticates ID tokens from OpenID Connect providers. A provider's keys are fetched for the first token,
 /// and again for a token signed by an unknown key.
@@ -82,12 +83,12 @@ impl AuthenticationConfiguration {
 
 impl AnonymousAuthConfig {
     fn to_anonymous(&self) -> Anonymous {
-        match (self.enabled, self.conditions.is_empty()) {
-            (false, _) => Anonymous::Nowhere,
-            (true, true) => Anonymous::Everywhere,
-            (true, false) => {
-                Anonymous::Paths(self.conditions.iter().map(|condition| condition.path.clone()).collect())
-            }
+        if !self.enabled {
+            Anonymous::Nowhere
+        } else if self.conditions.is_empty() {
+            Anonymous::Everywhere
+        } else {
+            Anonymous::Paths(self.conditions.iter().map(|condition| condition.path.clone()).collect())
         }
     }
 }
@@ -100,43 +101,53 @@ impl OidcUsers {
         clock: Clock,
     ) -> Result<Self, ConfigurationError> {
         let validated = validate_configuration(file, own).map_err(ConfigurationError::Fields)?;
-        let providers =
-            validated.into_iter().map(|validated| OidcProvider::new(validated, algorithms.to_vec(), clock));
-        providers.collect::<Result<_, _>>().map(Self).map_err(ConfigurationError::Connection)
+        let providers = validated
+            .into_iter()
+            .map(|provider| OidcProvider::new(provider, algorithms.to_vec(), clock))
+            .collect::<Result<_, _>>()?;
+        Ok(Self(providers))
     }
 }
 
 impl OidcProvider {
-    fn new(validated: ValidatedProvider, algorithms: Vec<String>, clock: Clock) -> Result<Self, String> {
+    fn new(
+        validated: ValidatedProvider,
+        algorithms: Vec<String>,
+        clock: Clock,
+    ) -> Result<Self, ConfigurationError> {
         let ValidatedProvider { issuer, mapping } = validated;
-        let ca_pem = Some(issuer.certificate_authority.as_str()).filter(|pem| !pem.is_empty());
-        let tls = client_config(ca_pem, None)?;
-        let default_url = || RemoteKeySet::discovery_url(&issuer.url);
-        let discovery_url =
-            issuer.discovery_url.clone().filter(|url| !url.is_empty()).unwrap_or_else(default_url);
-        let keys = RemoteKeySet::new(
-            &issuer.url,
-            OutboundTarget::from_url(&discovery_url, tls)?
-                .with_egress(EgressType::parse(&issuer.egress_selector_type)),
-        );
-        let distributed_issuers = distributed::IssuerKeySets::default();
+        let ca_pem = match issuer.certificate_authority.as_str() {
+            "" => None,
+            pem => Some(pem),
+        };
+        let tls = client_config(ca_pem, None).map_err(ConfigurationError::Connection)?;
+
+        let discovery_url = match issuer.discovery_url {
+            Some(url) if !url.is_empty() => url,
+            _ => RemoteKeySet::discovery_url(&issuer.url),
+        };
+        let discovery_target = OutboundTarget::from_url(&discovery_url, tls)
+            .map_err(ConfigurationError::Connection)?
+            .with_egress(EgressType::parse(&issuer.egress_selector_type));
+        let keys = RemoteKeySet::new(&issuer.url, discovery_target);
+
         Ok(Self {
             issuer: issuer.url,
             audiences: issuer.audiences,
             algorithms,
             mapping,
             keys,
-            distributed_issuers,
+            distributed_issuers: distributed::IssuerKeySets::default(),
             clock,
         })
     }
 
     async fn authenticate(&self, signed: &UnverifiedToken<'_>) -> Result<User, TokenError> {
         let mut claims = self.verify(signed, &self.keys).await?;
-        let claims_error =
-            |reason| TokenError::Claims(format!("oidc: could not expand distributed claims: {reason}"));
-        Box::pin(self.resolve_distributed_claims(&mut claims)).await.map_err(claims_error)?;
-        self.mapping.user(&claims).map_err(|reason| TokenError::Claims(format!("oidc: {reason}")))
+        if let Err(error) = Box::pin(self.resolve_distributed_claims(&mut claims)).await {
+            return Err(TokenError::Claims(format!("oidc: could not expand distributed claims: {error}")));
+        }
+        self.mapping.user(&claims).map_err(|error| TokenError::Claims(format!("oidc: {error}")))
     }
 
     /// Verifies a token's signature with `keys`, validates it for this cluster, and returns its claims.
@@ -161,10 +172,13 @@ impl OidcProvider {
         if !audiences.iter().any(|audience| self.audiences.contains(audience)) {
             return Err(TokenError::Audience);
         }
-        let time = |name: &str| claims.get(name).and_then(Value::as_f64);
+
+        // An ID token must have an expiry, but the not-before time is optional.
+        let expires_at = claims.get("exp").and_then(Value::as_f64);
+        let not_before = claims.get("nbf").and_then(Value::as_f64);
         let now = self.clock.now().as_duration().as_secs_f64();
-        let is_expired = time("exp").is_none_or(|end| end <= now);
-        let is_not_yet_valid = time("nbf").is_some_and(|start| now + CLOCK_SKEW_SECONDS < start);
+        let is_expired = expires_at.is_none_or(|end| end <= now);
+        let is_not_yet_valid = not_before.is_some_and(|start| now + CLOCK_SKEW_SECONDS < start);
         if is_expired || is_not_yet_valid { Err(TokenError::Time) } else { Ok(()) }
     }
 }
@@ -178,10 +192,11 @@ impl TokenAuthenticator for OidcUsers {
     ) -> Result<Option<TokenOwner>, TokenError> {
         let Ok(signed) = UnverifiedToken::parse(token) else { return Ok(None) };
         let issuer = signed.issuer();
-        let issuer = if issuer == GOOGLE_ISSUERS.0 { GOOGLE_ISSUERS.1 } else { issuer.as_str() };
+        let issuer = if issuer == GOOGLE_ISSUER_WITHOUT_SCHEME { GOOGLE_ISSUER } else { issuer.as_str() };
         let Some(provider) = self.0.iter().find(|provider| provider.issuer == issuer) else {
             return Ok(None);
         };
+
         let started = tokio::time::Instant::now();
         let result = provider.authenticate(&signed).await;
         provider.keys.metrics.record_authentication(&result, started.elapsed());

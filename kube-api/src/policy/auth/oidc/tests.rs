@@ -26,7 +26,8 @@ fn validate_with(changes: &[(&str, Value)]) -> Result<Vec<ValidatedProvider>, St
 
 /// Maps claims to a user, formatted as `name|uid|groups|extra`.
 fn mapped_user(changes: &[(&str, Value)], claims: Value) -> Result<String, String> {
-    let user = validate_with(changes).unwrap()[0].mapping.user(claims.as_object().unwrap())?;
+    let providers = validate_with(changes).unwrap();
+    let user = providers[0].mapping.user(claims.as_object().unwrap()).map_err(|error| error.to_string())?;
     let extra: Vec<String> =
         user.extra.iter().map(|(key, values)| format!("{key}={}", values.join("+"))).collect();
     Ok([user.name, user.uid, user.groups.join(","), extra.join(",")].join("|"))

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use http::Uri;
 use kube_api_schema::field::FieldError;
+use kube_api_values::names::dns1123_subdomain;
 
-use super::super::configuration::ok_or_collect;
-use super::super::expression::AuthConfigExpression;
 use super::file::{
-    AuthenticationConfigFile, ClaimMappings, ClaimValidationRule, ExtraMapping, JwtAuthenticatorConfig,
-    JwtIssuerConfig, PrefixedClaimOrExpression, UserValidationRule,
+    AuthenticationConfigFile, ClaimMappings, ClaimValidationRule, ExtraMapping, JwtIssuerConfig,
+    PrefixedClaimOrExpression, UserValidationRule,
 };
 use super::mapping::{CLAIMS_ENV, ClaimMapper, CompiledValidationRule, USER_ENV, UserAttributeSource};
 use crate::net::egress::EgressType;
 use crate::net::outbound::client_config;
+use crate::policy::auth::expression::AuthConfigExpression;
 
 type FieldErrors = Vec<FieldError>;
 
@@ -31,26 +31,32 @@ pub(super) fn validate_configuration(
     disallowed_issuers: &[String],
 ) -> Result<Vec<ValidatedProvider>, FieldErrors> {
     let mut errors = FieldErrors::new();
-    let mut validated = Vec::new();
-    let mut issuers = BTreeSet::new();
+    let mut providers = Vec::new();
+    let mut issuer_urls = BTreeSet::new();
     let mut discovery_urls = BTreeSet::new();
     for (index, jwt) in file.jwt.into_iter().enumerate() {
         let path = format!("jwt[{index}]");
-        validate_issuer(&jwt.issuer, disallowed_issuers, &format!("{path}.issuer"), &mut errors);
-        require_unique(&mut issuers, &jwt.issuer.url, &format!("{path}.issuer.url"), &mut errors);
-        let discovery_url = jwt.issuer.discovery_url.as_deref().unwrap_or_default();
-        require_unique(
-            &mut discovery_urls,
-            discovery_url,
-            &format!("{path}.issuer.discoveryURL"),
+        let issuer = jwt.issuer;
+        validate_issuer(&issuer, disallowed_issuers, &format!("{path}.issuer"), &mut errors);
+
+        // A token's issuer selects its provider, so two providers cannot share one.
+        require_unique(&mut issuer_urls, &issuer.url, &format!("{path}.issuer.url"), &mut errors);
+        if let Some(url) = &issuer.discovery_url {
+            require_unique(&mut discovery_urls, url, &format!("{path}.issuer.discoveryURL"), &mut errors);
+        }
+
+        let mapping = compile_mapping(
+            jwt.claim_mappings,
+            jwt.claim_validation_rules,
+            jwt.user_validation_rules,
+            &path,
             &mut errors,
         );
-        let JwtAuthenticatorConfig { issuer, claim_validation_rules, claim_mappings, user_validation_rules } =
-            jwt;
-        let rules = (claim_validation_rules, user_validation_rules);
-        let mapping = compile_mapping(claim_mappings, rules, &path, &mut errors);
-        validated.extend(mapping.map(|mapping| ValidatedProvider { issuer, mapping }));
+        if let Some(mapping) = mapping {
+            providers.push(ValidatedProvider { issuer, mapping });
+        }
     }
+
     if let Some(anonymous) = &file.anonymous
         && !anonymous.enabled
         && !anonymous.conditions.is_empty()
@@ -59,9 +65,11 @@ pub(super) fn validate_configuration(
         let detail = "enabled should be set to true when conditions are defined";
         errors.push(FieldError::invalid("anonymous.conditions", paths, detail));
     }
-    if errors.is_empty() { Ok(validated) } else { Err(errors) }
+
+    if errors.is_empty() { Ok(providers) } else { Err(errors) }
 }
 
+/// Adds `text` to `seen`, and reports it if it is already there. Empty values may repeat.
 fn require_unique(seen: &mut BTreeSet<String>, text: &str, path: &str, errors: &mut FieldErrors) {
     if !text.is_empty() && !seen.insert(text.to_owned()) {
         errors.push(FieldError::duplicate(path, text));
@@ -74,18 +82,19 @@ fn validate_issuer(
     path: &str,
     errors: &mut FieldErrors,
 ) {
-    let url = format!("{path}.url");
+    let url_path = format!("{path}.url");
     if issuer.url.is_empty() {
-        errors.push(FieldError::required(&url, ""));
+        errors.push(FieldError::required(&url_path, ""));
     } else {
         if disallowed_issuers.contains(&issuer.url) {
             let detail = format!("URL must not overlap with disallowed issuers: {disallowed_issuers:?}");
-            errors.push(FieldError::invalid(&url, issuer.url.as_str(), detail));
+            errors.push(FieldError::invalid(&url_path, issuer.url.as_str(), detail));
         }
-        validate_url(&issuer.url, &url, errors);
+        validate_url(&issuer.url, &url_path, errors);
     }
-    if let Some(discovery_url) =
-        issuer.discovery_url.as_deref().filter(|discovery_url| !discovery_url.is_empty())
+
+    if let Some(discovery_url) = issuer.discovery_url.as_deref()
+        && !discovery_url.is_empty()
     {
         let path = format!("{path}.discoveryURL");
         if discovery_url.trim_end_matches('/') == issuer.url.trim_end_matches('/') {
@@ -93,62 +102,68 @@ fn validate_issuer(
         }
         validate_url(discovery_url, &path, errors);
     }
+
     validate_audiences(issuer, path, errors);
-    let authorities = issuer.certificate_authority.as_str();
-    if !authorities.is_empty()
-        && let Err(error) = client_config(Some(authorities), None)
+
+    let ca_pem = issuer.certificate_authority.as_str();
+    if !ca_pem.is_empty()
+        && let Err(error) = client_config(Some(ca_pem), None)
     {
         errors.push(FieldError::invalid(format!("{path}.certificateAuthority"), "<omitted>", error));
     }
-    errors.extend(validate_egress(&issuer.egress_selector_type, path));
+
+    validate_egress(&issuer.egress_selector_type, path, errors);
 }
 
-fn validate_egress(name: &str, path: &str) -> Option<FieldError> {
+fn validate_egress(name: &str, path: &str, errors: &mut FieldErrors) {
     let detail = match EgressType::parse(name) {
-        None if name.is_empty() => return None,
+        None if name.is_empty() => return,
         None | Some(EgressType::Etcd) => "egress selector must be either controlplane or cluster",
-        Some(network) if network.is_configured() => return None,
+        Some(network) if network.is_configured() => return,
         Some(_) => "the egress selector configuration has no such selection",
     };
-    Some(FieldError::invalid(format!("{path}.egressSelectorType"), name, detail))
+    errors.push(FieldError::invalid(format!("{path}.egressSelectorType"), name, detail));
 }
 
 fn validate_url(url: &str, path: &str, errors: &mut FieldErrors) {
-    let mut invalid = |detail: &str| errors.push(FieldError::invalid(path, url, detail));
-    let parsed: Uri = match url.parse() {
-        Ok(parsed) => parsed,
-        Err(_) => return invalid("it is no URL"),
+    let Ok(parsed) = url.parse::<Uri>() else {
+        errors.push(FieldError::invalid(path, url, "it is no URL"));
+        return;
     };
+
     if parsed.scheme_str() != Some("https") {
-        invalid("URL scheme must be https");
+        errors.push(FieldError::invalid(path, url, "URL scheme must be https"));
     }
     if parsed.authority().is_some_and(|authority| authority.as_str().contains('@')) {
-        invalid("URL must not contain a username or password");
+        errors.push(FieldError::invalid(path, url, "URL must not contain a username or password"));
     }
     if parsed.query().is_some_and(|query| !query.is_empty()) {
-        invalid("URL must not contain a query");
+        errors.push(FieldError::invalid(path, url, "URL must not contain a query"));
     }
+    // `Uri` discards the fragment, so look for it in the text.
     if url.split_once('#').is_some_and(|(_, fragment)| !fragment.is_empty()) {
-        invalid("URL must not contain a fragment");
+        errors.push(FieldError::invalid(path, url, "URL must not contain a fragment"));
     }
 }
 
 fn validate_audiences(issuer: &JwtIssuerConfig, path: &str, errors: &mut FieldErrors) {
     let audiences = &issuer.audiences;
-    let policy = issuer.audience_match_policy.as_str();
-    let list = format!("{path}.audiences");
+    let list_path = format!("{path}.audiences");
     if audiences.is_empty() {
-        errors.push(FieldError::required(&list, format!("at least one {list} is required")));
+        errors.push(FieldError::required(&list_path, format!("at least one {list_path} is required")));
         return;
     }
+
     let mut seen = BTreeSet::new();
     for (index, audience) in audiences.iter().enumerate() {
-        let path = format!("{list}[{index}]");
+        let path = format!("{list_path}[{index}]");
         if audience.is_empty() {
             errors.push(FieldError::required(&path, ""));
         }
         require_unique(&mut seen, audience, &path, errors);
     }
+
+    let policy = issuer.audience_match_policy.as_str();
     let detail = match (audiences.len(), policy) {
         (_, "MatchAny") | (1, "") => return,
         (1, _) => "audienceMatchPolicy must be empty or MatchAny for single audience",
@@ -161,102 +176,99 @@ fn validate_audiences(issuer: &JwtIssuerConfig, path: &str, errors: &mut FieldEr
 /// the user name mapping is invalid.
 fn compile_mapping(
     mappings: ClaimMappings,
-    (claim_rules, user_rules): (Vec<ClaimValidationRule>, Vec<UserValidationRule>),
+    claim_rules: Vec<ClaimValidationRule>,
+    user_rules: Vec<UserValidationRule>,
     path: &str,
     errors: &mut FieldErrors,
 ) -> Option<ClaimMapper> {
-    let field_path = format!("{path}.claimMappings");
-    let (required, claim_rules) =
-        self::compile_claim_rules(claim_rules, &format!("{path}.claimValidationRules"), errors);
-    let expression = mappings.username.expression.clone();
-    let is_missing = expression.is_empty() && mappings.username.claim.is_empty();
-    let username = compile_claim_source(
-        mappings.username,
-        &format!("{field_path}.username"),
-        ClaimPrefixRequirement::Required,
-        errors,
-    );
-    if is_missing {
-        errors
-            .push(FieldError::required(format!("{field_path}.username"), "claim or expression is required"));
+    let field = |name: &str| format!("{path}.claimMappings.{name}");
+    let (required_claims, claim_rules) =
+        compile_claim_rules(claim_rules, &format!("{path}.claimValidationRules"), errors);
+
+    let username_expression = mappings.username.expression.clone();
+    if username_expression.is_empty() && mappings.username.claim.is_empty() {
+        errors.push(FieldError::required(field("username"), "claim or expression is required"));
     }
-    let groups = compile_claim_source(
-        mappings.groups,
-        &format!("{field_path}.groups"),
-        ClaimPrefixRequirement::Required,
-        errors,
-    );
-    let uid = compile_claim_source(
-        mappings.uid,
-        &format!("{field_path}.uid"),
-        ClaimPrefixRequirement::Optional,
-        errors,
-    );
-    let extra = self::compile_extra(mappings.extra, &format!("{field_path}.extra"), errors);
-    let user_rules = self::compile_user_rules(user_rules, &format!("{path}.userValidationRules"), errors);
-    let mapping = ClaimMapper {
-        username: username?,
-        groups,
-        uid,
-        extra,
-        required_claims: required,
-        claim_rules,
-        user_rules,
-    };
+    let username = compile_claim_source(mappings.username, &field("username"), Prefix::Required, errors);
+    let groups = compile_claim_source(mappings.groups, &field("groups"), Prefix::Required, errors);
+    let uid = compile_claim_source(mappings.uid, &field("uid"), Prefix::Optional, errors);
+    let extra = compile_extra(mappings.extra, &field("extra"), errors);
+    let user_rules = compile_user_rules(user_rules, &format!("{path}.userValidationRules"), errors);
+
+    // Give up only here, so that the errors of the other fields are reported too.
+    let username = username?;
+    let mapping = ClaimMapper { username, groups, uid, extra, required_claims, claim_rules, user_rules };
     if uses_unverified_email(&mapping) {
-        let detail = "claims.email_verified must be used in claimMappings.username.expression or claimMappings.extra[*].valueExpression or claimValidationRules[*].expression when claims.email is used in claimMappings.username.expression";
-        errors.push(FieldError::invalid(format!("{field_path}.username.expression"), expression, detail));
+        let detail = "claims.email_verified must be used in claimMappings.username.expression \
+            or claimMappings.extra[*].valueExpression or claimValidationRules[*].expression \
+            when claims.email is used in claimMappings.username.expression";
+        errors.push(FieldError::invalid(field("username.expression"), username_expression, detail));
     }
     Some(mapping)
 }
 
 /// Whether the user name expression uses `claims.email` while no expression checks `claims.email_verified`.
 fn uses_unverified_email(mapping: &ClaimMapper) -> bool {
-    let UserAttributeSource::Expression(name) = &mapping.username else { return false };
-    let uses_claim = |expression: &AuthConfigExpression, claim: &str| {
-        CLAIMS_ENV.references_field(&expression.program, "claims", claim)
-    };
-    let rules = mapping.claim_rules.iter().map(|rule| &rule.condition);
-    let mut all = rules.chain(mapping.extra.iter().map(|(_, value)| value)).chain([name]);
-    uses_claim(name, "email") && !all.any(|expression| uses_claim(expression, "email_verified"))
+    let UserAttributeSource::Expression(username) = &mapping.username else { return false };
+    if !uses_claim(username, "email") {
+        return false;
+    }
+
+    let is_verified = uses_claim(username, "email_verified")
+        || mapping.claim_rules.iter().any(|rule| uses_claim(&rule.condition, "email_verified"))
+        || mapping.extra.iter().any(|(_, value)| uses_claim(value, "email_verified"));
+    !is_verified
+}
+
+fn uses_claim(expression: &AuthConfigExpression, claim: &str) -> bool {
+    CLAIMS_ENV.references_field(&expression.program, "claims", claim)
 }
 
 /// Whether a claim mapping requires a `prefix`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum ClaimPrefixRequirement {
+enum Prefix {
     Required,
     Optional,
 }
 
+/// Compiles the mapping of one user attribute. Returns `None` if it is unset or invalid.
 fn compile_claim_source(
     source: PrefixedClaimOrExpression,
     path: &str,
-    requirement: ClaimPrefixRequirement,
+    requirement: Prefix,
     errors: &mut FieldErrors,
 ) -> Option<UserAttributeSource> {
     let PrefixedClaimOrExpression { claim, prefix, expression } = source;
-    match (claim.is_empty(), expression.is_empty(), prefix) {
-        (false, false, _) => {
-            errors.push(FieldError::invalid(path, "", "claim and expression can't both be set"))
-        }
-        (true, true, _) => {}
-        (true, false, Some(prefix)) => {
-            let detail = "may not be specified when expression is set";
-            errors.push(FieldError::invalid(format!("{path}.prefix"), prefix, detail));
-        }
-        (true, false, None) => {
-            let expression =
-                AuthConfigExpression::new(&CLAIMS_ENV, &format!("{path}.expression"), &expression);
-            return ok_or_collect(expression, errors).map(UserAttributeSource::Expression);
-        }
-        (false, true, None) if requirement == ClaimPrefixRequirement::Required => {
+    if claim.is_empty() && expression.is_empty() {
+        return None;
+    }
+    if !claim.is_empty() && !expression.is_empty() {
+        errors.push(FieldError::invalid(path, "", "claim and expression can't both be set"));
+        return None;
+    }
+
+    if !claim.is_empty() {
+        if prefix.is_none() && requirement == Prefix::Required {
             let detail =
                 "prefix is required when claim is set. It can be set to an empty string to disable prefixing";
             errors.push(FieldError::required(format!("{path}.prefix"), detail));
+            return None;
         }
-        (false, true, prefix) => return Some(UserAttributeSource::Claim(claim, prefix.unwrap_or_default())),
+        return Some(UserAttributeSource::Claim { name: claim, prefix: prefix.unwrap_or_default() });
     }
-    None
+
+    if let Some(prefix) = prefix {
+        let detail = "may not be specified when expression is set";
+        errors.push(FieldError::invalid(format!("{path}.prefix"), prefix, detail));
+        return None;
+    }
+    match AuthConfigExpression::new(&CLAIMS_ENV, &format!("{path}.expression"), &expression) {
+        Ok(expression) => Some(UserAttributeSource::Expression(expression)),
+        Err(error) => {
+            errors.push(error);
+            None
+        }
+    }
 }
 
 /// Validates `claimValidationRules`, and returns the required claim values and the compiled CEL rules.
@@ -265,41 +277,39 @@ fn compile_claim_rules(
     path: &str,
     errors: &mut FieldErrors,
 ) -> (Vec<(String, String)>, Vec<CompiledValidationRule>) {
-    let mut claims = BTreeSet::new();
-    let mut expressions = BTreeSet::new();
-    let mut required = Vec::new();
-    let mut validated = Vec::new();
+    let mut seen_claims = BTreeSet::new();
+    let mut seen_expressions = BTreeSet::new();
+    let mut required_claims = Vec::new();
+    let mut compiled = Vec::new();
     for (index, rule) in rules.into_iter().enumerate() {
         let path = format!("{path}[{index}]");
         let ClaimValidationRule { claim, required_value, expression, message } = rule;
-        let invalid = |field: &str, value: String, other: &str| {
-            let detail = format!("may not be specified when {other} is set");
-            FieldError::invalid(format!("{path}.{field}"), value, detail)
-        };
-        match (claim.is_empty(), expression.is_empty()) {
-            (false, false) => {
-                errors.push(FieldError::invalid(&path, claim, "claim and expression can't both be set"));
+
+        if claim.is_empty() && expression.is_empty() {
+            errors.push(FieldError::required(&path, "claim or expression is required"));
+        } else if !claim.is_empty() && !expression.is_empty() {
+            errors.push(FieldError::invalid(&path, claim, "claim and expression can't both be set"));
+        } else if !claim.is_empty() {
+            if !message.is_empty() {
+                let detail = "may not be specified when claim is set";
+                errors.push(FieldError::invalid(format!("{path}.message"), message, detail));
             }
-            (true, true) => errors.push(FieldError::required(&path, "claim or expression is required")),
-            (false, true) => {
-                errors.extend((!message.is_empty()).then(|| invalid("message", message, "claim")));
-                require_unique(&mut claims, &claim, &format!("{path}.claim"), errors);
-                required.push((claim, required_value));
+            require_unique(&mut seen_claims, &claim, &format!("{path}.claim"), errors);
+            required_claims.push((claim, required_value));
+        } else {
+            if !required_value.is_empty() {
+                let detail = "may not be specified when expression is set";
+                errors.push(FieldError::invalid(format!("{path}.requiredValue"), required_value, detail));
             }
-            (true, false) => {
-                errors.extend(
-                    (!required_value.is_empty())
-                        .then(|| invalid("requiredValue", required_value, "expression")),
-                );
-                let path = format!("{path}.expression");
-                require_unique(&mut expressions, &expression, &path, errors);
-                let condition =
-                    ok_or_collect(AuthConfigExpression::condition(&CLAIMS_ENV, &path, &expression), errors);
-                validated.extend(condition.map(|condition| CompiledValidationRule { condition, message }));
+            let path = format!("{path}.expression");
+            require_unique(&mut seen_expressions, &expression, &path, errors);
+            match AuthConfigExpression::condition(&CLAIMS_ENV, &path, &expression) {
+                Ok(condition) => compiled.push(CompiledValidationRule { condition, message }),
+                Err(error) => errors.push(error),
             }
         }
     }
-    (required, validated)
+    (required_claims, compiled)
 }
 
 fn compile_user_rules(
@@ -308,18 +318,21 @@ fn compile_user_rules(
     errors: &mut FieldErrors,
 ) -> Vec<CompiledValidationRule> {
     let mut seen = BTreeSet::new();
-    let mut validated = Vec::new();
+    let mut compiled = Vec::new();
     for (index, UserValidationRule { expression, message }) in rules.into_iter().enumerate() {
         let path = format!("{path}[{index}].expression");
         if expression.is_empty() {
             errors.push(FieldError::required(path, ""));
             continue;
         }
+
         require_unique(&mut seen, &expression, &path, errors);
-        let condition = ok_or_collect(AuthConfigExpression::condition(&USER_ENV, &path, &expression), errors);
-        validated.extend(condition.map(|condition| CompiledValidationRule { condition, message }));
+        match AuthConfigExpression::condition(&USER_ENV, &path, &expression) {
+            Ok(condition) => compiled.push(CompiledValidationRule { condition, message }),
+            Err(error) => errors.push(error),
+        }
     }
-    validated
+    compiled
 }
 
 fn compile_extra(
@@ -328,38 +341,42 @@ fn compile_extra(
     errors: &mut FieldErrors,
 ) -> Vec<(String, AuthConfigExpression)> {
     let mut seen = BTreeSet::new();
-    let mut validated = Vec::new();
+    let mut compiled = Vec::new();
     for (index, ExtraMapping { key, value_expression }) in extra.into_iter().enumerate() {
-        let field_path = format!("{path}[{index}].key");
-        let value = format!("{path}[{index}].valueExpression");
-        errors.extend(
-            extra_key_error(&key).map(|detail| FieldError::invalid(&field_path, key.as_str(), detail)),
-        );
-        require_unique(&mut seen, &key, &field_path, errors);
+        let key_path = format!("{path}[{index}].key");
+        if let Some(detail) = extra_key_error(&key) {
+            errors.push(FieldError::invalid(&key_path, key.as_str(), detail));
+        }
+        require_unique(&mut seen, &key, &key_path, errors);
+
+        let value_path = format!("{path}[{index}].valueExpression");
         if value_expression.is_empty() {
-            errors.push(FieldError::required(value, ""));
+            errors.push(FieldError::required(value_path, ""));
             continue;
         }
-        let expression =
-            ok_or_collect(AuthConfigExpression::new(&CLAIMS_ENV, &value, &value_expression), errors);
-        validated.extend(expression.map(|expression| (key, expression)));
+        match AuthConfigExpression::new(&CLAIMS_ENV, &value_path, &value_expression) {
+            Ok(expression) => compiled.push((key, expression)),
+            Err(error) => errors.push(error),
+        }
     }
-    validated
+    compiled
 }
 
-/// Validates the key of an `extra` mapping, which must be a lower-case path prefixed with a
-/// non-reserved domain.
+/// Returns the validation message for the key of an `extra` mapping, unless it is a lower-case path prefixed
+/// with a non-reserved domain.
 fn extra_key_error(key: &str) -> Option<&'static str> {
     let (domain, rest) = key.split_once('/').unwrap_or_default();
-    let is_within =
-        |root: &str| domain == root || domain.strip_suffix(root).is_some_and(|sub| sub.ends_with('.'));
-    if rest.is_empty() || !kube_api_values::names::dns1123_subdomain(domain).is_empty() {
+    if rest.is_empty() || !dns1123_subdomain(domain).is_empty() {
         Some("must be a domain-prefixed path (such as \"acme.io/foo\")")
     } else if key.chars().any(char::is_uppercase) {
         Some("must be lowercase")
-    } else if is_within("kubernetes.io") || is_within("k8s.io") {
+    } else if is_within_domain(domain, "kubernetes.io") || is_within_domain(domain, "k8s.io") {
         Some("k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use")
     } else {
         None
     }
+}
+
+fn is_within_domain(domain: &str, parent: &str) -> bool {
+    domain == parent || domain.strip_suffix(parent).is_some_and(|subdomain| subdomain.ends_with('.'))
 }

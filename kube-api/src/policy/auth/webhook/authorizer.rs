@@ -11,9 +11,9 @@ use serde::Deserialize;
 
 use super::ReviewVersion;
 use super::cache::WebhookResponseCache;
-use super::conditions::AuthzMatchConditions;
+use super::conditions::{AuthzMatchConditions, MatchConditionsError};
 use super::review::{build_review, review_spec};
-use super::send::send_review;
+use super::send::{ReviewError, send_review};
 use crate::net::log_throttle::LogThrottle;
 use crate::net::outbound::{KubeconfigMode, OutboundClient, OutboundTarget};
 use crate::policy::auth::configuration::ConfigurationError;
@@ -85,12 +85,23 @@ struct SubjectAccessReviewStatus {
 impl From<SubjectAccessReviewStatus> for Decision {
     fn from(status: SubjectAccessReviewStatus) -> Self {
         let reason = status.reason.into();
-        match (status.denied, status.allowed) {
-            (true, _) => Self::Deny(reason),
-            (false, true) => Self::Allow(reason),
-            (false, false) => Self::NoOpinion(reason),
+        if status.denied {
+            Self::Deny(reason)
+        } else if status.allowed {
+            Self::Allow(reason)
+        } else {
+            Self::NoOpinion(reason)
         }
     }
+}
+
+/// A failure to get a decision, to which [`WebhookSettings::denies_on_failure`] applies.
+#[derive(Debug, thiserror::Error)]
+enum AuthorizeError {
+    #[error(transparent)]
+    MatchConditions(#[from] MatchConditionsError),
+    #[error(transparent)]
+    Review(#[from] ReviewError),
 }
 
 impl WebhookAuthorizer {
@@ -115,24 +126,27 @@ impl WebhookAuthorizer {
         })
     }
 
-    async fn try_authorize(&self, request: &Request) -> Result<Decision, String> {
+    async fn try_authorize(&self, request: &Request) -> Result<Decision, AuthorizeError> {
         let spec = review_spec(request);
         if !self.conditions.matches(&spec)? {
             return Ok(Decision::NoOpinion(Arc::default()));
         }
-        let text = spec.to_string();
-        if let Some(cached) = self.cache.get(text.as_bytes()) {
+
+        let cache_key = spec.to_string();
+        if let Some(cached) = self.cache.get(cache_key.as_bytes()) {
             return Ok(cached);
         }
+
         let review = build_review(&spec, self.settings.version);
         let status = send_review(&self.client, &review, self.settings.timeout).await?;
-        let status: SubjectAccessReviewStatus = kube_api_values::json::from_value(status)
-            .map_err(|_| "the response is not a review".to_owned())?;
+        let status: SubjectAccessReviewStatus =
+            kube_api_values::json::from_value(status).map_err(|_| ReviewError::Malformed)?;
         let decision = Decision::from(status);
-        if text.len() < MAX_CACHED_REQUEST_BYTES {
+
+        if cache_key.len() < MAX_CACHED_REQUEST_BYTES {
             let WebhookSettings { authorized_time, unauthorized_time, .. } = self.settings;
             let ttl = if decision.is_allowed() { authorized_time } else { unauthorized_time };
-            self.cache.put(text.as_bytes(), decision.clone(), decision.reason().len(), ttl);
+            self.cache.put(cache_key.as_bytes(), decision.clone(), decision.reason().len(), ttl);
         }
         Ok(decision)
     }
@@ -141,18 +155,24 @@ impl WebhookAuthorizer {
 #[async_trait]
 impl Authorizer for WebhookAuthorizer {
     async fn authorize(&self, request: &Request) -> Decision {
-        let result = self.try_authorize(request).await;
-        result.unwrap_or_else(|error| {
-            let WebhookSettings { name, denies_on_failure, .. } = &self.settings;
-            static THROTTLE: LogThrottle = LogThrottle::new();
-            if THROTTLE.allows() {
-                tracing::error!(name, error, denies_on_failure, "authorization webhook call failed");
-            }
-            match denies_on_failure {
-                true => Decision::Deny(Arc::default()),
-                false => Decision::NoOpinion(Arc::default()),
-            }
-        })
+        let error = match self.try_authorize(request).await {
+            Ok(decision) => return decision,
+            Err(error) => error,
+        };
+
+        // While the webhook is down, every uncached request fails in the same way.
+        static THROTTLE: LogThrottle = LogThrottle::new();
+        let WebhookSettings { name, denies_on_failure, .. } = &self.settings;
+        if THROTTLE.allows() {
+            tracing::error!(
+                name,
+                %error,
+                denies_on_failure,
+                "authorization webhook call failed, applying its failure policy"
+            );
+        }
+
+        if *denies_on_failure { Decision::Deny(Arc::default()) } else { Decision::NoOpinion(Arc::default()) }
     }
 
     async fn rules(&self, _user: &User, _namespace: &str) -> RuleList {

@@ -20,8 +20,21 @@ pub(super) struct WebhookResponseCache<T>(Mutex<WebhookCacheEntries<T>>);
 
 #[derive(Debug)]
 struct WebhookCacheEntries<T> {
-    entries: HashMap<[u8; 32], (Instant, usize, T)>,
+    entries: HashMap<[u8; 32], CachedResponse<T>>,
+    /// The sum of the entries' sizes.
     bytes: usize,
+}
+
+#[derive(Debug)]
+struct CachedResponse<T> {
+    response: T,
+    expires_at: Instant,
+    /// The estimated size in bytes, including [`ENTRY_OVERHEAD`].
+    size: usize,
+}
+
+fn cache_key(request: &[u8]) -> [u8; 32] {
+    Sha256::digest(request).into()
 }
 
 impl<T> Default for WebhookResponseCache<T> {
@@ -33,8 +46,11 @@ impl<T> Default for WebhookResponseCache<T> {
 impl<T: Clone> WebhookResponseCache<T> {
     pub(super) fn get(&self, request: &[u8]) -> Option<T> {
         let state = self.0.lock();
-        let (expires_at, _, response) = state.entries.get(&<[u8; 32]>::from(Sha256::digest(request)))?;
-        (Instant::now() < *expires_at).then(|| response.clone())
+        let entry = state.entries.get(&cache_key(request))?;
+        if Instant::now() >= entry.expires_at {
+            return None;
+        }
+        Some(entry.response.clone())
     }
 
     /// Caches a response of about `size` bytes for `ttl`.
@@ -42,20 +58,24 @@ impl<T: Clone> WebhookResponseCache<T> {
         if ttl.is_zero() || size > MAX_RESPONSE_BYTES {
             return;
         }
+
         let now = Instant::now();
         let size = size + ENTRY_OVERHEAD;
         let mut state = self.0.lock();
         if state.bytes + size > MAX_BYTES {
-            state.entries.retain(|_, (expires_at, ..)| now < *expires_at);
-            state.bytes = state.entries.values().map(|(_, size, _)| size).sum();
+            state.entries.retain(|_, entry| now < entry.expires_at);
+            state.bytes = state.entries.values().map(|entry| entry.size).sum();
         }
         if state.bytes + size > MAX_BYTES {
             state.entries.clear();
             state.bytes = 0;
         }
-        let replaced = state.entries.insert(Sha256::digest(request).into(), (now + ttl, size, response));
+
+        let entry = CachedResponse { response, expires_at: now + ttl, size };
         state.bytes += size;
-        state.bytes -= replaced.map_or(0, |(_, size, _)| size);
+        if let Some(replaced) = state.entries.insert(cache_key(request), entry) {
+            state.bytes -= replaced.size;
+        }
     }
 }
 

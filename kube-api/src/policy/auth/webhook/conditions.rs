@@ -7,61 +7,79 @@ use kube_api_cel::{Environment, Scope, Type, Value as Cel};
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use crate::policy::auth::configuration::ok_or_collect;
-use crate::policy::auth::expression::AuthConfigExpression;
+use crate::policy::auth::expression::{AuthConfigExpression, ExpressionError};
 
 const MAX_CONDITIONS: usize = 64;
 
 /// The CEL environment, in which `request` is the `SubjectAccessReview` spec.
 static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| {
-    let texts = || Type::list(Type::text());
-    let requirement = Type::object(
-        "kubernetes.SelectorRequirement",
-        [("key", Type::text()), ("operator", Type::text()), ("values", texts())],
-    );
-    let selector = |name| {
-        Type::object(name, [("rawSelector", Type::text()), ("requirements", Type::list(requirement.clone()))])
-    };
-    let resource = ["namespace", "verb", "group", "version", "resource", "subresource", "name"];
-    let resource = resource.into_iter().map(|name| (name, Type::text())).chain([
-        ("fieldSelector", selector("kubernetes.FieldSelectorAttributes")),
-        ("labelSelector", selector("kubernetes.LabelSelectorAttributes")),
-    ]);
-    let path = [("path", Type::text()), ("verb", Type::text())];
+    let resource = [
+        ("namespace", Type::text()),
+        ("verb", Type::text()),
+        ("group", Type::text()),
+        ("version", Type::text()),
+        ("resource", Type::text()),
+        ("subresource", Type::text()),
+        ("name", Type::text()),
+        ("fieldSelector", selector_type("kubernetes.FieldSelectorAttributes")),
+        ("labelSelector", selector_type("kubernetes.LabelSelectorAttributes")),
+    ];
+    let non_resource = [("path", Type::text()), ("verb", Type::text())];
     let request = [
         ("resourceAttributes", Type::object("kubernetes.ResourceAttributes", resource)),
-        ("nonResourceAttributes", Type::object("kubernetes.NonResourceAttributes", path)),
+        ("nonResourceAttributes", Type::object("kubernetes.NonResourceAttributes", non_resource)),
         ("user", Type::text()),
-        ("groups", texts()),
-        ("extra", Type::map(texts())),
+        ("groups", Type::list(Type::text())),
+        ("extra", Type::map(Type::list(Type::text()))),
         ("uid", Type::text()),
     ];
     Environment::new().lenient().with("request", Type::object("kubernetes.SubjectAccessReviewSpec", request))
 });
+
+/// Returns the CEL type of a field or label selector.
+fn selector_type(name: &str) -> Type {
+    let requirement = Type::object(
+        "kubernetes.SelectorRequirement",
+        [("key", Type::text()), ("operator", Type::text()), ("values", Type::list(Type::text()))],
+    );
+    Type::object(name, [("rawSelector", Type::text()), ("requirements", Type::list(requirement))])
+}
+
+/// The errors of the match conditions that could not be evaluated.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", join_errors(.0))]
+pub(super) struct MatchConditionsError(Vec<ExpressionError>);
+
+fn join_errors(errors: &[ExpressionError]) -> String {
+    let messages: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    messages.join(", ")
+}
 
 /// Compiled match conditions, all of which must be true.
 #[derive(Debug, Default)]
 pub(super) struct AuthzMatchConditions(Vec<AuthConfigExpression>);
 
 impl AuthzMatchConditions {
+    /// Compiles the expressions at the field `path`. Invalid ones are left out and added to `errors`.
     pub(super) fn new(expressions: &[String], path: &str, errors: &mut Vec<FieldError>) -> Self {
         if expressions.len() > MAX_CONDITIONS {
             errors.push(FieldError::too_many(path, expressions.len(), MAX_CONDITIONS));
             return Self::default();
         }
+
         let mut seen = BTreeSet::new();
         let mut conditions = Vec::new();
-        for (at, text) in expressions.iter().enumerate() {
-            let path = format!("{path}[{at}].expression");
+        for (index, text) in expressions.iter().enumerate() {
+            let path = format!("{path}[{index}].expression");
             if text.trim().is_empty() {
                 errors.push(FieldError::required(path, ""));
             } else if !seen.insert(text) {
                 errors.push(FieldError::duplicate(path, text.as_str()));
             } else {
-                conditions.extend(ok_or_collect(
-                    AuthConfigExpression::condition(&ENVIRONMENT, &path, text),
-                    errors,
-                ));
+                match AuthConfigExpression::condition(&ENVIRONMENT, &path, text) {
+                    Ok(condition) => conditions.push(condition),
+                    Err(error) => errors.push(error),
+                }
             }
         }
         Self(conditions)
@@ -69,7 +87,7 @@ impl AuthzMatchConditions {
 
     /// Whether all conditions are true for a review spec. A false condition takes precedence over evaluation
     /// errors.
-    pub(super) fn matches(&self, spec: &Value) -> Result<bool, String> {
+    pub(super) fn matches(&self, spec: &Value) -> Result<bool, MatchConditionsError> {
         let mut scope = Scope::new(&ENVIRONMENT, vec![Cel::json(spec)]);
         let mut errors = Vec::new();
         for condition in &self.0 {
@@ -79,7 +97,7 @@ impl AuthzMatchConditions {
                 Err(error) => errors.push(error),
             }
         }
-        if errors.is_empty() { Ok(true) } else { Err(errors.join(", ")) }
+        if errors.is_empty() { Ok(true) } else { Err(MatchConditionsError(errors)) }
     }
 }
 

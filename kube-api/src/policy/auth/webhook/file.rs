@@ -9,10 +9,12 @@ use kube_api_schema::field::FieldError;
 use kube_api_values::names::dns1123_subdomain;
 use serde::Deserialize;
 
+use super::conditions::AuthzMatchConditions;
 use super::{ReviewVersion, WebhookAuthorizer, WebhookSettings};
+use crate::policy::auth::AuthorizationStep;
 use crate::policy::auth::configuration::{ConfigurationError, parse_config};
-use crate::policy::auth::{AuthorizationMode, AuthorizationStep, Authorizer};
 
+const MAX_TIMEOUT: Duration = Duration::from_secs(30);
 const TYPES: [&str; 5] = ["AlwaysAllow", "AlwaysDeny", "Node", "RBAC", "Webhook"];
 
 /// The authorizer chain described by an `--authorization-config` file.
@@ -84,25 +86,29 @@ impl AuthorizationConfiguration {
             errors.push(FieldError::required("authorizers", detail));
         }
         check_names(&entries, &mut errors);
-        let mut steps = Vec::new();
-        for (at, entry) in entries.into_iter().enumerate() {
-            let path = format!("authorizers[{at}]");
-            steps.extend(entry.into_step(&path, &mut errors).transpose()?);
+
+        let mut authorizers = Vec::new();
+        for (index, entry) in entries.into_iter().enumerate() {
+            let path = format!("authorizers[{index}]");
+            if let Some(step) = entry.into_step(&path, &mut errors)? {
+                authorizers.push(step);
+            }
         }
-        if errors.is_empty() {
-            Ok(Self { authorizers: steps })
-        } else {
-            Err(ConfigurationError::Fields(errors))
+
+        if !errors.is_empty() {
+            return Err(ConfigurationError::Fields(errors));
         }
+        Ok(Self { authorizers })
     }
 }
 
+/// Validates the type and name of each entry. Only the type `Webhook` may be repeated.
 fn check_names(entries: &[AuthorizerConfigEntry], errors: &mut Vec<FieldError>) {
     let mut kinds = BTreeSet::new();
     let mut names = BTreeSet::new();
-    for (at, AuthorizerConfigEntry { kind, name, .. }) in entries.iter().enumerate() {
-        let path = format!("authorizers[{at}].type");
-        let name_path = format!("authorizers[{at}].name");
+    for (index, AuthorizerConfigEntry { kind, name, .. }) in entries.iter().enumerate() {
+        let path = format!("authorizers[{index}].type");
+        let name_path = format!("authorizers[{index}].name");
         let expected = kind.to_lowercase();
         if kind.is_empty() {
             errors.push(FieldError::required(path, ""));
@@ -130,89 +136,126 @@ impl AuthorizerConfigEntry {
         self,
         path: &str,
         errors: &mut Vec<FieldError>,
-    ) -> Option<Result<AuthorizationStep, ConfigurationError>> {
+    ) -> Result<Option<AuthorizationStep>, ConfigurationError> {
         let webhook_path = format!("{path}.webhook");
         if self.kind != "Webhook" {
             if self.webhook.is_some() {
                 let detail = "may only be specified when type=Webhook";
                 errors.push(FieldError::invalid(webhook_path, "non-null", detail));
             }
-            return self.kind.parse::<AuthorizationMode>().ok().map(|mode| Ok(mode.into()));
+            // `check_names` has already reported an unknown type.
+            return Ok(self.kind.parse().ok().map(AuthorizationStep::Mode));
         }
+
         let Some(webhook) = self.webhook else {
             errors.push(FieldError::required(webhook_path, "required when type=Webhook"));
-            return None;
+            return Ok(None);
         };
-        let before = errors.len();
-        let (kubeconfig, settings) = webhook.into_settings(self.name, path, errors);
-        if errors.len() > before {
-            return None;
+
+        let errors_before = errors.len();
+        let settings = webhook.settings(self.name, path, errors);
+        let kubeconfig = webhook.connection_info.into_kubeconfig(path, errors);
+        if errors.len() > errors_before {
+            return Ok(None);
         }
-        let webhook = WebhookAuthorizer::new(&kubeconfig?, settings);
-        Some(webhook.map(|webhook| AuthorizationStep::from(Arc::new(webhook) as Arc<dyn Authorizer>)))
+
+        let authorizer = WebhookAuthorizer::new(&kubeconfig, settings)?;
+        Ok(Some(AuthorizationStep::Own(Arc::new(authorizer))))
     }
 }
 
 impl WebhookAuthorizerConfig {
-    fn into_settings(
-        self,
-        name: String,
-        path: &str,
-        errors: &mut Vec<FieldError>,
-    ) -> (Option<PathBuf>, WebhookSettings) {
-        let default = WebhookSettings::default();
-        let mut time = |field: &str, text: &str, default: Duration, max: Duration| {
-            let found = if text.is_empty() {
-                Some(default)
-            } else {
-                kube_api_values::duration::parse_stored(text).ok().and_then(|time| time.try_into().ok())
-            };
-            let is_valid = found.is_some_and(|found| !found.is_zero() && found <= max);
-            if !is_valid {
-                let detail = if max == Duration::MAX { "must be > 0s" } else { "must be > 0s and <= 30s" };
-                errors.push(FieldError::invalid(format!("{path}.{field}"), text, detail));
-            }
-            found.unwrap_or_default()
-        };
-        let timeout = time("timeout", &self.timeout, Duration::ZERO, Duration::from_secs(30));
-        let allow_ttl = time("authorizedTTL", &self.authorized_ttl, default.authorized_time, Duration::MAX);
-        let deny_ttl =
-            time("unauthorizedTTL", &self.unauthorized_ttl, default.unauthorized_time, Duration::MAX);
-        let effective_ttl =
-            |is_cached: Option<bool>, time| if is_cached == Some(false) { Duration::ZERO } else { time };
-        let conditions: Vec<String> = self.match_conditions.into_iter().map(|c| c.expression).collect();
-        super::conditions::AuthzMatchConditions::new(&conditions, &format!("{path}.matchConditions"), errors);
-        let check_enum = |field: &str, given: &str, supported: &[&str], errors: &mut Vec<FieldError>| {
-            let path = format!("{path}.{field}");
-            if given.is_empty() {
-                errors.push(FieldError::required(path, ""));
-            } else if !supported.contains(&given) {
-                errors.push(FieldError::not_supported(path, given, supported));
-            }
-        };
-        let version = self.subject_access_review_version;
-        check_enum("subjectAccessReviewVersion", &version, &["v1", "v1beta1"], errors);
-        let conditions_version = self.match_condition_subject_access_review_version;
-        if !(conditions.is_empty() && conditions_version.is_empty()) {
-            check_enum("matchConditionSubjectAccessReviewVersion", &conditions_version, &["v1"], errors);
+    /// Validates the webhook's settings. The result is usable only if nothing was added to `errors`.
+    fn settings(&self, name: String, path: &str, errors: &mut Vec<FieldError>) -> WebhookSettings {
+        let field = |name: &str| format!("{path}.{name}");
+        let defaults = WebhookSettings::default();
+
+        let timeout = parse_duration(&self.timeout).unwrap_or_default();
+        if timeout.is_zero() || timeout > MAX_TIMEOUT {
+            let detail = "must be > 0s and <= 30s";
+            errors.push(FieldError::invalid(field("timeout"), self.timeout.as_str(), detail));
         }
-        check_enum("failurePolicy", &self.failure_policy, &["NoOpinion", "Deny"], errors);
-        check_enum("connectionInfo.type", &self.connection_info.kind, &["KubeConfigFile"], errors);
-        let kubeconfig = self.connection_info.kube_config_file;
-        if !kubeconfig.as_ref().is_some_and(|path| path.is_absolute()) {
-            let detail = "must be an absolute path";
-            errors.push(FieldError::required(format!("{path}.connectionInfo.kubeConfigFile"), detail));
+
+        // A TTL must be positive, so only the `cache*Requests` fields can disable caching.
+        let mut authorized_time =
+            parse_ttl(&self.authorized_ttl, defaults.authorized_time, field("authorizedTTL"), errors);
+        if self.cache_authorized_requests == Some(false) {
+            authorized_time = Duration::ZERO;
         }
-        let settings = WebhookSettings {
+        let mut unauthorized_time =
+            parse_ttl(&self.unauthorized_ttl, defaults.unauthorized_time, field("unauthorizedTTL"), errors);
+        if self.cache_unauthorized_requests == Some(false) {
+            unauthorized_time = Duration::ZERO;
+        }
+
+        // The authorizer compiles the conditions itself. This reports their errors with the path in the file.
+        let match_conditions: Vec<String> =
+            self.match_conditions.iter().map(|condition| condition.expression.clone()).collect();
+        AuthzMatchConditions::new(&match_conditions, &field("matchConditions"), errors);
+
+        let version = &self.subject_access_review_version;
+        check_enum(field("subjectAccessReviewVersion"), version, &["v1", "v1beta1"], errors);
+        let conditions_version = &self.match_condition_subject_access_review_version;
+        if !match_conditions.is_empty() || !conditions_version.is_empty() {
+            check_enum(
+                field("matchConditionSubjectAccessReviewVersion"),
+                conditions_version,
+                &["v1"],
+                errors,
+            );
+        }
+        check_enum(field("failurePolicy"), &self.failure_policy, &["NoOpinion", "Deny"], errors);
+
+        WebhookSettings {
             name,
             version: version.parse().unwrap_or(ReviewVersion::V1),
             timeout,
-            authorized_time: effective_ttl(self.cache_authorized_requests, allow_ttl),
-            unauthorized_time: effective_ttl(self.cache_unauthorized_requests, deny_ttl),
+            authorized_time,
+            unauthorized_time,
             denies_on_failure: self.failure_policy == "Deny",
-            match_conditions: conditions,
-        };
-        (kubeconfig, settings)
+            match_conditions,
+        }
+    }
+}
+
+impl WebhookConnectionInfo {
+    /// Validates the connection, and returns the path of its kubeconfig.
+    fn into_kubeconfig(self, path: &str, errors: &mut Vec<FieldError>) -> PathBuf {
+        check_enum(format!("{path}.connectionInfo.type"), &self.kind, &["KubeConfigFile"], errors);
+
+        let kubeconfig = self.kube_config_file.unwrap_or_default();
+        if !kubeconfig.is_absolute() {
+            let detail = "must be an absolute path";
+            errors.push(FieldError::required(format!("{path}.connectionInfo.kubeConfigFile"), detail));
+        }
+        kubeconfig
+    }
+}
+
+/// Parses a Go duration. Returns `None` if it is malformed or negative.
+fn parse_duration(text: &str) -> Option<Duration> {
+    let duration = kube_api_values::duration::parse_stored(text).ok()?;
+    duration.try_into().ok()
+}
+
+fn parse_ttl(text: &str, default: Duration, path: String, errors: &mut Vec<FieldError>) -> Duration {
+    if text.is_empty() {
+        return default;
+    }
+
+    let ttl = parse_duration(text).unwrap_or_default();
+    if ttl.is_zero() {
+        errors.push(FieldError::invalid(path, text, "must be > 0s"));
+    }
+    ttl
+}
+
+/// Requires a field to have one of the `supported` values.
+fn check_enum(path: String, value: &str, supported: &[&str], errors: &mut Vec<FieldError>) {
+    if value.is_empty() {
+        errors.push(FieldError::required(path, ""));
+    } else if !supported.contains(&value) {
+        errors.push(FieldError::not_supported(path, value, supported));
     }
 }
 

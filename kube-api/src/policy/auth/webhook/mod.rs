@@ -43,9 +43,12 @@ impl FromStr for ReviewVersion {
     type Err = ConfigurationError;
 
     fn from_str(name: &str) -> Result<Self, ConfigurationError> {
-        let known = [Self::V1, Self::V1beta1].into_iter().find(|version| version.name() == name);
-        known.ok_or_else(|| {
-            ConfigurationError::UnknownName(format!("unsupported version {name:?}: expected v1 or v1beta1"))
-        })
+        match name {
+            "v1" => Ok(Self::V1),
+            "v1beta1" => Ok(Self::V1beta1),
+            _ => Err(ConfigurationError::UnknownName(format!(
+                "unsupported version {name:?}: expected v1 or v1beta1"
+            ))),
+        }
     }
 }

@@ -13,15 +13,23 @@ pub(super) fn review_spec(request: &Request) -> Value {
         spec["nonResourceAttributes"] = json!({"path": info.path, "verb": info.verb.as_str()});
         return spec;
     }
+
     let mut resource = json!({
-        "namespace": info.namespace, "verb": info.verb.as_str(), "group": info.group, "version": info.version,
-        "resource": info.resource, "subresource": info.subresource, "name": info.name,
+        "namespace": info.namespace,
+        "verb": info.verb.as_str(),
+        "group": info.group,
+        "version": info.version,
+        "resource": info.resource,
+        "subresource": info.subresource,
+        "name": info.name,
     });
-    let requirements = request.fields.requirements.iter().map(|requirement| {
+
+    let mut requirements = Vec::new();
+    for requirement in &request.fields.requirements {
         let operator = if requirement.equal { "In" } else { "NotIn" };
-        json!({"key": requirement.field, "operator": operator, "values": [requirement.value]})
-    });
-    let requirements: Vec<Value> = requirements.collect();
+        requirements
+            .push(json!({"key": requirement.field, "operator": operator, "values": [requirement.value]}));
+    }
     if !requirements.is_empty() {
         resource["fieldSelector"] = json!({"requirements": requirements});
     }
@@ -32,27 +40,41 @@ pub(super) fn review_spec(request: &Request) -> Value {
 /// Builds the `SubjectAccessReview` to send, omitting empty fields.
 pub(super) fn build_review(spec: &Value, version: ReviewVersion) -> Value {
     let mut spec = without_empty_fields(spec);
-    if let (ReviewVersion::V1beta1, Some(fields)) = (version, spec.as_object_mut()) {
-        // `v1beta1` calls the `groups` field `group`, which is its only difference from `v1`.
-        let groups = fields.remove("groups");
-        fields.extend(groups.map(|groups| ("group".to_owned(), groups)));
+
+    // `v1beta1` calls the `groups` field `group`, which is its only difference from `v1`.
+    if version == ReviewVersion::V1beta1
+        && let Some(fields) = spec.as_object_mut()
+        && let Some(groups) = fields.remove("groups")
+    {
+        fields.insert("group".to_owned(), groups);
     }
-    let version = format!("authorization.k8s.io/{}", version.name());
-    json!({"apiVersion": version, "kind": "SubjectAccessReview", "metadata": {}, "spec": spec, "status": {"allowed": false}})
+
+    json!({
+        "apiVersion": format!("authorization.k8s.io/{}", version.name()),
+        "kind": "SubjectAccessReview",
+        "metadata": {},
+        "spec": spec,
+        "status": {"allowed": false},
+    })
 }
 
 fn without_empty_fields(value: &Value) -> Value {
     let Value::Object(fields) = value else { return value.clone() };
-    let is_empty = |value: &Value| match value {
+    let kept: Map<String, Value> = fields
+        .iter()
+        .filter(|(_, value)| !is_empty(value))
+        .map(|(name, value)| (name.clone(), without_empty_fields(value)))
+        .collect();
+    Value::Object(kept)
+}
+
+fn is_empty(value: &Value) -> bool {
+    match value {
         Value::String(text) => text.is_empty(),
         Value::Array(items) => items.is_empty(),
         Value::Object(fields) => fields.is_empty(),
         _ => false,
-    };
-    let fields = fields.iter().filter(|(_, value)| !is_empty(value));
-    Value::Object(
-        fields.map(|(name, value)| (name.clone(), without_empty_fields(value))).collect::<Map<_, _>>(),
-    )
+    }
 }
 
 #[cfg(test)]

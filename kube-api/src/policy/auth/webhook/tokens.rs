@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::ReviewVersion;
 use super::cache::WebhookResponseCache;
-use super::send::send_review;
+use super::send::{ReviewError, send_review};
 use crate::net::outbound::{KubeconfigMode, OutboundClient, OutboundTarget};
 use crate::policy::auth::configuration::ConfigurationError;
 use crate::policy::auth::{TokenAuthenticator, TokenOwner};
@@ -91,22 +91,26 @@ impl TokenAuthenticator for TokenWebhook {
         let version = format!("authentication.k8s.io/{}", self.version.name());
         let spec = json!({"token": token, "audiences": audiences});
         let review = json!({"apiVersion": version, "kind": "TokenReview", "metadata": {}, "spec": spec});
+
+        // The whole review is the key, because the answer also depends on the audiences.
         let cache_key = review.to_string();
         if let Some(cached) = self.cache.get(cache_key.as_bytes()) {
             return Ok(cached);
         }
-        let status = send_review(&self.client, &review, TIMEOUT).await.map_err(TokenError::Unavailable)?;
+
+        let status = send_review(&self.client, &review, TIMEOUT).await.map_err(unavailable)?;
         let size = status.to_string().len();
         let status: Option<TokenReviewStatus> =
-            kube_api_values::json::from_value(status).map_err(|_| malformed_response())?;
+            kube_api_values::json::from_value(status).map_err(|_| unavailable(ReviewError::Malformed))?;
+
         let owner = status.unwrap_or_default().into_owner()?;
         self.cache.put(cache_key.as_bytes(), owner.clone(), size, self.cache_ttl);
         Ok(owner)
     }
 }
 
-fn malformed_response() -> TokenError {
-    TokenError::Unavailable("the response is not a review".to_owned())
+fn unavailable(error: ReviewError) -> TokenError {
+    TokenError::Unavailable(error.to_string())
 }
 
 #[cfg(test)]
