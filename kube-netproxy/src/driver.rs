@@ -167,7 +167,7 @@ impl Proxy {
         self.prepare(&mut ranges).await?;
 
         let mut feed = ServiceWatcher::new(&self.client, ServiceWatchScope::ForProxies, seed);
-        let watched_node = if self.config.watch_node { Some(&self.config.node_name) } else { None };
+        let watched_node = if self.config.watch_node { Some(self.config.node_name.as_str()) } else { None };
         let mut node = NodeWatcher::new(&self.client, watched_node);
         let mut tracker = ChangeTracker::new(self.config.clone(), self.metrics.clone());
         tracker.compiler.set_service_cidrs(self.blocked_cidrs());

@@ -277,6 +277,7 @@ impl Dns {
         let records = &self.resolver.records;
         let seed = self.resolver.random.lock().get_seed();
         let mut feed = ServiceWatcher::new(&self.client, ServiceWatchScope::Everything, seed);
+        let mut sink = LockedRecords(records);
         let mut serial = 0;
         let mut pacer = Pacer::new(MAX_REFRESH_PAUSE);
         let mut next_refresh = Instant::now();

@@ -50,8 +50,8 @@ enum ExpectedValue {
 /// Whether an Ingress is a canary of another one, and so has no rules, hosts or certificates of its own.
 pub(crate) fn is_canary(ingress: &Ingress) -> bool {
     // ingress-nginx also takes Go's short forms of `true`.
-    let is_true = |text: &str| ["true", "t", "1"].iter().any(|form| text.eq_ignore_ascii_case(form));
-    nginx_annotation(ingress, "canary").is_some_and(is_true)
+    nginx_annotation(ingress, "canary")
+        .is_some_and(|text| ["true", "t", "1"].iter().any(|form| text.eq_ignore_ascii_case(form)))
 }
 
 impl CanaryPolicy {
@@ -73,9 +73,18 @@ impl CanaryPolicy {
 
     /// Whether a request goes to the canary. `sample` returns numbers that are evenly spread below 2³².
     pub(super) fn selects(&self, headers: &HeaderMap, sample: impl FnOnce() -> u64) -> bool {
-        let by_header = self.header.as_ref().and_then(|header| header.decide(headers));
-        let by_weight = || (sample() * u64::from(self.weight_total)) >> 32 < u64::from(self.weight);
-        by_header.or_else(|| self.decide_by_cookie(headers)).unwrap_or_else(by_weight)
+        if let Some(header) = &self.header
+            && let Some(is_selected) = header.decide(headers)
+        {
+            return is_selected;
+        }
+        if let Some(is_selected) = self.decide_by_cookie(headers) {
+            return is_selected;
+        }
+
+        // Scales the sample from `0..2³²` to `0..weight_total`.
+        let draw = (sample() * u64::from(self.weight_total)) >> 32;
+        draw < u64::from(self.weight)
     }
 
     fn decide_by_cookie(&self, headers: &HeaderMap) -> Option<bool> {
@@ -106,8 +115,9 @@ impl HeaderCondition {
         let value = self.names.iter().find_map(|name| headers.get(name))?.as_bytes();
         match &self.expected {
             ExpectedValue::AlwaysOrNever => always_or_never(value),
-            ExpectedValue::Exact(expected) => (value == expected.as_bytes()).then_some(true),
-            ExpectedValue::Pattern(pattern) => pattern.as_ref()?.is_match(value).then_some(true),
+            ExpectedValue::Exact(expected) if value == expected.as_bytes() => Some(true),
+            ExpectedValue::Pattern(Some(pattern)) if pattern.is_match(value) => Some(true),
+            ExpectedValue::Exact(_) | ExpectedValue::Pattern(_) => None,
         }
     }
 }

@@ -198,60 +198,108 @@ pub(super) fn classify_annotation(key: &str, value: &str) -> AnnotationCategory 
     let value = value.trim().to_ascii_lowercase();
     // Traefik 1 used annotation keys without a slash.
     let (prefix, name) = key.split_once('/').or_else(|| key.split_once('.')).unwrap_or(("", &key));
-    let is_nginx = key.starts_with(NGINX_PREFIX);
-    let is_off = matches!(value.as_str(), "false" | "off");
-    match (name, value.as_str()) {
-        ("ingress.allow-http", _) if is_off => AnnotationCategory::Redirect,
-        ("elb.acl-status", "on") => AnnotationCategory::UnsupportedAccess,
-        _ if !CONTROLLER_KEYWORDS.iter().any(|part| prefix.contains(part)) => AnnotationCategory::Irrelevant,
-        _ if is_nginx && SUPPORTED_ACCESS.contains(&name) => AnnotationCategory::SupportedAccess,
-        _ if is_nginx && client_auth::ANNOTATIONS.contains(&name) => match client_auth::is_unset(&value) {
-            true => AnnotationCategory::Irrelevant,
-            false => AnnotationCategory::SupportedAccess,
-        },
-        // A canary inherits the access rules of another Ingress.
-        ("canary", "true") if is_nginx => AnnotationCategory::SupportedAccess,
-        _ if is_nginx && OPTIONS.contains(&name) => AnnotationCategory::ProxyOption,
-        _ if is_nginx && is_always_satisfied(name, &value) => AnnotationCategory::Irrelevant,
-        ("ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls", _) if is_off => {
-            AnnotationCategory::Irrelevant
-        }
-        ("ssl-redirect", _) if !prefix.starts_with("alb.") => AnnotationCategory::RedirectWithTls,
-        ("ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls", _)
-        | ("router.entrypoints", "websecure")
-        | ("force-https", "true" | "enabled") => AnnotationCategory::Redirect,
-        _ if is_https_only(name, &value) => AnnotationCategory::Redirect,
-        // GKE's FrontendConfig is where its redirect to HTTPS is turned on.
-        ("v1beta1.frontendconfig", _) if !client_auth::is_unset(&value) => {
-            AnnotationCategory::RedirectWithTls
-        }
-        ("router.entrypoints", ports) if ports.split(',').any(|port| port.trim() == "web") => {
-            AnnotationCategory::Irrelevant
-        }
-        // An internal load balancer restricts access, and another controller's canary inherits unknown access rules.
-        ("scheme" | "frontend-nlb-scheme", "internal")
-        | ("address-type", "intranet")
-        | ("bindings", "internal" | "kubernetes")
-        | ("termination", "passthrough")
-        | ("canary" | "internal" | "internal-route" | "use-private-ip", "true") => {
-            AnnotationCategory::UnsupportedAccess
-        }
-        _ if ACCESS_PREFIXES.contains(&prefix) => AnnotationCategory::UnsupportedAccess,
-        _ if is_off
-            || value.is_empty()
-            || NON_ACCESS_PREFIXES.iter().any(|start| name.starts_with(start)) =>
-        {
-            AnnotationCategory::Ignored
-        }
-        _ if ACCESS_KEYWORDS.iter().any(|part| name.contains(part)) => AnnotationCategory::UnsupportedAccess,
-        _ => AnnotationCategory::Ignored,
+
+    // These two have a prefix that names no controller.
+    if name == "ingress.allow-http" && is_off(&value) {
+        return AnnotationCategory::Redirect;
     }
+    if name == "elb.acl-status" && value == "on" {
+        return AnnotationCategory::UnsupportedAccess;
+    }
+    if !CONTROLLER_KEYWORDS.iter().any(|part| prefix.contains(part)) {
+        return AnnotationCategory::Irrelevant;
+    }
+
+    if key.starts_with(NGINX_PREFIX)
+        && let Some(category) = classify_implemented(name, &value)
+    {
+        return category;
+    }
+    if let Some(category) = classify_redirect(prefix, name, &value) {
+        return category;
+    }
+    if restricts_access(prefix, name, &value) {
+        return AnnotationCategory::UnsupportedAccess;
+    }
+    AnnotationCategory::Ignored
+}
+
+fn is_off(value: &str) -> bool {
+    matches!(value, "false" | "off")
+}
+
+/// Classifies an annotation of ingress-nginx, if the proxy implements it.
+fn classify_implemented(name: &str, value: &str) -> Option<AnnotationCategory> {
+    if SUPPORTED_ACCESS.contains(&name) {
+        return Some(AnnotationCategory::SupportedAccess);
+    }
+    if client_auth::ANNOTATIONS.contains(&name) {
+        if client_auth::is_unset(value) {
+            return Some(AnnotationCategory::Irrelevant);
+        }
+        return Some(AnnotationCategory::SupportedAccess);
+    }
+    // A canary inherits the access rules of another Ingress.
+    if name == "canary" && value == "true" {
+        return Some(AnnotationCategory::SupportedAccess);
+    }
+    if OPTIONS.contains(&name) {
+        return Some(AnnotationCategory::ProxyOption);
+    }
+    if is_always_satisfied(name, value) {
+        return Some(AnnotationCategory::Irrelevant);
+    }
+    None
+}
+
+/// Classifies an annotation of any controller, if it decides whether plain HTTP is served.
+fn classify_redirect(prefix: &str, name: &str, value: &str) -> Option<AnnotationCategory> {
+    let category = match name {
+        "ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls" if is_off(value) => {
+            AnnotationCategory::Irrelevant
+        }
+        "ssl-redirect" if !prefix.starts_with("alb.") => AnnotationCategory::RedirectWithTls,
+        "ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls" => {
+            AnnotationCategory::Redirect
+        }
+        // GKE's FrontendConfig is where its redirect to HTTPS is turned on.
+        "v1beta1.frontendconfig" if !client_auth::is_unset(value) => AnnotationCategory::RedirectWithTls,
+        "router.entrypoints" if value.split(',').any(|port| port.trim() == "web") => {
+            AnnotationCategory::Irrelevant
+        }
+        _ if is_https_only(name, value) => AnnotationCategory::Redirect,
+        _ => return None,
+    };
+    Some(category)
+}
+
+/// Whether an annotation that the proxy does not implement may restrict access.
+fn restricts_access(prefix: &str, name: &str, value: &str) -> bool {
+    // An internal load balancer restricts access, and another controller's canary inherits unknown access rules.
+    let restricts_by_value = matches!(
+        (name, value),
+        ("scheme" | "frontend-nlb-scheme", "internal")
+            | ("address-type", "intranet")
+            | ("bindings", "internal" | "kubernetes")
+            | ("termination", "passthrough")
+            | ("canary" | "internal" | "internal-route" | "use-private-ip", "true")
+    );
+    if restricts_by_value || ACCESS_PREFIXES.contains(&prefix) {
+        return true;
+    }
+
+    if is_off(value) || value.is_empty() || NON_ACCESS_PREFIXES.iter().any(|start| name.starts_with(start)) {
+        return false;
+    }
+    ACCESS_KEYWORDS.iter().any(|part| name.contains(part))
 }
 
 /// Whether another controller serves an Ingress with this annotation over HTTPS only.
 fn is_https_only(name: &str, value: &str) -> bool {
     match name {
         "allow-http" => value == "false",
+        "force-https" => matches!(value, "true" | "enabled"),
+        "router.entrypoints" => value == "websecure",
         "http-to-https" | "ssl-temporary-redirect" => value == "true",
         "insecure-termination" => matches!(value, "redirect" | "disallow"),
         "redirect-entry-point" | "router.tls.certresolver" => !client_auth::is_unset(value),

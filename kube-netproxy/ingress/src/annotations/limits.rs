@@ -13,17 +13,25 @@ const DEFAULT_BURST_MULTIPLIER: u32 = 5;
 /// Returns `None` if the Ingress sets no limit.
 pub(crate) fn parse_limits(ingress: &Ingress, problems: &mut Vec<WarningEvent>) -> Option<ClientLimits> {
     let mut reader = AnnotationReader::new(ingress, problems);
-    let [per_second, per_minute, connections] = ["limit-rps", "limit-rpm", "limit-connections"]
-        .map(|name| reader.get(name, str::parse).and_then(NonZeroU32::new));
-    per_second.or(per_minute).or(connections)?;
+    let per_second = read_limit(&mut reader, "limit-rps");
+    let per_minute = read_limit(&mut reader, "limit-rpm");
+    let connections = read_limit(&mut reader, "limit-connections");
+    if per_second.is_none() && per_minute.is_none() && connections.is_none() {
+        return None;
+    }
 
     let burst_multiplier =
         reader.get("limit-burst-multiplier", str::parse).unwrap_or(DEFAULT_BURST_MULTIPLIER);
     let exempt =
-        ["limit-allowlist", "limit-whitelist"].into_iter().find_map(|name| reader.get(name, parse_ranges));
+        reader.get("limit-allowlist", parse_ranges).or_else(|| reader.get("limit-whitelist", parse_ranges));
     Some(ClientLimits {
         rates: Rates { per_second, per_minute, burst_multiplier },
         connections,
         exempt: exempt.unwrap_or_default(),
     })
+}
+
+/// As in ingress-nginx, 0 stands for no limit.
+fn read_limit(reader: &mut AnnotationReader<'_>, name: &str) -> Option<NonZeroU32> {
+    reader.get(name, str::parse).and_then(NonZeroU32::new)
 }

@@ -10,6 +10,14 @@ const REGEX_SIZE_LIMIT: usize = 256 * 1024;
 
 pub(crate) type PathRegex = Arc<Regex>;
 
+/// A path that is not a valid regular expression.
+#[derive(Debug, thiserror::Error)]
+#[error("{path} is taken literally: {cause}")]
+pub(crate) struct InvalidPathRegex {
+    path: String,
+    cause: regex::Error,
+}
+
 /// Caches the compiled regexes in use by their source, since routes are rebuilt on every change.
 #[derive(Debug, Default)]
 pub(crate) struct PathRegexCache {
@@ -19,15 +27,14 @@ pub(crate) struct PathRegexCache {
 
 impl PathRegexCache {
     /// Compiles a path: case-insensitive, and anchored at the start only.
-    pub(crate) fn get(&mut self, path: &str) -> Result<PathRegex, String> {
-        // Compile the bare path first: an unbalanced parenthesis could otherwise close the anchoring group.
-        let anchored = || compile(path).and_then(|_| compile(&format!("(?i)^(?:{path})")));
-        cached(&mut self.paths, path, anchored).map_err(|error| format!("{path} is taken literally: {error}"))
+    pub(crate) fn get(&mut self, path: &str) -> Result<PathRegex, InvalidPathRegex> {
+        cached(&mut self.paths, path, compile_path)
+            .map_err(|cause| InvalidPathRegex { path: path.to_owned(), cause })
     }
 
     /// Compiles a regex as it is written.
     pub(crate) fn get_plain(&mut self, source: &str) -> Result<PathRegex, regex::Error> {
-        cached(&mut self.plain, source, || compile(source))
+        cached(&mut self.plain, source, compile)
     }
 
     pub(crate) fn evict_unused(&mut self) {
@@ -42,12 +49,17 @@ impl PathRegexCache {
 pub(crate) fn regex_literal_prefix(path: &str) -> Option<&str> {
     let index = path.find(['(', '[', '{', '*', '+', '?', '|', '^', '$', '\\'])?;
     let (literal, rest) = path.split_at(index);
-    let is_alternative = rest.contains('|') && !rest.contains('(');
-    let literal = literal.split('.').next().unwrap_or_default();
+    if rest.contains('|') && !rest.contains('(') {
+        return Some("");
+    }
+    if let Some((before_wildcard, _)) = literal.split_once('.') {
+        return Some(before_wildcard);
+    }
     // The quantifiers `*`, `?` and `{` can make the preceding character optional.
-    let is_optional = literal.len() == index && rest.starts_with(['*', '?', '{']);
-    let length = if is_alternative { 0 } else { literal.len().saturating_sub(usize::from(is_optional)) };
-    literal.get(..literal.floor_char_boundary(length))
+    if rest.starts_with(['*', '?', '{']) {
+        return literal.get(..literal.floor_char_boundary(literal.len().saturating_sub(1)));
+    }
+    Some(literal)
 }
 
 /// Returns a prefix that all matches of a path regex have, apart from case. Unlike [`regex_literal_prefix`], which
@@ -65,7 +77,10 @@ fn has_top_level_alternative(pattern: &str) -> bool {
     let mut bytes = pattern.bytes();
     while let Some(byte) = bytes.next() {
         match byte {
-            b'\\' => _ = bytes.next(),
+            b'\\' => {
+                // The escaped character is a literal.
+                bytes.next();
+            }
             b'[' => classes += 1,
             b']' => classes = classes.saturating_sub(1),
             b'(' if classes == 0 => groups += 1,
@@ -80,15 +95,21 @@ fn has_top_level_alternative(pattern: &str) -> bool {
 fn cached(
     cache: &mut HashMap<String, PathRegex>,
     source: &str,
-    build: impl FnOnce() -> Result<Regex, regex::Error>,
+    build: fn(&str) -> Result<Regex, regex::Error>,
 ) -> Result<PathRegex, regex::Error> {
     if let Some(cached) = cache.get(source) {
         return Ok(cached.clone());
     }
 
-    let compiled = Arc::new(build()?);
+    let compiled = Arc::new(build(source)?);
     cache.insert(source.to_owned(), compiled.clone());
     Ok(compiled)
+}
+
+fn compile_path(path: &str) -> Result<Regex, regex::Error> {
+    // Compile the bare path first: an unbalanced parenthesis could otherwise close the anchoring group.
+    compile(path)?;
+    compile(&format!("(?i)^(?:{path})"))
 }
 
 fn compile(source: &str) -> Result<Regex, regex::Error> {

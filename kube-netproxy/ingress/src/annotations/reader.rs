@@ -8,11 +8,29 @@ use k8s_openapi::api::networking::v1::Ingress;
 use kube::ResourceExt;
 use kube_ctrl_informer::Key;
 
-use super::template::NginxTemplate;
+use super::template::{NginxTemplate, TemplateError};
 use crate::resources::events::WarningEvent;
 
 /// The prefix of ingress-nginx's annotations.
 pub(crate) const NGINX_PREFIX: &str = "nginx.ingress.kubernetes.io/";
+
+/// The reason why an annotation's value is invalid.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ValueError {
+    /// Holds a description of the valid values.
+    #[error("expected {0}")]
+    Expected(&'static str),
+    #[error("{0:?} is not an IP address or CIDR")]
+    InvalidRange(String),
+    #[error("must name a Service of this namespace")]
+    ForeignService,
+    #[error("not allowed in a cookie")]
+    NotAllowedInCookie,
+    #[error("regular expressions are not supported")]
+    UnsupportedRegex,
+    #[error(transparent)]
+    Template(#[from] TemplateError),
+}
 
 /// Reads an Ingress's annotations, and records invalid values as problems.
 pub(crate) struct AnnotationReader<'r> {
@@ -31,13 +49,18 @@ impl<'r> AnnotationReader<'r> {
     }
 
     /// Parses an annotation. Returns `None` if it is absent or invalid.
-    pub(crate) fn get<T, E: ToString>(
+    pub(crate) fn get<T, E: std::fmt::Display>(
         &mut self,
         name: &str,
         parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Option<T> {
-        let parsed = parse(self.get_text(name)?);
-        parsed.map_err(|error| self.report(name, format!("ignored: {}", error.to_string()))).ok()
+        match parse(self.get_text(name)?) {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.report(name, format_args!("ignored: {error}"));
+                None
+            }
+        }
     }
 
     pub(crate) fn get_bool(&mut self, name: &str) -> Option<bool> {
@@ -52,13 +75,13 @@ impl<'r> AnnotationReader<'r> {
     pub(crate) fn get_template(
         &mut self,
         name: &str,
-        check: fn(&str) -> Result<(), &'static str>,
+        check: fn(&str) -> Result<(), ValueError>,
     ) -> Option<NginxTemplate> {
         let ingress = self.ingress;
         self.get(name, |text| {
             let template = NginxTemplate::parse(text, ingress)?;
             check(&template.sample("a", "1"))?;
-            Ok::<_, String>(template)
+            Ok::<_, ValueError>(template)
         })
     }
 
@@ -85,16 +108,22 @@ pub(crate) fn secret_reference(ingress: &Ingress, annotation: &str) -> Option<Ke
     let own_namespace = ingress.namespace().unwrap_or_default();
     let reference = nginx_annotation(ingress, annotation)?;
     let (namespace, name) = reference.split_once('/').unwrap_or((&own_namespace, reference));
-    let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
-    (namespace == own_namespace && !name.is_empty() && name.chars().all(is_name))
-        .then(|| Key::new(namespace, name))
+    let is_valid =
+        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '.');
+    if namespace != own_namespace || !is_valid {
+        return None;
+    }
+    Some(Key::new(namespace, name))
 }
 
 /// Parses a comma-separated list of IP addresses and CIDRs.
-pub(crate) fn parse_ranges(list: &str) -> Result<Vec<IpNet>, String> {
-    let range = |text: &str| {
-        let range = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-        range.map_err(|_| format!("{text:?} is not an IP address or CIDR"))
-    };
-    list.trim_end_matches(',').split(',').map(str::trim).map(range).collect()
+pub(crate) fn parse_ranges(list: &str) -> Result<Vec<IpNet>, ValueError> {
+    list.trim_end_matches(',').split(',').map(str::trim).map(parse_range).collect()
+}
+
+fn parse_range(text: &str) -> Result<IpNet, ValueError> {
+    if let Ok(ip) = text.parse::<IpAddr>() {
+        return Ok(IpNet::from(ip));
+    }
+    text.parse().map_err(|_| ValueError::InvalidRange(text.to_owned()))
 }

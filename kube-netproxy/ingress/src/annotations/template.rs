@@ -11,12 +11,14 @@ use k8s_openapi::api::networking::v1::Ingress;
 use kube::ResourceExt;
 use kube_api_values::url;
 
+pub(crate) use self::parser::TemplateError;
 use self::parser::{IngressName, Part};
 use crate::backends::backend::Backend;
 use crate::protocol::headers::{REQUEST_ID, cookies};
 use crate::protocol::origin::ClientOrigin;
 use crate::protocol::request_target::RequestAuthority;
 
+/// A parsed template, which is expanded for each request.
 #[derive(Debug)]
 pub(crate) struct NginxTemplate(Vec<Part>);
 
@@ -70,11 +72,15 @@ impl<'v> TemplateVariables<'v> {
         self.authority.header().to_str().unwrap_or_default()
     }
 
+    /// Returns the name and port of the backend's Service, from its `namespace/service:port`.
+    fn service(&self) -> Option<(&str, &str)> {
+        let (_namespace, service) = self.backend.name.split_once('/')?;
+        service.split_once(':')
+    }
+
+    /// Returns the value of a part. As in nginx, a variable without one is empty.
     fn value<'a>(&'a self, part: &'a Part) -> Cow<'a, str> {
         let query = self.uri.query().unwrap_or_default();
-        let service = || {
-            self.backend.name.split_once('/').and_then(|(_, rest)| rest.split_once(':')).unwrap_or_default()
-        };
         let value = match part {
             Part::Host => Some(self.host),
             Part::EscapedRequestUri => return Cow::Owned(url::escape(self.request_uri()).collect()),
@@ -84,13 +90,13 @@ impl<'v> TemplateVariables<'v> {
             Part::RequestUri => Some(self.request_uri()),
             Part::Path => self.request_uri().split('?').next(),
             Part::Query => Some(query),
-            Part::QuerySeparator => (!query.is_empty()).then_some("?"),
+            Part::QuerySeparator => Some(if query.is_empty() { "" } else { "?" }),
             Part::Method => Some(self.method.as_str()),
             Part::ClientAddress => self.origin.address_header.to_str().ok(),
             Part::Port => self.origin.port_header.to_str().ok(),
             Part::RequestId => self.headers.get(&REQUEST_ID).and_then(|value| value.to_str().ok()),
-            Part::ServiceName => Some(service().0),
-            Part::ServicePort => Some(service().1),
+            Part::ServiceName => self.service().map(|(name, _)| name),
+            Part::ServicePort => self.service().map(|(_, port)| port),
             Part::Argument(name) => {
                 find_value(query.split('&').filter_map(|pair| pair.split_once('=')), name)
             }
@@ -107,7 +113,7 @@ fn find_value<'a>(mut pairs: impl Iterator<Item = (&'a str, &'a str)>, name: &st
 }
 
 impl NginxTemplate {
-    pub(crate) fn parse(text: &str, ingress: &Ingress) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str, ingress: &Ingress) -> Result<Self, TemplateError> {
         let namespace = ingress.namespace().unwrap_or_default();
         parser::parse(text, IngressName { namespace: &namespace, name: &ingress.name_any() }).map(Self)
     }

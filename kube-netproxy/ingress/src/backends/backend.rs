@@ -1,6 +1,5 @@
 //! The endpoints behind one port of a Service.
 
-use kube_ctrl_informer::Field;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,7 +7,8 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Service, ServicePort};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
-use k8s_openapi::api::networking::v1::IngressServiceBackend;
+use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort};
+use kube_ctrl_informer::Field;
 
 use super::external_name::ExternalHost;
 use super::retry::RetryPolicy;
@@ -68,10 +68,11 @@ impl Backend {
         port: Option<&ServicePort>,
         slices: &[Arc<EndpointSlice>],
     ) -> Self {
-        let (number, label) =
-            reference.port.as_ref().map_or((None, None), |port| (port.number, port.name.as_ref()));
-        let port_label =
-            label.cloned().or_else(|| number.map(|number| number.to_string())).unwrap_or_default();
+        let port_label = match &reference.port {
+            Some(ServiceBackendPort { name: Some(name), .. }) => name.clone(),
+            Some(ServiceBackendPort { number: Some(number), .. }) => number.to_string(),
+            _ => String::new(),
+        };
         let mut backend = Self {
             name: format!("{namespace}/{}:{port_label}", reference.name),
             namespace: namespace.into(),
@@ -80,15 +81,11 @@ impl Backend {
         let Some(port) = port else { return backend };
         backend.has_port = true;
         backend.http2 = matches!(port.app_protocol.as_deref(), Some("kubernetes.io/h2c" | "grpc"));
-        let all = |usable: fn(&Endpoint) -> bool| {
-            let mut found: Vec<_> = slices.iter().flat_map(|slice| addresses(slice, port, usable)).collect();
-            found.sort_unstable();
-            found.dedup();
-            found
-        };
-        backend.endpoints = all(is_ready);
+
+        backend.endpoints = usable_addresses(slices, port, is_ready);
         if backend.endpoints.is_empty() {
-            backend.endpoints = all(is_serving_terminating);
+            // Pods that are draining answer better than none.
+            backend.endpoints = usable_addresses(slices, port, is_serving_terminating);
         }
         backend
     }
@@ -105,9 +102,8 @@ impl Backend {
 
     /// Iterates over all endpoints, starting at index `first`, or in round-robin order if it is `None`.
     pub(crate) fn endpoints_from(&self, first: Option<usize>) -> impl Iterator<Item = SocketAddr> {
-        let first = first.unwrap_or_else(|| self.next_index.fetch_add(1, Ordering::Relaxed))
-            % self.endpoints.len().max(1);
-        let (before, from) = self.endpoints.split_at(first);
+        let first = first.unwrap_or_else(|| self.next_index.fetch_add(1, Ordering::Relaxed));
+        let (before, from) = self.endpoints.split_at(first % self.endpoints.len().max(1));
         from.iter().chain(before).copied()
     }
 }
@@ -121,22 +117,44 @@ fn is_serving_terminating(endpoint: &Endpoint) -> bool {
     conditions.is_some_and(|c| c.terminating == Some(true) && c.serving.unwrap_or(true))
 }
 
-fn addresses<'a>(
-    slice: &'a EndpointSlice,
-    port: &'a ServicePort,
-    usable: fn(&Endpoint) -> bool,
-) -> impl Iterator<Item = SocketAddr> + 'a {
+/// Returns the sorted addresses of the endpoints that `is_usable` accepts.
+fn usable_addresses(
+    slices: &[Arc<EndpointSlice>],
+    port: &ServicePort,
+    is_usable: fn(&Endpoint) -> bool,
+) -> Vec<SocketAddr> {
+    let mut addresses = Vec::new();
+    // The API server rejects loopback and link-local endpoints, but not when they are written as an FQDN or
+    // an IPv4-mapped address. Both forms are therefore skipped.
+    for slice in slices.iter().filter(|slice| slice.address_type != "FQDN") {
+        let numbers = target_ports(slice, port);
+        for endpoint in slice.endpoints.items() {
+            if is_usable(endpoint)
+                && let Some(address) = endpoint.addresses.first()
+                && let Ok(ip) = address.parse::<IpAddr>()
+                && ip == ip.to_canonical()
+            {
+                addresses.extend(numbers.iter().map(|number| SocketAddr::new(ip, *number)));
+            }
+        }
+    }
+
+    // An endpoint that is moving between slices is listed in both.
+    addresses.sort_unstable();
+    addresses.dedup();
+    addresses
+}
+
+/// Returns the numbers that a Service's port has on the endpoints of a slice.
+fn target_ports(slice: &EndpointSlice, port: &ServicePort) -> Vec<u16> {
     let name = port.name.as_deref().unwrap_or_default();
     let protocol = port.protocol.as_deref().unwrap_or("TCP");
-    let same = slice.ports.iter().flatten().filter(move |other| {
-        other.name.as_deref().unwrap_or_default() == name
-            && other.protocol.as_deref().unwrap_or("TCP") == protocol
-    });
-    let numbers: Vec<u16> = same.filter_map(|port| u16::try_from(port.port?).ok()).collect();
-    let ips = slice.endpoints.items().iter().filter(move |endpoint| usable(endpoint));
-    let ips = ips.filter_map(|endpoint| endpoint.addresses.first()?.parse::<IpAddr>().ok());
-    // The API server rejects loopback and link-local endpoints, but not when they are written as an FQDN or
-    // an IPv4-mapped address.
-    let ips = ips.filter(|ip| slice.address_type != "FQDN" && *ip == ip.to_canonical());
-    ips.flat_map(move |ip| numbers.clone().into_iter().map(move |number| SocketAddr::new(ip, number)))
+    slice
+        .ports
+        .iter()
+        .flatten()
+        .filter(|other| other.name.as_deref().unwrap_or_default() == name)
+        .filter(|other| other.protocol.as_deref().unwrap_or("TCP") == protocol)
+        .filter_map(|other| u16::try_from(other.port?).ok())
+        .collect()
 }

@@ -28,9 +28,15 @@ const MAX_PENDING_REQUESTS: usize = 1024;
 pub(crate) struct ExternalHost {
     destination: NamedDestination,
     destinations: Arc<BackendAddressAuthorizer>,
-    /// The host's addresses, and the time until which they are used.
-    resolved: Mutex<(Arc<Backend>, Instant)>,
+    resolved: Mutex<Resolution>,
     pending: Semaphore,
+}
+
+/// A host's addresses, and the time until which they are used.
+#[derive(Debug)]
+struct Resolution {
+    backend: Arc<Backend>,
+    expires: Instant,
 }
 
 /// Resolves an Ingress's backend. Returns `None` unless the Service is an `ExternalName` and the port is known.
@@ -58,7 +64,7 @@ pub(crate) fn external_name_backend(
     backend.external = Some(Box::new(ExternalHost {
         destination,
         destinations: lookups.destinations.clone(),
-        resolved: Mutex::new((Arc::default(), Instant::now())),
+        resolved: Mutex::new(Resolution { backend: Arc::default(), expires: Instant::now() }),
         pending: Semaphore::new(MAX_PENDING_REQUESTS),
     }));
     Some((backend, None))
@@ -69,14 +75,19 @@ impl ExternalHost {
     /// begins. Returns `None` if too many requests are pending. After a failed lookup the last addresses stay.
     pub(crate) async fn resolve(&self, settings: &Backend) -> Option<(Arc<Backend>, SemaphorePermit<'_>)> {
         let permit = self.pending.try_acquire().ok()?;
+
+        // The lock is held during the lookup, so that concurrent requests share one.
         let mut resolved = self.resolved.lock().await;
-        if resolved.1 <= Instant::now() {
-            *resolved = match timeout(LOOKUP_TIMEOUT, self.lookup(settings)).await {
-                Ok(Some(backend)) => (Arc::new(backend), Instant::now() + REFRESH_INTERVAL),
-                _ => (resolved.0.clone(), Instant::now() + RETRY_INTERVAL),
-            };
+        if resolved.expires <= Instant::now() {
+            if let Ok(Some(backend)) = timeout(LOOKUP_TIMEOUT, self.lookup(settings)).await {
+                resolved.backend = Arc::new(backend);
+                resolved.expires = Instant::now() + REFRESH_INTERVAL;
+            } else {
+                tracing::debug!(host = self.destination.host, "failed to resolve an ExternalName's host");
+                resolved.expires = Instant::now() + RETRY_INTERVAL;
+            }
         }
-        Some((resolved.0.clone(), permit))
+        Some((resolved.backend.clone(), permit))
     }
 
     async fn lookup(&self, settings: &Backend) -> Option<Backend> {

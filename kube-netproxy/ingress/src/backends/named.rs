@@ -76,6 +76,12 @@ pub(super) fn retain_allowed(
     check: impl Fn(SocketAddr) -> Result<(), BackendAddressDenied>,
 ) -> CheckedBackend {
     let mut refused = None;
-    backend.endpoints.retain(|endpoint| check(*endpoint).inspect_err(|cause| refused = Some(*cause)).is_ok());
+    backend.endpoints.retain(|endpoint| match check(*endpoint) {
+        Ok(()) => true,
+        Err(cause) => {
+            refused = Some(cause);
+            false
+        }
+    });
     (backend, refused)
 }

@@ -16,6 +16,7 @@ impl<const PERMITS: usize> NamespacePermits<PERMITS> {
         if let Some(semaphore) = all.get(namespace) {
             return semaphore.clone();
         }
+        // A semaphore that nobody else holds has no state to keep.
         all.retain(|_, semaphore| Arc::strong_count(semaphore) > 1);
         all.entry(namespace.to_owned()).or_insert(Arc::new(Semaphore::new(PERMITS))).clone()
     }

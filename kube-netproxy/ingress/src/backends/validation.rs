@@ -80,9 +80,10 @@ impl ServerValidation {
             x509_parser::parse_x509_certificate(leaf).map_err(|_| CertificateError::BadEncoding)?;
         let extension = leaf.subject_alternative_name().map_err(|_| CertificateError::BadEncoding)?;
         let mut presented = extension.iter().flat_map(|extension| &extension.value.general_names);
-        match presented.any(|presented| self.names.iter().any(|expected| name_matches(expected, presented))) {
-            true => Ok(ServerCertVerified::assertion()),
-            false => Err(CertificateError::NotValidForName.into()),
+        if presented.any(|presented| self.names.iter().any(|expected| name_matches(expected, presented))) {
+            Ok(ServerCertVerified::assertion())
+        } else {
+            Err(CertificateError::NotValidForName.into())
         }
     }
 }
@@ -99,14 +100,15 @@ impl ServerCertVerifier for ServerValidation {
         let mut failure = CertificateError::UnknownIssuer.into();
         for verifier in self.verifiers() {
             match verifier.verify_server_cert(leaf, intermediates, name, ocsp, now) {
-                verified @ Ok(_) if self.names.is_empty() => return verified,
+                Ok(verified) if self.names.is_empty() => return Ok(verified),
+                Ok(_) => return self.check_names(leaf),
                 // The server name is checked last, so this error also means that the chain is trusted.
-                Ok(_) | Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }))
+                Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }))
                     if !self.names.is_empty() =>
                 {
                     return self.check_names(leaf);
                 }
-                other => failure = other.err().unwrap_or(failure),
+                Err(error) => failure = error,
             }
         }
         Err(failure)

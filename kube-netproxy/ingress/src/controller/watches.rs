@@ -21,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::annotations::access::{AuthSecretFormat, BasicAuthUsers};
 use crate::backends::namespace_permits::NamespacePermits;
 use crate::backends::validation::CaBundle;
-use crate::protocol::client_ca::ClientCa;
+use crate::protocol::client_ca::{ClientCa, ClientCaError};
 
 /// How long a route rebuild waits for a new watch to sync. Until it has synced, its object counts as missing.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,7 +39,7 @@ pub(crate) type ConfigMapWatches = NamedWatches<ConfigMap, Option<CaBundle>>;
 #[derive(Default)]
 pub(crate) struct ParsedAuthSecret {
     users: HashMap<AuthSecretFormat, Arc<BasicAuthUsers>>,
-    client_ca: Option<Result<Arc<ClientCa>, &'static str>>,
+    client_ca: Option<Result<Arc<ClientCa>, ClientCaError>>,
 }
 
 /// One watch per object of kind `K`, each with a cache `P` of what was parsed from the object.
@@ -138,7 +138,7 @@ impl SecretWatches {
     }
 
     /// Returns the Secret's CA for client certificates, or the reason why it is invalid.
-    pub(crate) fn client_ca(&self, key: &Key) -> Option<Result<Arc<ClientCa>, &'static str>> {
+    pub(crate) fn client_ca(&self, key: &Key) -> Option<Result<Arc<ClientCa>, ClientCaError>> {
         self.with_parsed(key, |secret, parsed| {
             parsed.client_ca.get_or_insert_with(|| ClientCa::from_secret(secret).map(Arc::new)).clone()
         })

@@ -66,7 +66,10 @@ impl ClientLimiter {
         if self.limits.rates.is_limited() {
             self.rates.lock().admit(self.limits.rates, client, now)?;
         }
-        self.limits.connections.map(|limit| self.acquire(client, limit)).transpose()
+        match self.limits.connections {
+            Some(limit) => self.acquire(client, limit).map(Some),
+            None => Ok(None),
+        }
     }
 
     fn acquire(self: &Arc<Self>, client: IpAddr, limit: NonZeroU32) -> Result<RequestPermit, LimitExceeded> {

@@ -48,9 +48,14 @@ pub(crate) struct ConnectionLimiter {
 #[derive(Default)]
 struct OpenConnections {
     /// The connections that have not been told to end, by ascending number.
-    evictable: BTreeMap<u64, (Instant, CancellationToken)>,
+    evictable: BTreeMap<u64, EvictableConnection>,
     last_number: u64,
     last_warning: Option<Instant>,
+}
+
+struct EvictableConnection {
+    accepted_at: Instant,
+    shutdown: CancellationToken,
 }
 
 /// A connection's share of the limit, which is released on drop.
@@ -80,11 +85,14 @@ impl ConnectionLimiter {
                 break permit;
             }
         };
+
         let mut open = self.open.lock();
         open.last_number += 1;
         let number = open.last_number;
-        open.evictable.insert(number, (Instant::now(), shutdown));
-        let [high, low] = [0, 1].map(|half: u8| u128::from(self.id_hasher.hash_one((number, half))));
+        open.evictable.insert(number, EvictableConnection { accepted_at: Instant::now(), shutdown });
+
+        let high = u128::from(self.id_hasher.hash_one((number, 0_u8)));
+        let low = u128::from(self.id_hasher.hash_one((number, 1_u8)));
         let others = self.limit.saturating_sub(self.permits.available_permits() + 1);
         let buffers = BufferSize::for_load(others, self.limit);
         ConnectionSlot {
@@ -106,10 +114,11 @@ impl ConnectionLimiter {
             );
         }
         for _ in 0..EVICTION_BATCH {
-            match open.evictable.first_entry() {
-                Some(oldest) if oldest.get().0.elapsed() >= MIN_AGE => oldest.remove().1.cancel(),
-                _ => break,
+            let Some(oldest) = open.evictable.first_entry() else { break };
+            if oldest.get().accepted_at.elapsed() < MIN_AGE {
+                break;
             }
+            oldest.remove().shutdown.cancel();
         }
     }
 }

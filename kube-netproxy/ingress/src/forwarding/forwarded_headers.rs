@@ -35,11 +35,16 @@ pub(crate) fn set_forwarding_headers(
         was_forwarded |= name == "x-forwarded-for";
         is_hop_by_hop(name) || is_misleading(name)
     });
+    // This only saves reallocations, so a failure changes nothing.
     _ = headers.try_reserve(FORWARDING_HEADERS.len() + 1);
+
     if was_forwarded {
         let lines: Vec<_> = headers.get_all(&FORWARDED_FOR).iter().cloned().collect();
-        lines.into_iter().for_each(|line| _ = headers.append(&ORIGINAL_FORWARDED_FOR, line));
+        for line in lines {
+            headers.append(&ORIGINAL_FORWARDED_FOR, line);
+        }
     }
+
     let address = &origin.address_header;
     let scheme = &HeaderValue::from_static(origin.scheme());
     let forwarded_host = origin.forwarded_host.as_ref().unwrap_or(host);

@@ -87,8 +87,9 @@ impl<'a> UpstreamRequest<'a> {
         if self.body_limit.is_some_and(|limit| request.body().size_hint().lower() > limit) {
             return payload_too_large();
         }
+
         let protocol = requested_upgrade(&request);
-        let upgrade = protocol.is_some().then(|| hyper::upgrade::on(&mut request));
+        let upgrade = if protocol.is_some() { Some(hyper::upgrade::on(&mut request)) } else { None };
         let (mut head, body) = request.into_parts();
         if head.method == Method::CONNECT || self.rewrite_head(&mut head, protocol, backend).is_none() {
             return text_response(StatusCode::BAD_REQUEST, "the request cannot be proxied");
@@ -99,7 +100,9 @@ impl<'a> UpstreamRequest<'a> {
         match self.client_info.pool.send(backend, self.sticky.flatten(), request, self.response_timeout).await
         {
             Ok((mut response, endpoint)) => {
-                self.sticky.inspect(|_| _ = response.extensions_mut().insert(endpoint));
+                if self.sticky.is_some() {
+                    response.extensions_mut().insert(endpoint);
+                }
                 response.body_mut().limit(self.permits, self.bandwidth);
                 finish_response(response, upgrade, self.client_info)
             }
@@ -108,6 +111,7 @@ impl<'a> UpstreamRequest<'a> {
         }
     }
 
+    /// Prepares the head for the endpoint. Returns `None` if its host is invalid.
     fn rewrite_head(
         &self,
         head: &mut request::Parts,
@@ -118,7 +122,9 @@ impl<'a> UpstreamRequest<'a> {
         if let Some(host_override) = self.host_override {
             head.headers.insert(HOST, host_override.parse().ok()?);
         }
-        self.edits.iter().for_each(|edits| edits.apply_to_request(&mut head.headers));
+        for edits in self.edits {
+            edits.apply_to_request(&mut head.headers);
+        }
         if let Some(protocol) = upgrade {
             head.headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
             head.headers.insert(UPGRADE, protocol);

@@ -27,6 +27,17 @@ pub(crate) struct ClientCa {
     crl_expiry: HashMap<Vec<u8>, i64>,
 }
 
+/// The reason why a Secret is no CA. Each message completes the sentence "Secret NAME …".
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ClientCaError {
+    #[error("has a malformed certificate in ca.crt")]
+    MalformedCertificate,
+    #[error("has no PEM certificate of a root CA under the key ca.crt")]
+    NoRoot,
+    #[error("has a ca.crl that is not a PEM revocation list")]
+    MalformedRevocationList,
+}
+
 /// The reason why a chain is not accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ChainError {
@@ -47,23 +58,19 @@ pub(super) struct ChainLink {
 }
 
 impl ClientCa {
-    /// Parses the keys `ca.crt` and `ca.crl`. An error completes the sentence "Secret NAME …".
-    pub(crate) fn from_secret(secret: &Secret) -> Result<Self, &'static str> {
-        let data = |key| secret.data.as_ref().and_then(|data| data.get(key)).map_or(&[][..], |it| &it.0);
-
-        let malformed = "has a malformed certificate in ca.crt";
-        let certificates: Vec<CertificateDer<'static>> = pem::parse_all(data("ca.crt")).ok_or(malformed)?;
-        let links: Vec<_> =
-            certificates.into_iter().map(ChainLink::parse).collect::<Option<_>>().ok_or(malformed)?;
+    /// Parses the keys `ca.crt` and `ca.crl`.
+    pub(crate) fn from_secret(secret: &Secret) -> Result<Self, ClientCaError> {
+        let links = parse_links(secret_value(secret, "ca.crt")).ok_or(ClientCaError::MalformedCertificate)?;
         let (roots, intermediates): (Vec<_>, _) = links.into_iter().partition(|link| link.is_issuer_of(link));
         if roots.is_empty() {
-            return Err("has no PEM certificate of a root CA under the key ca.crt");
+            return Err(ClientCaError::NoRoot);
         }
 
-        let malformed = "has a ca.crl that is not a PEM revocation list";
-        let lists: Vec<CertificateRevocationListDer<'static>> =
-            pem::parse_all(data("ca.crl")).ok_or(malformed)?;
-        if lists.is_empty() && !data("ca.crl").trim_ascii().is_empty() {
+        let malformed = ClientCaError::MalformedRevocationList;
+        let crl = secret_value(secret, "ca.crl");
+        let lists: Vec<CertificateRevocationListDer<'static>> = pem::parse_all(crl).ok_or(malformed)?;
+        // A list in DER has no PEM block, and ignoring it would admit revoked certificates.
+        if lists.is_empty() && !crl.trim_ascii().is_empty() {
             return Err(malformed);
         }
         let crl_expiry = lists.iter().map(issuer_and_expiry).collect::<Option<_>>().ok_or(malformed)?;
@@ -87,7 +94,7 @@ impl ClientCa {
         now: UnixTime,
     ) -> Result<(), ChainError> {
         let issuers = self.select_intermediates(leaf, presented, depth);
-        let intermediates = Vec::from_iter(issuers.iter().map(|link| link.der.as_ref().into()));
+        let intermediates: Vec<_> = issuers.iter().map(|link| link.der.as_ref().into()).collect();
 
         match self.verifier.verify_client_cert(&leaf.der, &intermediates, now) {
             Ok(_) if issuers.into_iter().chain([leaf]).all(|link| self.has_status(link, now)) => Ok(()),
@@ -105,12 +112,18 @@ impl ClientCa {
         presented: &'c [ChainLink],
         depth: usize,
     ) -> Vec<&'c ChainLink> {
-        let issuer = |link: &&'c ChainLink| {
-            let is_last = self.roots.iter().chain([*link]).any(|root| root.is_issuer_of(link));
+        let mut chain = Vec::new();
+        let mut link = leaf;
+        while chain.len() < depth.min(MAX_DEPTH) {
+            if link.is_issuer_of(link) || self.roots.iter().any(|root| root.is_issuer_of(link)) {
+                break;
+            }
             let mut candidates = self.intermediates.iter().chain(presented);
-            candidates.find(|candidate| !is_last && candidate.is_issuer_of(link))
-        };
-        std::iter::successors(Some(leaf), issuer).skip(1).take(depth.min(MAX_DEPTH)).collect()
+            let Some(issuer) = candidates.find(|candidate| candidate.is_issuer_of(link)) else { break };
+            chain.push(issuer);
+            link = issuer;
+        }
+        chain
     }
 
     /// Whether it is known if a certificate is revoked. Once there is a list, nginx too needs a current one from
@@ -143,9 +156,23 @@ impl ChainLink {
 
     /// Compares names and key identifiers only, and so proves nothing.
     fn is_issuer_of(&self, other: &Self) -> bool {
-        let key_ids = self.key_id.as_ref().zip(other.issuer_key_id.as_ref());
-        self.subject == other.issuer && key_ids.is_none_or(|(own, named)| own == named)
+        if let (Some(own), Some(named)) = (&self.key_id, &other.issuer_key_id)
+            && own != named
+        {
+            return false;
+        }
+        self.subject == other.issuer
     }
+}
+
+fn secret_value<'s>(secret: &'s Secret, key: &str) -> &'s [u8] {
+    let value = secret.data.as_ref().and_then(|data| data.get(key));
+    value.map(|value| value.0.as_slice()).unwrap_or_default()
+}
+
+fn parse_links(pem: &[u8]) -> Option<Vec<ChainLink>> {
+    let certificates: Vec<CertificateDer<'static>> = pem::parse_all(pem)?;
+    certificates.into_iter().map(ChainLink::parse).collect()
 }
 
 fn issuer_and_expiry(der: &CertificateRevocationListDer<'_>) -> Option<(Vec<u8>, i64)> {

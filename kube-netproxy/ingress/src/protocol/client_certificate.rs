@@ -60,22 +60,24 @@ impl ClientCertificate {
         let now = Instant::now();
         let version = Arc::downgrade(ca);
         let mut last = self.last_verification.lock();
-        last.take_if(|last| !last.ca.ptr_eq(&version) || last.depth != depth || last.expires <= now);
+        if let Some(last) = &*last
+            && last.ca.ptr_eq(&version)
+            && last.depth == depth
+            && now < last.expires
+        {
+            return last.result;
+        }
 
-        let verify = || Verification {
-            ca: version,
-            depth,
-            expires: now + RESULT_LIFETIME,
-            result: ca.verify(&self.leaf, &self.intermediates, depth, UnixTime::now()),
-        };
-        last.get_or_insert_with(verify).result
+        let result = ca.verify(&self.leaf, &self.intermediates, depth, UnixTime::now());
+        *last = Some(Verification { ca: version, depth, expires: now + RESULT_LIFETIME, result });
+        result
     }
 
     /// Returns the certificate as percent-encoded PEM.
     pub(crate) fn escaped_pem(&self) -> Option<HeaderValue> {
-        let lines = self.leaf.der.chunks(PEM_LINE_BYTES).map(|line| STANDARD.encode(line) + "\n");
-        let pem =
-            format!("-----BEGIN CERTIFICATE-----\n{}-----END CERTIFICATE-----\n", String::from_iter(lines));
+        let lines: String =
+            self.leaf.der.chunks(PEM_LINE_BYTES).map(|line| STANDARD.encode(line) + "\n").collect();
+        let pem = format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n");
         percent_encode(pem.as_bytes(), ESCAPED).to_string().parse().ok()
     }
 }

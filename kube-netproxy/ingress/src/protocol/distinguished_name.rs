@@ -44,10 +44,13 @@ fn format_attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let name = ATTRIBUTE_NAMES.iter().find(|(known, _)| *known == oid).map(|(_, name)| *name);
     let value = attribute.attr_value();
 
-    Some(match name.zip(decode_text(value)) {
-        Some((name, text)) => format!("{name}={}", escape(&text)),
-        None => format!("{}=#{}", name.unwrap_or(&oid), hex::encode_upper(value.to_der_vec().ok()?)),
-    })
+    if let Some(name) = name
+        && let Some(text) = decode_text(value)
+    {
+        return Some(format!("{name}={}", escape(&text)));
+    }
+    // RFC 2253 writes any other value as its DER encoding.
+    Some(format!("{}=#{}", name.unwrap_or(&oid), hex::encode_upper(value.to_der_vec().ok()?)))
 }
 
 fn decode_text(value: &Any<'_>) -> Option<String> {
@@ -62,14 +65,25 @@ fn decode_text(value: &Any<'_>) -> Option<String> {
 }
 
 fn escape(text: &str) -> String {
-    let escape_byte = |(index, byte): (usize, u8)| match byte {
-        b',' | b'+' | b'"' | b'\\' | b'<' | b'>' | b';' => format!("\\{}", char::from(byte)),
-        b'#' if index == 0 => "\\#".to_owned(),
-        b' ' if index == 0 || index + 1 == text.len() => "\\ ".to_owned(),
-        b' '..=b'~' => char::from(byte).to_string(),
-        _ => format!("\\{byte:02X}"),
-    };
-    text.bytes().enumerate().map(escape_byte).collect()
+    let mut escaped = String::new();
+    for (index, byte) in text.bytes().enumerate() {
+        let is_special = match byte {
+            b',' | b'+' | b'"' | b'\\' | b'<' | b'>' | b';' => true,
+            b'#' => index == 0,
+            b' ' => index == 0 || index + 1 == text.len(),
+            _ => false,
+        };
+        if is_special {
+            escaped.push('\\');
+        }
+
+        if matches!(byte, b' '..=b'~') {
+            escaped.push(char::from(byte));
+        } else {
+            escaped += &format!("\\{byte:02X}");
+        }
+    }
+    escaped
 }
 
 #[cfg(test)]

@@ -27,15 +27,22 @@ impl HeaderEdits {
 
     /// Applies the edits, but writes no framing header: the peer would take part of the body for the next message.
     pub(crate) fn apply(&self, headers: &mut HeaderMap) {
-        let is_editable = |(name, _): &&(HeaderName, _)| name != CONTENT_LENGTH && name != TRANSFER_ENCODING;
-        for (name, value) in self.set.iter().filter(is_editable) {
-            headers.insert(name.clone(), value.clone());
+        for (name, value) in &self.set {
+            if !is_framing(name) {
+                headers.insert(name.clone(), value.clone());
+            }
         }
-        for (name, value) in self.add.iter().filter(is_editable) {
-            headers.append(name.clone(), value.clone());
+        for (name, value) in &self.add {
+            if !is_framing(name) {
+                headers.append(name.clone(), value.clone());
+            }
         }
         for name in &self.remove {
             headers.remove(name);
         }
     }
+}
+
+fn is_framing(name: &HeaderName) -> bool {
+    name == CONTENT_LENGTH || name == TRANSFER_ENCODING
 }

@@ -34,7 +34,9 @@ fn has_upgrade_option(headers: &HeaderMap) -> bool {
 pub(crate) fn reset_connection_header(headers: &mut HeaderMap) {
     let is_upgrade = has_upgrade_option(headers);
     headers.remove(CONNECTION);
-    headers.extend(is_upgrade.then(|| (CONNECTION, HeaderValue::from_static("upgrade"))));
+    if is_upgrade {
+        headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+    }
 }
 
 /// Returns the protocol that the client asks to upgrade to, such as WebSocket. Never `h2c`, since its
@@ -42,8 +44,10 @@ pub(crate) fn reset_connection_header(headers: &mut HeaderMap) {
 pub(crate) fn requested_upgrade<B>(request: &Request<B>) -> Option<HeaderValue> {
     let protocol = request.headers().get(UPGRADE)?;
     let is_http2 = protocol.to_str().ok()?.split(',').any(|token| token.trim().eq_ignore_ascii_case("h2c"));
-    let is_requested = has_upgrade_option(request.headers());
-    (is_requested && !is_http2 && request.version() == Version::HTTP_11).then(|| protocol.clone())
+    if is_http2 || request.version() != Version::HTTP_11 || !has_upgrade_option(request.headers()) {
+        return None;
+    }
+    Some(protocol.clone())
 }
 
 /// Returns the names and values of a request's cookies.
@@ -93,14 +97,13 @@ pub(crate) fn convert_http_version(head: &mut request::Parts, to_http2: bool) ->
     let from = std::mem::replace(&mut head.version, Version::HTTP_11);
     // The other extensions stay, since one holds the original case of the header names.
     head.extensions.remove::<OnUpgrade>();
-    let path = |uri: &Uri| uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
     if to_http2 {
         // gRPC requires `TE: trailers`, and HTTP/2 always supports trailers.
         head.headers.insert(TE, HeaderValue::from_static("trailers"));
         let uri = Uri::builder().scheme(Scheme::HTTP).authority(head.headers.remove(HOST)?.as_bytes());
-        head.uri = uri.path_and_query(path(&head.uri)).build().ok()?;
+        head.uri = uri.path_and_query(path_and_query(&head.uri)).build().ok()?;
     } else if head.uri.authority().is_some() {
-        head.uri = path(&head.uri).into();
+        head.uri = path_and_query(&head.uri).into();
     }
     if from == Version::HTTP_2 && !to_http2 && head.headers.contains_key(COOKIE) {
         // HTTP/2 clients may send each cookie as a separate header, but HTTP/1.1 allows only one line (RFC
@@ -109,4 +112,8 @@ pub(crate) fn convert_http_version(head: &mut request::Parts, to_http2: bool) ->
         head.headers.insert(COOKIE, HeaderValue::from_bytes(&cookies.join(&b"; "[..])).ok()?);
     }
     Some(())
+}
+
+fn path_and_query(uri: &Uri) -> PathAndQuery {
+    uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"))
 }

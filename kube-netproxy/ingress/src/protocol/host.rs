@@ -9,9 +9,11 @@ pub(crate) fn normalize_host(host: &str) -> Cow<'_, str> {
         None => host.split_once(':').map_or(host, |(name, _)| name),
     };
     let name = name.trim_suffix('.');
-    match name.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        true => name.to_ascii_lowercase().into(),
-        false => name.into(),
+    // Most hosts are in lower case already, and need no copy.
+    if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        name.to_ascii_lowercase().into()
+    } else {
+        name.into()
     }
 }
 

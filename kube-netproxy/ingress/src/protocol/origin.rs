@@ -37,32 +37,41 @@ impl ClientOrigin {
 
     /// Returns the origin that this peer, a trusted proxy, states in its `X-Forwarded-*` headers.
     pub(crate) fn forwarded(&self, headers: &HeaderMap, trusted_proxies: &[IpNet]) -> Self {
-        let first = |name| values(headers, name).next();
-        let is_https = match first("x-forwarded-proto").map(str::to_ascii_lowercase).as_deref() {
-            Some("https" | "wss") => Some(true),
-            Some("http" | "ws") => Some(false),
-            _ => None,
+        // Each proxy may append its own value, so the first is the client's.
+        let scheme = values(headers, "x-forwarded-proto").next().map(str::to_ascii_lowercase);
+        let (is_https, default_port) = match scheme.as_deref() {
+            Some("https" | "wss") => (true, 443),
+            Some("http" | "ws") => (false, 80),
+            _ => (self.is_https, self.port),
         };
-        let default_port = is_https.map_or(self.port, |is_https| if is_https { 443 } else { 80 });
-        let port = first("x-forwarded-port").and_then(|port| port.parse().ok()).unwrap_or(default_port);
-        let host = first("x-forwarded-host").and_then(RequestAuthority::parse);
+        let port = values(headers, "x-forwarded-port").next().and_then(|port| port.parse().ok());
+        let host = values(headers, "x-forwarded-host").next().and_then(RequestAuthority::parse);
+
         let peer = self.forwarded_peer(headers, trusted_proxies);
-        let forwarded_host = host.map(|host| host.header().clone());
-        Self { forwarded_host, ..Self::new(peer, is_https.unwrap_or(self.is_https), port) }
+        let mut origin = Self::new(peer, is_https, port.unwrap_or(default_port));
+        origin.forwarded_host = host.map(|host| host.header().clone());
+        origin
     }
 
     /// Each proxy appends its own peer to `X-Forwarded-For`, so the client is the last address that is not a
     /// trusted proxy. The client may have invented everything before that.
     fn forwarded_peer(&self, headers: &HeaderMap, trusted_proxies: &[IpNet]) -> SocketAddr {
-        let parse = |hop: &str| hop.parse().map(|ip| SocketAddr::new(ip, 0)).or_else(|_| hop.parse()).ok();
         let mut peer = self.peer;
-        for hop in values(headers, "x-forwarded-for").rev().map_while(parse) {
+        for hop in values(headers, "x-forwarded-for").rev().map_while(parse_hop) {
             peer = hop;
             if !contains(trusted_proxies, hop.ip()) {
                 break;
             }
         }
         peer
+    }
+}
+
+/// Parses an item of `X-Forwarded-For`, to which some proxies add the port.
+fn parse_hop(hop: &str) -> Option<SocketAddr> {
+    match hop.parse() {
+        Ok(ip) => Some(SocketAddr::new(ip, 0)),
+        Err(_) => hop.parse().ok(),
     }
 }
 

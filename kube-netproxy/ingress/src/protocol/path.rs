@@ -8,27 +8,34 @@ pub(crate) fn path_interpretations(path: &str) -> Vec<String> {
         return Vec::new();
     }
     let decoded = percent_decode(path);
-    let mut all = vec![decoded.clone()];
+    let end = if decoded.ends_with('/') { "/" } else { "" };
+
     // Only some servers split segments at an encoded slash or a backslash, or strip `;parameters`.
-    let strip_parameters = |segment: &str| segment.split(';').next().unwrap_or_default().to_owned();
     let splits: [Vec<String>; 3] = [
         path.split('/').map(percent_decode).collect(),
         decoded.split('/').map(str::to_owned).collect(),
         decoded.split(['/', '\\']).map(strip_parameters).collect(),
     ];
+
+    // Servers also differ in whether they merge repeated slashes, resolve dot segments, or both.
+    let mut all = vec![decoded];
     for segments in &splits {
-        let merged = || segments.iter().map(String::as_str).filter(|segment| !segment.is_empty());
-        let end = if decoded.ends_with('/') { "/" } else { "" };
-        let unmerged = remove_dot_segments(segments.iter().skip(1).map(String::as_str));
-        all.extend(
-            [merged().collect(), remove_dot_segments(merged())]
-                .map(|kept| format!("/{}{end}", kept.join("/"))),
-        );
-        all.push(format!("/{}", unmerged.join("/")));
+        let merged: Vec<_> =
+            segments.iter().map(String::as_str).filter(|segment| !segment.is_empty()).collect();
+        let merged_and_resolved = remove_dot_segments(merged.iter().copied());
+        let resolved = remove_dot_segments(segments.iter().skip(1).map(String::as_str));
+
+        all.push(format!("/{}{end}", merged.join("/")));
+        all.push(format!("/{}{end}", merged_and_resolved.join("/")));
+        all.push(format!("/{}", resolved.join("/")));
     }
     all.sort_unstable();
     all.dedup();
     all
+}
+
+fn strip_parameters(segment: &str) -> String {
+    segment.split(';').next().unwrap_or_default().to_owned()
 }
 
 fn remove_dot_segments<'s>(segments: impl Iterator<Item = &'s str>) -> Vec<&'s str> {
@@ -36,7 +43,9 @@ fn remove_dot_segments<'s>(segments: impl Iterator<Item = &'s str>) -> Vec<&'s s
     for segment in segments {
         match segment {
             "." => {}
-            ".." => _ = kept.pop(),
+            ".." => {
+                kept.pop();
+            }
             _ => kept.push(segment),
         }
     }

@@ -28,12 +28,28 @@ pub(crate) struct RequestAuthority {
 #[derive(Debug)]
 pub(crate) struct RequestPath(PathAndQuery);
 
+/// The reason why a request gets a 400 response before it is routed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum InvalidTarget {
+    Host,
+    Path,
+}
+
+impl InvalidTarget {
+    pub(crate) fn message(self) -> &'static str {
+        match self {
+            Self::Host => "the host is missing, repeated or malformed",
+            Self::Path => "the path is malformed",
+        }
+    }
+}
+
 impl RequestTarget {
     /// Parses the target, and rewrites the request to origin form with one `Host` header, so that it keeps no
-    /// second version of either part. The error is the message of a 400 response.
-    pub(crate) fn extract<B>(request: &mut Request<B>) -> Result<Self, &'static str> {
-        let authority = RequestAuthority::of(request).ok_or("the host is missing, repeated or malformed")?;
-        let path = RequestPath::of(request.uri()).ok_or("the path is malformed")?;
+    /// second version of either part.
+    pub(crate) fn extract<B>(request: &mut Request<B>) -> Result<Self, InvalidTarget> {
+        let authority = RequestAuthority::of(request).ok_or(InvalidTarget::Host)?;
+        let path = RequestPath::of(request.uri()).ok_or(InvalidTarget::Path)?;
 
         *request.uri_mut() = path.0.clone().into();
         request.headers_mut().insert(HOST, authority.header.clone());
@@ -45,7 +61,11 @@ impl RequestAuthority {
     /// Parses `host[:port]`. `http::uri::Authority` would also accept user information, commas and any text as
     /// the port, which URL parsers split in different places.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (host, port) = text.rsplit_once(':').filter(|_| !text.ends_with(']')).unwrap_or((text, ""));
+        // The colons of an IPv6 address without a port are inside its brackets.
+        let (host, port) = match text.rsplit_once(':') {
+            Some(parts) if !text.ends_with(']') => parts,
+            _ => (text, ""),
+        };
         if !is_host(host) || !is_port(port) {
             return None;
         }
@@ -116,9 +136,12 @@ fn is_host(host: &str) -> bool {
         return address.parse::<Ipv6Addr>().is_ok();
     }
 
-    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-_~".contains(&byte);
     let mut labels = host.trim_suffix('.').split('.');
     labels.all(|label| !label.is_empty() && label.bytes().all(is_unreserved))
+}
+
+fn is_unreserved(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"-_~".contains(&byte)
 }
 
 fn is_port(port: &str) -> bool {
@@ -127,16 +150,22 @@ fn is_port(port: &str) -> bool {
 
 /// Whether each `%` encodes a byte other than NUL, at which some backends would end the path.
 fn has_valid_escapes(path: &str) -> bool {
-    let is_valid = |digits: &str| digits != "00" && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    path.split('%').skip(1).all(|rest| rest.get(..2).is_some_and(is_valid))
+    path.split('%').skip(1).all(|rest| match rest.get(..2) {
+        None | Some("00") => false,
+        Some(digits) => digits.bytes().all(|digit| digit.is_ascii_hexdigit()),
+    })
 }
 
 fn escapes_root(path: &str) -> bool {
     let decoded = percent_decode_str(path).decode_utf8_lossy();
-    let depth = decoded.split('/').try_fold(0_usize, |depth, segment| match segment {
-        "" | "." => Some(depth),
-        ".." => depth.checked_sub(1),
-        _ => Some(depth + 1),
-    });
-    depth.is_none()
+    let mut depth = 0_usize;
+    for segment in decoded.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." if depth == 0 => return true,
+            ".." => depth -= 1,
+            _ => depth += 1,
+        }
+    }
+    false
 }

@@ -81,7 +81,9 @@ impl ClientConnection {
     async fn read_proxy_header(&mut self, stream: &mut TcpStream) -> Result<(), BoxError> {
         let proxied = self.before_first_request(proxy_protocol::read(stream)).await??;
         // The state is not shared before the first request, so `get_mut` succeeds.
-        if let Some((proxied, state)) = proxied.zip(Arc::get_mut(&mut self.client_info)) {
+        if let Some(proxied) = proxied
+            && let Some(state) = Arc::get_mut(&mut self.client_info)
+        {
             state.origin = ClientOrigin::new(proxied.client, state.origin.is_https, proxied.port);
         }
         Ok(())
@@ -89,7 +91,8 @@ impl ClientConnection {
 
     /// A Gateway's own address serves no Ingress.
     fn may_request_certificate(&self) -> bool {
-        self.client_info.listener_key.gateway.is_none() && self.forwarder.rules.read().1.has_client_auth()
+        self.client_info.listener_key.gateway.is_none()
+            && self.forwarder.rules.read().ingresses.has_client_auth()
     }
 
     /// Returns an acceptor that requests a client certificate if the rules for the server name need one.
@@ -98,7 +101,7 @@ impl ClientConnection {
         let Ok(name) = self.before_first_request(peek_server_name(stream)).await? else {
             return Ok(tls);
         };
-        let request = self.forwarder.rules.read().1.certificate_request(&normalize_host(&name));
+        let request = self.forwarder.rules.read().ingresses.certificate_request(&normalize_host(&name));
         Ok(match request {
             Some(request) => tls.with_certificate_request(request)?,
             None => tls,
@@ -115,20 +118,23 @@ impl ClientConnection {
             None => self.clone().serve_http(stream).await,
             Some(tls) => {
                 let stream = self.before_first_request(tls.accept(stream)).await??;
-                if let Some(name) = stream.get_ref().1.server_name() {
+                let (_, session) = stream.get_ref();
+                // There is one handshake, so neither cell is set yet.
+                if let Some(name) = session.server_name() {
                     _ = self.client_info.activity.server_name.set(normalize_host(name).into_owned());
                 }
-                if let Some(certificate) =
-                    stream.get_ref().1.peer_certificates().and_then(ClientCertificate::new)
-                {
+                if let Some(certificate) = session.peer_certificates().and_then(ClientCertificate::new) {
                     _ = self.client_info.activity.certificate.set(Box::new(certificate));
                 }
                 self.clone().serve_http(stream).await
             }
         };
-        let is_rejected = |error: &BoxError| error.downcast_ref().is_some_and(hyper::Error::is_parse);
-        let may_be_sending = self.client_info.activity.last_request_has_body.load(Ordering::Relaxed)
-            || result.as_ref().is_err_and(is_rejected);
+
+        // A client that is still sending would lose the last response to a reset.
+        let is_rejected =
+            result.as_ref().is_err_and(|error| error.downcast_ref().is_some_and(hyper::Error::is_parse));
+        let may_be_sending =
+            is_rejected || self.client_info.activity.last_request_has_body.load(Ordering::Relaxed);
         if may_be_sending && let Ok(stream) = returned.try_recv() {
             self.shutdown.run_until_cancelled(Box::pin(socket::linger(stream))).await;
         }
@@ -150,8 +156,11 @@ impl ClientConnection {
             async move {
                 let peer = &this.client_info;
                 let trusted = &this.forwarder.config.trusted_proxies;
-                let forwarded =
-                    is_trusted_proxy.then(|| Arc::new(peer.forwarded(request.headers(), trusted)));
+                let forwarded = if is_trusted_proxy {
+                    Some(Arc::new(peer.forwarded(request.headers(), trusted)))
+                } else {
+                    None
+                };
                 Ok::<_, Infallible>(this.forwarder.handle(forwarded.as_ref().unwrap_or(peer), request).await)
             }
         });

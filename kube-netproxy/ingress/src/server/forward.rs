@@ -33,9 +33,16 @@ const DEFAULT_HTTPS_PORT: u16 = 443;
 /// How long a connection waits for the first routes and certificates, before its requests get 503.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The routing tables, which are replaced together.
+#[derive(Default)]
+pub(crate) struct RoutingTables {
+    pub(crate) gateways: GatewayRoutingTables,
+    pub(crate) ingresses: Routes,
+}
+
 /// Routes requests and forwards them to backends.
 pub(crate) struct RequestForwarder {
-    pub(crate) rules: RwLock<(GatewayRoutingTables, Routes)>,
+    pub(crate) rules: RwLock<RoutingTables>,
     /// Whether `rules` and the certificates have been loaded from the cluster.
     pub(crate) loaded: watch::Sender<bool>,
     gateway: GatewayForwarder,
@@ -83,7 +90,7 @@ impl RequestForwarder {
             method: request.method(),
             headers: request.headers(),
         };
-        let (gateways, ingresses) = &*self.rules.read();
+        let RoutingTables { gateways, ingresses } = &*self.rules.read();
         RouteMatch::find(gateways, ingresses, &client_info.listener_key, &attributes)
     }
 
@@ -97,10 +104,10 @@ impl RequestForwarder {
         let requested = RequestTarget::extract(&mut request);
         let is_logged =
             self.config.access_log && tracing::enabled!(target: "ingress::access", tracing::Level::INFO);
-        let logged = is_logged.then(|| (request.method().clone(), request.uri().clone()));
+        let logged = if is_logged { Some((request.method().clone(), request.uri().clone())) } else { None };
         let is_head = request.method() == Method::HEAD;
         let (mut response, backend) = match &requested {
-            Err(message) => (text_response(StatusCode::BAD_REQUEST, message), None),
+            Err(error) => (text_response(StatusCode::BAD_REQUEST, error.message()), None),
             Ok(_) if has_unknown_transfer_coding(request.headers()) => {
                 (text_response(StatusCode::NOT_IMPLEMENTED, "the transfer coding is not supported"), None)
             }
@@ -137,10 +144,8 @@ impl RequestForwarder {
             }
             Some(RouteMatch::Ingress(matched)) if matched.is_plain() => {
                 let backend = matched.target.backend;
-                (
-                    self.upstream_request(client_info, &requested.authority).send(&backend, request).await,
-                    Some(backend),
-                )
+                let upstream = self.upstream_request(client_info, &requested.authority);
+                (upstream.send(&backend, request).await, Some(backend))
             }
             Some(RouteMatch::Ingress(mut matched)) => {
                 // A certificate authority must reach the solver, although another Ingress protects the host.
@@ -208,10 +213,12 @@ impl RequestForwarder {
         };
         let mut response = served.await.unwrap_or_else(|denial| *denial);
 
+        // The proxy's CORS headers replace the backend's, while cookies and `Vary` add to them.
         for (name, value) in &added {
-            match name.as_str().starts_with("access-control-") {
-                true => _ = response.headers_mut().insert(name, value.clone()),
-                false => _ = response.headers_mut().append(name, value.clone()),
+            if name.as_str().starts_with("access-control-") {
+                response.headers_mut().insert(name, value.clone());
+            } else {
+                response.headers_mut().append(name, value.clone());
             }
         }
         (response, Some(backend.clone()))
@@ -243,10 +250,14 @@ impl RequestForwarder {
 
             let needs_https = !client_info.origin.is_https
                 && ingress_host.is_some_and(|host| guards.iter().any(|guard| guard.is_https_only(host)));
-            let identity = auth.admit(certificate).map_err(|denial| match needs_https {
-                true => self.denial_response(AccessDenied::HttpsRequired, host, client_info, request.uri()),
-                false => auth.denial_response(denial),
-            })?;
+            let identity = match auth.admit(certificate) {
+                Ok(identity) => identity,
+                Err(_) if needs_https => {
+                    let denial = AccessDenied::HttpsRequired;
+                    return Err(self.denial_response(denial, host, client_info, request.uri()).into());
+                }
+                Err(denial) => return Err(auth.denial_response(denial).into()),
+            };
             combined = Some(combined.map_or(identity, |earlier| earlier.combine(identity)));
         }
 
@@ -321,26 +332,29 @@ impl RequestForwarder {
         client_info: &ClientConnectionState,
         uri: &Uri,
     ) -> ProxyResponse {
-        let (status, message, header) = match denial {
+        match denial {
             AccessDenied::Misconfigured => {
-                (StatusCode::SERVICE_UNAVAILABLE, "this Ingress is not served, see its events", None)
+                text_response(StatusCode::SERVICE_UNAVAILABLE, "this Ingress is not served, see its events")
             }
-            AccessDenied::Forbidden => (StatusCode::FORBIDDEN, "source address not allowed", None),
+            AccessDenied::Forbidden => text_response(StatusCode::FORBIDDEN, "source address not allowed"),
             AccessDenied::Unauthorized(challenge) => {
-                (StatusCode::UNAUTHORIZED, "authentication required", Some((WWW_AUTHENTICATE, challenge)))
+                let mut response = text_response(StatusCode::UNAUTHORIZED, "authentication required");
+                response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+                response
             }
             AccessDenied::HttpsRequired => {
                 // A proxy in front that takes HTTP on another port than this one has its own HTTPS port.
                 let is_direct = client_info.origin.port == client_info.listener_key.port;
                 let port =
                     if is_direct { self.https_port.load(Ordering::Relaxed) } else { DEFAULT_HTTPS_PORT };
-                let location = https_location(host, port, uri);
-                (StatusCode::PERMANENT_REDIRECT, "use HTTPS", location.map(|location| (LOCATION, location)))
+
+                let mut response = text_response(StatusCode::PERMANENT_REDIRECT, "use HTTPS");
+                if let Some(location) = https_location(host, port, uri) {
+                    response.headers_mut().insert(LOCATION, location);
+                }
+                response
             }
-        };
-        let mut response = text_response(status, message);
-        response.headers_mut().extend(header);
-        response
+        }
     }
 
     fn upstream_request<'a>(
@@ -358,12 +372,18 @@ fn check_limits(
     matched: &IngressMatch,
 ) -> Result<Vec<RequestPermit>, Box<ProxyResponse>> {
     let client = client_info.origin.peer.ip();
-    let limiters = matched.guards.iter().filter_map(|guard| guard.limiter.as_ref());
-    let permits = limiters.filter_map(|limiter| limiter.admit(client, Instant::now()).transpose());
-
-    let refusal =
-        |LimitExceeded| text_response(StatusCode::SERVICE_UNAVAILABLE, "too many requests from this address");
-    permits.collect::<Result<_, _>>().map_err(|exceeded| refusal(exceeded).into())
+    let mut permits = Vec::new();
+    for limiter in matched.guards.iter().filter_map(|guard| guard.limiter.as_ref()) {
+        match limiter.admit(client, Instant::now()) {
+            Ok(Some(permit)) => permits.push(permit),
+            Ok(None) => {}
+            Err(LimitExceeded) => {
+                let message = "too many requests from this address";
+                return Err(text_response(StatusCode::SERVICE_UNAVAILABLE, message).into());
+            }
+        }
+    }
+    Ok(permits)
 }
 
 /// Redirects to another host, with the scheme, port, path and query that the client used.

@@ -33,17 +33,23 @@ pub(crate) struct ProxyServer {
     /// Relayed connections cannot be evicted, so they get only half of the connection limit.
     relayed_connections: RelayLimits,
     udp_flows: RelayLimits,
-    /// The runtimes that serve connections, each with its own upstream connection pool. Never empty.
-    workers: Vec<(Handle, Arc<ConnectionPool>)>,
+    /// Never empty.
+    workers: Vec<Worker>,
     /// Number of accepted connections, used to pick the next runtime round-robin.
     accepted: AtomicUsize,
+}
+
+/// A runtime that serves connections, with its own upstream connection pool.
+struct Worker {
+    runtime: Handle,
+    pool: Arc<ConnectionPool>,
 }
 
 impl ProxyServer {
     /// Creates a server. If `runtimes` is empty, connections run on the caller's runtime.
     pub(crate) fn new(config: &Config, metrics: Metrics, runtimes: &[Handle]) -> Self {
-        let pools = ConnectionPool::with_shared_limit(config, runtimes.len().max(1));
-        let runtimes = runtimes.iter().cloned().chain(runtimes.is_empty().then(Handle::current));
+        let runtimes = if runtimes.is_empty() { vec![Handle::current()] } else { runtimes.to_vec() };
+        let pools = ConnectionPool::with_shared_limit(config, runtimes.len());
         Self {
             forwarder: Arc::new(RequestForwarder::new(config.clone())),
             tasks: TaskTracker::new(),
@@ -51,7 +57,11 @@ impl ProxyServer {
             limiter: ConnectionLimiter::new(config.connections),
             relayed_connections: RelayLimits::new(config.connections / 2),
             udp_flows: RelayLimits::new(config.connections / 4),
-            workers: runtimes.zip(pools).collect(),
+            workers: runtimes
+                .into_iter()
+                .zip(pools)
+                .map(|(runtime, pool)| Worker { runtime, pool })
+                .collect(),
             accepted: AtomicUsize::new(0),
         }
     }
@@ -64,16 +74,17 @@ impl ProxyServer {
         certificates: &Arc<CertificateResolver>,
         shutdown: CancellationToken,
     ) {
-        let tls = match (listener_key.protocol == SocketProtocol::Tls)
-            .then(|| TlsAcceptor::new(certificates.clone()))
-            .transpose()
-        {
-            Ok(tls) => tls,
-            Err(error) => {
-                tracing::error!(%error, "the installed crypto provider cannot serve HTTPS");
-                return;
+        let mut tls = None;
+        if listener_key.protocol == SocketProtocol::Tls {
+            match TlsAcceptor::new(certificates.clone()) {
+                Ok(acceptor) => tls = Some(acceptor),
+                Err(error) => {
+                    tracing::error!(%error, "the installed crypto provider cannot serve HTTPS");
+                    return;
+                }
             }
-        };
+        }
+
         if let Err(error) = detect_dead_clients(&listener, self.forwarder.config.idle_timeout) {
             tracing::warn!(%error, "failed to enable TCP keepalive for the ingress's clients");
         }
@@ -87,22 +98,18 @@ impl ProxyServer {
             tracing::warn!(%error, "failed to raise the ingress's listen backlog");
         }
 
-        let may_relay = listener_key.gateway.is_some() && listener_key.protocol != SocketProtocol::Http;
-        let relay = may_relay.then(|| {
-            Arc::new(TcpRelay::new(self.relayed_connections.for_socket(), tls.as_ref(), shutdown.clone()))
-        });
+        // Only a Gateway's own sockets have TCP and TLS listeners.
+        let mut relay = None;
+        if listener_key.gateway.is_some() && listener_key.protocol != SocketProtocol::Http {
+            let limits = self.relayed_connections.for_socket();
+            relay = Some(Arc::new(TcpRelay::new(limits, tls.as_ref(), shutdown.clone())));
+        }
+
         let server = self.clone();
         self.tasks.spawn(async move {
-            while let Some(accepted) = shutdown
-                .run_until_cancelled(server.accept(
-                    &listener,
-                    &listener_key,
-                    tls.clone(),
-                    relay.clone(),
-                    &shutdown,
-                ))
-                .await
-            {
+            loop {
+                let accept = server.accept(&listener, &listener_key, tls.clone(), relay.clone(), &shutdown);
+                let Some(accepted) = shutdown.run_until_cancelled(accept).await else { return };
                 if let Err(error) = accepted {
                     // `accept` usually fails because of the file descriptor limit, so back off until other
                     // connections have closed.
@@ -120,14 +127,14 @@ impl ProxyServer {
         listener_key: ListenerKey,
         shutdown: CancellationToken,
     ) -> std::io::Result<()> {
-        let _runtime_guard = self.next_worker().0.enter();
+        let _runtime_guard = self.next_worker().runtime.enter();
         let socket = UdpSocket::from_std(socket.into_std()?)?;
         let relay = UdpRelay::new(socket, listener_key, self.forwarder.clone(), self.udp_flows.for_socket());
         self.tasks.spawn(shutdown.run_until_cancelled_owned(relay.run()));
         Ok(())
     }
 
-    fn next_worker(&self) -> &(Handle, Arc<ConnectionPool>) {
+    fn next_worker(&self) -> &Worker {
         &self.workers[self.accepted.fetch_add(1, Ordering::Relaxed) % self.workers.len()]
     }
 
@@ -146,7 +153,7 @@ impl ProxyServer {
         // meanwhile. The permit is acquired after accepting, since otherwise every idle listener would hold
         // one.
         let permit = self.limiter.acquire(shutdown.clone()).await;
-        let (runtime, pool) = self.next_worker();
+        let Worker { runtime, pool } = self.next_worker();
         let client_info = Arc::new(ClientConnectionState::new(
             peer,
             listener_key.clone(),
@@ -165,7 +172,9 @@ impl ProxyServer {
     pub(crate) async fn sweep_pools(&self) {
         loop {
             sleep(ConnectionPool::SWEEP_INTERVAL).await;
-            self.workers.iter().for_each(|(_, pool)| pool.sweep());
+            for worker in &self.workers {
+                worker.pool.sweep();
+            }
         }
     }
 }

@@ -38,13 +38,15 @@ impl ExternalAuthServer {
         let Some((mut backend, refused)) = fixed else {
             return Self::Resolved { namespace: server.namespace, destinations };
         };
-        let denial = || destinations.policy_denial(&backend.endpoints, "TCP");
-        problems.extend(refused.map(|cause| cause.to_string()).or_else(denial).map(|cause| {
-            WarningEvent::new(
-                "DestinationRefused",
-                format!("{NGINX_PREFIX}auth-url: {} is not called: {cause}", server.host),
-            )
-        }));
+        let refusal = match refused {
+            Some(cause) => Some(cause.to_string()),
+            None => destinations.policy_denial(&backend.endpoints, "TCP"),
+        };
+        if let Some(cause) = refusal {
+            let message = format!("{NGINX_PREFIX}auth-url: {} is not called: {cause}", server.host);
+            problems.push(WarningEvent::new("DestinationRefused", message));
+        }
+
         backend.tls = tls;
         Self::Fixed(Arc::new(backend))
     }
@@ -64,7 +66,8 @@ impl ExternalAuthServer {
 /// Returns the server of a URL, and its TLS server name if the URL uses HTTPS.
 fn parse_server(url: &Uri, namespace: String) -> (NamedDestination, Option<Arc<str>>) {
     let host = normalize_host(url.authority().map_or("", |authority| authority.as_str())).into_owned();
-    let tls = (url.scheme_str() == Some("https")).then(|| host.as_str().into());
-    let port = url.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
+    let is_https = url.scheme_str() == Some("https");
+    let tls = if is_https { Some(host.as_str().into()) } else { None };
+    let port = url.port_u16().unwrap_or(if is_https { 443 } else { 80 });
     (NamedDestination { namespace, host, port }, tls)
 }

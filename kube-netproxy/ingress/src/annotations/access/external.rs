@@ -9,7 +9,7 @@ use k8s_openapi::api::networking::v1::Ingress;
 
 use super::auth_server::ExternalAuthServer;
 use crate::annotations::reader::{invalid_annotation, nginx_annotation};
-use crate::annotations::template::{NginxTemplate, TemplateVariables};
+use crate::annotations::template::{NginxTemplate, TemplateError, TemplateVariables};
 use crate::backends::backend::Backend;
 use crate::backends::lookups::ServiceLookups;
 use crate::forwarding::client_info::ClientConnectionState;
@@ -35,6 +35,17 @@ const ORIGINAL_REQUEST_HEADERS: [&str; 6] = [
     "x-forwarded-method",
 ];
 
+/// The reason why an `auth-url` is refused.
+#[derive(Debug, thiserror::Error)]
+enum AuthUrlError {
+    #[error(transparent)]
+    Template(#[from] TemplateError),
+    #[error("expected an http or https URL")]
+    NotHttp,
+    #[error("the server's name may vary only by $host, and only if every rule has an exact host")]
+    ClientChoosesServer,
+}
+
 /// The external authentication settings from `auth-url` and related annotations.
 #[derive(Debug)]
 pub(crate) struct ExternalAuth {
@@ -56,35 +67,45 @@ impl ExternalAuth {
         problems: &mut Vec<WarningEvent>,
     ) -> Result<Option<Self>, WarningEvent> {
         let Some(url) = nginx_annotation(ingress, "auth-url") else {
-            let orphaned = ["auth-signin", "auth-response-headers", "auth-request-redirect"]
-                .into_iter()
-                .find(|name| nginx_annotation(ingress, name).is_some());
-            return orphaned.map_or(Ok(None), |name| Err(invalid_annotation(name, "needs auth-url")));
+            // These ask for authentication, so without `auth-url` the Ingress must not be served openly.
+            for name in ["auth-signin", "auth-response-headers", "auth-request-redirect"] {
+                if nginx_annotation(ingress, name).is_some() {
+                    return Err(invalid_annotation(name, "needs auth-url"));
+                }
+            }
+            return Ok(None);
         };
-        let (url, example) =
-            parse_auth_url(url, ingress).map_err(|why| invalid_annotation("auth-url", why))?;
-        let method = nginx_annotation(ingress, "auth-method").unwrap_or("GET").parse();
-        let headers =
-            nginx_annotation(ingress, "auth-response-headers").unwrap_or_default().split(',').map(str::trim);
-        let headers: Result<_, _> = headers.filter(|name| !name.is_empty()).map(str::parse).collect();
+        let (url, sample) =
+            parse_auth_url(url, ingress).map_err(|error| invalid_annotation("auth-url", error))?;
+
         let request_redirect = nginx_annotation(ingress, "auth-request-redirect").unwrap_or("$request_uri");
-        Ok(Some(Self {
-            url,
-            request_redirect: NginxTemplate::parse(request_redirect, ingress)
-                .map_err(|why| invalid_annotation("auth-request-redirect", why))?,
-            server: ExternalAuthServer::new(&example, ingress, lookups, problems),
-            method: method.map_err(|error| invalid_annotation("auth-method", error))?,
-            sign_in: parse_sign_in_url(ingress)
-                .transpose()
-                .map_err(|why| invalid_annotation("auth-signin", why))?,
-            headers: headers.map_err(|error| invalid_annotation("auth-response-headers", error))?,
-        }))
+        let request_redirect = NginxTemplate::parse(request_redirect, ingress)
+            .map_err(|error| invalid_annotation("auth-request-redirect", error))?;
+
+        let server = ExternalAuthServer::new(&sample, ingress, lookups, problems);
+
+        let method = nginx_annotation(ingress, "auth-method").unwrap_or("GET");
+        let method = method.parse().map_err(|error| invalid_annotation("auth-method", error))?;
+        let sign_in = parse_sign_in_url(ingress).map_err(|error| invalid_annotation("auth-signin", error))?;
+
+        let headers = nginx_annotation(ingress, "auth-response-headers")
+            .unwrap_or_default()
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty())
+            .map(str::parse::<HeaderName>)
+            .collect::<Result<_, _>>()
+            .map_err(|error| invalid_annotation("auth-response-headers", error))?;
+
+        Ok(Some(Self { url, server, method, sign_in, request_redirect, headers }))
     }
 
     /// Removes client-supplied copies of the `auth-response-headers`. Also resets `Connection`, so that
     /// the client cannot have those headers dropped as hop-by-hop.
     pub(crate) fn strip_reserved_headers(&self, headers: &mut HeaderMap) {
-        self.headers.iter().for_each(|name| remove_spellings(headers, name.as_str()));
+        for name in &self.headers {
+            remove_spellings(headers, name.as_str());
+        }
         reset_connection_header(headers);
     }
 
@@ -109,31 +130,30 @@ impl ExternalAuth {
         let variables = TemplateVariables::new(&visitor.origin, &requested.authority, request, backend);
         // An alias must not choose the server: with a wildcard, the client could name its own.
         let url = self.url.expand(&TemplateVariables { host: rule_host, ..variables });
-        let auth_response = self.send_subrequest(visitor, &url, &variables).await;
-        let failed = || text_response(StatusCode::INTERNAL_SERVER_ERROR, "external authentication failed");
-        let (auth_response, _) = auth_response.ok_or_else(failed)?.into_parts();
-        let select_headers = |names: &[HeaderName]| -> HeaderMap {
-            let named = auth_response.headers.iter().filter(|(name, _)| names.contains(name));
-            named.map(|(name, value)| (name.clone(), value.clone())).collect()
+        let Some(response) = self.send_subrequest(visitor, &url, &variables).await else {
+            return Err(auth_failure().into());
         };
-        let mut refusal = match (auth_response.status, &self.sign_in) {
-            (status, _) if status.is_success() => {
-                request.headers_mut().extend(select_headers(&self.headers));
-                return Ok(select_headers(&[SET_COOKIE]));
-            }
-            (StatusCode::UNAUTHORIZED, Some(sign_in)) => {
-                redirect_response(StatusCode::FOUND, &sign_in.expand(&variables))
-            }
-            (StatusCode::UNAUTHORIZED, None) => {
-                text_response(auth_response.status, "authentication required")
-            }
-            (StatusCode::FORBIDDEN, _) => text_response(auth_response.status, "access denied"),
-            _ => return Err(failed().into()),
+        let (response, _body) = response.into_parts();
+
+        if response.status.is_success() {
+            request.headers_mut().extend(select_headers(&response.headers, &self.headers));
+            return Ok(select_headers(&response.headers, &[SET_COOKIE]));
+        }
+
+        let mut refusal = match response.status {
+            StatusCode::UNAUTHORIZED => match &self.sign_in {
+                Some(sign_in) => redirect_response(StatusCode::FOUND, &sign_in.expand(&variables)),
+                None => text_response(response.status, "authentication required"),
+            },
+            StatusCode::FORBIDDEN => text_response(response.status, "access denied"),
+            // As in nginx, any other status is an error of the server, and not a verdict.
+            _ => return Err(auth_failure().into()),
         };
-        refusal.headers_mut().extend(select_headers(&[SET_COOKIE, WWW_AUTHENTICATE]));
+        refusal.headers_mut().extend(select_headers(&response.headers, &[SET_COOKIE, WWW_AUTHENTICATE]));
         Err(refusal.into())
     }
 
+    /// Returns `None` if the subrequest cannot be built or gets no response, either of which denies the request.
     async fn send_subrequest(
         &self,
         visitor: &ClientConnectionState,
@@ -146,13 +166,21 @@ impl ExternalAuth {
         head.uri = url.clone();
         head.headers = variables.headers.clone();
         set_forwarding_headers(&mut head.headers, visitor, variables.authority);
-        [CONTENT_LENGTH, EXPECT].iter().for_each(|name| _ = head.headers.remove(name));
-        ORIGINAL_REQUEST_HEADERS.iter().for_each(|name| remove_spellings(&mut head.headers, name));
+
+        // The subrequest has no body.
+        head.headers.remove(CONTENT_LENGTH);
+        head.headers.remove(EXPECT);
+
+        // The server judges the request by these headers, so the client must not supply them.
+        for name in ORIGINAL_REQUEST_HEADERS {
+            remove_spellings(&mut head.headers, name);
+        }
         head.headers.insert(HOST, url.authority()?.as_str().parse().ok()?);
         head.headers.insert("x-original-url", variables.url().parse().ok()?);
         head.headers.insert("x-original-method", variables.method.as_str().parse().ok()?);
         head.headers.insert("x-original-uri", variables.request_uri().parse().ok()?);
         head.headers.insert("x-auth-request-redirect", self.request_redirect.expand(variables).parse().ok()?);
+
         let backend = tokio::time::timeout(AUTH_TIMEOUT, self.server.backend(&url)).await.ok()??;
         convert_http_version(&mut head, backend.http2)?;
         let request = Request::from_parts(head, UpstreamBody::default());
@@ -162,45 +190,65 @@ impl ExternalAuth {
     }
 }
 
+fn auth_failure() -> ProxyResponse {
+    text_response(StatusCode::INTERNAL_SERVER_ERROR, "external authentication failed")
+}
+
+fn select_headers(headers: &HeaderMap, names: &[HeaderName]) -> HeaderMap {
+    headers
+        .iter()
+        .filter(|(name, _)| names.contains(name))
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
+}
+
 /// Parses `auth-url`, and returns the template with a sample expansion. Rejects a URL whose host a client
 /// could choose, since the client could then authenticate against its own server.
-fn parse_auth_url(text: &str, ingress: &Ingress) -> Result<(NginxTemplate, Uri), String> {
+fn parse_auth_url(text: &str, ingress: &Ingress) -> Result<(NginxTemplate, Uri), AuthUrlError> {
     let url = NginxTemplate::parse(text, ingress)?;
-    let example = |host: &str, other: &str| {
-        url.sample(host, other)
-            .parse::<Uri>()
-            .ok()
-            .filter(|url| matches!(url.scheme_str(), Some("http" | "https")))
-    };
-    let sample = example("a", "1").ok_or("expected an http or https URL")?;
-    let varies = |host, other| example(host, other).is_none_or(|url| url.authority() != sample.authority());
-    let rules = ingress.spec.as_ref().and_then(|spec| spec.rules.as_deref()).unwrap_or_default();
-    let is_exact = |host: &str| !host.is_empty() && !host.starts_with('*');
-    let has_fixed_hosts =
-        !rules.is_empty() && rules.iter().all(|rule| rule.host.as_deref().is_some_and(is_exact));
-    match varies("a", "2") || (varies("b", "1") && !has_fixed_hosts) {
-        true => {
-            Err("the server's name may vary only by $host, and only if every rule has an exact host"
-                .to_owned())
-        }
-        false => Ok((url, sample)),
+    let sample = sample_url(&url, "a", "1").ok_or(AuthUrlError::NotHttp)?;
+
+    // Expand again with other values to learn which variables reach the server's name.
+    let varies_by_request = !has_same_server(&sample, sample_url(&url, "a", "2"));
+    let varies_by_host = !has_same_server(&sample, sample_url(&url, "b", "1"));
+    if varies_by_request || (varies_by_host && !has_only_exact_hosts(ingress)) {
+        return Err(AuthUrlError::ClientChoosesServer);
     }
+    Ok((url, sample))
+}
+
+/// Expands `url` with `host` for `$host` and `other` for the other variables. Returns `None` unless the result is
+/// an HTTP or HTTPS URL.
+fn sample_url(url: &NginxTemplate, host: &str, other: &str) -> Option<Uri> {
+    let url = url.sample(host, other).parse::<Uri>().ok();
+    url.filter(|url| matches!(url.scheme_str(), Some("http" | "https")))
+}
+
+fn has_same_server(url: &Uri, other: Option<Uri>) -> bool {
+    other.is_some_and(|other| other.authority() == url.authority())
+}
+
+fn has_only_exact_hosts(ingress: &Ingress) -> bool {
+    let rules = ingress.spec.as_ref().and_then(|spec| spec.rules.as_deref()).unwrap_or_default();
+    let mut hosts = rules.iter().map(|rule| rule.host.as_deref().unwrap_or_default());
+    !rules.is_empty() && hosts.all(|host| !host.is_empty() && !host.starts_with('*'))
 }
 
 /// Parses `auth-signin`, appending the redirect parameter with the original URL unless the query already has it.
-fn parse_sign_in_url(ingress: &Ingress) -> Option<Result<NginxTemplate, String>> {
-    let url = nginx_annotation(ingress, "auth-signin")?;
+fn parse_sign_in_url(ingress: &Ingress) -> Result<Option<NginxTemplate>, TemplateError> {
+    let Some(url) = nginx_annotation(ingress, "auth-signin") else {
+        return Ok(None);
+    };
     let parameter = nginx_annotation(ingress, "auth-signin-redirect-param").unwrap_or("rd");
-    Some(match url.split_once('?') {
-        Some((_, query)) if query.split('&').any(|pair| pair.split('=').next() == Some(parameter)) => {
-            NginxTemplate::parse(url, ingress)
-        }
-        query => {
-            let separator = if query.is_some() { '&' } else { '?' };
-            NginxTemplate::parse(
-                &format!("{url}{separator}{parameter}=$scheme://$http_host$escaped_request_uri"),
-                ingress,
-            )
-        }
-    })
+
+    let query = url.split_once('?').map(|(_, query)| query);
+    if let Some(query) = query
+        && query.split('&').any(|pair| pair.split('=').next() == Some(parameter))
+    {
+        return NginxTemplate::parse(url, ingress).map(Some);
+    }
+
+    let separator = if query.is_some() { '&' } else { '?' };
+    let url = format!("{url}{separator}{parameter}=$scheme://$http_host$escaped_request_uri");
+    NginxTemplate::parse(&url, ingress).map(Some)
 }

@@ -32,21 +32,26 @@ impl PasswordHash {
         if let Some(password) = text.strip_prefix("{PLAIN}") {
             return Some(Self::Plain(password.to_owned()));
         }
+
+        // The others have the modular crypt format, `$scheme$setting$rest`.
         let mut fields = text.strip_prefix('$')?.splitn(3, '$');
         let scheme = fields.next()?;
-        let first = fields.next()?;
+        let setting = fields.next()?;
         let rest = fields.next()?;
-        let within = |number: &str, max| number.parse::<u32>().is_ok_and(|number| number <= max);
-        let md5 = |magic| Self::Md5Crypt { magic, salt: first.to_owned(), sum: rest.to_owned() };
         match scheme {
-            "2a" | "2b" | "2y" if within(first, MAX_BCRYPT_COST) => Some(Self::Bcrypt(text.to_owned())),
-            "5" | "6"
-                if first.strip_prefix("rounds=").is_none_or(|rounds| within(rounds, MAX_SHA_ROUNDS)) =>
-            {
+            "2a" | "2b" | "2y" if is_at_most(setting, MAX_BCRYPT_COST) => Some(Self::Bcrypt(text.to_owned())),
+            "5" | "6" => {
+                if let Some(rounds) = setting.strip_prefix("rounds=")
+                    && !is_at_most(rounds, MAX_SHA_ROUNDS)
+                {
+                    return None;
+                }
                 Some(Self::ShaCrypt(text.to_owned()))
             }
-            "apr1" => Some(md5("$apr1$")),
-            "1" => Some(md5("$1$")),
+            "apr1" => {
+                Some(Self::Md5Crypt { magic: "$apr1$", salt: setting.to_owned(), sum: rest.to_owned() })
+            }
+            "1" => Some(Self::Md5Crypt { magic: "$1$", salt: setting.to_owned(), sum: rest.to_owned() }),
             _ => None,
         }
     }
@@ -65,6 +70,10 @@ impl PasswordHash {
             Self::Plain(plain) => timing_safe_eq(password, plain.as_bytes()),
         }
     }
+}
+
+fn is_at_most(number: &str, max: u32) -> bool {
+    number.parse::<u32>().is_ok_and(|number| number <= max)
 }
 
 /// Compares two byte strings by their digests, so that timing does not reveal where they differ.

@@ -42,6 +42,7 @@ impl HostRestriction {
             return None;
         }
 
+        // Invalid annotations leave no check, with which the restriction fails closed.
         let client_auth =
             ClientAuth::from_annotations(ingress, find_ca, patterns, &mut Vec::new()).ok().flatten();
         if client_auth.as_ref().is_some_and(|auth| !auth.requests_certificate()) {

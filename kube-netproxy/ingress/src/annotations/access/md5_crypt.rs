@@ -3,31 +3,68 @@
 use md5::{Digest, Md5};
 
 const ROUNDS: usize = 1000;
+const MAX_SALT_LEN: usize = 8;
 const ALPHABET: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 /// The order and grouping in which the digest's bytes are encoded.
 const GROUPS: [&[usize]; 6] = [&[0, 6, 12], &[1, 7, 13], &[2, 8, 14], &[3, 9, 15], &[4, 10, 5], &[11]];
 
 /// Computes the encoded MD5-crypt checksum, the part of a hash after the salt.
+///
+/// The format prescribes every step, and most have no reason beyond making the computation slow.
 pub(super) fn md5_crypt(password: &[u8], magic: &str, salt: &[u8]) -> String {
-    let salt = salt.get(..8).unwrap_or(salt);
-    let alternate = md5(&[password, salt, password]);
-    let repeated: Vec<u8> = alternate.iter().copied().cycle().take(password.len()).collect();
-    let lengths = std::iter::successors(Some(password.len()), |length| Some(length >> 1));
-    let first = password.first().copied().unwrap_or_default();
-    let bits: Vec<u8> = lengths.take_while(|n| *n > 0).map(|n| if n % 2 == 1 { 0 } else { first }).collect();
-    let mut sum = md5(&[password, magic.as_bytes(), salt, &repeated, &bits]);
+    let salt = salt.get(..MAX_SALT_LEN).unwrap_or(salt);
+    let mut sum = initial_digest(password, magic, salt);
+
     for round in 0..ROUNDS {
-        let unless = |every: usize, part| if round % every == 0 { &[][..] } else { part };
-        let (head, tail) = if round % 2 == 1 { (password, &sum[..]) } else { (&sum[..], password) };
-        sum = md5(&[head, unless(3, salt), unless(7, password), tail]);
+        let is_odd = round % 2 == 1;
+        let mut hasher = Md5::new();
+        hasher.update(if is_odd { password } else { &sum[..] });
+        if round % 3 != 0 {
+            hasher.update(salt);
+        }
+        if round % 7 != 0 {
+            hasher.update(password);
+        }
+        hasher.update(if is_odd { &sum[..] } else { password });
+        sum = hasher.finalize().into();
     }
-    let encoded = GROUPS.iter().flat_map(|group| {
-        let number = group.iter().fold(0, |number, index| number << 8 | usize::from(sum[*index]));
-        (0..=group.len()).map(move |digit| char::from(ALPHABET[number >> (6 * digit) & 63]))
-    });
-    encoded.collect()
+    encode(&sum)
 }
 
-fn md5(parts: &[&[u8]]) -> [u8; 16] {
-    parts.iter().fold(Md5::new(), Digest::chain_update).finalize().into()
+fn initial_digest(password: &[u8], magic: &str, salt: &[u8]) -> [u8; 16] {
+    let mut hasher = Md5::new();
+    hasher.update(password);
+    hasher.update(magic);
+    hasher.update(salt);
+
+    // A second digest is repeated up to the length of the password.
+    let alternate = Md5::digest([password, salt, password].concat());
+    for byte in alternate.iter().cycle().take(password.len()) {
+        hasher.update([*byte]);
+    }
+
+    // Each bit of the password's length adds one byte.
+    let first = password.first().copied().unwrap_or_default();
+    let mut length = password.len();
+    while length > 0 {
+        hasher.update([if length % 2 == 1 { 0 } else { first }]);
+        length /= 2;
+    }
+    hasher.finalize().into()
+}
+
+/// Encodes a digest in crypt's variant of Base64, which puts the least significant digit first.
+fn encode(sum: &[u8; 16]) -> String {
+    let mut encoded = String::new();
+    for group in GROUPS {
+        let mut number = 0;
+        for &index in group {
+            number = number << 8 | usize::from(sum[index]);
+        }
+        for _ in 0..=group.len() {
+            encoded.push(char::from(ALPHABET[number % ALPHABET.len()]));
+            number /= ALPHABET.len();
+        }
+    }
+    encoded
 }

@@ -41,43 +41,47 @@ pub(crate) fn build_guard(
     patterns: &mut PathRegexCache,
     problems: &mut Vec<WarningEvent>,
 ) -> Option<Arc<IngressAccessRules>> {
-    let keys_of_kind = |kind: AnnotationCategory| {
-        let found =
-            ingress.annotations().iter().filter(|(key, value)| classify_annotation(key, value) == kind);
-        Some(found.map(|(key, _)| key.as_str()).collect::<Vec<_>>().join(", "))
-            .filter(|keys| !keys.is_empty())
-    };
-    problems.extend(keys_of_kind(AnnotationCategory::Ignored).map(|keys| {
-        WarningEvent::new("IgnoredAnnotation", format!("annotations that have no effect here: {keys}"))
-    }));
-    let guard = match keys_of_kind(AnnotationCategory::UnsupportedAccess) {
-        Some(keys) => {
-            Err(WarningEvent::new("UnsupportedAnnotation", format!("unsupported access annotations: {keys}")))
+    let ignored = keys_of_category(ingress, AnnotationCategory::Ignored);
+    if !ignored.is_empty() {
+        let message = format!("annotations that have no effect here: {}", ignored.join(", "));
+        problems.push(WarningEvent::new("IgnoredAnnotation", message));
+    }
+
+    let mut guard = match parse_guard(ingress, lookups, patterns, problems) {
+        Ok(guard) => guard,
+        Err(cause) => {
+            // Serving the Ingress without a restriction that it asks for would expose its backends.
+            problems.push(WarningEvent::new(cause.reason, format!("not served: {}", cause.message)));
+            IngressAccessRules { deny_all: true, ..IngressAccessRules::default() }
         }
-        None => parse_access_annotations(ingress, lookups.users, problems)
-            .and_then(|guard| with_external(guard, ingress, lookups, problems))
-            .and_then(|guard| {
-                let client_auth =
-                    ClientAuth::from_annotations(ingress, lookups.client_ca, patterns, problems)?;
-                Ok(IngressAccessRules { client_auth, ..guard })
-            }),
     };
-    let mut guard = guard.unwrap_or_else(|cause| {
-        problems.push(WarningEvent::new(cause.reason, format!("not served: {}", cause.message)));
-        IngressAccessRules { deny_all: true, ..IngressAccessRules::default() }
-    });
     guard.namespace = ingress.namespace().unwrap_or_default();
     guard.limiter = limiter;
+
+    // Credentials must not travel over plain HTTP where HTTPS is available.
     guard.redirects_tls_hosts = guard.requires_auth() && !allows_http(ingress);
-    if keys_of_kind(AnnotationCategory::Redirect).is_some() {
+    if !keys_of_category(ingress, AnnotationCategory::Redirect).is_empty() {
         guard.https_only = vec![String::new()];
     } else if guard.redirects_tls_hosts
-        || keys_of_kind(AnnotationCategory::RedirectWithTls).is_some()
+        || !keys_of_category(ingress, AnnotationCategory::RedirectWithTls).is_empty()
         || redirects_by_default(ingress)
     {
         guard.https_only = tls_hosts(ingress);
     }
-    (!guard.is_open()).then(|| Arc::new(guard))
+
+    if guard.is_open() {
+        return None;
+    }
+    Some(Arc::new(guard))
+}
+
+fn keys_of_category(ingress: &Ingress, category: AnnotationCategory) -> Vec<&str> {
+    ingress
+        .annotations()
+        .iter()
+        .filter(|(key, value)| classify_annotation(key, value) == category)
+        .map(|(key, _)| key.as_str())
+        .collect()
 }
 
 /// Whether the Ingress turns the redirect to HTTPS off, as one behind a proxy that terminates TLS may have to.
@@ -91,17 +95,26 @@ fn redirects_by_default(ingress: &Ingress) -> bool {
     ingress_class(ingress) == Some("nginx") && nginx_annotation(ingress, "ssl-redirect").is_none()
 }
 
-fn with_external(
-    guard: IngressAccessRules,
+/// Parses the annotations that restrict access. An error means that one of them cannot be enforced.
+fn parse_guard(
     ingress: &Ingress,
     lookups: &IngressReferenceLookups<'_>,
+    patterns: &mut PathRegexCache,
     problems: &mut Vec<WarningEvent>,
 ) -> Result<IngressAccessRules, WarningEvent> {
-    let external = ExternalAuth::from_annotations(ingress, &lookups.services, problems)?;
-    if external.is_some() && guard.basic.is_some() && guard.satisfy_any {
+    let unsupported = keys_of_category(ingress, AnnotationCategory::UnsupportedAccess);
+    if !unsupported.is_empty() {
+        let message = format!("unsupported access annotations: {}", unsupported.join(", "));
+        return Err(WarningEvent::new("UnsupportedAnnotation", message));
+    }
+
+    let mut guard = parse_access_annotations(ingress, lookups.users, problems)?;
+    guard.external = ExternalAuth::from_annotations(ingress, &lookups.services, problems)?;
+    if guard.external.is_some() && guard.basic.is_some() && guard.satisfy_any {
         return Err(invalid_annotation("satisfy", "any is not supported with both auth-url and auth-type"));
     }
-    Ok(IngressAccessRules { external, ..guard })
+    guard.client_auth = ClientAuth::from_annotations(ingress, lookups.client_ca, patterns, problems)?;
+    Ok(guard)
 }
 
 /// Returns the key of the Ingress's `auth-secret`.
@@ -124,10 +137,13 @@ fn parse_access_annotations(
     let allow = parse_source_ranges(ingress, "allowlist-source-range")?;
     let whitelist = parse_source_ranges(ingress, "whitelist-source-range")?;
     let deny = parse_source_ranges(ingress, "denylist-source-range")?.unwrap_or_default();
+
     // Charts leave both empty when no password is configured.
-    let is_set = |name: &&str| nginx_annotation(ingress, name).is_some_and(|value| !value.is_empty());
-    let has_auth = ["auth-type", "auth-secret"].iter().any(is_set);
-    let basic = has_auth.then(|| parse_basic_auth(ingress, users, problems)).transpose()?;
+    let has_auth = ["auth-type", "auth-secret"]
+        .iter()
+        .any(|name| nginx_annotation(ingress, name).is_some_and(|value| !value.is_empty()));
+    let basic = if has_auth { Some(parse_basic_auth(ingress, users, problems)?) } else { None };
+
     Ok(IngressAccessRules {
         allow: allow.or(whitelist),
         deny,
@@ -157,9 +173,11 @@ fn parse_basic_auth(
     };
     let key = auth_secret(ingress)
         .ok_or_else(|| invalid_annotation("auth-secret", "must name a Secret of this namespace"))?;
+
     let describe = |detail: &str| format!("{NGINX_PREFIX}auth-secret: Secret {key} {detail}");
-    let users =
-        users(&key, layout).ok_or_else(|| WarningEvent::new("SecretNotFound", describe("not found")))?;
+    let Some(users) = users(&key, layout) else {
+        return Err(WarningEvent::new("SecretNotFound", describe("not found")));
+    };
     if let Some(error) = &users.decode_error {
         let detail = format!("has an unreadable file under the key auth: {error}");
         return Err(WarningEvent::new("InvalidSecret", describe(&detail)));
@@ -172,6 +190,8 @@ fn parse_basic_auth(
         let detail = format!("has {} entries with an unsupported hash, which are locked out", users.unusable);
         problems.push(WarningEvent::new("InvalidSecret", describe(&detail)));
     }
+
+    // The realm becomes a quoted string.
     let realm = nginx_annotation(ingress, "auth-realm")
         .unwrap_or_default()
         .replace('\\', "\\\\")
@@ -182,10 +202,13 @@ fn parse_basic_auth(
 
 /// Returns the hosts in `spec.tls`. An entry without hosts covers all hosts.
 fn tls_hosts(ingress: &Ingress) -> Vec<String> {
-    let entries = ingress.spec.iter().flat_map(|spec| spec.tls.iter().flatten());
-    let hosts = entries.flat_map(|tls| match tls.hosts.as_deref() {
-        None | Some([]) => vec![String::new()],
-        Some(hosts) => hosts.iter().map(|host| host_key(host)).collect(),
-    });
-    hosts.collect()
+    let entries = ingress.spec.as_ref().and_then(|spec| spec.tls.as_deref()).unwrap_or_default();
+    let mut keys = Vec::new();
+    for entry in entries {
+        match entry.hosts.as_deref() {
+            None | Some([]) => keys.push(String::new()),
+            Some(hosts) => keys.extend(hosts.iter().map(|host| host_key(host))),
+        }
+    }
+    keys
 }

@@ -85,8 +85,8 @@ impl IngressAccessRules {
     }
 
     pub(crate) fn is_https_only(&self, host: ServedHost<'_>) -> bool {
-        let is_listed = |name| self.https_only.iter().any(|listed| listed == name);
-        (self.redirects_tls_hosts && host.has_tls) || matching_host_keys(host.name).any(is_listed)
+        (self.redirects_tls_hosts && host.has_tls)
+            || matching_host_keys(host.name).any(|key| self.https_only.iter().any(|listed| listed == key))
     }
 
     pub(crate) fn requires_auth(&self) -> bool {
@@ -95,7 +95,7 @@ impl IngressAccessRules {
 
     /// Whether a client that was [admitted](Self::admit) may skip external authentication.
     pub(crate) fn skips_external_auth(&self, client: IpAddr) -> bool {
-        self.satisfy_any && self.allow.iter().flatten().any(|range| range.contains(&client.to_canonical()))
+        self.satisfy_any && self.allow.as_deref().is_some_and(|allow| is_in(allow, client))
     }
 
     /// Whether the proxy consumes the `Authorization` header, which is then not meant for the backend.
@@ -106,20 +106,39 @@ impl IngressAccessRules {
     /// Checks a request against the access rules. The HTTPS redirect comes first, so that passwords are never
     /// requested over plain HTTP. Client certificates and external authentication are left to the caller.
     pub(crate) async fn admit(&self, request: AccessRequest<'_>) -> Result<(), AccessDenied> {
-        let client = request.client.to_canonical();
-        let is_in = |ranges: &[IpNet]| ranges.iter().any(|range| range.contains(&client));
-        match (self.allow.as_deref().map(is_in), &self.basic) {
-            _ if self.deny_all => Err(AccessDenied::Misconfigured),
-            _ if !request.is_encrypted && self.is_https_only(request.host) => {
-                Err(AccessDenied::HttpsRequired)
-            }
-            _ if is_in(&self.deny) => Err(AccessDenied::Forbidden),
-            (Some(true), _) if self.satisfy_any => Ok(()),
-            (Some(false), _) if !self.requires_auth() || !self.satisfy_any => Err(AccessDenied::Forbidden),
-            (_, Some(basic)) if !basic.users.authenticate(request.authorization).await => {
-                Err(AccessDenied::Unauthorized(basic.challenge.clone()))
-            }
-            _ => Ok(()),
+        if self.deny_all {
+            return Err(AccessDenied::Misconfigured);
         }
+        if !request.is_encrypted && self.is_https_only(request.host) {
+            return Err(AccessDenied::HttpsRequired);
+        }
+        if is_in(&self.deny, request.client) {
+            return Err(AccessDenied::Forbidden);
+        }
+
+        if let Some(allow) = &self.allow {
+            let is_allowed = is_in(allow, request.client);
+            if is_allowed && self.satisfy_any {
+                return Ok(());
+            }
+            // With `satisfy: any`, a client from elsewhere can still get in by authenticating.
+            let has_alternative = self.satisfy_any && self.requires_auth();
+            if !is_allowed && !has_alternative {
+                return Err(AccessDenied::Forbidden);
+            }
+        }
+
+        if let Some(basic) = &self.basic
+            && !basic.users.authenticate(request.authorization).await
+        {
+            return Err(AccessDenied::Unauthorized(basic.challenge.clone()));
+        }
+        Ok(())
     }
+}
+
+fn is_in(ranges: &[IpNet], client: IpAddr) -> bool {
+    // A dual-stack listener reports IPv4 clients as IPv4-mapped IPv6 addresses.
+    let client = client.to_canonical();
+    ranges.iter().any(|range| range.contains(&client))
 }

@@ -72,9 +72,12 @@ impl BasicAuthUsers {
         for line in lines.iter().filter(|line| !line.is_empty() && !line.starts_with('#')) {
             // An htpasswd line may have a third field, which is a comment.
             let mut fields = line.split(':');
-            match fields.next().zip(fields.next().and_then(PasswordHash::parse)) {
-                Some((user, hash)) => _ = hashes.entry(user.into()).or_insert(hash),
-                None => unusable += 1,
+            if let Some(user) = fields.next()
+                && let Some(hash) = fields.next().and_then(PasswordHash::parse)
+            {
+                hashes.entry(user.into()).or_insert(hash);
+            } else {
+                unusable += 1;
             }
         }
         Self {
@@ -97,29 +100,43 @@ impl BasicAuthUsers {
 
     /// Whether the `Authorization` header holds a known user and the correct password.
     pub(super) async fn authenticate(&self, header: Option<&HeaderValue>) -> bool {
-        self.verify(header).await.is_some()
-    }
-
-    async fn verify(&self, header: Option<&HeaderValue>) -> Option<()> {
-        let (scheme, encoded) = header?.to_str().ok()?.split_once(' ')?;
-        let credentials =
-            STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+        let Some(credentials) = header.and_then(decode_credentials) else {
+            return false;
+        };
         let fingerprint = digest(&SHA256, &credentials).as_ref().to_vec();
         if self.verified.lock().contains(&fingerprint) {
-            return Some(());
+            return true;
         }
-        let mut parts = credentials.splitn(2, |byte| *byte == b':');
-        let hash = self.hashes.get(parts.next()?)?.clone();
-        let password = parts.next().filter(|password| password.len() <= MAX_PASSWORD_LEN)?.to_vec();
-        let permit = self.hash_permit.clone().acquire_owned().await.ok()?;
+
+        let Some((hash, password)) = self.hash_and_password(&credentials) else {
+            return false;
+        };
+        let Ok(permit) = self.hash_permit.clone().acquire_owned().await else {
+            return false;
+        };
         // Check the cache again: browsers send parallel requests, and one may have been verified while this
         // one waited.
         if self.verified.lock().contains(&fingerprint) {
-            return Some(());
+            return true;
         }
+
         let verifying = async move { tokio::task::spawn_blocking(move || hash.verify(&password)).await };
-        let is_valid = run_with_permit(permit, verifying).await?.ok()?;
-        is_valid.then(|| self.cache_verified(fingerprint))
+        let is_valid = matches!(run_with_permit(permit, verifying).await, Some(Ok(true)));
+        if is_valid {
+            self.cache_verified(fingerprint);
+        }
+        is_valid
+    }
+
+    /// Splits `user:password`, and returns the user's hash with the password to verify against it.
+    fn hash_and_password(&self, credentials: &[u8]) -> Option<(PasswordHash, Vec<u8>)> {
+        let mut parts = credentials.splitn(2, |byte| *byte == b':');
+        let hash = self.hashes.get(parts.next()?)?;
+        let password = parts.next()?;
+        if password.len() > MAX_PASSWORD_LEN {
+            return None;
+        }
+        Some((hash.clone(), password.to_vec()))
     }
 
     fn cache_verified(&self, fingerprint: Vec<u8>) {
@@ -129,4 +146,13 @@ impl BasicAuthUsers {
         }
         verified.insert(fingerprint);
     }
+}
+
+/// Returns the `user:password` of an `Authorization` header, or `None` if its scheme is not Basic.
+fn decode_credentials(header: &HeaderValue) -> Option<Vec<u8>> {
+    let (scheme, encoded) = header.to_str().ok()?.split_once(' ')?;
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return None;
+    }
+    STANDARD.decode(encoded.trim()).ok()
 }

@@ -24,14 +24,18 @@ pub(crate) struct CertificateRequest {
 impl CertificateRequest {
     /// Creates the request for the rules of one host. Returns `None` if none of them needs a certificate.
     pub(crate) fn new<'a>(rules: impl IntoIterator<Item = &'a ClientAuth>) -> Option<Self> {
-        let rules = rules.into_iter().filter(|rule| rule.requests_certificate());
+        // Many rules share one CA, whose subjects need to be read only once.
         let mut seen = HashSet::new();
-        let cas = Vec::from_iter(rules.map(|rule| &rule.ca).filter(|ca| seen.insert(Arc::as_ptr(ca))));
-        if cas.is_empty() {
+        let mut names = BTreeSet::new();
+        for rule in rules {
+            if rule.requests_certificate() && seen.insert(Arc::as_ptr(&rule.ca)) {
+                names.extend(rule.ca.subjects());
+            }
+        }
+        if seen.is_empty() {
             return None;
         }
 
-        let mut names = BTreeSet::from_iter(cas.iter().flat_map(|ca| ca.subjects()));
         // A partial list would make some clients withhold their certificate, while an empty one allows any.
         if names.iter().map(|name| size_of::<u16>() + name.len()).sum::<usize>() > MAX_SUBJECT_BYTES {
             names.clear();

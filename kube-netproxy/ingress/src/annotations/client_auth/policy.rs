@@ -68,7 +68,8 @@ impl ClientAuth {
         &self,
         certificate: Option<&ClientCertificate>,
     ) -> Result<ClientIdentity, CertificateDenied> {
-        let certificate = certificate.filter(|_| self.requests_certificate());
+        // Another rule of the host may have requested the certificate.
+        let certificate = if self.requests_certificate() { certificate } else { None };
         let result = match certificate.map(|certificate| certificate.verify(&self.ca, self.depth)) {
             None if self.mode == VerifyMode::On => return Err(CertificateDenied::Missing),
             None => VerifyResult::None,
@@ -115,7 +116,9 @@ impl ClientIdentity {
 
     /// Replaces the `ssl-client-*` headers that the client has sent.
     pub(crate) fn set_headers(self, certificate: Option<&ClientCertificate>, headers: &mut HeaderMap) {
-        [VERIFY, SUBJECT, ISSUER, CERTIFICATE].iter().for_each(|name| remove_spellings(headers, name));
+        for name in [VERIFY, SUBJECT, ISSUER, CERTIFICATE] {
+            remove_spellings(headers, name);
+        }
         reset_connection_header(headers);
 
         let result = match self.result {
@@ -125,11 +128,16 @@ impl ClientIdentity {
         };
         headers.insert(VERIFY, HeaderValue::from_static(result));
 
-        let Some(certificate) = certificate.filter(|_| self.result != VerifyResult::None) else { return };
-        headers.insert(SUBJECT, certificate.subject.clone());
-        headers.insert(ISSUER, certificate.issuer.clone());
-        if let Some(pem) = self.passes_certificate.then(|| certificate.escaped_pem()).flatten() {
-            headers.insert(CERTIFICATE, pem);
+        if let Some(certificate) = certificate
+            && self.result != VerifyResult::None
+        {
+            headers.insert(SUBJECT, certificate.subject.clone());
+            headers.insert(ISSUER, certificate.issuer.clone());
+            if self.passes_certificate
+                && let Some(pem) = certificate.escaped_pem()
+            {
+                headers.insert(CERTIFICATE, pem);
+            }
         }
     }
 }

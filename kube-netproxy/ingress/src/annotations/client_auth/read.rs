@@ -10,7 +10,7 @@ use super::ClientAuth;
 use super::policy::VerifyMode;
 use crate::annotations::pattern::{PathRegex, PathRegexCache};
 use crate::annotations::reader::{NGINX_PREFIX, invalid_annotation, nginx_annotation, secret_reference};
-use crate::protocol::client_ca::ClientCa;
+use crate::protocol::client_ca::{ClientCa, ClientCaError};
 use crate::resources::events::WarningEvent;
 
 const SECRET: &str = "auth-tls-secret";
@@ -23,7 +23,7 @@ pub(crate) const ANNOTATIONS: [&str; 6] =
     [SECRET, VERIFY_CLIENT, VERIFY_DEPTH, PASS_CERTIFICATE, MATCH_CN, ERROR_PAGE];
 
 /// Looks up the CA in a Secret. Returns `None` if the Secret does not exist.
-pub(crate) type ClientCaLookup<'l> = &'l dyn Fn(&Key) -> Option<Result<Arc<ClientCa>, &'static str>>;
+pub(crate) type ClientCaLookup<'l> = &'l dyn Fn(&Key) -> Option<Result<Arc<ClientCa>, ClientCaError>>;
 
 impl ClientAuth {
     pub(crate) fn from_annotations(
@@ -33,18 +33,26 @@ impl ClientAuth {
         problems: &mut Vec<WarningEvent>,
     ) -> Result<Option<Self>, WarningEvent> {
         if value(ingress, SECRET).is_none() {
-            let orphaned = ANNOTATIONS.into_iter().find(|name| is_set(ingress, name));
-            return orphaned.map_or(Ok(None), |name| Err(invalid_annotation(name, "needs auth-tls-secret")));
+            return match ANNOTATIONS.into_iter().find(|name| is_set(ingress, name)) {
+                Some(name) => Err(invalid_annotation(name, "needs auth-tls-secret")),
+                None => Ok(None),
+            };
         }
 
-        Ok(Some(Self {
+        let mut auth = Self {
             ca: parse_ca(ingress, find_ca)?,
             mode: parse_mode(ingress)?,
             depth: parse_depth(ingress)?,
             passes_certificate: parse_pass_certificate(ingress)?,
             subject_pattern: parse_subject_pattern(ingress, patterns)?,
-            error_page: parse_error_page(ingress).map_err(|problem| problems.push(problem)).ok().flatten(),
-        }))
+            error_page: None,
+        };
+        // The same clients are refused without the page, so the Ingress is still served.
+        match parse_error_page(ingress) {
+            Ok(url) => auth.error_page = url,
+            Err(problem) => problems.push(problem),
+        }
+        Ok(Some(auth))
     }
 }
 
@@ -61,15 +69,18 @@ pub(crate) fn is_unset(value: &str) -> bool {
 /// Returns an annotation by which a canary may admit fewer clients than its main Ingress does.
 pub(crate) fn differing_annotation(canary: &Ingress, main: &Ingress) -> Option<&'static str> {
     // With a Secret, the defaults of the other annotations count too.
-    let applies = |name: &&str| value(canary, SECRET).is_some() || is_set(canary, name);
-    let differs = |name: &&str| match *name {
+    let has_secret = value(canary, SECRET).is_some();
+    ANNOTATIONS.into_iter().find(|name| (has_secret || is_set(canary, name)) && differs(canary, main, name))
+}
+
+fn differs(canary: &Ingress, main: &Ingress, name: &str) -> bool {
+    match name {
         SECRET => ca_secret(canary) != ca_secret(main),
         VERIFY_CLIENT => parse_mode(canary) != parse_mode(main),
         VERIFY_DEPTH => parse_depth(canary) != parse_depth(main),
         MATCH_CN => value(canary, name).is_some_and(|pattern| Some(pattern) != value(main, name)),
         _ => false,
-    };
-    ANNOTATIONS.into_iter().filter(applies).find(differs)
+    }
 }
 
 /// Charts leave an annotation empty when it is not configured.
@@ -84,11 +95,13 @@ fn is_set(ingress: &Ingress, name: &str) -> bool {
 fn parse_ca(ingress: &Ingress, find_ca: ClientCaLookup<'_>) -> Result<Arc<ClientCa>, WarningEvent> {
     let key = ca_secret(ingress)
         .ok_or_else(|| invalid_annotation(SECRET, "must name a Secret of this namespace"))?;
-    let problem =
-        |reason, detail| WarningEvent::new(reason, format!("{NGINX_PREFIX}{SECRET}: Secret {key} {detail}"));
+    let secret = format!("{NGINX_PREFIX}{SECRET}: Secret {key}");
 
-    let parsed = find_ca(&key).ok_or_else(|| problem("SecretNotFound", "not found"))?;
-    parsed.map_err(|cause| problem("InvalidSecret", cause))
+    match find_ca(&key) {
+        Some(Ok(ca)) => Ok(ca),
+        Some(Err(error)) => Err(WarningEvent::new("InvalidSecret", format!("{secret} {error}"))),
+        None => Err(WarningEvent::new("SecretNotFound", format!("{secret} not found"))),
+    }
 }
 
 fn parse_mode(ingress: &Ingress) -> Result<VerifyMode, WarningEvent> {
@@ -104,8 +117,9 @@ fn parse_mode(ingress: &Ingress) -> Result<VerifyMode, WarningEvent> {
 
 /// As in ingress-nginx, 0 stands for the default.
 fn parse_depth(ingress: &Ingress) -> Result<usize, WarningEvent> {
-    let depth = value(ingress, VERIFY_DEPTH).map_or(Ok(1), str::parse::<usize>);
-    depth.map(|depth| depth.max(1)).map_err(|_| invalid_annotation(VERIFY_DEPTH, "must be a number"))
+    let Some(text) = value(ingress, VERIFY_DEPTH) else { return Ok(1) };
+    let depth: usize = text.parse().map_err(|_| invalid_annotation(VERIFY_DEPTH, "must be a number"))?;
+    Ok(depth.max(1))
 }
 
 fn parse_pass_certificate(ingress: &Ingress) -> Result<bool, WarningEvent> {

@@ -7,10 +7,16 @@ use std::net::SocketAddr;
 use http::header::{HeaderMap, HeaderValue};
 use ring::digest::{SHA256, digest};
 
-use crate::annotations::reader::AnnotationReader;
+use crate::annotations::reader::{AnnotationReader, ValueError};
 use crate::backends::backend::Backend;
 use crate::protocol::headers::cookies;
 
+/// The bytes of an endpoint's hash that identify it in a cookie.
+const TOKEN_BYTES: usize = 12;
+/// The most endpoint hashes that are read from one request.
+const MAX_TOKENS: usize = 8;
+
+/// The `affinity: cookie` annotation and its `session-cookie-*` options.
 #[derive(Debug)]
 pub(super) struct CookieAffinity {
     name: String,
@@ -19,47 +25,56 @@ pub(super) struct CookieAffinity {
     is_secure: bool,
 }
 
-fn parse_cookie_token(text: &str) -> Result<String, &'static str> {
-    let is_plain = text.chars().all(|c| c.is_ascii_graphic() && !";,=\"".contains(c));
-    is_plain.then(|| text.to_owned()).ok_or("not allowed in a cookie")
+fn check_affinity_kind(kind: &str) -> Result<(), ValueError> {
+    if kind != "cookie" {
+        return Err(ValueError::Expected("cookie"));
+    }
+    Ok(())
+}
+
+fn parse_cookie_token(text: &str) -> Result<String, ValueError> {
+    if !text.chars().all(|c| c.is_ascii_graphic() && !";,=\"".contains(c)) {
+        return Err(ValueError::NotAllowedInCookie);
+    }
+    Ok(text.to_owned())
 }
 
 fn endpoint_token(backend: &Backend, endpoint: SocketAddr) -> String {
     let hash = digest(&SHA256, format!("{} {endpoint}", backend.name).as_bytes());
-    hex::encode(&hash.as_ref()[..12])
+    hex::encode(&hash.as_ref()[..TOKEN_BYTES])
 }
 
 /// Returns the index of the endpoint for a key of `upstream-hash-by`. With rendezvous hashing, a key moves only if
 /// its endpoint goes, or to a new one.
 pub(super) fn endpoint_for_key(backend: &Backend, key: &str) -> Option<usize> {
-    let weight = |endpoint| BuildHasherDefault::<DefaultHasher>::default().hash_one((key, endpoint));
-    backend
-        .endpoints
-        .iter()
-        .enumerate()
-        .max_by_key(|(_, endpoint)| weight(**endpoint))
-        .map(|(index, _)| index)
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    let endpoints = backend.endpoints.iter().enumerate();
+    let (index, _) = endpoints.max_by_key(|(_, endpoint)| hasher.hash_one((key, **endpoint)))?;
+    Some(index)
 }
 
 impl CookieAffinity {
     pub(super) fn from_annotations(reader: &mut AnnotationReader<'_>) -> Option<Self> {
-        reader.get("affinity", |kind| (kind == "cookie").ok_or("expected cookie"))?;
-        let [age, expires] = ["session-cookie-max-age", "session-cookie-expires"]
-            .map(|name| reader.get(name, str::parse::<u32>));
-        let attributes = [
-            ("Path", reader.get("session-cookie-path", parse_cookie_token).or(Some("/".to_owned()))),
-            ("Domain", reader.get("session-cookie-domain", parse_cookie_token)),
-            ("Max-Age", age.or(expires).map(|seconds| seconds.to_string())),
-            ("SameSite", reader.get("session-cookie-samesite", parse_cookie_token)),
-        ];
+        reader.get("affinity", check_affinity_kind)?;
+        let max_age = reader.get("session-cookie-max-age", str::parse::<u32>);
+        let expires = reader.get("session-cookie-expires", str::parse::<u32>);
+
+        let path = reader.get("session-cookie-path", parse_cookie_token);
+        let mut attributes = format!("; Path={}", path.as_deref().unwrap_or("/"));
+        if let Some(domain) = reader.get("session-cookie-domain", parse_cookie_token) {
+            attributes += &format!("; Domain={domain}");
+        }
+        if let Some(seconds) = max_age.or(expires) {
+            attributes += &format!("; Max-Age={seconds}");
+        }
+        if let Some(same_site) = reader.get("session-cookie-samesite", parse_cookie_token) {
+            attributes += &format!("; SameSite={same_site}");
+        }
+
+        let name = reader.get("session-cookie-name", parse_cookie_token);
         Some(Self {
-            name: reader
-                .get("session-cookie-name", parse_cookie_token)
-                .unwrap_or_else(|| "INGRESSCOOKIE".to_owned()),
-            attributes: attributes
-                .into_iter()
-                .filter_map(|(name, value)| Some(format!("; {name}={}", value?)))
-                .collect(),
+            name: name.unwrap_or_else(|| "INGRESSCOOKIE".to_owned()),
+            attributes,
             is_secure: reader.get_bool("session-cookie-secure").unwrap_or_default(),
         })
     }
@@ -68,19 +83,23 @@ impl CookieAffinity {
     /// share a cookie name, so the cookie holds one endpoint hash per backend.
     pub(super) fn endpoint_index(&self, backend: &Backend, headers: &HeaderMap) -> Option<usize> {
         let mut presented = self.tokens(headers).peekable();
+        // A request without a cookie need not pay for hashing every endpoint.
         presented.peek()?;
-        let endpoint_tokens: Vec<_> =
+
+        let known: Vec<_> =
             backend.endpoints.iter().map(|endpoint| endpoint_token(backend, *endpoint)).collect();
-        presented.find_map(|presented| {
-            endpoint_tokens.iter().position(|endpoint_tokens| endpoint_tokens == presented)
-        })
+        presented.find_map(|presented| known.iter().position(|token| token == presented))
     }
 
-    /// Returns the endpoint hashes in the request's affinity cookie, newest first, up to the limit of eight.
+    /// Returns the endpoint hashes in the request's affinity cookie, newest first, up to [`MAX_TOKENS`].
     pub(super) fn tokens<'h>(&self, headers: &'h HeaderMap) -> impl Iterator<Item = &'h str> {
-        let tokens =
-            cookies(headers).filter(|(name, _)| *name == self.name).flat_map(|(_, value)| value.split('.'));
-        tokens.filter(|token| token.len() == 24 && token.bytes().all(|byte| byte.is_ascii_hexdigit())).take(8)
+        cookies(headers)
+            .filter(|(name, _)| *name == self.name)
+            .flat_map(|(_, value)| value.split('.'))
+            .filter(|token| {
+                token.len() == 2 * TOKEN_BYTES && token.bytes().all(|byte| byte.is_ascii_hexdigit())
+            })
+            .take(MAX_TOKENS)
     }
 
     /// Builds the `Set-Cookie` value that pins the client to `endpoint`, keeping the endpoint hashes `others`

@@ -18,57 +18,61 @@ pub(super) struct CorsPolicy {
 
 impl CorsPolicy {
     pub(super) fn from_annotations(reader: &mut AnnotationReader<'_>) -> Option<Self> {
-        reader.get_bool("enable-cors").filter(|is_on| *is_on)?;
-        let list = |text: &str| {
-            Ok::<_, String>(text.split(',').map(|origin| origin.trim().to_ascii_lowercase()).collect())
-        };
-        let origins = reader.get("cors-allow-origin", list).unwrap_or_else(|| vec!["*".to_owned()]);
-        let or = |given: Option<_>, fallback| given.or(Some(HeaderValue::from_static(fallback)));
-        let has_credentials = reader.get_bool("cors-allow-credentials").unwrap_or(true);
-        let headers = [
-            (
-                header::ACCESS_CONTROL_ALLOW_METHODS,
-                or(reader.get_header("cors-allow-methods"), DEFAULT_METHODS),
-            ),
-            (
-                header::ACCESS_CONTROL_ALLOW_HEADERS,
-                or(reader.get_header("cors-allow-headers"), DEFAULT_HEADERS),
-            ),
-            (header::ACCESS_CONTROL_ALLOW_CREDENTIALS, or(None, "true").filter(|_| has_credentials)),
-            (header::ACCESS_CONTROL_EXPOSE_HEADERS, reader.get_header("cors-expose-headers")),
-            (
-                header::ACCESS_CONTROL_MAX_AGE,
-                Some(reader.get("cors-max-age", str::parse).unwrap_or(DEFAULT_MAX_AGE).into()),
-            ),
-        ];
-        Some(Self {
-            origins,
-            headers: headers.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(),
-        })
+        if reader.get_bool("enable-cors") != Some(true) {
+            return None;
+        }
+        let origins = reader.get_text("cors-allow-origin").unwrap_or("*");
+        let origins = origins.split(',').map(|origin| origin.trim().to_ascii_lowercase()).collect();
+        let allows_credentials = reader.get_bool("cors-allow-credentials").unwrap_or(true);
+
+        let mut headers = HeaderMap::new();
+        headers.insert(
+            header::ACCESS_CONTROL_ALLOW_METHODS,
+            reader.get_header("cors-allow-methods").unwrap_or(HeaderValue::from_static(DEFAULT_METHODS)),
+        );
+        headers.insert(
+            header::ACCESS_CONTROL_ALLOW_HEADERS,
+            reader.get_header("cors-allow-headers").unwrap_or(HeaderValue::from_static(DEFAULT_HEADERS)),
+        );
+        if allows_credentials {
+            headers.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+        }
+        if let Some(exposed) = reader.get_header("cors-expose-headers") {
+            headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
+        }
+        let max_age = reader.get("cors-max-age", str::parse).unwrap_or(DEFAULT_MAX_AGE);
+        headers.insert(header::ACCESS_CONTROL_MAX_AGE, max_age.into());
+
+        Some(Self { origins, headers })
     }
 
     /// Returns the CORS headers to add to the response for `origin`.
     pub(super) fn headers(&self, origin: Option<&HeaderValue>) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        let any = HeaderValue::from_static("*");
-        let is_public = self.origins.iter().any(|allowed| allowed == "*");
-        if !is_public {
+        let allowed = if self.origins.iter().any(|allowed| allowed == "*") {
+            Some(HeaderValue::from_static("*"))
+        } else {
+            // The response depends on the origin, so caches must keep one for each.
             headers.insert(header::VARY, HeaderValue::from_static("Origin"));
-        }
-        if let Some(allowed) = is_public.then_some(&any).or(origin.filter(|origin| self.allows(origin))) {
+            origin.filter(|origin| self.allows(origin)).cloned()
+        };
+
+        if let Some(allowed) = allowed {
             headers.extend(self.headers.clone());
-            headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, allowed.clone());
+            headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, allowed);
         }
         headers
     }
 
     fn allows(&self, origin: &HeaderValue) -> bool {
         let origin = origin.to_str().unwrap_or_default().to_ascii_lowercase();
-        let is_label =
-            |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
         self.origins.iter().any(|allowed| match allowed.split_once('*') {
-            Some((scheme, domain)) => origin.strip_circumfix(scheme, domain).is_some_and(is_label),
+            Some((scheme, domain)) => origin.strip_circumfix(scheme, domain).is_some_and(is_dns_label),
             None => *allowed == origin,
         })
     }
+}
+
+fn is_dns_label(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
 }

@@ -72,7 +72,7 @@ impl NginxOptions {
         backend.retries = self.retries;
         if let Some(BackendProtocol { is_http2, is_tls }) = self.protocol {
             backend.http2 = is_http2;
-            backend.tls = is_tls.then(|| "".into());
+            backend.tls = if is_tls { Some("".into()) } else { None };
         }
     }
 }

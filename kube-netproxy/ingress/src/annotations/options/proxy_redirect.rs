@@ -2,7 +2,7 @@
 
 use http::header::{HeaderMap, LOCATION, REFRESH};
 
-use crate::annotations::reader::AnnotationReader;
+use crate::annotations::reader::{AnnotationReader, ValueError};
 use crate::annotations::template::{NginxTemplate, TemplateVariables};
 
 #[derive(Debug)]
@@ -20,14 +20,15 @@ pub(super) struct UrlReplacement {
 impl ProxyRedirect {
     pub(super) fn from_annotations(reader: &mut AnnotationReader<'_>) -> Option<Self> {
         // `default` replaces the name of nginx's upstream, which no backend of ingress-nginx knows.
-        reader.get_text("proxy-redirect-from").filter(|text| !matches!(*text, "off" | "default"))?;
-        reader.get_text("proxy-redirect-to").filter(|text| *text != "off")?;
+        if matches!(reader.get_text("proxy-redirect-from")?, "off" | "default")
+            || reader.get_text("proxy-redirect-to")? == "off"
+        {
+            return None;
+        }
 
-        let check_prefix = |text: &str| {
-            if text.starts_with('~') { Err("regular expressions are not supported") } else { Ok(()) }
-        };
         let from = reader.get_template("proxy-redirect-from", check_prefix)?;
-        Some(Self { from, to: reader.get_template("proxy-redirect-to", |_| Ok(()))? })
+        let to = reader.get_template("proxy-redirect-to", |_| Ok(()))?;
+        Some(Self { from, to })
     }
 
     pub(super) fn expand(&self, variables: &TemplateVariables<'_>) -> UrlReplacement {
@@ -45,8 +46,10 @@ impl UrlReplacement {
         for name in [LOCATION, REFRESH] {
             let Some(value) = headers.get_mut(&name) else { continue };
             let start = if name == REFRESH { refresh_url_start(value.as_bytes()) } else { Some(0) };
-            let replaced = start.and_then(|start| self.replace(value.as_bytes(), start));
-            if let Some(replaced) = replaced.and_then(|bytes| bytes.try_into().ok()) {
+            if let Some(start) = start
+                && let Some(replaced) = self.replace(value.as_bytes(), start)
+                && let Ok(replaced) = replaced.try_into()
+            {
                 *value = replaced;
             }
         }
@@ -58,6 +61,15 @@ impl UrlReplacement {
     }
 }
 
+/// nginx takes a value that begins with `~` for a regular expression.
+fn check_prefix(text: &str) -> Result<(), ValueError> {
+    if text.starts_with('~') {
+        return Err(ValueError::UnsupportedRegex);
+    }
+    Ok(())
+}
+
+/// Finds the URL in a `Refresh` header, such as `5; url=/next`.
 fn refresh_url_start(value: &[u8]) -> Option<usize> {
     let marker = b"url=";
     let position = value.windows(marker.len()).position(|window| window.eq_ignore_ascii_case(marker))?;

@@ -1,13 +1,13 @@
 //! Parses the ingress-nginx annotations other than access control.
 
-use std::num::{NonZeroU64, NonZeroUsize};
+use std::num::{NonZeroU64, NonZeroUsize, ParseIntError};
 use std::time::Duration;
 
 use http::StatusCode;
 use k8s_openapi::api::networking::v1::Ingress;
 
 use super::{BackendProtocol, CookieAffinity, CorsPolicy, NginxOptions, ProxyRedirect};
-use crate::annotations::reader::{AnnotationReader, NGINX_PREFIX};
+use crate::annotations::reader::{AnnotationReader, NGINX_PREFIX, ValueError};
 use crate::annotations::template::NginxTemplate;
 use crate::backends::retry::RetryPolicy;
 use crate::forwarding::upstream::BandwidthLimit;
@@ -73,17 +73,23 @@ pub(crate) const ANNOTATIONS: &[&str] = &[
 impl NginxOptions {
     /// Parses an Ingress's options. Returns `None` if it has none of the supported annotations.
     pub(crate) fn from_annotations(ingress: &Ingress, problems: &mut Vec<WarningEvent>) -> Option<Self> {
-        let mut names = ingress.metadata.annotations.as_ref()?.keys().map(|key| key.to_ascii_lowercase());
-        names.find(|key| key.strip_prefix(NGINX_PREFIX).is_some_and(|name| ANNOTATIONS.contains(&name)))?;
+        let annotations = ingress.metadata.annotations.as_ref()?;
+        if !annotations.keys().any(|key| is_option(key)) {
+            return None;
+        }
+
         let mut reader = AnnotationReader::new(ingress, problems);
         let temporal = read_redirect(&mut reader, "temporal-redirect", StatusCode::FOUND);
-        let permanent = StatusCode::MOVED_PERMANENTLY;
         Some(Self {
             use_regex: reader.get_bool("use-regex").unwrap_or_default(),
             rewrite: reader.get_template("rewrite-target", |_| Ok(())),
             forwarded_prefix: reader.get_template("x-forwarded-prefix", |_| Ok(())),
             app_root: reader.get_template("app-root", check_app_root),
-            redirect: temporal.or(read_redirect(&mut reader, "permanent-redirect", permanent)),
+            redirect: temporal.or(read_redirect(
+                &mut reader,
+                "permanent-redirect",
+                StatusCode::MOVED_PERMANENTLY,
+            )),
             proxy_redirect: ProxyRedirect::from_annotations(&mut reader),
             upstream_host: reader.get_template("upstream-vhost", check_host),
             hash_key: reader.get_template("upstream-hash-by", |_| Ok(())),
@@ -102,6 +108,10 @@ impl NginxOptions {
     }
 }
 
+fn is_option(key: &str) -> bool {
+    key.to_ascii_lowercase().strip_prefix(NGINX_PREFIX).is_some_and(|name| ANNOTATIONS.contains(&name))
+}
+
 fn read_retries(reader: &mut AnnotationReader<'_>) -> RetryPolicy {
     let name = "proxy-next-upstream";
     let text = reader.get_text(name).unwrap_or_default();
@@ -112,26 +122,25 @@ fn read_retries(reader: &mut AnnotationReader<'_>) -> RetryPolicy {
         reader.report(name, message);
     }
 
-    let is_on = |condition| {
-        conditions.is_empty() || (conditions.contains(&condition) && !conditions.contains(&"off"))
-    };
+    // nginx's default is `error timeout`, and `off` overrides the conditions beside it.
+    let is_default = conditions.is_empty();
+    let is_off = conditions.contains(&"off");
     RetryPolicy {
-        on_error: is_on("error"),
-        on_timeout: is_on("timeout"),
+        on_error: is_default || (!is_off && conditions.contains(&"error")),
+        on_timeout: is_default || (!is_off && conditions.contains(&"timeout")),
         tries: reader.get("proxy-next-upstream-tries", str::parse).and_then(NonZeroUsize::new),
     }
 }
 
 /// nginx limits only buffered responses, and ingress-nginx does not buffer by default.
 fn read_bandwidth(reader: &mut AnnotationReader<'_>) -> Option<BandwidthLimit> {
-    let kibibytes = |text: &str| text.parse::<u32>().map(|number| u64::from(number) << 10);
-    let bytes_per_second = reader.get("limit-rate", kibibytes).and_then(NonZeroU64::new)?;
+    let bytes_per_second = reader.get("limit-rate", parse_kibibytes).and_then(NonZeroU64::new)?;
     if reader.get_text("proxy-buffering") != Some("on") {
         reader.report("limit-rate", "ignored: it needs proxy-buffering: on");
         return None;
     }
 
-    let initial_bytes = reader.get("limit-rate-after", kibibytes).unwrap_or_default();
+    let initial_bytes = reader.get("limit-rate-after", parse_kibibytes).unwrap_or_default();
     Some(BandwidthLimit { bytes_per_second, initial_bytes })
 }
 
@@ -140,44 +149,70 @@ fn read_redirect(
     name: &str,
     default_status: StatusCode,
 ) -> Option<(StatusCode, NginxTemplate)> {
-    let code =
-        |text: &str| text.parse().ok().filter(StatusCode::is_redirection).ok_or("expected a 3xx status");
     let url = reader.get_template(name, |_| Ok(()))?;
-    Some((reader.get(&format!("{name}-code"), code).unwrap_or(default_status), url))
+    let status = reader.get(&format!("{name}-code"), parse_redirect_status).unwrap_or(default_status);
+    Some((status, url))
 }
 
-fn check_app_root(text: &str) -> Result<(), &'static str> {
-    (text.starts_with('/') && text != "/").ok_or("expected a path below /")
+fn parse_redirect_status(text: &str) -> Result<StatusCode, ValueError> {
+    match text.parse::<StatusCode>() {
+        Ok(status) if status.is_redirection() => Ok(status),
+        _ => Err(ValueError::Expected("a 3xx status")),
+    }
 }
 
-pub(super) fn check_host(text: &str) -> Result<(), &'static str> {
-    text.parse::<http::uri::Authority>().map(drop).map_err(|_| "expected a host name")
+fn parse_kibibytes(text: &str) -> Result<u64, ParseIntError> {
+    Ok(u64::from(text.parse::<u32>()?) * 1024)
 }
 
-fn parse_service_name(text: &str) -> Result<String, &'static str> {
-    (!text.contains(['/', '.'])).then(|| text.to_owned()).ok_or("must name a Service of this namespace")
+fn check_app_root(text: &str) -> Result<(), ValueError> {
+    // `/` would redirect to itself.
+    if !text.starts_with('/') || text == "/" {
+        return Err(ValueError::Expected("a path below /"));
+    }
+    Ok(())
 }
 
-fn parse_size(text: &str) -> Result<u64, &'static str> {
+pub(super) fn check_host(text: &str) -> Result<(), ValueError> {
+    match text.parse::<http::uri::Authority>() {
+        Ok(_) => Ok(()),
+        Err(_) => Err(ValueError::Expected("a host name")),
+    }
+}
+
+fn parse_service_name(text: &str) -> Result<String, ValueError> {
+    if text.contains(['/', '.']) {
+        return Err(ValueError::ForeignService);
+    }
+    Ok(text.to_owned())
+}
+
+fn parse_size(text: &str) -> Result<u64, ValueError> {
     let text = text.to_ascii_lowercase();
-    let mut units = [("k", 1 << 10), ("m", 1 << 20), ("g", 1 << 30), ("", 1)].into_iter();
-    let bytes =
-        units.find_map(|(suffix, unit)| text.strip_suffix(suffix)?.parse::<u64>().ok()?.checked_mul(unit));
-    bytes.ok_or("expected a size such as 512k, 8m or 1g")
+    for (suffix, unit) in [("k", 1 << 10), ("m", 1 << 20), ("g", 1 << 30), ("", 1)] {
+        if let Some(number) = text.strip_suffix(suffix)
+            && let Ok(number) = number.parse::<u64>()
+            && let Some(bytes) = number.checked_mul(unit)
+        {
+            return Ok(bytes);
+        }
+    }
+    Err(ValueError::Expected("a size such as 512k, 8m or 1g"))
 }
 
-fn parse_seconds(text: &str) -> Result<Duration, &'static str> {
-    let number = text.trim_suffix('s').parse::<u32>().ok().filter(|number| *number > 0);
-    number.map(|number| Duration::from_secs(number.into())).ok_or("expected a number of seconds")
+fn parse_seconds(text: &str) -> Result<Duration, ValueError> {
+    match text.trim_suffix('s').parse::<u32>() {
+        Ok(seconds) if seconds > 0 => Ok(Duration::from_secs(seconds.into())),
+        _ => Err(ValueError::Expected("a number of seconds")),
+    }
 }
 
-fn parse_protocol(text: &str) -> Result<BackendProtocol, &'static str> {
-    let (is_http2, is_tls) = match text.to_ascii_uppercase().as_str() {
-        "HTTP" => (false, false),
-        "HTTPS" => (false, true),
-        "GRPC" => (true, false),
-        "GRPCS" => (true, true),
-        _ => return Err("expected HTTP, HTTPS, GRPC or GRPCS"),
-    };
-    Ok(BackendProtocol { is_http2, is_tls })
+fn parse_protocol(text: &str) -> Result<BackendProtocol, ValueError> {
+    match text.to_ascii_uppercase().as_str() {
+        "HTTP" => Ok(BackendProtocol { is_http2: false, is_tls: false }),
+        "HTTPS" => Ok(BackendProtocol { is_http2: false, is_tls: true }),
+        "GRPC" => Ok(BackendProtocol { is_http2: true, is_tls: false }),
+        "GRPCS" => Ok(BackendProtocol { is_http2: true, is_tls: true }),
+        _ => Err(ValueError::Expected("HTTP, HTTPS, GRPC or GRPCS")),
+    }
 }

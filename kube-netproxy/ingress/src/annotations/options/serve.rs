@@ -1,5 +1,6 @@
 //! Applies the ingress-nginx options to a request and its response.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use http::header::{ORIGIN, SET_COOKIE};
@@ -46,12 +47,18 @@ impl NginxOptions {
         sample: impl FnOnce() -> u64,
     ) -> &'t Arc<Backend> {
         let Some(canary) = rule.canary else { return rule.backend };
-        let affinity = self.affinity.as_ref().filter(|_| canary.policy.is_sticky);
-        let is_pinned = |backend| affinity.is_some_and(|it| it.endpoint_index(backend, headers).is_some());
 
-        let is_canary = !is_pinned(rule.backend)
-            && (is_pinned(&canary.backend) || canary.policy.selects(headers, sample));
-        if is_canary { &canary.backend } else { rule.backend }
+        if canary.policy.is_sticky
+            && let Some(affinity) = &self.affinity
+        {
+            if affinity.endpoint_index(rule.backend, headers).is_some() {
+                return rule.backend;
+            }
+            if affinity.endpoint_index(&canary.backend, headers).is_some() {
+                return &canary.backend;
+            }
+        }
+        if canary.policy.selects(headers, sample) { &canary.backend } else { rule.backend }
     }
 
     /// Handles a request that has passed access control: applies redirects and rewrites, then forwards it to
@@ -66,16 +73,17 @@ impl NginxOptions {
         if self.is_preflight(&request) {
             return no_content();
         }
+
+        // The variables describe the client's request, so all templates are expanded before it is rewritten.
         let origin = &upstream.client_info.origin;
         let captures = path_captures(rule, request.uri().path());
         let variables = TemplateVariables::new(origin, upstream.authority, &request, rule.backend);
         let variables = TemplateVariables { captures: &captures, ..variables };
-        let expand =
-            |template: &Option<NginxTemplate>| template.as_ref().map(|template| template.expand(&variables));
-        let host = expand(&self.upstream_host);
-        let prefix = expand(&self.forwarded_prefix);
-        let hash_key = expand(&self.hash_key);
+        let host = self.upstream_host.as_ref().map(|template| template.expand(&variables));
+        let prefix = self.forwarded_prefix.as_ref().map(|template| template.expand(&variables));
+        let hash_key = self.hash_key.as_ref().map(|template| template.expand(&variables));
         let replacement = self.proxy_redirect.as_ref().map(|redirect| redirect.expand(&variables));
+
         match self.redirect_or_rewrite(&variables) {
             Ok(Some(uri)) => *request.uri_mut() = uri,
             Ok(None) => {}
@@ -84,8 +92,11 @@ impl NginxOptions {
         if host.as_deref().is_some_and(|host| check_host(host).is_err()) {
             return text_response(StatusCode::BAD_REQUEST, "the host cannot be rewritten");
         }
-        let set_prefix = |prefix| HeaderEdits::setting(HeaderName::from_static("x-forwarded-prefix"), prefix);
-        let edits = prefix.and_then(|prefix| prefix.parse().ok()).map(set_prefix).unwrap_or_default();
+
+        let edits = match prefix.and_then(|prefix| prefix.parse().ok()) {
+            Some(prefix) => HeaderEdits::setting(HeaderName::from_static("x-forwarded-prefix"), prefix),
+            None => HeaderEdits::default(),
+        };
         let upstream = UpstreamRequest {
             edits: &[&edits],
             host_override: host.as_deref(),
@@ -107,21 +118,27 @@ impl NginxOptions {
         &self,
         variables: &TemplateVariables<'_>,
     ) -> Result<Option<Uri>, Box<ProxyResponse>> {
-        let response = match (&self.app_root, &self.redirect, &self.rewrite) {
-            (Some(root), ..) if variables.uri.path() == "/" => {
-                redirect_response(StatusCode::FOUND, &root.expand(variables))
-            }
-            (_, Some((status, url)), _) => redirect_response(*status, &url.expand(variables)),
-            (.., Some(template)) => match rewrite_uri(template, variables) {
-                Some(url) if url.scheme().is_some() => redirect_response(StatusCode::FOUND, &url.to_string()),
-                Some(path) => return Ok(Some(path)),
-                None => text_response(StatusCode::BAD_REQUEST, "the path cannot be rewritten"),
-            },
-            _ => return Ok(None),
+        if let Some(root) = &self.app_root
+            && variables.uri.path() == "/"
+        {
+            return Err(redirect_response(StatusCode::FOUND, &root.expand(variables)).into());
+        }
+        if let Some((status, url)) = &self.redirect {
+            return Err(redirect_response(*status, &url.expand(variables)).into());
+        }
+
+        let Some(template) = &self.rewrite else { return Ok(None) };
+        let Some(uri) = rewrite_uri(template, variables) else {
+            return Err(text_response(StatusCode::BAD_REQUEST, "the path cannot be rewritten").into());
         };
-        Err(response.into())
+        // As in nginx, a rewrite to a whole URL is a redirect.
+        if uri.scheme().is_some() {
+            return Err(redirect_response(StatusCode::FOUND, &uri.to_string()).into());
+        }
+        Ok(Some(uri))
     }
 
+    /// Sends the request, to the endpoint of its affinity cookie if it has one.
     async fn forward(
         &self,
         upstream: UpstreamRequest<'_>,
@@ -133,11 +150,12 @@ impl NginxOptions {
         let is_encrypted = upstream.client_info.origin.is_https;
         let others: Vec<_> = affinity.tokens(request.headers()).map(str::to_owned).collect();
         let mut response = UpstreamRequest { sticky: Some(first), ..upstream }.send(backend, request).await;
-        let served_by = response.extensions_mut().remove();
-        let new = served_by
-            .filter(|endpoint| first.and_then(|index| backend.endpoints.get(index)) != Some(endpoint));
-        if let Some(cookie) =
-            new.and_then(|endpoint| affinity.cookie(backend, endpoint, &others, is_encrypted))
+
+        // The cookie is set only if the client had none, or if its endpoint did not take the request.
+        let pinned = first.and_then(|index| backend.endpoints.get(index));
+        if let Some(served_by) = response.extensions_mut().remove::<SocketAddr>()
+            && pinned != Some(&served_by)
+            && let Some(cookie) = affinity.cookie(backend, served_by, &others, is_encrypted)
         {
             response.headers_mut().append(SET_COOKIE, cookie);
         }

@@ -7,6 +7,18 @@ use http::HeaderName;
 /// Bounds the size of an expansion, since each variable can be as long as a request's head.
 const MAX_VARIABLES: usize = 32;
 
+/// The reason why a template is refused.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub(crate) enum TemplateError {
+    #[error("control characters are not allowed")]
+    ControlCharacter,
+    #[error("at most {MAX_VARIABLES} variables are allowed")]
+    TooManyVariables,
+    #[error("the variable ${0} is not supported")]
+    UnsupportedVariable(String),
+}
+
+/// A piece of a template: a literal, or an nginx variable.
 #[derive(Debug, PartialEq)]
 pub(super) enum Part {
     Literal(String),
@@ -37,52 +49,69 @@ pub(super) struct IngressName<'i> {
     pub(super) name: &'i str,
 }
 
-pub(super) fn parse(mut text: &str, ingress: IngressName<'_>) -> Result<Vec<Part>, String> {
+pub(super) fn parse(mut text: &str, ingress: IngressName<'_>) -> Result<Vec<Part>, TemplateError> {
     if text.contains(char::is_control) {
-        return Err("control characters are not allowed".to_owned());
+        return Err(TemplateError::ControlCharacter);
     }
     if text.matches('$').count() > MAX_VARIABLES {
-        return Err(format!("at most {MAX_VARIABLES} variables are allowed"));
+        return Err(TemplateError::TooManyVariables);
     }
+
     let mut parts = Vec::new();
     while let Some((literal, rest)) = text.split_once('$') {
-        let word = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
-        let (name, after) = match rest.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
-            Some(braced) => braced,
-            None => rest.split_at(if rest.starts_with(|c: char| c.is_ascii_digit()) { 1 } else { word }),
+        if !literal.is_empty() {
+            parts.push(Part::Literal(literal.to_owned()));
+        }
+        let (name, after) = split_variable(rest);
+        let Some(variable) = Part::variable(name, ingress) else {
+            return Err(TemplateError::UnsupportedVariable(name.to_owned()));
         };
-        let variable = Part::variable(name, ingress);
-        parts.extend((!literal.is_empty()).then(|| Part::Literal(literal.to_owned())));
-        parts.push(variable.ok_or_else(|| format!("the variable ${name} is not supported"))?);
+        parts.push(variable);
         text = after;
     }
     parts.push(Part::Literal(text.to_owned()));
     Ok(parts)
 }
 
+/// Splits the text after a `$` into the variable's name and the rest.
+fn split_variable(text: &str) -> (&str, &str) {
+    if let Some(braced) = text.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
+        return braced;
+    }
+    // A capture has one digit, so `$12` is `$1` followed by `2`.
+    if text.starts_with(|c: char| c.is_ascii_digit()) {
+        return text.split_at(1);
+    }
+    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
+    text.split_at(end)
+}
+
 impl Part {
     fn variable(name: &str, ingress: IngressName<'_>) -> Option<Self> {
-        Some(match (name, name.split_once('_')) {
-            ("scheme" | "pass_access_scheme", _) => Self::Scheme,
-            ("host", _) => Self::Host,
-            ("http_host" | "best_http_host", _) => Self::HttpHost,
-            ("request_uri", _) => Self::RequestUri,
-            ("escaped_request_uri", _) => Self::EscapedRequestUri,
-            ("uri" | "document_uri", _) => Self::Path,
-            ("args" | "query_string", _) => Self::Query,
-            ("is_args", _) => Self::QuerySeparator,
-            ("request_method", _) => Self::Method,
-            ("remote_addr" | "binary_remote_addr", _) => Self::ClientAddress,
-            ("server_port" | "pass_port" | "pass_server_port", _) => Self::Port,
-            ("req_id" | "request_id", _) => Self::RequestId,
-            ("namespace", _) => Self::Literal(ingress.namespace.to_owned()),
-            ("ingress_name", _) => Self::Literal(ingress.name.to_owned()),
-            ("service_name", _) => Self::ServiceName,
-            ("service_port", _) => Self::ServicePort,
-            (_, Some(("arg", argument))) => Self::Argument(argument.to_owned()),
-            (_, Some(("cookie", cookie))) => Self::Cookie(cookie.to_owned()),
-            (_, Some(("http", header))) => Self::Header(header.replace('_', "-").parse().ok()?),
-            (number, _) => Self::Capture(number.parse::<u8>().ok()?.into()),
-        })
+        let part = match name {
+            "scheme" | "pass_access_scheme" => Self::Scheme,
+            "host" => Self::Host,
+            "http_host" | "best_http_host" => Self::HttpHost,
+            "request_uri" => Self::RequestUri,
+            "escaped_request_uri" => Self::EscapedRequestUri,
+            "uri" | "document_uri" => Self::Path,
+            "args" | "query_string" => Self::Query,
+            "is_args" => Self::QuerySeparator,
+            "request_method" => Self::Method,
+            "remote_addr" | "binary_remote_addr" => Self::ClientAddress,
+            "server_port" | "pass_port" | "pass_server_port" => Self::Port,
+            "req_id" | "request_id" => Self::RequestId,
+            "namespace" => Self::Literal(ingress.namespace.to_owned()),
+            "ingress_name" => Self::Literal(ingress.name.to_owned()),
+            "service_name" => Self::ServiceName,
+            "service_port" => Self::ServicePort,
+            _ => match name.split_once('_') {
+                Some(("arg", argument)) => Self::Argument(argument.to_owned()),
+                Some(("cookie", cookie)) => Self::Cookie(cookie.to_owned()),
+                Some(("http", header)) => Self::Header(header.replace('_', "-").parse().ok()?),
+                _ => Self::Capture(name.parse::<u8>().ok()?.into()),
+            },
+        };
+        Some(part)
     }
 }

@@ -15,8 +15,11 @@ pub(super) fn is_special(ip: IpAddr) -> bool {
         IpAddr::V4(ip) => ip.is_link_local() || ip.is_broadcast() || ip.octets()[0] == 0,
         IpAddr::V6(ip) => ip.is_unicast_link_local(),
     };
-    let is_on_link = is_on_link || METADATA_SERVICES.contains(&ip);
-    is_on_link || ip.is_loopback() || ip.is_unspecified() || ip.is_multicast()
+    is_on_link
+        || METADATA_SERVICES.contains(&ip)
+        || ip.is_loopback()
+        || ip.is_unspecified()
+        || ip.is_multicast()
 }
 
 /// Whether an EndpointSlice may not name an address. Loopback is left to the API server, which rejects it.
@@ -26,18 +29,29 @@ pub(super) fn is_forbidden_endpoint(ip: IpAddr) -> bool {
 
 /// Whether the address is assigned to an interface of this host. No packet is sent.
 pub(super) fn is_local(ip: IpAddr) -> bool {
-    let (any, unassigned): (IpAddr, IpAddr) = match ip {
-        IpAddr::V4(_) => (Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(203, 0, 113, 254).into()),
-        IpAddr::V6(_) => (Ipv6Addr::UNSPECIFIED.into(), Ipv6Addr::new(0x100, 0, 0, 0, 0, 0, 0, 1).into()),
+    if !can_bind(ip) {
+        return false;
+    }
+
+    // With `ip_nonlocal_bind` any address can be bound, even one from a documentation or discard range. The route
+    // then decides: only that to an address of this host has the address itself as its source.
+    let unassigned: IpAddr = match ip {
+        IpAddr::V4(_) => Ipv4Addr::new(203, 0, 113, 254).into(),
+        IpAddr::V6(_) => Ipv6Addr::new(0x100, 0, 0, 0, 0, 0, 0, 1).into(),
     };
-    let can_bind = |ip| UdpSocket::bind((ip, 0)).is_ok();
-    // With `ip_nonlocal_bind` any address can be bound, so also compare the source address of the route to it.
-    let source = || {
-        let socket = UdpSocket::bind((any, 0))?;
-        socket.connect((ip, 1))?;
-        socket.local_addr()
-    };
-    can_bind(ip) && (!can_bind(unassigned) || source().is_ok_and(|source| source.ip() == ip))
+    !can_bind(unassigned) || route_source(ip).is_ok_and(|source| source == ip)
+}
+
+fn can_bind(ip: IpAddr) -> bool {
+    UdpSocket::bind((ip, 0)).is_ok()
+}
+
+/// Returns the source address that the kernel picks for packets to `ip`.
+fn route_source(ip: IpAddr) -> std::io::Result<IpAddr> {
+    let any: IpAddr = if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0))?;
+    socket.connect((ip, 1))?;
+    Ok(socket.local_addr()?.ip())
 }
 
 #[cfg(test)]

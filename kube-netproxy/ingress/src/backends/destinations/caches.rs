@@ -45,8 +45,10 @@ impl Default for DestinationInformers {
         let slices = Informer::<EndpointSlice>::default();
         slices.index(BY_SERVICE, |slice| {
             let namespace = slice.metadata.namespace.as_deref().unwrap_or_default();
-            let service = slice.labels().get("kubernetes.io/service-name");
-            service.iter().map(|service| format!("{namespace}/{service}")).collect()
+            match slice.labels().get("kubernetes.io/service-name") {
+                Some(service) => vec![format!("{namespace}/{service}")],
+                None => Vec::new(),
+            }
         });
         Self {
             slices,
@@ -63,15 +65,22 @@ impl Default for DestinationInformers {
 
 impl DestinationInformers {
     pub(crate) fn find(&self, namespace: &str, name: &str) -> ServiceWithSlices {
-        let slices = self.slices.by_index(BY_SERVICE, &format!("{namespace}/{name}"));
-        (self.services.get(&Key::new(namespace, name)), slices)
+        (self.services.get(&Key::new(namespace, name)), self.slices_of(namespace, name))
+    }
+
+    fn slices_of(&self, namespace: &str, name: &str) -> Vec<Arc<EndpointSlice>> {
+        self.slices.by_index(BY_SERVICE, &format!("{namespace}/{name}"))
     }
 
     /// Returns the nodes that run the proxy, cluster DNS or an API server.
     pub(super) fn component_ips(&self, config: &Config) -> HashSet<IpAddr> {
         let mut nodes: HashSet<_> = config.gateway_endpoint.into_iter().collect();
-        for slice in NODE_BACKED_SERVICES.iter().flat_map(|(namespace, name)| self.find(namespace, name).1) {
-            nodes.extend(endpoint_ips(&slice).filter(|_| is_manually_managed(&slice)));
+        for (namespace, name) in NODE_BACKED_SERVICES {
+            for slice in self.slices_of(namespace, name) {
+                if is_manually_managed(&slice) {
+                    nodes.extend(endpoint_ips(&slice));
+                }
+            }
         }
         nodes
     }
@@ -96,22 +105,30 @@ impl DestinationInformers {
 
         let networks = ClusterNetworks::new(self, config);
         let nodes = self.node_ips(config);
-        let is_node = |ip: &IpAddr| !networks.contains(*ip) && (nodes.contains(ip) || is_local(*ip));
-        let may_be_pod =
-            |ip: &IpAddr| networks.contains(*ip) || (networks.may_contain(*ip) && !nodes.contains(ip));
 
         let services = self.services.list();
         let mut claimants = HashMap::new();
         for service in &services {
             let namespace = service.metadata.namespace.as_deref().unwrap_or_default();
             let name = service.name_any();
-            for slice in self.find(namespace, &name).1 {
+            let is_node_backed = NODE_BACKED_SERVICES.contains(&(namespace, &name));
+
+            for slice in self.slices_of(namespace, &name) {
                 let is_generated = follows_selector(service, &slice) && has_local_targets(&slice);
-                if !is_generated && !NODE_BACKED_SERVICES.contains(&(namespace, &name)) {
-                    unverified.extend(endpoint_ips(&slice).filter(is_node));
-                }
-                for ip in endpoint_ips(&slice).filter(may_be_pod) {
-                    if !is_generated || *claimants.entry(ip).or_insert(namespace) != namespace {
+                for ip in endpoint_ips(&slice) {
+                    let is_internal = networks.contains(ip);
+                    // A port of a node may be the host port of a pod.
+                    if !is_generated
+                        && !is_node_backed
+                        && !is_internal
+                        && (nodes.contains(&ip) || is_local(ip))
+                    {
+                        unverified.insert(ip);
+                    }
+
+                    let may_be_pod = is_internal || (networks.may_contain(ip) && !nodes.contains(&ip));
+                    if may_be_pod && (!is_generated || *claimants.entry(ip).or_insert(namespace) != namespace)
+                    {
                         unverified.insert(ip);
                     }
                 }

@@ -131,15 +131,17 @@ impl BackendAddressAuthorizer {
 
         for slice in &mut slices {
             let is_generated = follows_selector(&service, slice);
-            let is_trusted =
-                |ip| is_generated && !self.is_forged(namespace, ip) && !self.caches.pods.awaits_list(ip);
-            if endpoint_ips(slice).all(is_trusted) {
+            // Most slices are the controller's and need no copy.
+            if is_generated && endpoint_ips(slice).all(|ip| self.is_plausible(namespace, ip)) {
                 continue;
             }
+
             let slice = Arc::make_mut(slice);
             let ports = slice.ports.as_deref().unwrap_or_default();
-            let is_allowed = |ip| is_trusted(ip) || self.admit_endpoint(&service, ip, ports);
-            slice.endpoints.given_mut().retain(|endpoint| endpoint_ip(endpoint).is_none_or(is_allowed));
+            slice.endpoints.given_mut().retain(|endpoint| {
+                let Some(ip) = endpoint_ip(endpoint) else { return true };
+                (is_generated && self.is_plausible(namespace, ip)) || self.admit_endpoint(&service, ip, ports)
+            });
         }
         (Some(service), slices)
     }
@@ -147,6 +149,11 @@ impl BackendAddressAuthorizer {
     /// Returns an Event for each Service of which [`find`](Self::find) has omitted endpoints.
     pub(crate) fn take_refusals(&self) -> impl Iterator<Item = (ObjectReference, WarningEvent)> + use<> {
         std::mem::take(&mut *self.refusals.lock()).into_values()
+    }
+
+    /// Whether an address in a slice of the controller can be taken for a pod of `namespace` without a check.
+    fn is_plausible(&self, namespace: &str, ip: IpAddr) -> bool {
+        !self.is_forged(namespace, ip) && !self.caches.pods.awaits_list(ip)
     }
 
     /// Whether an address cannot be a pod of `namespace`. Other slices and external IPs are no evidence, since a
@@ -160,18 +167,19 @@ impl BackendAddressAuthorizer {
     /// Checks a manually managed endpoint on all ports of its slice, and records a refusal.
     fn admit_endpoint(&self, service: &Service, ip: IpAddr, ports: &[EndpointPort]) -> bool {
         let key = Key::from(&service.metadata);
-        let refusal = |port: &EndpointPort| {
-            let address = SocketAddr::new(ip.to_canonical(), port.port?.try_into().ok()?);
-            self.check_destination(&key.namespace, address, port.protocol.as_deref().unwrap_or("TCP")).err()
-        };
-        let Some(cause) = ports.iter().find_map(refusal) else { return true };
+        for port in ports {
+            let Some(number) = port.port.and_then(|number| u16::try_from(number).ok()) else { continue };
+            let address = SocketAddr::new(ip.to_canonical(), number);
+            let protocol = port.protocol.as_deref().unwrap_or("TCP");
 
-        let event = WarningEvent::new(
-            "DestinationRefused",
-            format!("the ingress proxy omits endpoint {ip}: {cause}"),
-        );
-        self.refusals.lock().entry(key).or_insert((service.object_ref(&()), event));
-        false
+            if let Err(cause) = self.check_destination(&key.namespace, address, protocol) {
+                let message = format!("the ingress proxy omits endpoint {ip}: {cause}");
+                let event = WarningEvent::new("DestinationRefused", message);
+                self.refusals.lock().entry(key).or_insert((service.object_ref(&()), event));
+                return false;
+            }
+        }
+        true
     }
 
     /// Checks an endpoint of a Service that an object in `namespace` refers to.
@@ -181,17 +189,24 @@ impl BackendAddressAuthorizer {
         service: &Service,
         endpoint: SocketAddr,
     ) -> Result<(), BackendAddressDenied> {
-        match () {
-            () if service.metadata.namespace.as_deref() == Some(namespace) => Ok(()),
-            () if !has_selector(service) => self.check_address(namespace, endpoint),
-            () if !self.may_isolate() => Ok(()),
-            () => {
-                let views = self.index().pods(endpoint, "TCP");
-                let mut views =
-                    views.filter(|pods| service.metadata.namespace.as_deref() == Some(pods.namespace));
-                views.any(|pods| self.is_admitted(namespace, &pods)).ok_or(self.isolation_error())
+        let service_namespace = service.metadata.namespace.as_deref();
+        if service_namespace == Some(namespace) {
+            return Ok(());
+        }
+        // Without a selector, the Service's author has chosen the address.
+        if !has_selector(service) {
+            return self.check_address(namespace, endpoint);
+        }
+        if !self.may_isolate() {
+            return Ok(());
+        }
+
+        for pods in self.index().pods(endpoint, "TCP") {
+            if service_namespace == Some(pods.namespace) && self.is_admitted(namespace, &pods) {
+                return Ok(());
             }
         }
+        Err(self.isolation_error())
     }
 
     /// Checks an arbitrary address chosen by an object in `namespace`. On a node, only the proxy's own ports
@@ -203,36 +218,53 @@ impl BackendAddressAuthorizer {
     ) -> Result<(), BackendAddressDenied> {
         address.set_ip(address.ip().to_canonical());
         let ip = address.ip();
-        let SharedListenerPorts { http, https } = self.own_ports;
-        match () {
-            () if is_special(ip) => Err(BackendAddressDenied::Special),
-            () if self.nodes.contains(&ip) || is_local(ip) => {
-                [http, https].contains(&Some(address.port())).ok_or(BackendAddressDenied::Node)?;
-                let services = self.index().resolve_external(address, "TCP");
-                services.into_iter().try_for_each(|service| self.check_forwarded(namespace, service, "TCP"))
-            }
-            () if let Some(cause) = self.internal_error(ip)
-                && self.index().pods(address, "TCP").next().is_none() =>
-            {
-                Err(cause)
-            }
-            () => self.check_destination(namespace, address, "TCP"),
+        if is_special(ip) {
+            return Err(BackendAddressDenied::Special);
         }
+
+        if self.is_node(ip) {
+            if !self.is_own_port(address.port()) {
+                return Err(BackendAddressDenied::Node);
+            }
+            // A Service with this external address would take the traffic before the proxy does.
+            for service in self.index().resolve_external(address, "TCP") {
+                self.check_forwarded(namespace, service, "TCP")?;
+            }
+            return Ok(());
+        }
+
+        if let Some(cause) = self.internal_error(ip)
+            && self.index().pods(address, "TCP").next().is_none()
+        {
+            return Err(cause);
+        }
+        self.check_destination(namespace, address, "TCP")
     }
 
     /// Refuses the proxy's own ports on any node, where a backend's request would be routed again.
     pub(crate) fn check_not_proxy(&self, address: SocketAddr) -> Result<(), BackendAddressDenied> {
-        let ip = address.ip().to_canonical();
-        let SharedListenerPorts { http, https } = self.own_ports;
-        let is_proxy =
-            [http, https].contains(&Some(address.port())) && (self.nodes.contains(&ip) || is_local(ip));
-        if is_proxy { Err(BackendAddressDenied::Node) } else { Ok(()) }
+        if self.is_own_port(address.port()) && self.is_node(address.ip().to_canonical()) {
+            return Err(BackendAddressDenied::Node);
+        }
+        Ok(())
+    }
+
+    fn is_own_port(&self, port: u16) -> bool {
+        self.own_ports.http == Some(port) || self.own_ports.https == Some(port)
+    }
+
+    fn is_node(&self, ip: IpAddr) -> bool {
+        self.nodes.contains(&ip) || is_local(ip)
     }
 
     /// Returns the part of a host before `.svc`, `.svc.cluster.local` or `.svc.` and the cluster's domain.
     pub(crate) fn strip_service_domain<'h>(&self, host: &'h str) -> Option<&'h str> {
-        let in_domain = |domain: &str| host.strip_suffix(domain)?.strip_suffix(".svc.");
-        in_domain(&self.cluster_domain).or(in_domain("cluster.local")).or(host.strip_suffix(".svc"))
+        for domain in [self.cluster_domain.as_str(), "cluster.local"] {
+            if let Some(service) = host.strip_suffix(domain).and_then(|rest| rest.strip_suffix(".svc.")) {
+                return Some(service);
+            }
+        }
+        host.strip_suffix(".svc")
     }
 
     /// Checks an address, and the endpoints to which the node forwards it if it is a Service's or a node port.
@@ -247,8 +279,10 @@ impl BackendAddressAuthorizer {
         }
         self.check_host_port(namespace, address, protocol)?;
 
-        let targets = self.behind_node(address, protocol);
-        targets.into_iter().try_for_each(|target| self.check_forwarded(namespace, target, protocol))
+        for target in self.behind_node(address, protocol) {
+            self.check_forwarded(namespace, target, protocol)?;
+        }
+        Ok(())
     }
 
     /// Checks the selected pods and the manually managed endpoints behind an address.
@@ -290,7 +324,10 @@ impl BackendAddressAuthorizer {
 
         let pods = self.caches.pods.with_host_port(address);
         let mut targets = pods.iter().flat_map(|pod| host_port_targets(pod, address.port(), protocol));
-        targets.all(|pod| self.is_admitted(namespace, &pod)).ok_or(self.isolation_error())
+        if !targets.all(|pod| self.is_admitted(namespace, &pod)) {
+            return Err(self.isolation_error());
+        }
+        Ok(())
     }
 
     /// Replaces a port of a node with the cluster addresses of the Services that take its traffic, if any.
@@ -303,7 +340,9 @@ impl BackendAddressAuthorizer {
         }
 
         let mut services = self.index().resolve_external(address, protocol);
-        services.extend(by_node_port);
+        if let Some(service) = by_node_port {
+            services.push(service);
+        }
         services
     }
 
@@ -337,7 +376,10 @@ impl BackendAddressAuthorizer {
             let awaits_pods = self.caches.pods.awaits_list(address.ip());
             return Err(if awaits_pods { BackendAddressDenied::PodsUnavailable } else { cause });
         }
-        verdicts.values().all(|is_admitted| *is_admitted).ok_or(self.isolation_error())
+        if !verdicts.values().all(|is_admitted| *is_admitted) {
+            return Err(self.isolation_error());
+        }
+        Ok(())
     }
 
     fn is_admitted(&self, namespace: &str, pods: &NetworkPolicyTargetPods<'_>) -> bool {
@@ -378,7 +420,10 @@ impl BackendAddressAuthorizer {
         }
         let may_be_isolated =
             self.may_isolate() && self.cluster_networks.may_contain(ip) && !self.nodes.contains(&ip);
-        may_be_isolated.then_some(BackendAddressDenied::PossiblyInternal)
+        if may_be_isolated {
+            return Some(BackendAddressDenied::PossiblyInternal);
+        }
+        None
     }
 
     fn policy_client<'a>(&self, namespace: &'a str) -> NetworkPolicySource<'a> {
@@ -393,11 +438,12 @@ impl BackendAddressAuthorizer {
     }
 
     fn index(&self) -> &ServicesByIp {
-        let find = |service: Arc<Service>| {
-            self.caches.find(&service.namespace().unwrap_or_default(), &service.name_any())
-        };
-        let is_forged = |namespace: &str, ip| self.is_forged(namespace, ip);
-        self.index
-            .get_or_init(|| ServicesByIp::new(self.caches.services.list().into_iter().map(find), is_forged))
+        self.index.get_or_init(|| {
+            let services = self.caches.services.list().into_iter();
+            let services = services.map(|service| {
+                self.caches.find(&service.namespace().unwrap_or_default(), &service.name_any())
+            });
+            ServicesByIp::new(services, |namespace, ip| self.is_forged(namespace, ip))
+        })
     }
 }

@@ -40,9 +40,12 @@ impl ServicesByIp {
             let namespace = service.namespace().unwrap_or_default();
             let (slices, mut manual_slices): (Vec<_>, Vec<_>) =
                 slices.into_iter().partition(|slice| follows_selector(&service, slice));
-            let forged =
-                slices.iter().filter(|slice| endpoint_ips(slice).any(|ip| is_forged(&namespace, ip)));
-            manual_slices.extend(forged.cloned());
+            // A slice with a forged address is checked as a hand-written one too.
+            for slice in &slices {
+                if endpoint_ips(slice).any(|ip| is_forged(&namespace, ip)) {
+                    manual_slices.push(slice.clone());
+                }
+            }
             let indexed = Arc::new(IndexedService { service, slices, manual_slices });
 
             let pod_ips = indexed.slices.iter().flat_map(|slice| endpoint_ips(slice));
@@ -63,16 +66,20 @@ impl ServicesByIp {
         address: SocketAddr,
         protocol: &'a str,
     ) -> impl Iterator<Item = NetworkPolicyTargetPods<'a>> {
-        let services = self.by_ip.get(&address.ip()).into_iter().flatten();
-        let with_selector = services.filter(|indexed| has_selector(&indexed.service));
-        with_selector.filter_map(move |indexed| indexed.pods(address, protocol))
+        self.at(address.ip())
+            .filter(|indexed| has_selector(&indexed.service))
+            .filter_map(move |indexed| indexed.pods(address, protocol))
+    }
+
+    /// Returns the Services that have `ip` as their own address, or as that of a pod.
+    fn at(&self, ip: IpAddr) -> impl Iterator<Item = &Arc<IndexedService>> {
+        self.by_ip.get(&ip).into_iter().flatten()
     }
 
     /// Returns the manually managed endpoints to which a Service's own address forwards.
     pub(super) fn manual_endpoints(&self, address: SocketAddr, protocol: &str) -> Vec<SocketAddr> {
         let mut endpoints = Vec::new();
-        let services = self.by_ip.get(&address.ip()).into_iter().flatten();
-        for indexed in services.filter(|indexed| service_ips(&indexed.service).any(|ip| ip == address.ip())) {
+        for indexed in self.at(address.ip()).filter(|indexed| indexed.has_ip(address.ip())) {
             for port in indexed.ports(protocol).filter(|port| port.port == i32::from(address.port())) {
                 endpoints.extend(indexed.manual_slices.iter().flat_map(|slice| endpoints_of(slice, port)));
             }
@@ -82,9 +89,8 @@ impl ServicesByIp {
 
     /// Returns the cluster IP and port of each Service that has `address` as its external or load balancer address.
     pub(super) fn resolve_external(&self, address: SocketAddr, protocol: &str) -> Vec<SocketAddr> {
-        let services = self.by_ip.get(&address.ip()).into_iter().flatten();
-        services
-            .filter(|indexed| service_ips(&indexed.service).any(|ip| ip == address.ip()))
+        self.at(address.ip())
+            .filter(|indexed| indexed.has_ip(address.ip()))
             .filter(|indexed| indexed.ports(protocol).any(|port| port.port == i32::from(address.port())))
             .filter_map(|indexed| {
                 Some(SocketAddr::new(service_ips(&indexed.service).next()?, address.port()))
@@ -103,6 +109,11 @@ impl ServicesByIp {
 }
 
 impl IndexedService {
+    /// Whether `ip` is an address of the Service itself, and not of one of its pods.
+    fn has_ip(&self, ip: IpAddr) -> bool {
+        service_ips(&self.service).any(|own| own == ip)
+    }
+
     fn ports<'a>(&'a self, protocol: &'a str) -> impl Iterator<Item = &'a ServicePort> {
         let ports = self.service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
         ports.filter(move |port| port.protocol.as_deref().unwrap_or("TCP") == protocol)
@@ -112,13 +123,12 @@ impl IndexedService {
         let spec = self.service.spec.as_ref()?;
         let requested_port = i32::from(address.port());
         let mut ports = self.ports(protocol);
-        let (service_port, port) = match service_ips(&self.service).any(|ip| ip == address.ip()) {
-            true => ports
-                .find(|port| port.port == requested_port)
-                .map(|port| (Some(port), self.target_port(port)))?,
-            false => {
-                (ports.find(|port| self.target_port(port) == Some(requested_port)), Some(requested_port))
-            }
+        // At the Service's address the port is the Service's, while at a pod's address it is the target port.
+        let (service_port, port) = if self.has_ip(address.ip()) {
+            let service_port = ports.find(|port| port.port == requested_port)?;
+            (Some(service_port), self.target_port(service_port))
+        } else {
+            (ports.find(|port| self.target_port(port) == Some(requested_port)), Some(requested_port))
         };
         let port_name = service_port.and_then(|port| match port.target_port.as_ref()? {
             IntOrString::String(name) => Some(name.as_str()),

@@ -60,9 +60,8 @@ impl PodsByIp {
         }
 
         // A host port answers at all addresses of its node.
-        let is_same_node = |host: IpAddr| host == ip || (is_local(host) && is_local(ip));
         let mut pods = self.informer.by_index(BY_HOST_PORT, &address.port().to_string());
-        pods.retain(|pod| host_ips(pod).any(is_same_node));
+        pods.retain(|pod| host_ips(pod).any(|host| host == ip || (is_local(host) && is_local(ip))));
         pods
     }
 
@@ -79,14 +78,18 @@ impl PodsByIp {
     pub(super) fn notify_on_change(&self, changed: Arc<Notify>) {
         let tracked = self.tracked.clone();
         self.informer.on_change(move |change| {
-            let versions = change.old.as_ref().zip(change.new.as_ref());
-            let differs =
-                versions.is_none_or(|(old, new)| old.labels() != new.labels() || old.status != new.status);
-            let is_relevant = |pod: &Pod| {
-                host_ports(pod).next().is_some() || pod_ips(pod).any(|ip| tracked.read().contains(&ip))
-            };
-            if differs && change.old.iter().chain(&change.new).any(|pod| is_relevant(pod)) {
-                changed.notify_one();
+            if let Some(old) = &change.old
+                && let Some(new) = &change.new
+                && old.labels() == new.labels()
+                && old.status == new.status
+            {
+                return;
+            }
+            for pod in change.old.iter().chain(&change.new) {
+                if host_ports(pod).next().is_some() || pod_ips(pod).any(|ip| tracked.read().contains(&ip)) {
+                    changed.notify_one();
+                    return;
+                }
             }
         });
     }
@@ -114,6 +117,7 @@ impl PodWatch {
         let task = tokio::spawn(async move { informer.follow(source, decode_labels_and_addresses).await });
         let watch = Self { pods, _task: AbortOnDropHandle::new(task) };
 
+        // After the timeout, the endpoints in question are refused until the list arrives.
         let _ = tokio::time::timeout(SYNC_TIMEOUT, watch.pods.informer.settled()).await;
         watch
     }
@@ -140,11 +144,10 @@ pub(super) fn host_port_targets<'a>(
     host_port: u16,
     protocol: &'a str,
 ) -> impl Iterator<Item = NetworkPolicyTargetPods<'a>> {
-    let is_target = move |port: &&ContainerPort| {
+    let ports = host_ports(pod).filter(move |port| {
         port.host_port == Some(host_port.into()) && port.protocol.as_deref().unwrap_or("TCP") == protocol
-    };
-
-    host_ports(pod).filter(is_target).map(move |port| NetworkPolicyTargetPods {
+    });
+    ports.map(move |port| NetworkPolicyTargetPods {
         namespace: pod.metadata.namespace.as_deref().unwrap_or_default(),
         service: None,
         labels: pod.labels(),
@@ -170,18 +173,27 @@ fn pod_ips(pod: &Pod) -> impl Iterator<Item = IpAddr> {
     entries.filter_map(|entry| entry.ip.parse().ok())
 }
 
+/// Decodes only what the checks need of a pod, which keeps the cache small.
 fn decode_labels_and_addresses(text: &RawValue) -> Result<Pod, ReadError> {
     let pod: Pod = decode(text)?;
-    let ports = Some(Vec::from_iter(host_ports(&pod).cloned())).filter(|ports| !ports.is_empty());
 
-    let Pod { metadata, spec, status } = pod;
-    let uses_host_network = spec.is_some_and(|spec| spec.host_network == Some(true));
-    let PodStatus { pod_ips, host_ips, .. } = status.filter(|_| !uses_host_network).unwrap_or_default();
-    let container = ports.map(|ports| Container { ports: Some(ports), ..Container::default() });
+    let ports: Vec<_> = host_ports(&pod).cloned().collect();
+    let mut spec = None;
+    if !ports.is_empty() {
+        let container = Container { ports: Some(ports), ..Container::default() };
+        spec = Some(PodSpec { containers: vec![container], ..PodSpec::default() });
+    }
 
-    Ok(Pod {
-        metadata: ObjectMeta { annotations: None, managed_fields: None, owner_references: None, ..metadata },
-        spec: container.map(|container| PodSpec { containers: vec![container], ..PodSpec::default() }),
-        status: Some(PodStatus { pod_ips, host_ips, ..PodStatus::default() }),
-    })
+    // The address of a pod in the host's network is its node's.
+    let uses_host_network = pod.spec.is_some_and(|spec| spec.host_network == Some(true));
+    let status = match pod.status {
+        Some(PodStatus { pod_ips, host_ips, .. }) if !uses_host_network => {
+            PodStatus { pod_ips, host_ips, ..PodStatus::default() }
+        }
+        _ => PodStatus::default(),
+    };
+
+    let metadata =
+        ObjectMeta { annotations: None, managed_fields: None, owner_references: None, ..pod.metadata };
+    Ok(Pod { metadata, spec, status: Some(status) })
 }

@@ -46,13 +46,21 @@ pub(super) fn policies_admit(
     pods: &NetworkPolicyTargetPods<'_>,
     client: &NetworkPolicySource<'_>,
 ) -> bool {
-    let specs = policies.iter().filter_map(|policy| policy.spec.as_ref()).filter(|spec| covers_ingress(spec));
-    let mut isolating = specs.filter(|spec| may_select(spec.pod_selector.as_ref(), pods.labels)).peekable();
-    let allows = |spec: &NetworkPolicySpec| {
-        definitely_selects(spec.pod_selector.as_ref(), pods.labels)
+    let mut is_isolated = false;
+    for spec in policies.iter().filter_map(|policy| policy.spec.as_ref()) {
+        let selector = spec.pod_selector.as_ref();
+        if !covers_ingress(spec) || !may_select(selector, pods.labels) {
+            continue;
+        }
+        is_isolated = true;
+
+        if definitely_selects(selector, pods.labels)
             && spec.ingress.iter().flatten().any(|rule| rule_allows(rule, pods, client))
-    };
-    isolating.peek().is_none() || isolating.any(allows)
+        {
+            return true;
+        }
+    }
+    !is_isolated
 }
 
 fn covers_ingress(spec: &NetworkPolicySpec) -> bool {
@@ -94,16 +102,23 @@ fn peer_matches(
         Some(selector) => matches(selector.clone(), &client.namespace_labels),
         None => client.namespace == pods.namespace,
     };
-    let is_pod = |selector: &LabelSelector| match &client.labels {
+    if !is_namespace {
+        return false;
+    }
+
+    let Some(selector) = &peer.pod_selector else { return true };
+    match &client.labels {
         Some(labels) => matches(selector.clone(), labels),
         None => definitely_selects(Some(selector), &Labels::new()),
-    };
-    is_namespace && peer.pod_selector.as_ref().is_none_or(is_pod)
+    }
 }
 
 fn block_contains(block: &IPBlock, ip: &IpAddr) -> bool {
-    let contains = |cidr: &String| cidr.parse::<IpNet>().is_ok_and(|range| range.contains(ip));
-    contains(&block.cidr) && !block.except.iter().flatten().any(contains)
+    cidr_contains(&block.cidr, ip) && !block.except.iter().flatten().any(|cidr| cidr_contains(cidr, ip))
+}
+
+fn cidr_contains(cidr: &str, ip: &IpAddr) -> bool {
+    cidr.parse::<IpNet>().is_ok_and(|range| range.contains(ip))
 }
 
 fn matches(selector: LabelSelector, labels: &Labels) -> bool {
@@ -123,13 +138,11 @@ fn definitely_selects(selector: Option<&LabelSelector>, known_labels: &Labels) -
 /// Returns the selector with only the requirements on keys in `known_labels`.
 fn restricted_to(selector: &LabelSelector, known_labels: &Labels) -> LabelSelector {
     let mut selector = selector.clone();
-    selector
-        .match_labels
-        .iter_mut()
-        .for_each(|labels| labels.retain(|key, _| known_labels.contains_key(key)));
-    selector
-        .match_expressions
-        .iter_mut()
-        .for_each(|all| all.retain(|requirement| known_labels.contains_key(&requirement.key)));
+    if let Some(labels) = &mut selector.match_labels {
+        labels.retain(|key, _| known_labels.contains_key(key));
+    }
+    if let Some(requirements) = &mut selector.match_expressions {
+        requirements.retain(|requirement| known_labels.contains_key(&requirement.key));
+    }
     selector
 }

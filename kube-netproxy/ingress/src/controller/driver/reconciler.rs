@@ -32,6 +32,7 @@ use crate::routing::ownership::{HostOwners, ingress_claims};
 use crate::routing::routes::{RouteCaches, Routes};
 use crate::routing::secrets::CertificateCache;
 use crate::routing::shares::{AdmittedIngresses, admit_ingresses};
+use crate::server::forward::RoutingTables;
 use crate::server::listen::ProxyServer;
 
 /// The maximum number of listeners that a replica reports at once. The rest follow when these are `Programmed`.
@@ -126,7 +127,8 @@ impl<'r> RouteReconciler<'r> {
         }
         let closed_routes = routes.closed_routes();
 
-        *self.server.forwarder.rules.write() = (take(&mut plan.tables), routes);
+        *self.server.forwarder.rules.write() =
+            RoutingTables { gateways: take(&mut plan.tables), ingresses: routes };
         let used_secrets = self.secrets.finish_rebuild();
         publish(&proxy.secrets, used_secrets);
 

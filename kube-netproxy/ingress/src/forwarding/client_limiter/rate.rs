@@ -33,7 +33,7 @@ pub(super) struct RateLimiter {
 
 impl Rates {
     pub(super) fn is_limited(self) -> bool {
-        self.per_second.or(self.per_minute).is_some()
+        self.per_second.is_some() || self.per_minute.is_some()
     }
 
     /// Returns the buckets with one more request, unless either would overflow.

@@ -30,9 +30,14 @@ pub(super) async fn frame_request(
     let headers = request.headers_mut();
     headers.remove(TRANSFER_ENCODING);
     match length {
+        // A request without a body, such as most GETs, need not state its length.
         Some(0) if !headers.contains_key(CONTENT_LENGTH) => {}
-        Some(length) => _ = headers.insert(CONTENT_LENGTH, length.into()),
-        None => _ = headers.remove(CONTENT_LENGTH),
+        Some(length) => {
+            headers.insert(CONTENT_LENGTH, length.into());
+        }
+        None => {
+            headers.remove(CONTENT_LENGTH);
+        }
     }
     Ok(())
 }
@@ -42,8 +47,12 @@ pub(super) fn frame_response(response: &mut Response<Incoming>) {
     match response.body().size_hint().exact() {
         // A response to HEAD states the length of a body that it does not have.
         Some(0) => {}
-        Some(length) => _ = response.headers_mut().insert(CONTENT_LENGTH, length.into()),
-        None => _ = response.headers_mut().remove(CONTENT_LENGTH),
+        Some(length) => {
+            response.headers_mut().insert(CONTENT_LENGTH, length.into());
+        }
+        None => {
+            response.headers_mut().remove(CONTENT_LENGTH);
+        }
     }
 }
 

@@ -113,14 +113,17 @@ impl ConnectionPool {
     pub(crate) fn with_shared_limit(config: &Config, count: usize) -> Vec<Arc<Self>> {
         let total = config.connections.clamp(MIN_SOCKETS, Semaphore::MAX_PERMITS);
         let sockets = SocketLimiter::new(total);
-        let pool = |_| Self {
-            idle: Mutex::default(),
-            idle_slots: Arc::new(Semaphore::new(total / 4 / count)),
-            sockets: sockets.clone(),
-            connect_timeout: config.connect_timeout,
-            upload_timeout: config.response_timeout,
-        };
-        (0..count).map(pool).map(Arc::new).collect()
+        let mut pools = Vec::with_capacity(count);
+        for _ in 0..count {
+            pools.push(Arc::new(Self {
+                idle: Mutex::default(),
+                idle_slots: Arc::new(Semaphore::new(total / 4 / count)),
+                sockets: sockets.clone(),
+                connect_timeout: config.connect_timeout,
+                upload_timeout: config.response_timeout,
+            }));
+        }
+        pools
     }
 
     /// Counts a request toward the sockets of its namespace while it waits for something else than an endpoint. It occupies
@@ -133,8 +136,12 @@ impl ConnectionPool {
     pub(super) fn take(&self, key: &ConnectionPoolKey) -> Option<PooledConnection> {
         let mut idle = self.idle.lock();
         let idle = idle.get_mut(key)?;
-        std::iter::from_fn(|| idle.pop())
-            .find_map(|mut entry| entry.connection.is_open().then_some(entry.connection))
+        while let Some(mut entry) = idle.pop() {
+            if entry.connection.is_open() {
+                return Some(entry.connection);
+            }
+        }
+        None
     }
 
     fn put(&self, key: ConnectionPoolKey, connection: PooledConnection) {
@@ -168,10 +175,11 @@ impl ConnectionPool {
         is_http2: bool,
         permit: SocketPermit,
     ) -> Result<PooledConnection, BoxError> {
-        Ok(match is_http2 {
-            true => PooledConnection::Http2(Http2Connection::handshake(stream, permit).await?),
-            false => PooledConnection::Http1(Http1Connection::handshake(stream, permit).await?),
-        })
+        if is_http2 {
+            Ok(PooledConnection::Http2(Http2Connection::handshake(stream, permit).await?))
+        } else {
+            Ok(PooledConnection::Http1(Http1Connection::handshake(stream, permit).await?))
+        }
     }
 
     /// Returns a connection to the pool once the upload and the response `body` have ended.

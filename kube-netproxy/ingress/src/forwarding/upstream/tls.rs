@@ -23,7 +23,11 @@ pub(super) async fn connect(
     if let Some(validation) = validation {
         config.dangerous().set_certificate_verifier(validation.clone());
     }
-    config.alpn_protocols = alpn.into_iter().map(Vec::from).collect();
+    if let Some(protocol) = alpn {
+        config.alpn_protocols = vec![protocol.into()];
+    }
+
+    // rustls sends no SNI for an IP address.
     let address = stream.peer_addr()?.ip();
     let name = ServerName::try_from(name.to_owned()).unwrap_or_else(|_| address.into());
     Ok(TlsConnector::from(Arc::new(config)).connect(name, stream).await?)

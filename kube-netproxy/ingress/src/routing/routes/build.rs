@@ -223,8 +223,8 @@ impl<'i> IngressRouteBuilder<'_, 'i> {
     fn compile_path(&mut self, path: &str) -> Option<PathRegex> {
         match self.patterns.get(path) {
             Ok(pattern) => Some(pattern),
-            Err(message) => {
-                self.problems.push(WarningEvent::new("InvalidPath", message));
+            Err(error) => {
+                self.problems.push(WarningEvent::new("InvalidPath", error.to_string()));
                 None
             }
         }

@@ -12,6 +12,12 @@ use tokio::net::TcpStream;
 const V1_SIGNATURE: &[u8] = b"PROXY ";
 const V2_SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 const V1_MAX_LENGTH: usize = 107;
+/// The version and command in one byte of a version 2 header. `LOCAL` is the balancer's own connection.
+const V2_LOCAL: u8 = 0x20;
+const V2_PROXY: u8 = 0x21;
+/// The address family and transport in the next byte.
+const V2_TCP_OVER_IPV4: u8 = 0x11;
+const V2_TCP_OVER_IPV6: u8 = 0x21;
 /// The pause before looking again at the beginning of a signature, since peeking does not wait for more.
 const PEEK_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -49,6 +55,7 @@ pub(super) async fn read(stream: &mut impl Peek) -> io::Result<Option<ProxiedCon
 }
 
 async fn read_v1(stream: &mut impl Peek) -> io::Result<Option<ProxiedConnection>> {
+    // The bytes after the line belong to the client, so each read takes only what a peek has shown to be the line's.
     let mut line = Vec::new();
     let mut buffer = [0; V1_MAX_LENGTH];
     while !line.ends_with(b"\n") {
@@ -61,18 +68,23 @@ async fn read_v1(stream: &mut impl Peek) -> io::Result<Option<ProxiedConnection>
             break;
         }
     }
-    parse_v1(&String::from_utf8_lossy(&line)).ok_or_else(invalid)
+    parse_v1(&String::from_utf8_lossy(&line))
 }
 
-fn parse_v1(line: &str) -> Option<Option<ProxiedConnection>> {
-    match line.strip_suffix("\r\n")?.split(' ').collect::<Vec<_>>()[..] {
-        [_, "UNKNOWN", ..] => Some(None),
-        [_, "TCP4" | "TCP6", source, _, source_port, port] => {
-            let client = SocketAddr::new(source.parse().ok()?, source_port.parse().ok()?);
-            Some(Some(ProxiedConnection { client, port: port.parse().ok()? }))
+fn parse_v1(line: &str) -> io::Result<Option<ProxiedConnection>> {
+    let fields: Vec<_> = line.strip_suffix("\r\n").ok_or_else(invalid)?.split(' ').collect();
+    match fields[..] {
+        [_, "UNKNOWN", ..] => Ok(None),
+        [_, "TCP4" | "TCP6", source, _destination, source_port, port] => {
+            let client = SocketAddr::new(parse_field(source)?, parse_field(source_port)?);
+            Ok(Some(ProxiedConnection { client, port: parse_field(port)? }))
         }
-        _ => None,
+        _ => Err(invalid()),
     }
+}
+
+fn parse_field<T: std::str::FromStr>(text: &str) -> io::Result<T> {
+    text.parse().map_err(|_| invalid())
 }
 
 async fn read_v2(stream: &mut impl Peek) -> io::Result<Option<ProxiedConnection>> {
@@ -82,13 +94,14 @@ async fn read_v2(stream: &mut impl Peek) -> io::Result<Option<ProxiedConnection>
     let mut body = vec![0; u16::from_be_bytes([high, low]).into()];
     stream.read_exact(&mut body).await?;
     match (command, family) {
-        (0x21, 0x11) => parse_addresses::<4>(&body).map(Some).ok_or_else(invalid),
-        (0x21, 0x21) => parse_addresses::<16>(&body).map(Some).ok_or_else(invalid),
-        (0x20 | 0x21, _) => Ok(None),
+        (V2_PROXY, V2_TCP_OVER_IPV4) => parse_addresses::<4>(&body).map(Some).ok_or_else(invalid),
+        (V2_PROXY, V2_TCP_OVER_IPV6) => parse_addresses::<16>(&body).map(Some).ok_or_else(invalid),
+        (V2_LOCAL | V2_PROXY, _) => Ok(None),
         _ => Err(invalid()),
     }
 }
 
+/// Parses the source and destination addresses, of `N` bytes each, and their ports.
 fn parse_addresses<const N: usize>(body: &[u8]) -> Option<ProxiedConnection>
 where
     IpAddr: From<[u8; N]>,

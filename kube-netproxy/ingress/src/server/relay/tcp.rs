@@ -58,12 +58,12 @@ impl TcpRelay {
         let pool = &connection.client_info.pool;
         let backend = rule.pick_backend().ok_or("the route has no valid backend")?;
         let _permit = self.limits.try_acquire().ok_or("too many relayed connections")?;
-        let (client, endpoint): (BoxStream, _) = match self.tls.as_ref().filter(|_| rule.terminates_tls) {
-            Some(tls) => {
+        let (client, endpoint): (BoxStream, _) = match &self.tls {
+            Some(tls) if rule.terminates_tls => {
                 let client = timeout(config.idle_timeout, tls.accept(stream)).await??;
                 (Box::new(client), pool.open_stream(backend, backend.tls.as_ref()).await?)
             }
-            None => (Box::new(stream), pool.open_stream(backend, None).await?),
+            _ => (Box::new(stream), pool.open_stream(backend, None).await?),
         };
         copy_until_idle(client, endpoint, config.relay_idle_timeout).await
     }
@@ -74,13 +74,16 @@ async fn route(connection: &ClientConnection, stream: &TcpStream) -> Result<Stre
     let key = &connection.client_info.listener_key;
     let mut server_name = String::new();
     if key.protocol == SocketProtocol::Tls {
-        if !forwarder.rules.read().0.has_stream_listeners(key) {
+        if !forwarder.rules.read().gateways.has_stream_listeners(key) {
             return Ok(StreamRoute::Http);
         }
-        let peeked = timeout(forwarder.config.idle_timeout, peek_server_name(stream));
-        server_name = connection.shutdown.run_until_cancelled(peeked).await.ok_or("shutting down")???;
+        let peeking = timeout(forwarder.config.idle_timeout, peek_server_name(stream));
+        let Some(peeked) = connection.shutdown.run_until_cancelled(peeking).await else {
+            return Err("shutting down".into());
+        };
+        server_name = peeked??;
     }
-    Ok(forwarder.rules.read().0.find_stream(key, &normalize_host(&server_name)))
+    Ok(forwarder.rules.read().gateways.find_stream(key, &normalize_host(&server_name)))
 }
 
 async fn copy_until_idle(client: BoxStream, endpoint: BoxStream, limit: Duration) -> Result<(), BoxError> {

@@ -70,12 +70,17 @@ impl UdpRelay {
     }
 
     async fn forward(&mut self, client: SocketAddr, datagram: &[u8]) -> Result<(), BoxError> {
-        let route = self.forwarder.rules.read().0.find_stream(&self.key, "");
+        let route = self.forwarder.rules.read().gateways.find_stream(&self.key, "");
         let StreamRoute::Relay(rule) = route else { return Err("no route matches".into()) };
-        let is_current = |flow: &Flow| !flow.replies.is_finished() && rule.has_endpoint(flow.endpoint);
-        let flow = match self.flows.remove(&client).filter(is_current) {
-            Some(flow) => flow,
-            None => self.open_flow(client, &rule).await?,
+
+        // A flow is replaced once it has timed out, or its endpoint has left the route.
+        let flow = match self.flows.remove(&client) {
+            Some(flow) if !flow.replies.is_finished() && rule.has_endpoint(flow.endpoint) => flow,
+            stale => {
+                // Its permit may be the one that the new flow needs.
+                drop(stale);
+                self.open_flow(client, &rule).await?
+            }
         };
         flow.activity.touch();
         flow.upstream.send(datagram).await?;
