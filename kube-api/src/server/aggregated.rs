@@ -2,29 +2,25 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
 use http::header::{CONNECTION, HeaderValue, LOCATION};
 use http::{Request, Response, StatusCode};
-use http_body_util::BodyStream;
 use kube_api_http::body::Body;
 use kube_api_http::request::Verb;
 use kube_api_http::user::InProcessUser;
 use kube_api_schema::error::{Error, Result};
-use tokio::sync::OwnedSemaphorePermit;
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
 
-use super::call::{ApiRequest, RequestBody, timed_out};
+use super::call::{ApiRequest, ConcurrencyPermits, RequestBody, timed_out};
+use super::node::data_frames;
 use super::{ApiServer, ApiServerState, respond};
 use crate::catalog::aggregated::{AggregatedApi, ApiBackend, identity_headers};
 use crate::net::node::{
     NodeBody, NodeError, asks_for_upgrade, strip_identity_headers, strip_token_subprotocol,
 };
-use crate::policy::flow::RequestSeats;
 
 impl ApiServer {
     /// Delegates an API group version to an in-process service, effective when this returns: an aggregated
@@ -87,33 +83,35 @@ impl ApiServer {
     {
         let api =
             AggregatedApi::in_process(group.into(), version.into(), BoxCloneSyncService::new(service)).await;
-        self.0
-            .registry
-            .shared_catalog
-            .register_in_process_api(AggregatedApi { is_auto_registered: false, ..api });
+        let fallback = AggregatedApi { is_auto_registered: false, ..api };
+        self.0.registry.shared_catalog.register_in_process_api(fallback);
     }
 }
 
 impl ApiServerState {
-    /// Proxies a request to an aggregated API. Only a response of bounded size holds its APF seats until it
-    /// is read, because a client could hold them forever by not reading a stream. Watches end when the server
-    /// shuts down.
+    /// Proxies a request to an aggregated API. Watches end when the server shuts down.
     pub(super) async fn proxy_to_aggregated(
         &self,
         api: &AggregatedApi,
         call: ApiRequest,
         body: RequestBody,
-        (permit, seat): (Option<OwnedSemaphorePermit>, Option<Arc<RequestSeats>>),
+        mut permits: ConcurrencyPermits,
     ) -> Result<Response<Body>> {
+        // The backend may delay a watch response until the first event, so release the APF seats first.
         let is_watch = call.info.verb == Verb::Watch;
-        // The backend may delay a watch response until the first event, so release the APF seat first.
-        let seat = seat.filter(|_| !is_watch);
+        if is_watch {
+            permits.seats = None;
+        }
+
         let response = self.forward_to_backend(api, call, body).await?;
         if is_watch {
             return Ok(response.map(|body| body.until_cancelled(self.shutdown.streams_token())));
         }
+
+        // Only a response of bounded size holds its seats until it is read, because a client could hold them
+        // forever by not reading a stream.
         let is_bounded = http_body::Body::size_hint(response.body()).upper().is_some();
-        Ok(if is_bounded { response.map(|body| body.with_permit(permit).with_guard(seat)) } else { response })
+        if is_bounded { Ok(permits.hold_until_read(response)) } else { Ok(response) }
     }
 
     /// Forwards a request to the API's backend and returns its response.
@@ -123,15 +121,19 @@ impl ApiServerState {
         call: ApiRequest,
         body: RequestBody,
     ) -> Result<Response<Body>> {
+        if !api.is_available {
+            return Ok(unavailable("service unavailable"));
+        }
+
         let timeout =
             if call.info.verb == Verb::Watch { Duration::MAX } else { self.registry.config.request_timeout };
         match &api.backend {
-            _ if !api.is_available => Ok(unavailable("service unavailable")),
             ApiBackend::InProcess(service) => {
                 let upload = self.read_body(&call, body).await?;
                 let request = in_process_request(call, upload.bytes);
                 let result = tokio::time::timeout(timeout, service.clone().oneshot(request)).await;
-                result.map_err(|_| timed_out())?.map_err(|never| match never {})
+                let Ok(response) = result.map_err(|_| timed_out())?;
+                Ok(response)
             }
             ApiBackend::Remote(remote) => {
                 let identity = identity_headers(&call.user)?;
@@ -169,8 +171,7 @@ fn from_remote_response(result: Result<Response<NodeBody>, NodeError>) -> Respon
     if parts.status == StatusCode::SWITCHING_PROTOCOLS {
         return Response::from_parts(parts, Body::empty());
     }
-    let frames = BodyStream::new(body).filter_map(|frame| async move { frame.ok()?.into_data().ok() });
-    Response::from_parts(parts, Body::stream(frames))
+    Response::from_parts(parts, Body::stream(data_frames(body)))
 }
 
 /// Builds the request for an in-process service, with the user instead of the credentials.

@@ -6,6 +6,9 @@ mod rewrite;
 mod target;
 pub(super) mod tunnel;
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use http::header::{CONNECTION, CONTENT_TYPE, HeaderValue, UPGRADE};
 use http::request::Parts;
@@ -14,11 +17,11 @@ use http_body_util::{BodyExt, BodyStream, Limited};
 use kube_api_http::body::Body;
 use kube_api_http::request::{QueryParams, RequestInfo, Verb};
 use kube_api_schema::error::{Error, Result, Target};
-use kube_api_schema::object::text;
-use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_schema::object::{list, text};
 use serde_json::Value;
 
 use super::call::{ApiRequest, ErrorEncoding, RequestBody};
+use super::websocket::{self, WebSocketUpgrade};
 use super::{ApiServerState, respond};
 use crate::net::node::reverse::TunnelConnector;
 use crate::net::node::{
@@ -26,12 +29,12 @@ use crate::net::node::{
     forward,
 };
 use crate::policy::admission::Recorder;
-
-use super::websocket::{self, WebSocketUpgrade};
 use path::{kubelet_path, validate_options};
 
 /// The maximum number of bytes read from a kubelet's error response.
 const MAX_ERROR_BODY_BYTES: usize = 50_000;
+/// The port of a kubelet whose Node reports none.
+const DEFAULT_KUBELET_PORT: u16 = 10250;
 
 /// Whether the request is proxied to a kubelet, pod, Service or node.
 pub(super) fn is_for_node(info: &RequestInfo) -> bool {
@@ -49,33 +52,32 @@ pub(super) fn is_for_node(info: &RequestInfo) -> bool {
 /// running commands.
 pub(super) fn is_node_proxy_upgrade(info: &RequestInfo, parts: &Parts) -> bool {
     info.group.is_empty()
-        && (info.resource.as_str(), info.subresource.as_str()) == ("nodes", "proxy")
+        && info.resource == "nodes"
+        && info.subresource == "proxy"
         && asks_for_upgrade(&parts.headers)
 }
 
 impl ApiServerState {
-    /// Proxies a request and adds admission warnings to the response. Only followed logs are ended at
-    /// shutdown, because any other truncated response would look complete.
+    /// Proxies a request and adds admission warnings to the response.
     pub(super) async fn node_request(
         &self,
         mut call: ApiRequest,
         body: RequestBody,
     ) -> Result<Response<Body>> {
-        let follows = call.info.subresource == "log" && call.query().flag("follow");
-        let errors = ErrorEncoding::of(&call.parts);
+        let follows_log = call.info.subresource == "log" && call.query().flag("follow");
+        let error_encoding = ErrorEncoding::of(&call.parts);
 
         let recorder = call.start_recording();
         let result = self.admit_and_proxy(call, &recorder, body).await;
-        let response = self.attach_notes(result, &recorder, &errors)?;
+        let response = self.attach_notes(result, &recorder, &error_encoding)?;
 
-        if follows {
+        // Only followed logs are ended at shutdown, because any other truncated response would look complete.
+        if follows_log {
             return Ok(response.map(|body| body.until_cancelled(self.shutdown.streams_token())));
         }
         Ok(response)
     }
 
-    /// Admits and proxies a request. A failed upgrade closes the connection, because a proxy here or in front
-    /// of this server may already treat it as upgraded.
     async fn admit_and_proxy(
         &self,
         call: ApiRequest,
@@ -91,6 +93,9 @@ impl ApiServerState {
         if !is_upgrade {
             return result;
         }
+
+        // A failed upgrade closes the connection, because a proxy here or in front of this server may already
+        // treat it as upgraded.
         let mut response = result.unwrap_or_else(|error| respond::error(&error));
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -98,49 +103,48 @@ impl ApiServerState {
         Ok(response)
     }
 
+    /// Forwards a log, exec, attach or port-forward request to the kubelet of the pod's node.
     async fn proxy_to_kubelet(
         &self,
         call: ApiRequest,
         body: RequestBody,
-        upgrade: bool,
+        is_upgrade: bool,
     ) -> Result<Response<Body>> {
         let ApiRequest { info, mut parts, .. } = call;
-        let namespace = &info.namespace;
-        let name = &info.name;
-        let query = QueryParams::parse(parts.uri.query().unwrap_or_default());
         let is_log = info.subresource == "log";
+
+        let query = QueryParams::parse(parts.uri.query().unwrap_or_default());
         let skips_verification = is_log && query.flag("insecureSkipTLSVerifyBackend");
+        let lacks_command = info.subresource == "exec" && query.get("command").is_none();
         validate_options(&info, &query)?;
 
-        let pod = self.registry.lookup("", "pods", namespace, name).await?;
-        let pod = pod.ok_or_else(|| Error::NotFound(Target::new("", "pods", name)))?;
+        let pod = self.get_core_object("pods", &info.namespace, &info.name).await?;
         let path = kubelet_path(&info, &pod, &query)?;
-        let lacks_command = info.subresource == "exec" && query.get("command").is_none();
-
         let socket = if is_log { take_log_upgrade(&mut parts)? } else { None };
+
         let node_name = text(&pod, "/spec/nodeName");
-        if node_name.is_empty() && is_log {
+        if node_name.is_empty() {
+            if !is_log {
+                return Err(Error::bad_request(format!("pod {} does not have a host assigned", info.name)));
+            }
             // An unscheduled pod has no logs yet.
             let mut response = Response::new(Body::empty());
             *response.status_mut() = StatusCode::NO_CONTENT;
             return Ok(response);
         }
-        if node_name.is_empty() {
-            return Err(Error::bad_request(format!("pod {name} does not have a host assigned")));
-        }
-        let node = self.registry.lookup("", "nodes", "", node_name).await?;
-        let node = node.ok_or_else(|| Error::NotFound(Target::new("", "nodes", node_name)))?;
-        if !is_log && !upgrade {
+        let node = self.get_core_object("nodes", "", node_name).await?;
+
+        if !is_log && !is_upgrade {
             return Err(Error::bad_request("Upgrade request required"));
         }
         if lacks_command {
             return Err(Error::bad_request("you must specify at least one command for the container"));
         }
+        let Some(connector) = self.node_connector.as_deref() else {
+            return Err(Error::Unavailable("this server has no way to reach kubelets".to_owned()));
+        };
 
-        let connector = self
-            .node_connector
-            .as_deref()
-            .ok_or_else(|| Error::Unavailable("this server has no way to reach kubelets".to_owned()))?;
+        // Without this feature, a WebSocket that tunnels SPDY ends in this server.
         if declares_feature(&node, "ExtendWebSocketsToKubelet") {
             parts.extensions.insert(KubeletAcceptsWebSockets);
         }
@@ -148,6 +152,7 @@ impl ApiServerState {
         let tunnels = TunnelConnector { tunnels: &self.node_tunnels, tls: connector };
         let connector = if tunnel::is_used_by(&node) { &tunnels } else { connector };
         let connector = if skips_verification { &UnverifiedConnector(connector) } else { connector };
+
         let request = Request::from_parts(parts, body);
         let kubelet = kubelet_address(&node, node_name, &self.registry.config.node_address_types)?;
         let response = forward(connector, &kubelet, &path, request).await.map_err(map_node_error)?;
@@ -157,8 +162,15 @@ impl ApiServerState {
             Ok(response.map(|body| Body::stream(data_frames(body))))
         }
     }
+
+    /// Reads an object of the core group from the store, or fails with `NotFound`.
+    async fn get_core_object(&self, plural: &str, namespace: &str, name: &str) -> Result<Arc<Value>> {
+        let object = self.registry.lookup("", plural, namespace, name).await?;
+        object.ok_or_else(|| Error::NotFound(Target::new("", plural, name)))
+    }
 }
 
+/// Sends a kubelet's log to the client, over the WebSocket if it has asked for one.
 async fn log_response(
     response: Response<NodeBody>,
     socket: Option<WebSocketUpgrade>,
@@ -168,14 +180,15 @@ async fn log_response(
     }
 
     let (mut parts, body) = response.into_parts();
+    if let Some(socket) = socket {
+        return Ok(socket.send(data_frames(body)));
+    }
     parts.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
-    Ok(match socket {
-        Some(socket) => socket.send(data_frames(body)),
-        None => Response::from_parts(parts, Body::stream(data_frames(body))),
-    })
+    Ok(Response::from_parts(parts, Body::stream(data_frames(body))))
 }
 
-fn data_frames(body: NodeBody) -> impl Stream<Item = bytes::Bytes> + Send {
+/// Returns the data of a backend's response. Trailers and errors are dropped, because a [`Body`] cannot carry them.
+pub(super) fn data_frames(body: NodeBody) -> impl Stream<Item = Bytes> + Send {
     BodyStream::new(body).filter_map(|frame| async move { frame.ok()?.into_data().ok() })
 }
 
@@ -199,10 +212,12 @@ fn map_node_error(error: NodeError) -> Error {
 /// Converts a kubelet's error response to a log request into an API error.
 async fn kubelet_error(response: Response<NodeBody>) -> Error {
     let status = response.status();
-    // A body that is too long or incomplete yields an empty message.
-    let message = Limited::new(response.into_body(), MAX_ERROR_BODY_BYTES).collect().await;
-    let message =
-        message.map(|message| String::from_utf8_lossy(&message.to_bytes()).into_owned()).unwrap_or_default();
+    let message = match Limited::new(response.into_body(), MAX_ERROR_BODY_BYTES).collect().await {
+        Ok(body) => String::from_utf8_lossy(&body.to_bytes()).into_owned(),
+        // A body that is too long or incomplete yields an empty message.
+        Err(_) => String::new(),
+    };
+
     match status {
         StatusCode::BAD_REQUEST => Error::BadRequest(message),
         StatusCode::NOT_FOUND => Error::UnknownResource,
@@ -212,30 +227,30 @@ async fn kubelet_error(response: Response<NodeBody>) -> Error {
 }
 
 fn declares_feature(node: &Value, feature: &str) -> bool {
-    let declared = node.at("/status/declaredFeatures").and_then(Value::as_array);
-    declared.is_some_and(|declared| declared.iter().any(|name| name == feature))
+    list(node, "/status/declaredFeatures").iter().any(|name| name == feature)
 }
 
-/// Returns the address of a node's kubelet.
-fn kubelet_address(node: &Value, name: &str, types: &[String]) -> Result<NodeAddress> {
-    let addresses = node.at("/status/addresses").and_then(Value::as_array);
-    let of_type =
-        |address_type: &String| addresses.into_iter().flatten().find(|a| a["type"] == **address_type);
-    let host = types.iter().find_map(of_type).and_then(|a| a["address"].as_str());
-    let host = host.ok_or_else(|| {
-        Error::internal(format!("no preferred addresses found; known addresses: [] ({name})"))
-    })?;
-    let port = node.at("/status/daemonEndpoints/kubeletEndpoint/Port").and_then(Value::as_u64);
-    let port = port.and_then(|p| u16::try_from(p).ok()).filter(|p| *p > 0).unwrap_or(10250);
+/// Returns the address of a node's kubelet. `preferred_types` are types of Node addresses, such as `InternalIP`.
+fn kubelet_address(node: &Value, name: &str, preferred_types: &[String]) -> Result<NodeAddress> {
+    let addresses = list(node, "/status/addresses");
+    let preferred = preferred_types
+        .iter()
+        .find_map(|address_type| addresses.iter().find(|address| address["type"] == *address_type));
+    let Some(host) = preferred.and_then(|address| address["address"].as_str()) else {
+        return Err(Error::internal(format!("no preferred addresses found; known addresses: [] ({name})")));
+    };
+
+    let reported_port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_u64().unwrap_or(0);
+    let port = match u16::try_from(reported_port) {
+        Ok(0) | Err(_) => DEFAULT_KUBELET_PORT,
+        Ok(port) => port,
+    };
     Ok(NodeAddress { name: name.to_owned(), host: host.to_owned(), port })
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use async_trait::async_trait;
-    use bytes::Bytes;
     use http_body_util::Full;
     use kube_store::MemoryStore;
     use tower::ServiceExt;

@@ -7,6 +7,7 @@ use super::{ApiServerState, IncomingRequest};
 use crate::policy::auth::{Decision, Request};
 
 pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
+    // The authorizer's request owns its parts. They are moved there and back, which saves copying them.
     let request = Request {
         user: take(&mut incoming.user)?,
         info: take(&mut incoming.info)?,

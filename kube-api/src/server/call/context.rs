@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use http::{Method, StatusCode};
+use http::{Method, Response, StatusCode};
+use kube_api_http::body::Body;
 use kube_api_http::request::{QueryParams, RequestInfo, Verb};
 use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
@@ -29,16 +30,56 @@ const MAX_AUDIT_ID: usize = 256;
 pub(super) struct IncomingRequest<'r> {
     pub(super) parts: Parts,
     pub(super) info: Result<RequestInfo>,
+    /// The field selector of a collection request, which authorizers may take into account.
     pub(super) fields: FieldSelector,
     pub(super) user: Result<User>,
-    /// The request's max-in-flight permit or APF seats.
-    pub(super) permits: (Option<OwnedSemaphorePermit>, Option<Arc<RequestSeats>>),
-    pub(super) record: &'r mut RequestAuditMetricsInfo,
+    pub(super) permits: ConcurrencyPermits,
+    pub(super) record: &'r mut RequestRecord,
+}
+
+impl<'r> IncomingRequest<'r> {
+    pub(super) fn new(parts: Parts, record: &'r mut RequestRecord) -> Self {
+        let query = parts.uri.query().unwrap_or_default();
+        let mut info = RequestInfo::parse(&parts.method, parts.uri.path(), query);
+
+        let mut fields = FieldSelector::default();
+        if let Ok(info) = &mut info {
+            fields = parse_field_selector(info, query);
+            if node::is_node_proxy_upgrade(info, &parts) {
+                info.verb = Verb::Create;
+            }
+        }
+
+        let permits = ConcurrencyPermits::default();
+        Self { parts, info, fields, user: Err(Error::Unauthorized), permits, record }
+    }
+}
+
+/// Moves the value out of a request's `Result` field, leaving `Unauthorized`. The calling filter puts the
+/// value back unless it rejects the request.
+pub(super) fn take<T>(slot: &mut Result<T>) -> Result<T> {
+    std::mem::replace(slot, Err(Error::Unauthorized))
+}
+
+/// A request's share of the concurrency limits, which is released when this is dropped.
+#[derive(Debug, Default)]
+pub(in crate::server) struct ConcurrencyPermits {
+    /// The seats in an APF priority level.
+    pub(in crate::server) seats: Option<Arc<RequestSeats>>,
+    /// The permit of a semaphore, such as that of a max-in-flight limit.
+    pub(super) permit: Option<OwnedSemaphorePermit>,
+}
+
+impl ConcurrencyPermits {
+    /// Keeps the permits until the response's body has been read or dropped.
+    pub(in crate::server) fn hold_until_read(self, response: Response<Body>) -> Response<Body> {
+        response.map(|body| body.with_permit(self.permit).with_guard(self.seats))
+    }
 }
 
 /// The request data needed after the response is ready, for audit, metrics and response headers.
 #[derive(Debug)]
-pub(super) struct RequestAuditMetricsInfo {
+pub(super) struct RequestRecord {
     /// The server whose metrics have yet to record the request.
     server: Option<Arc<ApiServerState>>,
     pub(super) latency: Arc<LatencyTracker>,
@@ -50,6 +91,7 @@ pub(super) struct RequestAuditMetricsInfo {
     pub(super) method: Method,
     pub(super) error_encoding: ErrorEncoding,
     is_dry_run: bool,
+    /// The parsed URL, once the request is authenticated.
     pub(super) request_info: Option<RequestInfo>,
     pub(super) trail: AuditContext,
     pub(super) span: Span,
@@ -58,35 +100,27 @@ pub(super) struct RequestAuditMetricsInfo {
     pub(super) queue_wait: Duration,
 }
 
-impl<'r> IncomingRequest<'r> {
-    pub(super) fn new(parts: Parts, record: &'r mut RequestAuditMetricsInfo) -> Self {
-        let mut info =
-            RequestInfo::parse(&parts.method, parts.uri.path(), parts.uri.query().unwrap_or_default());
-        let fields = info.as_mut().map(|info| parse_field_selector(info, &parts)).unwrap_or_default();
-        if let Some(info) = info.as_mut().ok().filter(|info| node::is_node_proxy_upgrade(info, &parts)) {
-            info.verb = Verb::Create;
-        }
-        Self { parts, info, fields, user: Err(Error::Unauthorized), permits: (None, None), record }
-    }
+/// The way in which a request has ended, as far as its metrics are concerned.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Completion {
+    pub(super) code: StatusCode,
+    /// Whether the server terminated the request because of overload or a timeout.
+    pub(super) is_terminated: bool,
+    /// Whether the response is a stream that goes on, such as a watch.
+    pub(super) is_long_running: bool,
 }
 
-/// Moves the value out of a request's `Result` field, leaving `Unauthorized`. The calling filter puts the
-/// value back unless it rejects the request.
-pub(super) fn take<T>(slot: &mut Result<T>) -> Result<T> {
-    std::mem::replace(slot, Err(Error::Unauthorized))
-}
-
-impl RequestAuditMetricsInfo {
+impl RequestRecord {
     pub(super) fn new(server: &Arc<ApiServerState>, parts: &Parts, latency: Arc<LatencyTracker>) -> Self {
+        let content_type = parts.headers.get(CONTENT_TYPE);
+        let is_apply =
+            content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/apply-patch"));
         Self {
             server: Some(Arc::clone(server)),
             latency,
             is_routed: false,
-            is_apply: parts
-                .headers
-                .get(CONTENT_TYPE)
-                .is_some_and(|it| it.as_bytes().starts_with(b"application/apply-patch")),
-            audit_id: audit_id(parts).unwrap_or_else(|| server.registry.uid()),
+            is_apply,
+            audit_id: forwarded_audit_id(parts).unwrap_or_else(|| server.registry.uid()),
             started: Instant::now(),
             method: parts.method.clone(),
             error_encoding: ErrorEncoding::of(parts),
@@ -99,23 +133,25 @@ impl RequestAuditMetricsInfo {
         }
     }
 
-    /// Records the request in the metrics, once. As upstream, one that authentication or authorization has refused is
-    /// left out.
-    pub(super) fn observe(
-        &mut self,
-        code: StatusCode,
-        is_terminated: bool,
-        is_long_running: bool,
-    ) -> Option<ResponseMetricsRecorder> {
-        let server = self.server.take().filter(|_| self.is_routed || is_terminated)?;
+    /// Records the request in the metrics, and returns the observer for its response body. Only the first call has
+    /// an effect.
+    pub(super) fn observe(&mut self, completion: Completion) -> Option<ResponseMetricsRecorder> {
+        let Completion { code, is_terminated, is_long_running } = completion;
+        let server = self.server.take()?;
+
+        // As upstream, a request that authentication or authorization has refused is left out.
+        if !self.is_routed && !is_terminated {
+            return None;
+        }
+
         let request = LabeledRequest {
             info: self.request_info.as_ref(),
             method: &self.method,
             is_dry_run: self.is_dry_run,
             is_apply: self.is_apply,
         };
-
         let labels = RequestLabels::new(&server.registry.catalog().kinds, request);
+
         let waited = self.queue_wait + self.latency.in_webhooks();
         let outcome =
             RequestOutcome { code, duration: self.started.elapsed(), waited, is_terminated, is_long_running };
@@ -123,27 +159,36 @@ impl RequestAuditMetricsInfo {
     }
 }
 
-/// A request whose client has gone is dropped without a response. Upstream counts it as a timeout.
-impl Drop for RequestAuditMetricsInfo {
+impl Drop for RequestRecord {
     fn drop(&mut self) {
-        self.observe(StatusCode::GATEWAY_TIMEOUT, true, false);
+        // A request whose client has gone is dropped without a response. Upstream counts it as a timeout.
+        self.observe(Completion {
+            code: StatusCode::GATEWAY_TIMEOUT,
+            is_terminated: true,
+            is_long_running: false,
+        });
     }
 }
 
 /// Returns the `Audit-ID` header set by a proxying server, if it is valid.
-fn audit_id(parts: &Parts) -> Option<String> {
-    let given = parts.headers.get("audit-id")?.to_str().ok()?;
-    (!given.is_empty() && given.len() <= MAX_AUDIT_ID).then(|| given.to_owned())
+fn forwarded_audit_id(parts: &Parts) -> Option<String> {
+    let id = parts.headers.get("audit-id")?.to_str().ok()?;
+    if id.is_empty() || id.len() > MAX_AUDIT_ID {
+        return None;
+    }
+    Some(id.to_owned())
 }
 
 /// Parses the field selector of a collection request. A list or watch that selects exactly one name is
 /// authorized as a request for that name.
-fn parse_field_selector(info: &mut RequestInfo, parts: &Parts) -> FieldSelector {
+fn parse_field_selector(info: &mut RequestInfo, query: &str) -> FieldSelector {
     let is_collection = matches!(info.verb, Verb::List | Verb::Watch | Verb::DeleteCollection);
     if !info.is_resource || !is_collection {
         return FieldSelector::default();
     }
-    let query = QueryParams::parse(parts.uri.query().unwrap_or_default());
+
+    // An invalid selector is authorized as none, and the handler rejects it.
+    let query = QueryParams::parse(query);
     let selector = FieldSelector::parse(query.text("fieldSelector")).unwrap_or_default();
     if info.name.is_empty()
         && info.verb != Verb::DeleteCollection

@@ -16,18 +16,16 @@ use crate::server::respond;
 impl ApiServerState {
     /// Returns the response formats available for a request.
     fn offered_formats(&self, info: &RequestInfo) -> Result<SupportedEncodings> {
-        let cbor = self.registry.config.cbor;
         let kind = self.registry.kind(&info.group, &info.version, &info.resource)?;
-        let (version, name) = kind
-            .response_type(&info.subresource)
-            .filter(|_| info.rest.is_empty())
-            .ok_or(Error::UnknownResource)?;
-        let protobuf = protobuf::supports_kind(&version, name);
+        if !info.rest.is_empty() {
+            return Err(Error::UnknownResource);
+        }
+        let (api_version, kind_name) = kind.response_type(&info.subresource).ok_or(Error::UnknownResource)?;
 
-        // Review kinds have no Table or PartialObjectMetadata representation.
         Ok(SupportedEncodings {
-            protobuf,
-            cbor,
+            protobuf: protobuf::supports_kind(&api_version, kind_name),
+            cbor: self.registry.config.cbor,
+            // Review kinds have no Table or PartialObjectMetadata representation.
             table_and_metadata: !kind.is_virtual || kind.has_verb("list"),
         })
     }
@@ -48,11 +46,13 @@ impl ApiServerState {
         respond::compress(response, self.registry.config.gzip_from_bytes)
     }
 
+    /// Runs the handler for a request whose body has been read, and encodes its response.
     pub(super) async fn dispatch(&self, call: &mut ApiRequest, body: Bytes) -> Result<Response<Body>> {
         if !call.info.is_resource {
             return Box::pin(self.serve_non_resource(call)).await;
         }
 
+        // Negotiate first, so that no write takes effect whose response the client could not accept.
         call.offer = self.offered_formats(&call.info)?;
         call.accept = NegotiatedEncoding::parse(&call.parts.headers, call.offer)?;
         let errors = ErrorEncoding::of(&call.parts);
@@ -76,6 +76,7 @@ impl ApiServerState {
         let mut response = match result {
             Err(error) if notes.is_empty() => return Err(error),
             Err(error) => {
+                // A successful handler has added the decoding warnings itself.
                 let mut response = self.error_response(&error, errors);
                 respond::add_warnings(&mut response, &notes.decoding_warnings);
                 response

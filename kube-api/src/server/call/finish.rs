@@ -1,13 +1,15 @@
 //! Finalizes every response: adds the common headers, and records audit events and metrics.
 
+use http::header::{ACCEPT, CACHE_CONTROL};
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue, Response};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response};
 use kube_api_http::body::Body;
 use kube_api_http::request::{error_format, wants_pretty};
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::encode;
 
-use super::{ApiServerState, RequestAuditMetricsInfo};
+use super::context::Completion;
+use super::{ApiServerState, RequestRecord};
 use crate::policy::audit::Layer;
 use crate::server::{inflight, respond};
 
@@ -28,14 +30,15 @@ pub(in crate::server) struct ErrorEncoding {
 
 impl ErrorEncoding {
     pub(in crate::server) fn of(request: &Parts) -> Self {
-        Self { accept: request.headers.get(http::header::ACCEPT).cloned(), pretty: wants_pretty(request) }
+        Self { accept: request.headers.get(ACCEPT).cloned(), pretty: wants_pretty(request) }
     }
 }
 
 impl ApiServerState {
+    /// Turns the result of the filters and the handler into the response that the client gets.
     pub(super) async fn finish(
         &self,
-        mut record: RequestAuditMetricsInfo,
+        mut record: RequestRecord,
         result: Result<Response<Body>>,
     ) -> Response<Body> {
         let is_terminated = result.as_ref().is_err_and(is_terminated_by_server);
@@ -48,25 +51,28 @@ impl ApiServerState {
         if response.extensions_mut().remove::<PendingIndent>().is_some() {
             response = encode::indent_response(response);
         }
-        if record.method == http::Method::HEAD {
+        if record.method == Method::HEAD {
             *response.body_mut() = Body::empty();
         }
         add_common_headers(response.headers_mut(), &record);
 
+        // The span ends when the body has been sent, so the body owns it.
         if record.span.is_recording() {
             record.span.record_http_status(response.status());
-            response = response.map(|body| body.with_guard(Some(std::mem::take(&mut record.span))));
+            let span = std::mem::take(&mut record.span);
+            response = response.map(|body| body.with_guard(Some(span)));
         }
 
+        // A watch that was refused has ended already.
         let code = response.status();
         let is_long_running = is_long_running && code.is_success();
-        match record.observe(code, is_terminated, is_long_running) {
+        match record.observe(Completion { code, is_terminated, is_long_running }) {
             Some(observer) => response.map(|body| body.with_observer(observer)),
             None => response,
         }
     }
 
-    /// Encodes an error in a format that the client accepts.
+    /// Encodes an error in a format that the client accepts, or else as indented JSON.
     pub(super) fn error_response(&self, error: &Error, encoding: &ErrorEncoding) -> Response<Body> {
         let format = error_format(encoding.accept.as_ref(), self.registry.config.cbor);
         let response = encode::encode_response(format.unwrap_or_default(), respond::error(error));
@@ -74,6 +80,7 @@ impl ApiServerState {
     }
 }
 
+/// The response extension that asks [`ApiServerState::finish`] to indent the body.
 #[derive(Clone)]
 struct PendingIndent;
 
@@ -93,15 +100,16 @@ fn is_terminated_by_server(error: &Error) -> bool {
     )
 }
 
-fn add_common_headers(headers: &mut HeaderMap, record: &RequestAuditMetricsInfo) {
-    let apf_uids = record.flow_schema.iter().flat_map(|schema| &schema.uids);
-    for (name, uid) in APF_HEADERS.into_iter().zip(apf_uids) {
-        headers.insert(name, uid.clone());
+fn add_common_headers(headers: &mut HeaderMap, record: &RequestRecord) {
+    if let Some(schema) = &record.flow_schema {
+        for (name, uid) in APF_HEADERS.into_iter().zip(&schema.uids) {
+            headers.insert(name, uid.clone());
+        }
     }
     if let Ok(id) = HeaderValue::from_str(&record.audit_id) {
         headers.insert(AUDIT_ID, id);
     }
-    headers
-        .entry(http::header::CACHE_CONTROL)
-        .or_insert(const { HeaderValue::from_static("no-cache, private") });
+
+    // Discovery and the token keys may be cached, and have set their own policy.
+    headers.entry(CACHE_CONTROL).or_insert(const { HeaderValue::from_static("no-cache, private") });
 }

@@ -10,18 +10,22 @@ use crate::policy::auth::{Request, impersonate};
 
 pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     let headers = &mut incoming.parts.headers;
-    if headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
-        let _timer = incoming.record.latency.start_timer(Layer::Impersonation);
-        let caller = take(&mut incoming.user)?;
-        let info = incoming.info.as_ref().ok().filter(|_| server.registry.has_gate(ConstrainedImpersonation));
-        let request = info.map(|info| Request {
-            user: caller.clone(),
-            info: info.clone(),
-            fields: incoming.fields.clone(),
-        });
-        let (user, constraint) = Box::pin(impersonate(headers, caller, request, &*server.authorizer)).await?;
-        incoming.record.trail.record_impersonation(&user, constraint);
-        incoming.user = Ok(user);
+    if !headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
+        return Ok(());
     }
+    let _timer = incoming.record.latency.start_timer(Layer::Impersonation);
+    let caller = take(&mut incoming.user)?;
+
+    // Constrained impersonation allows only particular requests, so it needs to know this one.
+    let request = match &incoming.info {
+        Ok(info) if server.registry.has_gate(ConstrainedImpersonation) => {
+            Some(Request { user: caller.clone(), info: info.clone(), fields: incoming.fields.clone() })
+        }
+        _ => None,
+    };
+
+    let (user, constraint) = Box::pin(impersonate(headers, caller, request, &*server.authorizer)).await?;
+    incoming.record.trail.record_impersonation(&user, constraint);
+    incoming.user = Ok(user);
     Ok(())
 }

@@ -1,5 +1,10 @@
-//! The request handler chain. [`ApiServerState::run_filters`] lists the filters that run before routing. Each filter
-//! has its own file, reads and extends the [`IncomingRequest`], and may reject it.
+//! The request handler chain. Every request takes these steps:
+//!
+//! 1. [`ApiServerState::run_filters`] runs the filters: [`authenticate`], [`audit`], [`impersonate`], [`queue`] and
+//!    [`authorize`]. Each reads and extends the [`IncomingRequest`], and may reject it.
+//! 2. [`route`] proxies the request to another server, or has [`upload`] read its body and [`dispatch`] run its
+//!    handler.
+//! 3. [`finish`] encodes an error, and records the response in the audit log and the metrics.
 
 mod audit;
 mod authenticate;
@@ -14,9 +19,11 @@ mod trace;
 mod unread;
 mod upload;
 
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -30,11 +37,14 @@ use super::{ApiServerState, ResponseFuture};
 use crate::policy::admission::{AuditAnnotations, Recorder};
 use crate::policy::audit::{LatencyTracker, Layer};
 use crate::policy::flow::RequestSeats;
-use context::{IncomingRequest, RequestAuditMetricsInfo};
-pub(super) use finish::ErrorEncoding;
+use context::{IncomingRequest, RequestRecord};
 use unread::UnreadBody;
 
-/// A type-erased request body, whose errors are reduced to their message.
+pub(super) use context::ConcurrencyPermits;
+pub(super) use finish::ErrorEncoding;
+
+/// A type-erased request body. The server accepts bodies whose errors only implement `Display`, so an error is
+/// reduced to its message, which becomes that of the 400 response.
 pub(super) type RequestBody = UnsyncBoxBody<Bytes, String>;
 
 /// An authenticated and authorized request.
@@ -42,7 +52,9 @@ pub(super) type RequestBody = UnsyncBoxBody<Bytes, String>;
 pub(super) struct ApiRequest {
     pub(super) info: RequestInfo,
     pub(super) user: User,
+    /// The encoding of the response, once it is negotiated.
     pub(super) accept: NegotiatedEncoding,
+    /// The encodings that the requested resource supports, for the request's body and for the response.
     pub(super) offer: SupportedEncodings,
     pub(super) parts: Parts,
     /// The request's priority-and-fairness seats, if it has any. A watch outlives them.
@@ -54,9 +66,10 @@ impl ApiRequest {
         QueryParams::parse(self.parts.uri.query().unwrap_or_default())
     }
 
+    /// Returns the `Content-Type` header, or an empty string if it is absent or not ASCII.
     pub(super) fn content_type(&self) -> &str {
-        let header = self.parts.headers.get(http::header::CONTENT_TYPE);
-        header.and_then(|h| h.to_str().ok()).unwrap_or_default()
+        let header = self.parts.headers.get(CONTENT_TYPE);
+        header.and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 
     /// Creates the request's recorder, and moves the audit annotations from authentication into it.
@@ -79,8 +92,9 @@ impl ApiServerState {
         Box::pin(LatencyTracker::scope(Some(Arc::clone(&tracker)), async move {
             let (parts, body) = request.into_parts();
             let (body, unread) = UnreadBody::track(&parts, body);
-            let mut record = RequestAuditMetricsInfo::new(&self, &parts, tracker);
 
+            // The record outlives the filters, so that a rejected request is audited too.
+            let mut record = RequestRecord::new(&self, &parts, tracker);
             let result = self.run_filters(IncomingRequest::new(parts, &mut record), body).await;
             let mut response = self.finish(record, result).await;
 
@@ -91,6 +105,7 @@ impl ApiServerState {
         }))
     }
 
+    /// Runs the filters in upstream's order, and routes a request that passes them all.
     async fn run_filters(
         self: &Arc<Self>,
         mut incoming: IncomingRequest<'_>,
@@ -100,8 +115,9 @@ impl ApiServerState {
         authenticate::step(self, &mut incoming).await?;
         drop(timer);
 
+        // Tracing starts after authentication, because only some users may continue a trace of their own.
         let span = trace::start(self, &mut incoming);
-        let authenticated = std::pin::pin!(async move {
+        let authenticated = pin!(async move {
             Span::child("audit").instrument(audit::step(self, &mut incoming)).await?;
             Span::child("impersonation").instrument(impersonate::step(self, &mut incoming)).await?;
             Span::child("priorityandfairness").instrument(queue::step(self, &mut incoming)).await?;
@@ -116,6 +132,7 @@ impl ApiServerState {
     }
 }
 
+/// Returns the error for a request that has exceeded its timeout.
 pub(super) fn timed_out() -> Error {
     Error::Timeout {
         message: "request did not complete within the allotted timeout".to_owned(),

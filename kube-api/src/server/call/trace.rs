@@ -1,5 +1,6 @@
 //! The spans of a request, under upstream's names.
 
+use std::fmt;
 use std::net::SocketAddr;
 
 use http::HeaderName;
@@ -15,14 +16,20 @@ const TRUSTED_GROUPS: [&str; 2] = ["system:masters", "system:monitoring"];
 
 /// Starts the span of an authenticated request, which lasts until the response has been sent.
 pub(super) fn start(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Span {
+    if !server.tracer.is_enabled() {
+        return Span::default();
+    }
     let IncomingRequest { parts, info, user, record, .. } = incoming;
-    let (true, Ok(user)) = (server.tracer.is_enabled(), user) else { return Span::default() };
+    let Ok(user) = user else { return Span::default() };
+
     let is_trusted = TRUSTED_GROUPS.iter().any(|group| user.is_in(group));
     let caller = if is_trusted { Caller::Trusted } else { Caller::Untrusted };
-    let name = std::fmt::from_fn(|f| match &*info {
+    let name = fmt::from_fn(|f| match &*info {
         Ok(info) if info.is_resource => write!(f, "{} {}", parts.method, route_template(info)),
         _ => write!(f, "{}", parts.method),
     });
+
+    // The span is backdated, so that it covers authentication too.
     let span = server.tracer.start_server(name, parts, caller).started_at(record.started);
     if span.is_recording() {
         record.span =
@@ -46,11 +53,9 @@ pub(super) fn handler_span(call: &ApiRequest, audit_id: &str) -> Span {
     if !span.is_recording() {
         return span;
     }
-    let header =
-        |name: HeaderName| parts.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let scope = scope(info);
+
     let verb = if info.verb == Verb::List { "LIST" } else { parts.method.as_str() };
-    span.with("accept", header(ACCEPT))
+    span.with("accept", header(parts, ACCEPT))
         .with("audit-id", audit_id)
         .with("client", client_ip(parts))
         .with("api-group", &info.group)
@@ -60,9 +65,9 @@ pub(super) fn handler_span(call: &ApiRequest, audit_id: &str) -> Span {
         .with("namespace", &info.namespace)
         .with("protocol", format_args!("{:?}", parts.version))
         .with("resource", &info.resource)
-        .with("scope", scope)
+        .with("scope", scope(info))
         .with("url", &info.path)
-        .with("user-agent", header(USER_AGENT))
+        .with("user-agent", header(parts, USER_AGENT))
         .with("verb", verb)
 }
 
@@ -87,9 +92,14 @@ fn route_template(info: &RequestInfo) -> String {
         if info.name.is_empty() { "" } else { "{:name}" },
         &info.subresource,
     ];
-    Vec::from_iter(segments.into_iter().filter(|segment| !segment.is_empty())).join("/")
+    let segments: Vec<&str> = segments.into_iter().filter(|segment| !segment.is_empty()).collect();
+    segments.join("/")
+}
+
+fn header(parts: &Parts, name: HeaderName) -> &str {
+    parts.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 fn client_ip(parts: &Parts) -> String {
-    parts.extensions.get::<SocketAddr>().map(|peer| peer.ip().to_canonical().to_string()).unwrap_or_default()
+    parts.extensions.get::<SocketAddr>().map_or_default(|peer| peer.ip().to_canonical().to_string())
 }

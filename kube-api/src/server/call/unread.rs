@@ -37,25 +37,30 @@ impl UnreadBody {
         {
             return (body, None);
         }
+
         let unread = Self { rest: Arc::default(), expects_continue: parts.headers.contains_key(EXPECT) };
-        (
-            DrainableRequestBody { body: Some(body), rest: Arc::clone(&unread.rest) }.boxed_unsync(),
-            Some(unread),
-        )
+        let body = DrainableRequestBody { body: Some(body), rest: Arc::clone(&unread.rest) };
+        (body.boxed_unsync(), Some(unread))
     }
 
     /// Drains the unread remainder of the request body, or sets `Connection: close` on the response.
     pub(super) async fn drain_or_close<B>(self, response: &mut Response<B>) {
         let Some(rest) = self.rest.lock().take() else { return };
-        let should_drain = !self.expects_continue && rest.size_hint().lower() <= MAX_DRAIN_BYTES as u64;
-        let is_drained =
-            should_drain && tokio::time::timeout(DRAIN_TIMEOUT, drain(rest)).await.unwrap_or_default();
-        if !is_drained && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+
+        if !self.expects_continue && rest.size_hint().lower() <= MAX_DRAIN_BYTES as u64 {
+            let is_drained = tokio::time::timeout(DRAIN_TIMEOUT, drain(rest)).await.unwrap_or(false);
+            if is_drained {
+                return;
+            }
+        }
+
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
     }
 }
 
+/// Discards a body. Returns whether it ended without an error and within the size limit.
 async fn drain(rest: RequestBody) -> bool {
     let mut rest = Limited::new(rest, MAX_DRAIN_BYTES);
     while let Some(frame) = rest.frame().await {
@@ -66,6 +71,7 @@ async fn drain(rest: RequestBody) -> bool {
     true
 }
 
+/// A request body that hands its remainder to an [`UnreadBody`] when it is dropped.
 struct DrainableRequestBody {
     /// The inner body, or `None` after it has ended.
     body: Option<RequestBody>,
@@ -74,13 +80,14 @@ struct DrainableRequestBody {
 
 impl Body for DrainableRequestBody {
     type Data = Bytes;
-    type Error = String;
+    type Error = <RequestBody as Body>::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, String>>> {
-        let polled = self.body.as_mut().map_or(Poll::Ready(None), |body| Pin::new(body).poll_frame(cx));
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let Some(body) = &mut self.body else { return Poll::Ready(None) };
+        let polled = Pin::new(body).poll_frame(cx);
         if matches!(polled, Poll::Ready(None)) {
             self.body = None;
         }

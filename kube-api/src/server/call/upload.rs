@@ -39,44 +39,54 @@ impl ApiServerState {
     async fn receive(&self, call: &ApiRequest, mut body: RequestBody) -> Result<Upload> {
         let limit = self.registry.config.max_body_bytes;
         let header = call.parts.headers.get(http::header::CONTENT_LENGTH);
-        let announced = header.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
-        if announced.is_some_and(|length| length > limit) {
+        let content_length = header.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
+        if content_length.is_some_and(|length| length > limit) {
             return Err(Error::TooLarge(limit));
         }
 
-        // Most bodies arrive in one piece, which is not copied.
-        let mut first = Bytes::new();
+        // Most bodies arrive in one chunk, which is not copied.
+        let mut only_chunk = Bytes::new();
         let mut joined = BytesMut::new();
         let mut reservation = None;
         let mut stall_reservation = None;
         loop {
-            let Ok(next) = tokio::time::timeout(STALL_TIMEOUT, body.frame()).await else {
-                self.release_contended_seats(call, &mut stall_reservation)?;
-                continue;
+            let frame = match tokio::time::timeout(STALL_TIMEOUT, body.frame()).await {
+                Ok(Some(frame)) => frame.map_err(Error::bad_request)?,
+                Ok(None) => break,
+                Err(_stalled) => {
+                    self.release_contended_seats(call, &mut stall_reservation)?;
+                    continue;
+                }
             };
-            let Some(frame) = next else { break };
-            let Ok(piece) = frame.map_err(Error::bad_request)?.into_data() else { continue };
-            let length = first.len() + joined.len() + piece.len();
+
+            // Trailers are ignored.
+            let Ok(chunk) = frame.into_data() else { continue };
+            let received = only_chunk.len() + joined.len();
+            let length = received + chunk.len();
             if length > limit {
                 return Err(Error::TooLarge(limit));
             }
 
+            // The memory is reserved once, so a body of unknown length reserves the most that it may need.
             if length >= MIN_RESERVED_WRITE_BYTES && reservation.is_none() {
-                reservation = self.memory.reserve_upload(call, announced.unwrap_or(limit))?;
+                reservation = self.memory.reserve_upload(call, content_length.unwrap_or(limit))?;
             }
 
-            if length == piece.len() {
-                first = piece;
+            if received == 0 {
+                only_chunk = chunk;
             } else {
-                joined.extend_from_slice(&std::mem::take(&mut first));
-                joined.extend_from_slice(&piece);
+                joined.extend_from_slice(&std::mem::take(&mut only_chunk));
+                joined.extend_from_slice(&chunk);
             }
         }
 
+        // An upload that has released its seats queues for them again.
         if let Some(seats) = call.seats.upgrade() {
             seats.acquire().await?;
         }
-        Ok(Upload { bytes: if joined.is_empty() { first } else { joined.freeze() }, reservation })
+
+        let bytes = if joined.is_empty() { only_chunk } else { joined.freeze() };
+        Ok(Upload { bytes, reservation })
     }
 
     /// Releases the seats of a stalled HTTP/2 upload if requests are queued. Their unread bodies may have taken the

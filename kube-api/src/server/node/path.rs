@@ -3,48 +3,90 @@
 use kube_api_http::request::{QueryParams, RequestInfo};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
-use kube_api_schema::object::text;
-use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_values::url;
+use kube_api_schema::object::{list, text};
+use kube_api_values::url::escape;
 use serde_json::Value;
 
-/// Returns the kubelet path and query for a request.
+/// The stream options of exec and attach: each name in the API, and the kubelet's name for it.
+const STREAM_OPTIONS: [(&str, &str); 4] =
+    [("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty")];
+
+/// The JSON pointers to a pod's lists of containers.
+const CONTAINER_LISTS: [&str; 3] = ["/spec/initContainers", "/spec/containers", "/spec/ephemeralContainers"];
+
+/// Returns the kubelet path and query for a request. Only known parameters are passed on.
 pub(super) fn kubelet_path(info: &RequestInfo, pod: &Value, query: &QueryParams<'_>) -> Result<String> {
-    let namespace = &info.namespace;
-    let name = &info.name;
-    if info.subresource == "portforward" {
+    let RequestInfo { namespace, name, subresource, .. } = info;
+
+    // Ports belong to the whole pod, so no container is needed.
+    if subresource == "portforward" {
+        let mut url = KubeletUrl::new(format!("/portForward/{namespace}/{name}"));
         let ports = query.all("ports").collect::<Vec<_>>().join(",");
-        let mut path = format!("/portForward/{namespace}/{name}");
         if !ports.is_empty() {
-            path.push_str("?port=");
-            path.extend(url::escape(&ports));
+            url.append("port", &ports);
         }
-        return Ok(path);
+        return Ok(url.text);
     }
+
     let container = resolve_container(pod, name, query.text("container"))?;
-    match info.subresource.as_str() {
-        "log" => with_log_options(format!("/containerLogs/{namespace}/{name}/{container}"), query),
-        session => {
-            let path = format!("/{session}/{namespace}/{name}/{container}");
-            // The kubelet's parameter names differ from the API's.
-            let mut path = path + "?";
-            for (api_name, kubelet_name) in
-                [("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty")]
-            {
-                if query.flag(api_name) {
-                    path.push_str(&format!("{kubelet_name}=1&"));
-                }
-            }
-            for command in query.all("command") {
-                path.push_str("command=");
-                path.extend(url::escape(command));
-                path.push('&');
-            }
-            Ok(path.trim_end_matches(['&', '?']).to_owned())
+    if subresource == "log" {
+        let mut url = KubeletUrl::new(format!("/containerLogs/{namespace}/{name}/{container}"));
+        append_log_options(&mut url, query)?;
+        return Ok(url.text);
+    }
+
+    let mut url = KubeletUrl::new(format!("/{subresource}/{namespace}/{name}/{container}"));
+    for (api_name, kubelet_name) in STREAM_OPTIONS {
+        if query.flag(api_name) {
+            url.append(kubelet_name, "1");
         }
+    }
+    for argument in query.all("command") {
+        url.append("command", argument);
+    }
+    Ok(url.text)
+}
+
+/// A path with a growing query string.
+struct KubeletUrl {
+    text: String,
+    /// The character that precedes the next parameter.
+    separator: char,
+}
+
+impl KubeletUrl {
+    fn new(path: String) -> Self {
+        Self { text: path, separator: '?' }
+    }
+
+    fn append(&mut self, name: &str, value: &str) {
+        self.text.push(self.separator);
+        self.text.push_str(name);
+        self.text.push('=');
+        self.text.extend(escape(value));
+        self.separator = '&';
     }
 }
 
+/// Appends the log options in canonical form, since clients also write `True`.
+fn append_log_options(url: &mut KubeletUrl, query: &QueryParams<'_>) -> Result<()> {
+    for name in ["follow", "previous", "timestamps"] {
+        if query.flag(name) {
+            url.append(name, "true");
+        }
+    }
+    for name in ["sinceSeconds", "tailLines", "limitBytes"] {
+        if let Some(number) = query.number(name)? {
+            url.append(name, &number.to_string());
+        }
+    }
+    if let Some(time) = since_time(query)? {
+        url.append("sinceTime", &time);
+    }
+    Ok(())
+}
+
+/// Validates the query parameters of a log or port-forward request.
 pub(super) fn validate_options(info: &RequestInfo, query: &QueryParams<'_>) -> Result<()> {
     match info.subresource.as_str() {
         "log" => validate_log_options(&info.name, query),
@@ -54,27 +96,32 @@ pub(super) fn validate_options(info: &RequestInfo, query: &QueryParams<'_>) -> R
 }
 
 fn validate_ports(query: &QueryParams<'_>) -> Result<()> {
-    let mut ports = query.all("ports").flat_map(|list| list.split_terminator(','));
-    let invalid = ports.find(|port| port.parse::<u16>().is_err());
-    invalid.map_or(Ok(()), |port| Err(Error::bad_request(format!("invalid port {port:?}"))))
+    for port in query.all("ports").flat_map(|ports| ports.split_terminator(',')) {
+        if port.parse::<u16>().is_err() {
+            return Err(Error::bad_request(format!("invalid port {port:?}")));
+        }
+    }
+    Ok(())
 }
 
 fn validate_log_options(pod: &str, query: &QueryParams<'_>) -> Result<()> {
     let mut errors = Vec::new();
-    for (name, min, bound) in
-        [("tailLines", 0, "or equal to 0"), ("limitBytes", 1, "0"), ("sinceSeconds", 1, "0")]
+    if let Some(lines) = query.number("tailLines")?
+        && lines < 0
     {
-        let invalid = query.number(name)?.filter(|number| *number < min);
-        errors.extend(
-            invalid.map(|number| FieldError::invalid(name, number, format!("must be greater than {bound}"))),
-        );
+        errors.push(FieldError::invalid("tailLines", lines, "must be greater than or equal to 0"));
+    }
+    for name in ["limitBytes", "sinceSeconds"] {
+        if let Some(number) = query.number(name)?
+            && number < 1
+        {
+            errors.push(FieldError::invalid(name, number, "must be greater than 0"));
+        }
     }
 
     if since_time(query)?.is_some() && query.number("sinceSeconds")?.is_some() {
-        errors.push(FieldError::forbidden(
-            "[]",
-            "at most one of `sinceTime` or `sinceSeconds` may be specified",
-        ));
+        let detail = "at most one of `sinceTime` or `sinceSeconds` may be specified";
+        errors.push(FieldError::forbidden("[]", detail));
     }
     if !matches!(query.text("stream"), "" | "All") {
         errors.push(FieldError::forbidden("stream", "may not be specified"));
@@ -93,62 +140,46 @@ fn validate_log_options(pod: &str, query: &QueryParams<'_>) -> Result<()> {
 
 /// Returns the `sinceTime` parameter in whole seconds of UTC.
 fn since_time(query: &QueryParams<'_>) -> Result<Option<String>> {
-    let Some(text) = query.get("sinceTime").filter(|text| !matches!(*text, "" | "null")) else {
+    let text = query.text("sinceTime");
+    if matches!(text, "" | "null") {
         return Ok(None);
+    }
+
+    let Ok(time) = text.parse::<jiff::Timestamp>() else {
+        return Err(Error::bad_request(format!("parsing time {text:?}: sinceTime must be in RFC 3339 form")));
     };
-    let time: jiff::Timestamp = text.parse().map_err(|_| {
-        Error::bad_request(format!("parsing time {text:?}: sinceTime must be in RFC 3339 form"))
-    })?;
     Ok(Some(format!("{time:.0}")))
 }
 
-/// Appends the log options in canonical form, since clients also write `True`.
-fn with_log_options(mut path: String, query: &QueryParams<'_>) -> Result<String> {
-    let mut separator = '?';
-    let mut append = |name: &str, value: Option<String>| {
-        let Some(value) = value else { return };
-        path.push(std::mem::replace(&mut separator, '&'));
-        path.extend([name, "="]);
-        path.extend(url::escape(&value));
-    };
+/// Resolves the target container: the requested one, the annotated default, or the pod's only container.
+fn resolve_container<'a>(pod: &'a Value, pod_name: &str, requested: &'a str) -> Result<&'a str> {
+    let all_names: Vec<&str> =
+        CONTAINER_LISTS.into_iter().flat_map(|pointer| container_names(pod, pointer)).collect();
+    if !requested.is_empty() {
+        if !all_names.contains(&requested) {
+            return Err(Error::bad_request(format!("container {requested} is not valid for pod {pod_name}")));
+        }
+        return Ok(requested);
+    }
 
-    for name in ["follow", "previous", "timestamps"] {
-        append(name, query.flag(name).then(|| "true".to_owned()));
+    // Only a regular container can be the default.
+    let regular_names = container_names(pod, "/spec/containers");
+    let annotated = text(pod, "/metadata/annotations/kubectl.kubernetes.io~1default-container");
+    if regular_names.contains(&annotated) {
+        return Ok(annotated);
     }
-    for name in ["sinceSeconds", "tailLines", "limitBytes"] {
-        append(name, query.number(name)?.map(|number| number.to_string()));
+    if let [only] = regular_names[..] {
+        return Ok(only);
     }
-    append("sinceTime", since_time(query)?);
-    Ok(path)
+
+    let choices = all_names.join(" ");
+    Err(Error::bad_request(format!(
+        "a container name must be specified for pod {pod_name}, choose one of: [{choices}]"
+    )))
 }
 
-/// Resolves the target container: the requested one, the annotated default, or the pod's only container.
-fn resolve_container(pod: &Value, pod_name: &str, requested: &str) -> Result<String> {
-    let lists = ["initContainers", "containers", "ephemeralContainers"];
-    let names_of = |list: &str| -> Vec<&str> {
-        let containers = pod.at(&format!("/spec/{list}")).and_then(Value::as_array);
-        containers.into_iter().flatten().filter_map(|c| c["name"].as_str()).collect()
-    };
-    if !requested.is_empty() {
-        if lists.iter().any(|list| names_of(list).contains(&requested)) {
-            return Ok(requested.to_owned());
-        }
-        return Err(Error::bad_request(format!("container {requested} is not valid for pod {pod_name}")));
-    }
-    let annotated = text(pod, "/metadata/annotations/kubectl.kubernetes.io~1default-container");
-    let containers = names_of("containers");
-    if containers.contains(&annotated) {
-        return Ok(annotated.to_owned());
-    }
-    match containers.as_slice() {
-        [only] => Ok((*only).to_owned()),
-        _ => {
-            let names = lists.map(names_of).concat().join(" ");
-            Err(Error::bad_request(format!(
-                "a container name must be specified for pod {pod_name}, choose one of: [{names}]"
-            )))
-        }
-    }
+fn container_names<'p>(pod: &'p Value, pointer: &str) -> Vec<&'p str> {
+    list(pod, pointer).iter().filter_map(|container| container["name"].as_str()).collect()
 }
 
 #[cfg(test)]

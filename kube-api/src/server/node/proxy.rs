@@ -1,24 +1,23 @@
 //! The `pods/proxy`, `services/proxy` and `nodes/proxy` subresources, which forward arbitrary HTTP requests.
+//!
+//! The addresses come from objects that users and nodes can write, so each is checked before it is dialed.
 
 use std::net::{IpAddr, SocketAddr};
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use futures::stream::{self, StreamExt};
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue, LOCATION, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
-use http_body_util::BodyStream;
 use kube_api_http::body::Body;
 use kube_api_http::request::RequestInfo;
-use kube_api_schema::error;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::object::text;
-use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_schema::object::{list, text};
 use serde_json::Value;
 
 use super::rewrite::UrlRewriter;
-use super::target::{PodEndpoint, ProxyTarget, first_port, pod_endpoints, port_name};
-use super::{kubelet_address, map_node_error, tunnel};
+use super::target::{ProxyTarget, first_port, pod_endpoints, port_name};
+use super::{data_frames, kubelet_address, map_node_error, tunnel};
 use crate::net::node::reverse::TunnelConnector;
 use crate::net::node::{
     NodeAddress, NodeBody, NodeConnector, NodeError, Target, forward, is_allowed_proxy_target, proxy_request,
@@ -29,113 +28,126 @@ use crate::server::{ApiServerState, respond};
 
 /// The size limit for rewriting links in an HTML page, in bytes. Larger pages pass through unchanged.
 const MAX_REWRITE_BYTES: usize = 4 << 20;
-const CORS_HEADER_SUFFIXES: [&str; 4] = ["credentials", "headers", "methods", "origin"];
 
-/// The backend of a proxy request: a kubelet, or an address and whether it uses TLS.
+/// The headers that are removed from a backend's response, which is served from the API server's origin.
+const CORS_HEADERS: [&str; 4] = [
+    "access-control-allow-credentials",
+    "access-control-allow-headers",
+    "access-control-allow-methods",
+    "access-control-allow-origin",
+];
+
+/// The number of segments in `/api/v1/nodes/NAME/proxy`.
+const NODE_PROXY_SEGMENTS: usize = 5;
+/// The number of segments in `/api/v1/namespaces/NAMESPACE/pods/NAME/proxy`.
+const NAMESPACED_PROXY_SEGMENTS: usize = 7;
+
+/// The backend of a proxy request.
 enum ProxyDestination {
+    /// A kubelet that is dialed at its node's address.
     Kubelet(NodeAddress),
+    /// A kubelet that is reached through the tunnel that its node has opened.
     TunneledKubelet(NodeAddress),
-    Direct(SocketAddr, bool),
+    /// A pod, or a node's port other than the kubelet's.
+    Direct { address: SocketAddr, tls: bool },
 }
 
 impl ApiServerState {
+    /// Forwards a request to a pod, Service or node, and makes the links in its response lead back through here.
     pub(super) async fn proxy(&self, call: ApiRequest, body: RequestBody) -> Result<Response<Body>> {
         let ApiRequest { info, parts, .. } = call;
-        let connector = self
-            .node_connector
-            .as_deref()
-            .ok_or_else(|| Error::Unavailable("this server has no way to reach nodes and pods".to_owned()))?;
+        let Some(connector) = self.node_connector.as_deref() else {
+            return Err(Error::Unavailable("this server has no way to reach nodes and pods".to_owned()));
+        };
         let destination = match info.resource.as_str() {
             "pods" => self.pod_destination(&info).await?,
             "services" => self.service_destination(&info).await?,
             _ => self.node_destination(&info, connector).await?,
         };
-        let rest = path_suffix(&info).to_owned();
-        if let Some(redirect) = redirect_to_trailing_slash(&rest, &parts) {
+
+        let suffix = path_suffix(&info);
+        if suffix.is_empty()
+            && let Some(redirect) = redirect_to_trailing_slash(&parts)
+        {
             return Ok(redirect);
         }
-        let root = if rest.is_empty() { "/" } else { "" };
-        let path = match parts.uri.query() {
-            Some(query) => format!("{root}{rest}?{query}"),
-            None => format!("{root}{rest}"),
-        };
-        let uri = info.path.clone();
-        let prefix = uri.trim_suffix(rest.as_str()).to_owned();
+
+        let path = backend_path(suffix, parts.uri.query());
         let host = request_host(&parts);
+        let request = Request::from_parts(parts, body);
         let (backend, response) = match destination {
             ProxyDestination::Kubelet(node) => {
-                let result = forward(connector, &node, &path, Request::from_parts(parts, body)).await;
-                (node, result.map_err(map_node_error)?)
+                let response = forward(connector, &node, &path, request).await.map_err(map_node_error)?;
+                (node, response)
             }
             ProxyDestination::TunneledKubelet(node) => {
                 let tunnels = TunnelConnector { tunnels: &self.node_tunnels, tls: connector };
-                let result = forward(&tunnels, &node, &path, Request::from_parts(parts, body)).await;
-                (node, result.map_err(map_node_error)?)
+                let response = forward(&tunnels, &node, &path, request).await.map_err(map_node_error)?;
+                (node, response)
             }
-            ProxyDestination::Direct(address, tls) => {
+            ProxyDestination::Direct { address, tls } => {
                 let backend = node_address_from(address);
-                let request = Request::from_parts(parts, body);
                 let connection = connector
                     .connect(Target::Address { address, tls })
                     .await
                     .map_err(|error| unreachable_error(&error))?;
-                (
-                    backend.clone(),
-                    proxy_request(connection, &backend, &path, &uri, request)
-                        .await
-                        .map_err(map_proxy_error)?,
-                )
+                let response = proxy_request(connection, &backend, &path, &info.path, request)
+                    .await
+                    .map_err(map_proxy_error)?;
+                (backend, response)
             }
         };
-        Ok(rewrite_response(UrlRewriter { prefix, backend: backend.to_string(), host }, response).await)
-    }
 
-    async fn get_core_object(
-        &self,
-        plural: &str,
-        namespace: &str,
-        name: &str,
-    ) -> Result<std::sync::Arc<Value>> {
-        let found = self.registry.lookup("", plural, namespace, name).await?;
-        found.ok_or_else(|| Error::NotFound(error::Target::new("", plural, name)))
+        let prefix = info.path.trim_suffix(suffix).to_owned();
+        let rewriter = UrlRewriter { prefix, backend: backend.to_string(), host };
+        Ok(rewrite_response(rewriter, response).await)
     }
 
     async fn pod_destination(&self, info: &RequestInfo) -> Result<ProxyDestination> {
         let target = ProxyTarget::parse(&info.name, "pod")?;
         let pod = self.get_core_object("pods", &info.namespace, target.name).await?;
+        let Some(ip) = parse_allowed_ip(text(&pod, "/status/podIPs/0/ip")) else {
+            return Err(Error::bad_request("address not allowed"));
+        };
+
         let port = if target.port.is_empty() { first_port(&pod) } else { target.port.to_owned() };
-        let address =
-            text(&pod, "/status/podIPs/0/ip").parse::<IpAddr>().ok().filter(|a| is_allowed_proxy_target(*a));
-        let address = address.ok_or_else(|| Error::bad_request("address not allowed"))?;
-        Ok(ProxyDestination::Direct(SocketAddr::new(address, target.port_number(&port)?), target.tls))
+        let address = SocketAddr::new(ip, target.port_number(&port)?);
+        Ok(ProxyDestination::Direct { address, tls: target.tls })
     }
 
-    /// Picks a random pod behind a Service port. Skips endpoints without a pod or whose IP is not the pod's,
-    /// since they could point anywhere.
+    /// Picks a random pod behind a Service port.
     async fn service_destination(&self, info: &RequestInfo) -> Result<ProxyDestination> {
         let target = ProxyTarget::parse(&info.name, "service")?;
         let namespace = info.namespace.as_str();
-        let port = match target.port.parse::<u64>() {
-            Ok(_) => port_name(
-                self.get_core_object("services", namespace, target.name).await?.as_ref(),
-                target.port,
-            )?,
-            Err(_) => target.port.to_owned(),
+
+        // Endpoints know a Service's port only by its name, so a number is looked up in the Service.
+        let port = if target.port.parse::<u64>().is_ok() {
+            let service = self.get_core_object("services", namespace, target.name).await?;
+            port_name(&service, target.port)?
+        } else {
+            target.port.to_owned()
         };
-        let endpoints_object = self.get_core_object("endpoints", namespace, target.name).await?;
-        let mut candidates = pod_endpoints(&endpoints_object, &port);
+
+        let endpoints = self.get_core_object("endpoints", namespace, target.name).await?;
+        let mut candidates = pod_endpoints(&endpoints, &port);
         while !candidates.is_empty() {
-            let at = self.registry.random_below(candidates.len() as u64);
-            let PodEndpoint { pod_name: name, ip, port: number } =
-                candidates.swap_remove(usize::try_from(at).unwrap_or_default());
-            let pod = self.registry.lookup("", "pods", namespace, &name).await?;
-            let pod_ips = pod.as_ref().and_then(|pod| pod.at("/status/podIPs")).and_then(Value::as_array);
-            let is_pod_ip = pod_ips.into_iter().flatten().any(|pod_ips| pod_ips["ip"] == ip.as_str());
-            if let (true, Ok(address)) = (is_pod_ip, ip.parse())
-                && is_allowed_proxy_target(address)
+            let index = self.registry.random_below(candidates.len() as u64);
+            let endpoint = candidates.swap_remove(usize::try_from(index).unwrap_or_default());
+
+            // An endpoint without a pod, or whose IP is not the pod's, could point anywhere.
+            let pod = self.registry.lookup("", "pods", namespace, &endpoint.pod_name).await?;
+            if pod.is_some_and(|pod| has_pod_ip(&pod, &endpoint.ip))
+                && let Some(ip) = parse_allowed_ip(&endpoint.ip)
             {
-                return Ok(ProxyDestination::Direct(SocketAddr::new(address, number), target.tls));
+                let address = SocketAddr::new(ip, endpoint.port);
+                return Ok(ProxyDestination::Direct { address, tls: target.tls });
             }
+            tracing::debug!(
+                namespace,
+                service = target.name,
+                ip = endpoint.ip,
+                "skipping an endpoint whose IP is not its pod's or is not allowed"
+            );
         }
         Err(Error::Unavailable(format!("no endpoints available for service {:?}", info.name)))
     }
@@ -149,17 +161,31 @@ impl ApiServerState {
         let node = self.get_core_object("nodes", "", target.name).await?;
         let kubelet = kubelet_address(&node, target.name, &self.registry.config.node_address_types)?;
         let is_for_kubelet = target.port.is_empty() || target.port == kubelet.port.to_string();
+
         if tunnel::is_used_by(&node) {
-            let refusal = || Error::bad_request("the node's tunnel reaches only its kubelet");
-            return is_for_kubelet.then_some(ProxyDestination::TunneledKubelet(kubelet)).ok_or_else(refusal);
+            if !is_for_kubelet {
+                return Err(Error::bad_request("the node's tunnel reaches only its kubelet"));
+            }
+            return Ok(ProxyDestination::TunneledKubelet(kubelet));
         }
 
-        let ip = resolve_proxy_target(connector, &kubelet.host).await.map_err(Error::BadRequest)?;
+        // The checked IP replaces the host name, because a second lookup could resolve differently.
+        let ip = resolve_proxy_target(connector, &kubelet.host).await.map_err(Error::bad_request)?;
         if is_for_kubelet {
             return Ok(ProxyDestination::Kubelet(NodeAddress { host: ip.to_string(), ..kubelet }));
         }
-        Ok(ProxyDestination::Direct(SocketAddr::new(ip, target.port_number(target.port)?), target.tls))
+        let address = SocketAddr::new(ip, target.port_number(target.port)?);
+        Ok(ProxyDestination::Direct { address, tls: target.tls })
     }
+}
+
+/// Parses an IP. Returns `None` if it is malformed, or if the proxy must not connect to it.
+fn parse_allowed_ip(ip: &str) -> Option<IpAddr> {
+    ip.parse::<IpAddr>().ok().filter(|ip| is_allowed_proxy_target(*ip))
+}
+
+fn has_pod_ip(pod: &Value, ip: &str) -> bool {
+    list(pod, "/status/podIPs").iter().any(|pod_ip| pod_ip["ip"] == ip)
 }
 
 fn node_address_from(address: SocketAddr) -> NodeAddress {
@@ -178,32 +204,45 @@ fn map_proxy_error(error: NodeError) -> Error {
     }
 }
 
+/// Returns the host that the client sent the request to. HTTP/2 has it in the URI instead of a header.
 fn request_host(parts: &Parts) -> String {
-    let header = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
-    header.or(parts.uri.authority().map(|authority| authority.as_str())).unwrap_or_default().to_owned()
+    if let Some(header) = parts.headers.get(HOST)
+        && let Ok(host) = header.to_str()
+    {
+        return host.to_owned();
+    }
+    parts.uri.authority().map_or_default(|authority| authority.as_str().to_owned())
 }
 
 /// Returns the raw path after the `proxy` segment.
 fn path_suffix(info: &RequestInfo) -> &str {
-    // A `nodes/proxy` path lacks the two segments `namespaces/NAME`.
-    let before = if info.resource == "nodes" { 5 } else { 7 };
+    let segments = if info.resource == "nodes" { NODE_PROXY_SEGMENTS } else { NAMESPACED_PROXY_SEGMENTS };
     let mut rest = info.path.as_str();
-    for _ in 0..before {
+    for _ in 0..segments {
         rest = rest.trim_start_matches('/');
-        rest = rest.get(rest.find('/').unwrap_or(rest.len())..).unwrap_or_default();
+        let segment_end = rest.find('/').unwrap_or(rest.len());
+        rest = &rest[segment_end..];
     }
     rest
 }
 
+/// Returns the path and query that the backend gets.
+fn backend_path(suffix: &str, query: Option<&str>) -> String {
+    let path = if suffix.is_empty() { "/" } else { suffix };
+    match query {
+        Some(query) => format!("{path}?{query}"),
+        None => path.to_owned(),
+    }
+}
+
 /// Redirects a root request without a trailing slash, since a browser would resolve relative links incorrectly.
-fn redirect_to_trailing_slash(rest: &str, parts: &Parts) -> Option<Response<Body>> {
-    if !rest.is_empty()
-        || !matches!(parts.method, Method::GET | Method::HEAD)
-        || parts.headers.contains_key("upgrade")
-    {
+/// Returns `None` for a request that does not fetch a page.
+fn redirect_to_trailing_slash(parts: &Parts) -> Option<Response<Body>> {
+    if !matches!(parts.method, Method::GET | Method::HEAD) || parts.headers.contains_key(UPGRADE) {
         return None;
     }
-    let query = parts.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+
+    let query = parts.uri.query().map_or_default(|query| format!("?{query}"));
     let location = HeaderValue::from_str(&format!("{}/{query}", parts.uri.path())).ok()?;
     let mut response = respond::text(StatusCode::MOVED_PERMANENTLY, "");
     response.headers_mut().insert(LOCATION, location);
@@ -216,41 +255,48 @@ async fn rewrite_response(rewriter: UrlRewriter, response: Response<NodeBody>) -
     if parts.status == StatusCode::SWITCHING_PROTOCOLS {
         return Response::from_parts(parts, Body::empty());
     }
-    for suffix in CORS_HEADER_SUFFIXES {
-        parts.headers.remove(format!("access-control-allow-{suffix}"));
+    for name in CORS_HEADERS {
+        parts.headers.remove(name);
     }
-    let location = parts.headers.get(LOCATION).and_then(|location| location.to_str().ok());
-    let mut frames =
-        BodyStream::new(body).filter_map(|frame| async move { frame.ok()?.into_data().ok() }).boxed();
-    if let Some(location) = location.map(|location| rewriter.rewrite_url(location)) {
-        HeaderValue::from_str(&location).ok().map(|location| parts.headers.insert(LOCATION, location));
+
+    let mut frames = data_frames(body).boxed();
+    if let Some(header) = parts.headers.get(LOCATION)
+        && let Ok(location) = header.to_str()
+    {
+        if let Ok(rewritten) = HeaderValue::from_str(&rewriter.rewrite_url(location)) {
+            parts.headers.insert(LOCATION, rewritten);
+        }
         return Response::from_parts(parts, Body::stream(frames));
     }
     if !is_uncompressed_html(&parts.headers) {
         return Response::from_parts(parts, Body::stream(frames));
     }
+
     let mut page = BytesMut::new();
     while page.len() <= MAX_REWRITE_BYTES
         && let Some(data) = frames.next().await
     {
         page.extend_from_slice(&data);
     }
-    match std::str::from_utf8(&page) {
-        Ok(text) if page.len() <= MAX_REWRITE_BYTES => {
-            parts.headers.remove(CONTENT_LENGTH);
-            Response::from_parts(parts, Body::from(rewriter.rewrite_html(text)))
-        }
-        _ => {
-            let buffered = stream::once(async move { Bytes::from(page) });
-            Response::from_parts(parts, Body::stream(buffered.chain(frames)))
-        }
+    if page.len() <= MAX_REWRITE_BYTES
+        && let Ok(html) = std::str::from_utf8(&page)
+    {
+        parts.headers.remove(CONTENT_LENGTH);
+        return Response::from_parts(parts, Body::from(rewriter.rewrite_html(html)));
     }
+
+    // The page is too large or not UTF-8, so it is passed on as it is, starting with the part that was read.
+    let buffered = stream::iter([page.freeze()]);
+    Response::from_parts(parts, Body::stream(buffered.chain(frames)))
 }
 
 fn is_uncompressed_html(headers: &HeaderMap) -> bool {
-    let ty = headers.get(CONTENT_TYPE).and_then(|ty| ty.to_str().ok()).unwrap_or_default();
-    let is_plain = headers.get(http::header::CONTENT_ENCODING).is_none();
-    is_plain && ty.split(';').next().is_some_and(|ty| ty.trim().eq_ignore_ascii_case("text/html"))
+    if headers.contains_key(CONTENT_ENCODING) {
+        return false;
+    }
+    let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let media_type = content_type.split(';').next().unwrap_or_default();
+    media_type.trim().eq_ignore_ascii_case("text/html")
 }
 
 #[cfg(test)]

@@ -46,12 +46,14 @@ const RAW_TEXT_ELEMENTS: [&str; 4] = ["script", "style", "textarea", "title"];
 impl UrlRewriter {
     /// Rewrites a URL to go through the proxy. Relative URLs and URLs of other hosts are unchanged.
     pub(super) fn rewrite_url(&self, url: &str) -> String {
-        let after_scheme =
-            url.split_once("//").filter(|(scheme, _)| scheme.is_empty() || scheme.ends_with(':'));
-        let (host, path) = match after_scheme {
-            Some((_, rest)) => rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len())),
-            None => ("", url),
+        let (host, path) = match url.split_once("//") {
+            // Anything but a scheme before the slashes means that they are part of a path or a query.
+            Some((scheme, rest)) if scheme.is_empty() || scheme.ends_with(':') => {
+                split_before(rest, |c| matches!(c, '/' | '?' | '#'))
+            }
+            _ => ("", url),
         };
+
         let is_external = !host.is_empty() && host != self.backend && host != self.host;
         if is_external || !path.starts_with('/') {
             return url.to_owned();
@@ -59,70 +61,112 @@ impl UrlRewriter {
         if path.starts_with(&self.prefix) { path.to_owned() } else { format!("{}{path}", self.prefix) }
     }
 
-    /// Rewrites the links in an HTML page.
+    /// Rewrites the links in an HTML page. Everything else is copied byte for byte, even if it is malformed.
     pub(super) fn rewrite_html(&self, page: &str) -> String {
+        // The prefix makes each link longer.
         let mut out = String::with_capacity(page.len() + page.len() / 8);
         let mut rest = page;
-        while let Some(at) = rest.find('<') {
-            let (text, tag) = rest.split_at(at);
-            out.push_str(text);
-            rest = if tag.starts_with("<!--") {
-                copy_verbatim(tag, tag.find("-->").map_or(tag.len(), |end| end + 3), &mut out)
-            } else if tag.as_bytes().get(1).is_some_and(u8::is_ascii_alphabetic) {
-                self.rewrite_tag(tag, &mut out)
+        while let Some(start) = rest.find('<') {
+            let markup = copy_verbatim(rest, start, &mut out);
+            rest = if markup.starts_with("<!--") {
+                let end = markup.find("-->").map_or(markup.len(), |end| end + "-->".len());
+                copy_verbatim(markup, end, &mut out)
+            } else if markup.as_bytes().get(1).is_some_and(u8::is_ascii_alphabetic) {
+                self.rewrite_tag(markup, &mut out)
             } else {
-                copy_verbatim(tag, 1, &mut out)
+                // An end tag, a doctype or a plain `<` has no link.
+                copy_if_next(markup, '<', &mut out)
             };
         }
         out.push_str(rest);
         out
     }
 
-    /// Writes a tag and any raw text content to `out`, and returns the remaining input.
+    /// Writes a start tag and any raw text content to `out`, and returns the remaining input.
     fn rewrite_tag<'p>(&self, text: &'p str, out: &mut String) -> &'p str {
-        let end = text.find(|c: char| c.is_ascii_whitespace() || c == '>' || c == '/').unwrap_or(text.len());
-        let name = text.get(1..end).unwrap_or_default().to_ascii_lowercase();
-        let links = URL_ATTRIBUTES.iter().find(|(tag, _)| *tag == name).map_or(&[][..], |(_, links)| links);
-        let mut rest = copy_verbatim(text, end, out);
+        let (opening, mut rest) = split_before(text, |c| c.is_ascii_whitespace() || c == '>' || c == '/');
+        out.push_str(opening);
+        let name = opening.trim_prefix('<').to_ascii_lowercase();
+
+        let url_attributes = url_attributes(&name);
         while !rest.is_empty() && !rest.starts_with('>') {
-            rest = self.rewrite_attribute(rest, links, out);
+            rest = self.rewrite_attribute(rest, url_attributes, out);
         }
-        rest = copy_verbatim(rest, rest.len().min(1), out);
-        if !RAW_TEXT_ELEMENTS.contains(&name.as_str()) {
-            return rest;
+        rest = copy_if_next(rest, '>', out);
+
+        // Raw text may look like tags, as in a script's strings, so it is copied up to its end tag.
+        if RAW_TEXT_ELEMENTS.contains(&name.as_str()) {
+            let end = rest.to_ascii_lowercase().find(&format!("</{name}")).unwrap_or(rest.len());
+            rest = copy_verbatim(rest, end, out);
         }
-        let closing = format!("</{name}");
-        let end = rest.to_ascii_lowercase().find(&closing).unwrap_or(rest.len());
-        copy_verbatim(rest, end, out)
+        rest
     }
 
-    /// Writes one attribute or separator to `out`, and returns the remaining input.
-    fn rewrite_attribute<'p>(&self, text: &'p str, links: &[&str], out: &mut String) -> &'p str {
-        let is_separator = |c: char| c.is_ascii_whitespace() || c == '/' || c == '=';
-        if text.starts_with(is_separator) {
-            return copy_verbatim(text, text.find(|c| !is_separator(c)).unwrap_or(text.len()), out);
+    /// Writes one attribute or a run of separators to `out`, and returns the remaining input.
+    fn rewrite_attribute<'p>(&self, text: &'p str, url_attributes: &[&str], out: &mut String) -> &'p str {
+        let (separators, rest) = split_before(text, |c| !is_separator(c));
+        if !separators.is_empty() {
+            out.push_str(separators);
+            return rest;
         }
-        let end = text.find(|c: char| is_separator(c) || c == '>').unwrap_or(text.len());
-        let name = text.get(..end).unwrap_or_default().to_ascii_lowercase();
-        let rest = copy_verbatim(text, end, out);
-        let Some(value) = rest.trim_start().strip_prefix('=') else { return rest };
-        let value = value.trim_start();
-        let rest = copy_verbatim(rest, rest.len() - value.len(), out);
-        let quote = value.chars().next().filter(|c| matches!(c, '"' | '\''));
-        let inner = rest.get(quote.map_or(0, char::len_utf8)..).unwrap_or_default();
-        let end = match quote {
-            Some(quote) => inner.find(quote),
-            None => inner.find(|c: char| c.is_ascii_whitespace() || c == '>'),
-        };
-        let (value, after) = inner.split_at(end.unwrap_or(inner.len()));
-        out.extend(quote);
-        out.push_str(&if links.contains(&name.as_str()) {
-            self.rewrite_url(value)
-        } else {
-            value.to_owned()
-        });
-        copy_verbatim(after, quote.map_or(0, char::len_utf8).min(after.len()), out)
+
+        let (name, rest) = split_before(text, |c| is_separator(c) || c == '>');
+        out.push_str(name);
+
+        // The value is optional, and spaces may surround its equals sign.
+        let Some(after_equals) = rest.trim_start().strip_prefix('=') else { return rest };
+        let rest = copy_verbatim(rest, rest.len() - after_equals.trim_start().len(), out);
+
+        let is_url = url_attributes.iter().any(|attribute| attribute.eq_ignore_ascii_case(name));
+        self.rewrite_value(rest, is_url, out)
     }
+
+    /// Writes an attribute's quoted or bare value to `out`, and returns the remaining input.
+    fn rewrite_value<'p>(&self, text: &'p str, is_url: bool, out: &mut String) -> &'p str {
+        let quote = text.chars().next().filter(|c| matches!(c, '"' | '\''));
+        let (value, rest) = match quote {
+            Some(quote) => {
+                let quoted = copy_if_next(text, quote, out);
+                split_before(quoted, |c| c == quote)
+            }
+            None => split_before(text, |c| c.is_ascii_whitespace() || c == '>'),
+        };
+
+        if is_url {
+            out.push_str(&self.rewrite_url(value));
+        } else {
+            out.push_str(value);
+        }
+
+        match quote {
+            Some(quote) => copy_if_next(rest, quote, out),
+            None => rest,
+        }
+    }
+}
+
+/// Returns the attributes of a tag that hold URLs.
+fn url_attributes(tag: &str) -> &'static [&'static str] {
+    match URL_ATTRIBUTES.iter().find(|(name, _)| *name == tag) {
+        Some(&(_, attributes)) => attributes,
+        None => &[],
+    }
+}
+
+fn is_separator(c: char) -> bool {
+    c.is_ascii_whitespace() || c == '/' || c == '='
+}
+
+/// Splits a text before the first character that matches, or at its end if none does.
+fn split_before(text: &str, is_match: impl Fn(char) -> bool) -> (&str, &str) {
+    text.split_at(text.find(is_match).unwrap_or(text.len()))
+}
+
+/// Copies the first character to `out` if it is `expected`, and returns the rest.
+fn copy_if_next<'t>(text: &'t str, expected: char, out: &mut String) -> &'t str {
+    let Some(rest) = text.strip_prefix(expected) else { return text };
+    out.push(expected);
+    rest
 }
 
 /// Copies the first `length` bytes to `out` and returns the rest.

@@ -1,9 +1,12 @@
 //! Parses the `NAME`, `NAME:PORT` and `SCHEME:NAME:PORT` forms in a proxy URL.
 
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::object::{meta, text};
+use kube_api_schema::object::{list, meta, text};
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
+
+const HTTP_PORT: u16 = 80;
+const HTTPS_PORT: u16 = 443;
 
 /// The scheme, name and port of a proxy target.
 #[derive(Debug, PartialEq, Eq)]
@@ -18,45 +21,50 @@ impl<'t> ProxyTarget<'t> {
     /// Parses a proxy target. `resource` names its kind in the error message.
     pub(super) fn parse(id: &'t str, resource: &str) -> Result<Self> {
         let parts: Vec<&str> = id.split(':').collect();
-        let (scheme, name, port) = match parts.as_slice() {
-            [name] => ("", *name, ""),
-            [name, port] => ("", *name, *port),
-            [scheme, name, port] => (*scheme, *name, *port),
-            _ => ("", "", ""),
+        let target = match parts[..] {
+            [name] => Some(Self { tls: false, name, port: "" }),
+            [name, port] | ["" | "http", name, port] => Some(Self { tls: false, name, port }),
+            ["https", name, port] => Some(Self { tls: true, name, port }),
+            _ => None,
         };
-        if name.is_empty() || !matches!(scheme, "" | "http" | "https") {
-            return Err(Error::bad_request(format!("invalid {resource} request {id:?}")));
+
+        match target {
+            Some(target) if !target.name.is_empty() => Ok(target),
+            _ => Err(Error::bad_request(format!("invalid {resource} request {id:?}"))),
         }
-        Ok(Self { tls: scheme == "https", name, port })
     }
 
     /// Parses a port number, defaulting to the scheme's port if it is empty.
     pub(super) fn port_number(&self, port: &str) -> Result<u16> {
-        let default_port = if self.tls { 443 } else { 80 };
         if port.is_empty() {
-            return Ok(default_port);
+            return Ok(if self.tls { HTTPS_PORT } else { HTTP_PORT });
         }
-        let unknown = || Error::Unavailable(format!("error trying to reach service: unknown port {port:?}"));
-        port.parse().ok().filter(|port| *port > 0).ok_or_else(unknown)
+        match port.parse::<u16>() {
+            Ok(number) if number > 0 => Ok(number),
+            _ => Err(Error::Unavailable(format!("error trying to reach service: unknown port {port:?}"))),
+        }
     }
 }
 
-/// Returns the first container port that a pod declares.
+/// Returns the first container port that a pod declares, or an empty string.
 pub(super) fn first_port(pod: &Value) -> String {
-    let containers = pod.at("/spec/containers").and_then(Value::as_array).into_iter().flatten();
-    let mut ports = containers.filter_map(|container| container.at("/ports/0/containerPort")?.as_u64());
-    ports.next().map(|port| port.to_string()).unwrap_or_default()
+    list(pod, "/spec/containers")
+        .iter()
+        .find_map(|container| container.at("/ports/0/containerPort")?.as_u64())
+        .map_or_default(|port| port.to_string())
 }
 
 /// Resolves a Service port number to the port's name. A name is returned unchanged.
 pub(super) fn port_name(service: &Value, port: &str) -> Result<String> {
     let Ok(number) = port.parse::<u64>() else { return Ok(port.to_owned()) };
-    let ports = service.at("/spec/ports").and_then(Value::as_array);
-    let found = ports.into_iter().flatten().find(|port| port["port"].as_u64() == Some(number));
-    let name = found.map(|port| text(port, "/name").to_owned());
-    name.ok_or_else(|| {
-        Error::Unavailable(format!("no service port {number} found for service {:?}", meta(service, "name")))
-    })
+
+    match list(service, "/spec/ports").iter().find(|port| port["port"].as_u64() == Some(number)) {
+        Some(port) => Ok(text(port, "/name").to_owned()),
+        None => {
+            let service = meta(service, "name");
+            Err(Error::Unavailable(format!("no service port {number} found for service {service:?}")))
+        }
+    }
 }
 
 /// A Service endpoint that refers to a pod.
@@ -68,21 +76,27 @@ pub(super) struct PodEndpoint {
 }
 
 /// Returns the pod endpoints behind a named port.
-pub(super) fn pod_endpoints(endpoints: &Value, port: &str) -> Vec<PodEndpoint> {
-    let list = |of: &Value, key: &str| of.get(key).and_then(Value::as_array).cloned().unwrap_or_default();
-    let mut found = Vec::new();
-    for subset in list(endpoints, "subsets") {
-        let ports = list(&subset, "ports");
-        let number = ports.iter().find(|candidate| text(candidate, "/name") == port);
-        let number = number.and_then(|port| u16::try_from(port["port"].as_u64()?).ok());
-        let Some(number) = number else { continue };
-        for address in list(&subset, "addresses").iter().filter(|a| text(a, "/targetRef/kind") == "Pod") {
-            let pod = text(address, "/targetRef/name");
-            let ip = text(address, "/ip");
-            found.push(PodEndpoint { pod_name: pod.to_owned(), ip: ip.to_owned(), port: number });
+pub(super) fn pod_endpoints(endpoints: &Value, port_name: &str) -> Vec<PodEndpoint> {
+    let mut pods = Vec::new();
+    for subset in list(endpoints, "/subsets") {
+        let Some(port) = subset_port(subset, port_name) else { continue };
+        for address in list(subset, "/addresses") {
+            if text(address, "/targetRef/kind") == "Pod" {
+                pods.push(PodEndpoint {
+                    pod_name: text(address, "/targetRef/name").to_owned(),
+                    ip: text(address, "/ip").to_owned(),
+                    port,
+                });
+            }
         }
     }
-    found
+    pods
+}
+
+/// Returns the number that a named port has in one subset of an Endpoints object.
+fn subset_port(subset: &Value, name: &str) -> Option<u16> {
+    let port = list(subset, "/ports").iter().find(|port| text(port, "/name") == name)?;
+    u16::try_from(port["port"].as_u64()?).ok()
 }
 
 #[cfg(test)]

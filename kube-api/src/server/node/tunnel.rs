@@ -18,32 +18,44 @@ use crate::policy::auth::node_identity;
 use crate::server::ApiServerState;
 use crate::server::call::ApiRequest;
 
+/// Whether the request asks to upgrade its connection to a tunnel.
 pub(in crate::server) fn is_requested(call: &ApiRequest) -> bool {
     call.info.path == PATH && call.parts.headers.get(UPGRADE).is_some_and(|protocol| protocol == PROTOCOL)
 }
 
+/// Whether a Node's label says that its kubelet is reached through a tunnel.
 pub(super) fn is_used_by(node: &Value) -> bool {
     node["metadata"]["labels"][LABEL] == "true"
 }
 
 impl ApiServerState {
+    /// Returns the 101 response, and serves the tunnel in a task once the upgrade completes.
     pub(in crate::server) fn accept_tunnel(&self, call: ApiRequest) -> Result<Response<Body>> {
         let mut extensions = call.parts.extensions;
-        let node = certified_node(&call.user, &extensions)
-            .ok_or_else(|| Error::bad_request("a tunnel needs the client certificate of a node"))?;
-        let upgrade =
-            extensions.remove::<OnUpgrade>().ok_or_else(|| Error::bad_request("a tunnel needs HTTP/1.1"))?;
+        let Some(node) = certified_node(&call.user, &extensions) else {
+            return Err(Error::bad_request("a tunnel needs the client certificate of a node"));
+        };
+        let Some(upgrade) = extensions.remove::<OnUpgrade>() else {
+            return Err(Error::bad_request("a tunnel needs HTTP/1.1"));
+        };
         if !self.node_tunnels.has_room_for(&node) {
             return Err(Error::Unavailable("too many node tunnels".to_owned()));
         }
 
         let tunnels = self.node_tunnels.clone();
         let tunnel = async move {
-            let run = async { tunnels.run(&node, TokioIo::new(upgrade.await?)).await };
-            let result = run.await;
-            tracing::debug!(node, ?result, "node tunnel closed");
+            match upgrade.await {
+                Ok(connection) => {
+                    let result = tunnels.run(&node, TokioIo::new(connection)).await;
+                    tracing::debug!(node, ?result, "node tunnel closed");
+                }
+                Err(error) => {
+                    tracing::debug!(node, %error, "failed to upgrade a connection to a node tunnel")
+                }
+            }
         };
 
+        // The tunnel outlives neither the certificate that authenticated it, nor the server or its listener.
         let tunnel = timeout(self.certificate_lifetime(&extensions), tunnel);
         let tunnel = self.shutdown.streams_token().run_until_cancelled_owned(tunnel);
         let ListenerShutdown(listener) = extensions.remove().unwrap_or_default();
@@ -64,7 +76,10 @@ impl ApiServerState {
 fn certified_node(user: &User, extensions: &Extensions) -> Option<String> {
     let certificate = extensions.get::<ClientCertificate>()?;
     let node = node_identity(user)?;
-    (certificate.common_name == user.name && !node.is_empty()).then(|| node.to_owned())
+    if certificate.common_name != user.name || node.is_empty() {
+        return None;
+    }
+    Some(node.to_owned())
 }
 
 fn switching_protocols() -> Response<Body> {
