@@ -8,8 +8,7 @@ use jiff::Timestamp;
 use kube_api_http::body::Body;
 use kube_api_http::request::{ListOptions, Verb};
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::object::text;
-use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_schema::object::{meta, text};
 use serde_json::{Value, json};
 
 use super::call::ApiRequest;
@@ -24,7 +23,7 @@ const DEPRECATION_WARNING: &str = "v1 ComponentStatus is deprecated in v1.19+";
 const LEADER_LEASES: [(&str, &str); 2] =
     [("controller-manager", "kube-controller-manager"), ("scheduler", "kube-scheduler")];
 
-/// A component health check, which returns the reason for a failure.
+/// A component's health check. Its error is the message that the ComponentStatus shows.
 type ComponentHealthCheck = dyn Fn() -> std::result::Result<(), String> + Send + Sync;
 
 /// The health checks of in-process components, by name.
@@ -39,6 +38,15 @@ impl InProcessComponentChecks {
     ) {
         self.0.push((name, Arc::new(check)));
     }
+
+    fn contains(&self, name: &str) -> bool {
+        self.0.iter().any(|(component, _)| component == name)
+    }
+
+    /// Runs all checks, and returns a ComponentStatus for each.
+    fn statuses(&self) -> Vec<Value> {
+        self.0.iter().map(|(name, check)| component_status(name, check().err())).collect()
+    }
 }
 
 impl fmt::Debug for InProcessComponentChecks {
@@ -48,6 +56,7 @@ impl fmt::Debug for InProcessComponentChecks {
 }
 
 impl ApiServerState {
+    /// Serves a `get` or `list` of ComponentStatuses.
     pub(super) async fn component_statuses(
         &self,
         call: &ApiRequest,
@@ -57,65 +66,85 @@ impl ApiServerState {
             return Err(Error::UnknownResource);
         }
         let kind = &subject.kind;
-        let mut presenter = self.presenter(call)?;
-        let name = |component: &Value| text(component, "/metadata/name").to_owned();
-        let mut components = self.check_components().await?;
-        let value = match call.info.verb {
+        let mut renderer = self.renderer(call)?;
+        let mut statuses = self.check_components().await?;
+
+        let rendered = match call.info.verb {
             Verb::Get => {
-                let found = components.into_iter().find(|component| name(component) == subject.name);
-                presenter.render_object(kind, found.ok_or_else(|| Error::NotFound(subject.target()))?)
+                let status = statuses
+                    .into_iter()
+                    .find(|status| meta(status, "name") == subject.name)
+                    .ok_or_else(|| Error::NotFound(subject.target()))?;
+                renderer.render_object(kind, status)
             }
             Verb::List => {
                 let options = ListOptions::parse(&call.query(), false)?;
                 validate_field_selector(kind, &options)?;
-                components.retain(|component| options.fields.matches(|_| name(component).into()));
-                components.retain(|_| options.labels.matches_object(&Value::Null));
-                presenter.render_objects(kind, &components)
+
+                // A ComponentStatus has no labels, and only its name to select by.
+                statuses.retain(|status| {
+                    options.fields.matches(|_| meta(status, "name").into())
+                        && options.labels.matches_object(&Value::Null)
+                });
+                renderer.render_objects(kind, &statuses)
             }
             _ => return Err(Error::MethodNotAllowed),
         };
-        let mut response = respond::value(StatusCode::OK, &value);
+
+        let mut response = respond::value(StatusCode::OK, &rendered);
         respond::add_warnings(&mut response, &[DEPRECATION_WARNING.to_owned()]);
         Ok(response)
     }
 
+    /// Returns the status of the in-process components, of those with a leader election lease, and of the store.
     async fn check_components(&self) -> Result<Vec<Value>> {
-        let mut components = Vec::new();
         let now = self.registry.config.clock.now();
-        components.extend(
-            self.local_components.0.iter().map(|(name, check)| component_status(name, check().err())),
-        );
-        let is_remote = |name: &str| self.local_components.0.iter().all(|(local, _)| local != name);
-        for (name, lease) in LEADER_LEASES.into_iter().filter(|(name, _)| is_remote(name)) {
-            let lease = self.registry.lookup("coordination.k8s.io", "leases", "kube-system", lease).await?;
-            if let Some(lease) = lease {
-                let failure = (!is_held(&lease, now)).then(|| "nobody renews its lease".to_owned());
-                components.push(component_status(name, failure));
+        let mut statuses = self.local_components.statuses();
+
+        for (name, lease_name) in LEADER_LEASES {
+            if self.local_components.contains(name) {
+                continue;
             }
+            let lease =
+                self.registry.lookup("coordination.k8s.io", "leases", "kube-system", lease_name).await?;
+            let Some(lease) = lease else { continue };
+
+            let failure =
+                if is_held(&lease, now) { None } else { Some("nobody renews its lease".to_owned()) };
+            statuses.push(component_status(name, failure));
         }
-        let failure = match self.registry.store.status().await {
+
+        let store_failure = match self.registry.store.status().await {
             Ok(status) => status.failure.map(|failure| failure.to_string()),
             Err(error) => Some(error.to_string()),
         };
-        components.push(component_status("etcd-0", failure));
-        Ok(components)
+        statuses.push(component_status("etcd-0", store_failure));
+        Ok(statuses)
     }
 }
 
 /// Whether a lease has a holder that renewed it in time.
 fn is_held(lease: &Value, now: Timestamp) -> bool {
-    let renewed = text(lease, "/spec/renewTime").parse::<Timestamp>();
-    let seconds = lease.at("/spec/leaseDurationSeconds").and_then(Value::as_i64).unwrap_or_default();
-    let held = !text(lease, "/spec/holderIdentity").is_empty();
-    held && renewed.is_ok_and(|renewed| now.duration_since(renewed).as_secs() <= seconds)
+    if text(lease, "/spec/holderIdentity").is_empty() {
+        return false;
+    }
+    let Ok(renewed) = text(lease, "/spec/renewTime").parse::<Timestamp>() else { return false };
+    let duration_seconds = lease["spec"]["leaseDurationSeconds"].as_i64().unwrap_or_default();
+    now.duration_since(renewed).as_secs() <= duration_seconds
 }
 
+/// Builds the ComponentStatus of a component, which is healthy unless it has a `failure` message.
 fn component_status(name: &str, failure: Option<String>) -> Value {
     let condition = match failure {
         None => json!({"type": "Healthy", "status": "True", "message": "ok"}),
         Some(error) => json!({"type": "Healthy", "status": "False", "error": error}),
     };
-    json!({"kind": "ComponentStatus", "apiVersion": "v1", "metadata": {"name": name}, "conditions": [condition]})
+    json!({
+        "kind": "ComponentStatus",
+        "apiVersion": "v1",
+        "metadata": {"name": name},
+        "conditions": [condition],
+    })
 }
 
 #[cfg(test)]

@@ -46,32 +46,54 @@ const LATE_CHECKS: [&str; 3] = [
 ];
 const ENDPOINTS: [&str; 3] = ["healthz", "livez", "readyz"];
 
-/// A health check's name and, if it failed, the reason.
-type HealthCheckResult = (String, Option<&'static str>);
+/// The result of one health check.
+struct HealthCheck {
+    name: String,
+    /// The message that the check's own path responds with, if it has failed.
+    failure: Option<&'static str>,
+}
+
+impl HealthCheck {
+    fn passed(name: impl Into<String>) -> Self {
+        Self { name: name.into(), failure: None }
+    }
+
+    fn failed(name: &str, message: &'static str) -> Self {
+        Self { name: name.to_owned(), failure: Some(message) }
+    }
+
+    fn new(name: &str, is_healthy: bool, message: &'static str) -> Self {
+        if is_healthy { Self::passed(name) } else { Self::failed(name, message) }
+    }
+
+    fn is_among(&self, names: &[&str]) -> bool {
+        names.contains(&self.name.as_str())
+    }
+}
 
 impl ApiServerState {
-    pub(super) async fn health(&self, call: &ApiRequest, parts: &[&str]) -> Response<Body> {
-        let (endpoint, check_name) =
-            parts.split_first().map_or(("", String::new()), |(endpoint, rest)| (*endpoint, rest.join("/")));
+    /// Serves a health endpoint such as `readyz`, or the single check that `check_path` names below it.
+    pub(super) async fn health(
+        &self,
+        call: &ApiRequest,
+        endpoint: &str,
+        check_path: &[&str],
+    ) -> Response<Body> {
         let checks = self.run_health_checks(endpoint).await;
-        if !check_name.is_empty() {
-            return match checks.into_iter().find(|(name, _)| *name == check_name) {
-                Some((_, None)) => respond::text(StatusCode::OK, "ok"),
-                Some((_, Some(reason))) => {
-                    plain(StatusCode::INTERNAL_SERVER_ERROR, format!("internal server error: {reason}\n"))
-                }
-                None => super::non_resource::not_found(),
-            };
+        if !check_path.is_empty() {
+            return single_check_response(&checks, &check_path.join("/"));
         }
+
         let query = call.query();
         let excluded: Vec<&str> = query.all("exclude").collect();
-        let (lines, failed) = report(&checks, &excluded);
-        match (failed, query.get("verbose").is_some()) {
-            (true, _) => {
-                plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{lines}{endpoint} check failed\n"))
-            }
-            (false, true) => plain(StatusCode::OK, format!("{lines}{endpoint} check passed\n")),
-            (false, false) => plain(StatusCode::OK, "ok".to_owned()),
+        let report = report(&checks, &excluded);
+
+        if checks.iter().any(|check| check.failure.is_some() && !check.is_among(&excluded)) {
+            plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{report}{endpoint} check failed\n"))
+        } else if query.get("verbose").is_some() {
+            plain(StatusCode::OK, format!("{report}{endpoint} check passed\n"))
+        } else {
+            plain(StatusCode::OK, "ok".to_owned())
         }
     }
 
@@ -80,82 +102,121 @@ impl ApiServerState {
         let mut encoder = TextEncoder::default();
         encoder.family("kubernetes_healthcheck", MetricType::Gauge, "Whether a check passes.");
         for endpoint in ENDPOINTS {
-            for (name, failure) in self.run_health_checks(endpoint).await {
-                encoder.sample(&[("name", name.as_str()), ("type", endpoint)], u8::from(failure.is_none()));
+            for check in self.run_health_checks(endpoint).await {
+                let labels = [("name", check.name.as_str()), ("type", endpoint)];
+                encoder.sample(&labels, u8::from(check.failure.is_none()));
             }
         }
         plain(StatusCode::OK, encoder.finish())
     }
 
     /// Returns the path of each single check.
-    pub(super) fn health_paths(&self) -> impl Iterator<Item = String> {
-        ENDPOINTS.into_iter().flat_map(|endpoint| {
-            self.health_checks(endpoint, None).into_iter().map(move |(name, _)| format!("/{endpoint}/{name}"))
-        })
+    pub(super) fn health_paths(&self) -> Vec<String> {
+        // Only the names matter, so the store is not asked.
+        let is_store_healthy = true;
+
+        let mut paths = Vec::new();
+        for endpoint in ENDPOINTS {
+            for check in self.health_checks(endpoint, is_store_healthy) {
+                paths.push(format!("/{endpoint}/{}", check.name));
+            }
+        }
+        paths
     }
 
-    async fn run_health_checks(&self, endpoint: &str) -> Vec<HealthCheckResult> {
+    async fn run_health_checks(&self, endpoint: &str) -> Vec<HealthCheck> {
         let is_store_healthy =
             self.registry.store.status().await.is_ok_and(|status| status.failure.is_none());
-        self.health_checks(endpoint, (!is_store_healthy).then_some("the store is not well"))
+        self.health_checks(endpoint, is_store_healthy)
     }
 
-    fn health_checks(&self, endpoint: &str, store_failure: Option<&'static str>) -> Vec<HealthCheckResult> {
-        let failure = |fails: bool, reason| fails.then_some(reason);
-        let catalog = self.registry.catalog();
-        let is_unsynced = catalog.caches().any(|(.., cache)| cache.revision() == 0);
-        let mut checks: Vec<HealthCheckResult> = [("ping", None), ("log", None), ("etcd", store_failure)]
-            .map(|(name, failure)| (name.to_owned(), failure))
-            .into();
+    /// Returns the checks of an endpoint, under upstream's names.
+    fn health_checks(&self, endpoint: &str, is_store_healthy: bool) -> Vec<HealthCheck> {
+        const STORE_FAILURE: &str = "the store is not well";
+        let mut checks = vec![
+            HealthCheck::passed("ping"),
+            HealthCheck::passed("log"),
+            HealthCheck::new("etcd", is_store_healthy, STORE_FAILURE),
+        ];
+
         // KMS health is left out of `/livez`, because restarting this server cannot fix the KMS.
-        let encrypted = self.registry.encrypted.as_ref().filter(|_| endpoint != "livez");
-        let keys = encrypted.and_then(|store| store.encryption().health());
-        checks.extend(keys.map(|is_healthy| {
-            ("kms-providers".to_owned(), failure(!is_healthy, "a key management service is not well"))
-        }));
-        // Upstream has no such check, so it is listed only when it fails.
-        if self.registry.tasks.has_failed() {
-            checks.push(("background-tasks".to_owned(), Some("a background task has panicked")));
-        }
-        if endpoint == "readyz" {
-            checks.push(("etcd-readiness".to_owned(), store_failure));
-            checks.push((
-                "informer-sync".to_owned(),
-                failure(is_unsynced, "1 or more watch caches have no list yet"),
+        if endpoint != "livez"
+            && let Some(store) = &self.registry.encrypted
+            && let Some(is_healthy) = store.encryption().health()
+        {
+            checks.push(HealthCheck::new(
+                "kms-providers",
+                is_healthy,
+                "a key management service is not well",
             ));
         }
-        checks.extend(POST_START_HOOKS.iter().map(|name| (format!("poststarthook/{name}"), None)));
-        checks.extend(LATE_CHECKS.map(|name| (name.to_owned(), None)));
+
+        // Upstream has no such check, so it is listed only when it fails.
+        if self.registry.tasks.has_failed() {
+            checks.push(HealthCheck::failed("background-tasks", "a background task has panicked"));
+        }
+
         if endpoint == "readyz" {
-            let is_shutting_down = self.shutdown.has_begun();
-            checks.push(("shutdown".to_owned(), failure(is_shutting_down, "process is shutting down")));
+            let is_synced = self.registry.catalog().caches().all(|(.., cache)| cache.revision() != 0);
+            checks.push(HealthCheck::new("etcd-readiness", is_store_healthy, STORE_FAILURE));
+            checks.push(HealthCheck::new(
+                "informer-sync",
+                is_synced,
+                "1 or more watch caches have no list yet",
+            ));
+        }
+
+        checks
+            .extend(POST_START_HOOKS.iter().map(|name| HealthCheck::passed(format!("poststarthook/{name}"))));
+        checks.extend(LATE_CHECKS.map(HealthCheck::passed));
+
+        if endpoint == "readyz" {
+            let is_running = !self.shutdown.has_begun();
+            checks.push(HealthCheck::new("shutdown", is_running, "process is shutting down"));
         }
         checks
     }
 }
 
-/// Returns one line per check, and whether any check that is not excluded failed.
-fn report(checks: &[HealthCheckResult], excluded: &[&str]) -> (String, bool) {
-    let mut lines = String::new();
-    let mut failed = false;
-    for (name, failure) in checks {
-        let is_included = !excluded.contains(&name.as_str());
-        failed |= is_included && failure.is_some();
-        lines.push_str(&match (is_included, failure) {
-            (false, _) => format!("[+]{name} excluded: ok\n"),
-            (true, None) => format!("[+]{name} ok\n"),
-            (true, Some(_)) => format!("[-]{name} failed: reason withheld\n"),
-        });
+fn single_check_response(checks: &[HealthCheck], name: &str) -> Response<Body> {
+    let Some(check) = checks.iter().find(|check| check.name == name) else {
+        return super::non_resource::not_found();
+    };
+    match check.failure {
+        None => respond::text(StatusCode::OK, "ok"),
+        Some(message) => {
+            plain(StatusCode::INTERNAL_SERVER_ERROR, format!("internal server error: {message}\n"))
+        }
     }
-    let unknown = excluded.iter().filter(|name| !checks.iter().any(|(known, _)| known == *name));
-    let mut unknown: Vec<String> = unknown.map(|name| format!("{name:?}")).collect();
+}
+
+/// Returns one line per check, and a warning about excluded names that match no check.
+fn report(checks: &[HealthCheck], excluded: &[&str]) -> String {
+    let mut report = String::new();
+    for check in checks {
+        let name = &check.name;
+        let line = if check.is_among(excluded) {
+            format!("[+]{name} excluded: ok\n")
+        } else if check.failure.is_some() {
+            format!("[-]{name} failed: reason withheld\n")
+        } else {
+            format!("[+]{name} ok\n")
+        };
+        report.push_str(&line);
+    }
+
+    let mut unknown: Vec<String> = excluded
+        .iter()
+        .filter(|name| checks.iter().all(|check| check.name != **name))
+        .map(|name| format!("{name:?}"))
+        .collect();
     unknown.sort();
     unknown.dedup();
     if !unknown.is_empty() {
         let names = unknown.join(",");
-        lines.push_str(&format!("warn: some health checks cannot be excluded: no matches for {names}\n"));
+        report.push_str(&format!("warn: some health checks cannot be excluded: no matches for {names}\n"));
     }
-    (lines, failed)
+    report
 }
 
 fn plain(code: StatusCode, text: String) -> Response<Body> {

@@ -1,4 +1,6 @@
 //! Dispatches resource requests to the registry by path and verb.
+//!
+//! Large futures are boxed, so that a small request does not carry the state of the largest handler.
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
@@ -14,41 +16,11 @@ use super::request_memory::pass_on;
 use super::{ApiServerState, respond, unsafe_delete, write};
 use crate::catalog::validate_field_selector;
 use crate::policy::admission::Recorder;
-use crate::registry::subresource;
-use crate::registry::subresource::SubresourceBody;
+use crate::registry::subresource::{self, SubresourceBody};
 use crate::registry::{PatchType, ResourceRequestContext};
 
-/// Rejects a path that the kind does not have, or a verb that is not allowed on it. Requests across all
-/// namespaces are read-only.
-fn check_path_and_verb(info: &RequestInfo, kind: &Kind) -> Result<()> {
-    let has_namespace = !info.object_namespace().is_empty();
-    let has_name = !info.name.is_empty();
-    let is_all_namespaces = kind.is_namespaced() && !has_namespace && !kind.is_virtual;
-
-    match info.verb {
-        _ if !info.rest.is_empty() || (has_namespace && !kind.is_namespaced()) => Err(Error::UnknownResource),
-        Verb::List | Verb::Watch => Ok(()),
-        _ if is_all_namespaces && has_name => Err(Error::UnknownResource),
-        _ if is_all_namespaces => Err(Error::MethodNotAllowed),
-        Verb::Create if has_name && info.subresource.is_empty() => Err(Error::MethodNotAllowed),
-        Verb::Update | Verb::Patch if !has_name => Err(Error::MethodNotAllowed),
-        _ => Ok(()),
-    }
-}
-
-fn warn_of_orphans(subject: &ResourceRequestContext, options: &DeleteOptions) {
-    let has_policy = options.propagation.is_some() || options.orphan.is_some();
-    if subject.kind.rules.lifecycle().orphans_by_default && !has_policy {
-        let plural = &subject.kind.plural;
-        subject.recorder.warn(format!(
-            "child pods are preserved by default when {plural} are deleted; set propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning"
-        ));
-    }
-}
-
 impl ApiServerState {
-    /// Handles a resource request. Large futures are boxed, so that a small request does not carry the state
-    /// of the largest handler.
+    /// Handles a resource request.
     pub(super) async fn handle_resource(
         &self,
         call: &ApiRequest,
@@ -68,69 +40,27 @@ impl ApiServerState {
             recorder.warn(warning.to_owned());
         }
 
-        let part = ResourceOrSubresource::from_subresource(&info.subresource);
-        match (kind.is_virtual, part) {
-            (true, _) if kind.has_verb("list") => Box::pin(self.component_statuses(call, &subject)).await,
-            (true, _) if kind.group.is_empty() => {
+        // Of the kinds that are not stored, only ComponentStatus can be listed, and Binding is the only other one
+        // in the core group.
+        if kind.is_virtual {
+            return if kind.has_verb("list") {
+                Box::pin(self.component_statuses(call, &subject)).await
+            } else if kind.group.is_empty() {
                 Box::pin(self.handle_legacy_binding(call, subject, body)).await
-            }
-            (true, _) => Box::pin(self.handle_review(call, &subject, body)).await,
-            (false, None) => Box::pin(self.handle_subresource(call, &subject, body)).await,
-            (false, Some(part)) => self.handle_verb(call, &subject, part, body).await,
+            } else {
+                Box::pin(self.handle_review(call, &subject, body)).await
+            };
+        }
+
+        // The body of a subresource such as `status` is the object itself. Others, such as `scale`, have a kind of
+        // their own.
+        match ResourceOrSubresource::from_subresource(&info.subresource) {
+            Some(part) => self.handle_verb(call, &subject, part, body).await,
+            None => Box::pin(self.handle_subresource(call, &subject, body)).await,
         }
     }
 
-    /// Handles `bindings`, the legacy form of `pods/binding` with the pod's name in the body.
-    async fn handle_legacy_binding(
-        &self,
-        call: &ApiRequest,
-        subject: ResourceRequestContext,
-        body: Bytes,
-    ) -> Result<Response<Body>> {
-        if call.info.verb != Verb::Create || subject.namespace.is_empty() || !subject.name.is_empty() {
-            return Err(Error::MethodNotAllowed);
-        }
-        let kind = self.registry.kind("", "v1", "pods")?;
-        let name = meta(&parse(call, "Binding", &body)?.value, "name").to_owned();
-        self.handle_subresource(
-            call,
-            &ResourceRequestContext { kind, name, subresource: "binding".to_owned(), ..subject },
-            body,
-        )
-        .await
-    }
-
-    async fn handle_subresource(
-        &self,
-        call: &ApiRequest,
-        subject: &ResourceRequestContext,
-        body: Bytes,
-    ) -> Result<Response<Body>> {
-        let declared = subject.kind.subresource(&subject.subresource).ok_or(Error::UnknownResource)?;
-        if !declared.verbs.iter().any(|verb| verb == call.info.verb.as_str()) {
-            return Err(Error::MethodNotAllowed);
-        }
-
-        let options = write::write_options(call)?;
-        let input = match call.info.verb {
-            Verb::Patch => SubresourceBody::Patch(PatchType::from_content_type(call.content_type())?, body),
-            Verb::Create | Verb::Update => SubresourceBody::Object(parse(call, &declared.kind, &body)?),
-            _ => self.apply_get_options(call, subject).await.map(|()| SubresourceBody::Empty)?,
-        };
-        let verb = &call.info.verb;
-        let output =
-            subresource::handle(&self.registry, &self.authenticator, subject, verb, input, &options).await?;
-        let code = if output.created { StatusCode::CREATED } else { StatusCode::OK };
-        let value = match subject.subresource.as_str() {
-            "scale" => self.presenter(call)?.render_scale(&subject.kind, output.value),
-            _ => output.value,
-        };
-
-        let mut response = respond::value(code, &value);
-        respond::add_warnings(&mut response, &output.warnings);
-        Ok(response)
-    }
-
+    /// Handles a verb on a stored object or its collection.
     async fn handle_verb(
         &self,
         call: &ApiRequest,
@@ -138,23 +68,28 @@ impl ApiServerState {
         part: ResourceOrSubresource,
         body: Bytes,
     ) -> Result<Response<Body>> {
-        let verbs = match subject.subresource.as_str() {
+        let verb = &call.info.verb;
+        let supported_verbs = match subject.subresource.as_str() {
             "" => &subject.kind.verbs,
             name => &subject.kind.subresource(name).ok_or(Error::UnknownResource)?.verbs,
         };
+        if !supported_verbs.iter().any(|supported| supported == verb.as_str()) {
+            return Err(Error::MethodNotAllowed);
+        }
 
-        let written = match &call.info.verb {
-            verb if !verbs.iter().any(|supported| supported == verb.as_str()) => Err(Error::MethodNotAllowed),
+        let written = match verb {
             Verb::Get => return self.get(call, subject).await,
             Verb::List => return Box::pin(self.list(call, subject)).await,
             Verb::Watch => return Box::pin(self.watch(call, subject)).await,
             Verb::Delete => return Box::pin(self.delete(call, subject, body)).await,
             Verb::DeleteCollection => return Box::pin(self.delete_collection(call, subject, body)).await,
-            Verb::Create => Box::pin(self.handle_create(call, subject, &body)).await,
-            Verb::Update => Box::pin(self.handle_update(call, subject, part, &body)).await,
-            Verb::Patch => Box::pin(self.handle_patch(call, subject, part, body)).await,
-            _ => Err(Error::MethodNotAllowed),
-        }?;
+            Verb::Create => Box::pin(self.handle_create(call, subject, &body)).await?,
+            Verb::Update => Box::pin(self.handle_update(call, subject, part, &body)).await?,
+            Verb::Patch => Box::pin(self.handle_patch(call, subject, part, body)).await?,
+            _ => return Err(Error::MethodNotAllowed),
+        };
+
+        // A client that has written a CRD can use its resource as soon as it has the response.
         self.registry.wait_for_crd(&subject.kind, written.revision).await;
 
         let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
@@ -187,24 +122,117 @@ impl ApiServerState {
         self.object_response(call, subject, code, deleted.bytes)
     }
 
+    /// Deletes the objects that a list with the same parameters returns, and responds with that list.
     async fn delete_collection(
         &self,
         call: &ApiRequest,
         subject: &ResourceRequestContext,
         body: Bytes,
     ) -> Result<Response<Body>> {
-        let list = ListOptions::parse(&call.query(), false)?;
-        validate_field_selector(&subject.kind, &list)?;
+        let list_options = ListOptions::parse(&call.query(), false)?;
+        validate_field_selector(&subject.kind, &list_options)?;
 
         let options = delete_options(call, &body)?;
         if self.is_unsafe_delete(&options) {
             let detail = "is not allowed with DELETECOLLECTION, try again after removing the option";
             return Err(unsafe_delete::invalid_option(detail));
         }
-
         warn_of_orphans(subject, &options);
-        let (page, reservation) = self.list_reserved(call, subject, &list).await?;
+
+        let (page, reservation) = self.list_reserved(call, subject, &list_options).await?;
         self.registry.delete_collection(subject, &page, &options, self.flow.as_ref()).await?;
-        Ok(pass_on(self.list_response(call, subject, &page).await?, reservation))
+
+        let response = self.list_response(call, subject, &page).await?;
+        Ok(pass_on(response, reservation))
+    }
+
+    /// Handles a subresource whose body has a kind of its own, such as `scale` or `eviction`.
+    async fn handle_subresource(
+        &self,
+        call: &ApiRequest,
+        subject: &ResourceRequestContext,
+        body: Bytes,
+    ) -> Result<Response<Body>> {
+        let verb = &call.info.verb;
+        let declared = subject.kind.subresource(&subject.subresource).ok_or(Error::UnknownResource)?;
+        if !declared.verbs.iter().any(|supported| supported == verb.as_str()) {
+            return Err(Error::MethodNotAllowed);
+        }
+
+        let options = write::write_options(call)?;
+        let body = match verb {
+            Verb::Patch => SubresourceBody::Patch(PatchType::from_content_type(call.content_type())?, body),
+            Verb::Create | Verb::Update => SubresourceBody::Object(parse(call, &declared.kind, &body)?),
+            _ => {
+                self.apply_get_options(call, subject).await?;
+                SubresourceBody::Empty
+            }
+        };
+        let output =
+            subresource::handle(&self.registry, &self.authenticator, subject, verb, body, &options).await?;
+
+        // Only a Scale is rendered as a Table or as metadata.
+        let value = if subject.subresource == "scale" {
+            self.renderer(call)?.render_scale(&subject.kind, output.value)
+        } else {
+            output.value
+        };
+
+        let code = if output.created { StatusCode::CREATED } else { StatusCode::OK };
+        let mut response = respond::value(code, &value);
+        respond::add_warnings(&mut response, &output.warnings);
+        Ok(response)
+    }
+
+    /// Handles `bindings`, the legacy form of `pods/binding` with the pod's name in the body.
+    async fn handle_legacy_binding(
+        &self,
+        call: &ApiRequest,
+        subject: ResourceRequestContext,
+        body: Bytes,
+    ) -> Result<Response<Body>> {
+        if call.info.verb != Verb::Create || subject.namespace.is_empty() || !subject.name.is_empty() {
+            return Err(Error::MethodNotAllowed);
+        }
+
+        let kind = self.registry.kind("", "v1", "pods")?;
+        let name = meta(&parse(call, "Binding", &body)?.value, "name").to_owned();
+        let pod = ResourceRequestContext { kind, name, subresource: "binding".to_owned(), ..subject };
+        self.handle_subresource(call, &pod, body).await
+    }
+}
+
+/// Rejects a path that the kind does not have, or a verb that is not allowed on it.
+fn check_path_and_verb(info: &RequestInfo, kind: &Kind) -> Result<()> {
+    let has_namespace = !info.object_namespace().is_empty();
+    if !info.rest.is_empty() || (has_namespace && !kind.is_namespaced()) {
+        return Err(Error::UnknownResource);
+    }
+    if matches!(info.verb, Verb::List | Verb::Watch) {
+        return Ok(());
+    }
+
+    // Across all namespaces, a collection can only be read, and a name identifies no object.
+    let has_name = !info.name.is_empty();
+    if kind.is_namespaced() && !has_namespace && !kind.is_virtual {
+        return Err(if has_name { Error::UnknownResource } else { Error::MethodNotAllowed });
+    }
+
+    match info.verb {
+        Verb::Create if has_name && info.subresource.is_empty() => Err(Error::MethodNotAllowed),
+        Verb::Update | Verb::Patch if !has_name => Err(Error::MethodNotAllowed),
+        _ => Ok(()),
+    }
+}
+
+/// Warns a client whose deletion leaves pods behind only because it names no propagation policy.
+fn warn_of_orphans(subject: &ResourceRequestContext, options: &DeleteOptions) {
+    let has_policy = options.propagation.is_some() || options.orphan.is_some();
+    if subject.kind.rules.lifecycle().orphans_by_default && !has_policy {
+        let plural = &subject.kind.plural;
+        subject.recorder.warn(format!(
+            "child pods are preserved by default when {plural} are deleted; set propagationPolicy=Background to \
+             remove them or set propagationPolicy=Orphan to suppress this warning"
+        ));
     }
 }

@@ -10,9 +10,16 @@ use super::ApiServerState;
 use super::call::ApiRequest;
 use super::non_resource::not_found;
 
-const PAGES: [(ZPage, &str, BehaviorGate); 2] = [
-    (ZPage::Flagz, "/flagz", BehaviorGate::ComponentFlagz),
-    (ZPage::Statusz, "/statusz", BehaviorGate::ComponentStatusz),
+/// A page and the feature gate that enables it.
+struct GatedPage {
+    page: ZPage,
+    path: &'static str,
+    gate: BehaviorGate,
+}
+
+const PAGES: &[GatedPage] = &[
+    GatedPage { page: ZPage::Flagz, path: "/flagz", gate: BehaviorGate::ComponentFlagz },
+    GatedPage { page: ZPage::Statusz, path: "/statusz", gate: BehaviorGate::ComponentStatusz },
 ];
 
 /// Describes an API server that starts now.
@@ -29,18 +36,22 @@ pub(super) fn describe(config: &Config, flags: Flags) -> ZPages {
 impl ApiServerState {
     /// Returns the paths of the pages whose feature gate is enabled.
     pub(super) fn enabled_zpages(&self) -> Vec<&'static str> {
-        PAGES
-            .into_iter()
-            .filter(|(.., gate)| self.registry.has_gate(*gate))
-            .map(|(_, path, _)| path)
-            .collect()
+        PAGES.iter().filter(|gated| self.registry.has_gate(gated.gate)).map(|gated| gated.path).collect()
     }
 
+    /// Serves a page, or 404 if its feature gate is disabled.
     pub(super) fn zpage(&self, call: &ApiRequest, page: ZPage) -> Response<Body> {
-        let is_enabled = PAGES.iter().any(|(gated, _, gate)| *gated == page && self.registry.has_gate(*gate));
+        let is_enabled = PAGES.iter().any(|gated| gated.page == page && self.registry.has_gate(gated.gate));
+        if !is_enabled {
+            return not_found();
+        }
+
         let accept = call.parts.headers.get(http::header::ACCEPT).and_then(|accept| accept.to_str().ok());
-        let rendered = self.zpages.render(page, accept.unwrap_or_default(), self.registry.config.clock.now());
-        let Some(rendered) = rendered.filter(|_| is_enabled) else { return not_found() };
+        let now = self.registry.config.clock.now();
+        let Some(rendered) = self.zpages.render(page, accept.unwrap_or_default(), now) else {
+            return not_found();
+        };
+
         let mut response = Response::new(Body::from(rendered.body));
         *response.status_mut() = StatusCode::from_u16(rendered.code).unwrap_or_default();
         for (name, value) in rendered.headers {
