@@ -1,6 +1,6 @@
 //! The hard and soft eviction thresholds for memory, disk and PID pressure.
 
-use std::{str::FromStr, time::Duration};
+use std::{collections::BTreeMap, fmt, str::FromStr, time::Duration};
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
@@ -31,22 +31,36 @@ impl Threshold {
     /// Returns the eviction threshold as an absolute amount if less of the resource is available, and `None`
     /// otherwise.
     fn violated_minimum(self, observed: Availability) -> Option<u64> {
-        let minimum = self.amount_of(observed.capacity as f64);
         // A filesystem without inode accounting reports a capacity of 0, which is not pressure.
-        (observed.capacity > 0 && (observed.available as f64) < minimum).then_some(minimum as u64)
+        if observed.capacity == 0 {
+            return None;
+        }
+
+        let minimum = self.amount_of(observed.capacity as f64);
+        if (observed.available as f64) < minimum { Some(minimum as u64) } else { None }
+    }
+
+    /// Parses a percentage from 0% to 100%, or a quantity that is not negative.
+    fn parse(text: &str) -> Option<Self> {
+        if let Some(percent) = text.strip_suffix('%') {
+            let percent: f64 = percent.parse().ok()?;
+            if (0.0..=100.0).contains(&percent) { Some(Self::Share(percent / 100.0)) } else { None }
+        } else {
+            let amount = quantity::parse(&Quantity(text.to_owned()))?;
+            if amount >= 0 { Some(Self::Amount(amount)) } else { None }
+        }
     }
 }
 
-impl FromStr for Threshold {
-    type Err = ();
-
-    fn from_str(text: &str) -> std::result::Result<Self, ()> {
-        let Some(percent) = text.strip_suffix('%') else {
-            let amount = quantity::parse(&Quantity(text.to_owned())).ok_or(())?;
-            return if amount < 0 { Err(()) } else { Ok(Self::Amount(amount)) };
-        };
-        let percent: f64 = percent.parse().map_err(drop)?;
-        if (0.0..=100.0).contains(&percent) { Ok(Self::Share(percent / 100.0)) } else { Err(()) }
+impl fmt::Display for Threshold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const MIB: i64 = 1 << 20;
+        match *self {
+            // Rounding to six decimals hides the error of the division by 100.
+            Self::Share(share) => write!(f, "{}%", (share * 1e8).round() / 1e6),
+            Self::Amount(amount) if amount > 0 && amount % MIB == 0 => write!(f, "{}Mi", amount / MIB),
+            Self::Amount(amount) => write!(f, "{amount}"),
+        }
     }
 }
 
@@ -96,7 +110,10 @@ impl Default for EvictionHard {
         use Threshold::{Amount, Share};
         let memory = Some(Amount(100 << 20));
         let inodes = Some(Share(0.05));
-        Self { thresholds: [memory, Some(Share(0.10)), inodes, Some(Share(0.15)), inodes, Some(Share(0.10))] }
+        let nodefs = Some(Share(0.10));
+        let imagefs = Some(Share(0.15));
+        let pids = Some(Share(0.10));
+        Self { thresholds: [memory, nodefs, inodes, imagefs, inodes, pids] }
     }
 }
 
@@ -105,18 +122,11 @@ impl EvictionHard {
 
     /// Returns the thresholds in the form of a `KubeletConfiguration`'s `evictionHard` map.
     #[must_use]
-    pub fn by_signal(&self) -> std::collections::BTreeMap<&'static str, String> {
-        let text = |threshold| match threshold {
-            Threshold::Share(share) => format!("{}%", (share * 1e8).round() / 1e6),
-            Threshold::Amount(amount) if amount > 0 && amount % (1 << 20) == 0 => {
-                format!("{}Mi", amount >> 20)
-            }
-            Threshold::Amount(amount) => amount.to_string(),
-        };
+    pub fn by_signal(&self) -> BTreeMap<&'static str, String> {
         SIGNALS
             .into_iter()
             .zip(self.thresholds)
-            .filter_map(|(signal, minimum)| Some((signal, text(minimum?))))
+            .filter_map(|(signal, threshold)| Some((signal, threshold?.to_string())))
             .collect()
     }
 
@@ -124,39 +134,35 @@ impl EvictionHard {
     /// images, or `None` if `free` is enough.
     #[must_use]
     pub fn disk_shortage(&self, free: u64, size: u64) -> Option<u64> {
-        let of_disks =
-            SIGNALS.iter().zip(self.thresholds).filter(|(signal, _)| signal.ends_with("fs.available"));
-        of_disks
-            .filter_map(|(_, threshold)| {
-                threshold?.violated_minimum(Availability { available: free, capacity: size })
-            })
-            .max()
+        let [_, nodefs, _, imagefs, ..] = self.thresholds;
+        let observed = Availability { available: free, capacity: size };
+
+        let nodefs_minimum = nodefs.and_then(|threshold| threshold.violated_minimum(observed));
+        let imagefs_minimum = imagefs.and_then(|threshold| threshold.violated_minimum(observed));
+        nodefs_minimum.max(imagefs_minimum)
     }
 
     /// Returns the memory and disk space that the thresholds require to stay free.
     pub(crate) fn reserved_capacity(&self, capacity: Capacity) -> Capacity {
-        let [memory, disk, ..] = self.thresholds;
-        let reserved = |threshold: Option<Threshold>, all: i64| {
-            threshold.map_or(0, |minimum| minimum.amount_of(all as f64) as i64)
-        };
+        let [memory, nodefs, ..] = self.thresholds;
         Capacity {
             cpu_millis: 0,
-            memory_bytes: reserved(memory, capacity.memory_bytes),
-            disk_bytes: reserved(disk, capacity.disk_bytes),
+            memory_bytes: memory.map_or(0, |minimum| minimum.amount_of(capacity.memory_bytes as f64) as i64),
+            disk_bytes: nodefs.map_or(0, |minimum| minimum.amount_of(capacity.disk_bytes as f64) as i64),
         }
     }
 
     /// Returns the hard eviction thresholds that the observed signals meet.
     pub(crate) fn thresholds_met(&self, observed: &SignalObservations) -> Vec<MetEvictionThreshold> {
-        let all = self.thresholds.iter().zip(observed).enumerate();
-        let crossed = all.filter_map(|(signal, (threshold, observed))| {
-            Some(MetEvictionThreshold {
-                signal,
-                minimum: (*threshold)?.violated_minimum(*observed)?,
-                available: observed.available,
-            })
-        });
-        crossed.collect()
+        let mut met = Vec::new();
+        for (signal, (threshold, observed)) in self.thresholds.iter().zip(observed).enumerate() {
+            if let Some(threshold) = threshold
+                && let Some(minimum) = threshold.violated_minimum(*observed)
+            {
+                met.push(MetEvictionThreshold { signal, minimum, available: observed.available });
+            }
+        }
+        met
     }
 }
 
@@ -188,23 +194,20 @@ impl EvictionSoft {
     /// Returns `Invalid` naming the part that cannot be parsed, or the threshold that has no grace period.
     pub fn new(thresholds: &str, grace_periods: &str) -> Result<Self> {
         let thresholds: EvictionHard = thresholds.parse()?;
+
         let mut periods = [None; 6];
-        for part in entries(grace_periods) {
-            let read = part.split_once('=').and_then(|(signal, time)| {
-                let signal = SIGNALS.iter().position(|known| *known == signal)?;
-                Some((signal, kube_api_values::duration::parse_unsigned(time).ok()?))
-            });
-            let invalid =
-                || Error::Invalid(format!("eviction grace period {part:?}: needs the form SIGNAL=TIME"));
-            let (signal, time) = read.ok_or_else(invalid)?;
-            periods[signal] = Some(time);
+        for entry in entries(grace_periods) {
+            let (signal, period) = parse_grace_period(entry).ok_or_else(|| {
+                Error::Invalid(format!("eviction grace period {entry:?}: needs the form SIGNAL=TIME"))
+            })?;
+            periods[signal] = Some(period);
         }
-        let has_none =
-            |signal: &usize| thresholds.thresholds[*signal].is_some() && periods[*signal].is_none();
-        if let Some(signal) = (0..6).find(has_none) {
-            let text =
-                format!("grace period must be specified for the soft eviction threshold {}", SIGNALS[signal]);
-            return Err(Error::Invalid(text));
+
+        for (signal, name) in SIGNALS.iter().enumerate() {
+            if thresholds.thresholds[signal].is_some() && periods[signal].is_none() {
+                let text = format!("grace period must be specified for the soft eviction threshold {name}");
+                return Err(Error::Invalid(text));
+            }
         }
         Ok(Self { thresholds, grace_periods: periods.map(Option::unwrap_or_default) })
     }
@@ -235,20 +238,34 @@ fn entries(list: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+fn signal_index(name: &str) -> Option<usize> {
+    SIGNALS.iter().position(|known| *known == name)
+}
+
+/// Parses `SIGNAL=TIME` into the signal's index and its grace period.
+fn parse_grace_period(entry: &str) -> Option<(usize, Duration)> {
+    let (name, period) = entry.split_once('=')?;
+    let period = kube_api_values::duration::parse_unsigned(period).ok()?;
+    Some((signal_index(name)?, period))
+}
+
 impl FromStr for EvictionHard {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
         let mut thresholds = [None; 6];
-        for part in entries(text) {
-            let invalid = |reason: &str| Error::Invalid(format!("eviction threshold {part:?}: {reason}"));
-            let (signal, value) =
-                part.split_once('<').ok_or_else(|| invalid("needs the form SIGNAL<VALUE"))?;
-            let known = SIGNALS.iter().position(|known| *known == signal);
-            let known = known.ok_or_else(|| invalid(&format!("knows the signals {}", SIGNALS.join(", "))))?;
-            let value =
-                value.parse().map_err(|()| invalid("needs a quantity or a percentage from 0% to 100%"))?;
-            thresholds[known] = Some(value);
+        for entry in entries(text) {
+            let invalid = |reason: &str| Error::Invalid(format!("eviction threshold {entry:?}: {reason}"));
+            let Some((name, value)) = entry.split_once('<') else {
+                return Err(invalid("needs the form SIGNAL<VALUE"));
+            };
+            let Some(signal) = signal_index(name) else {
+                return Err(invalid(&format!("knows the signals {}", SIGNALS.join(", "))));
+            };
+            let Some(threshold) = Threshold::parse(value) else {
+                return Err(invalid("needs a quantity or a percentage from 0% to 100%"));
+            };
+            thresholds[signal] = Some(threshold);
         }
         Ok(Self { thresholds })
     }

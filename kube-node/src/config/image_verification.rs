@@ -45,25 +45,32 @@ impl VerificationPolicy {
     /// Returns whether any pod may use a preloaded image with this normalized name.
     pub(crate) fn exempts_preloaded(&self, name: &str) -> bool {
         let repository = repository(name);
-        let covers = |pattern: &String| match pattern.strip_suffix('*') {
-            Some(prefix) => repository.starts_with(prefix),
-            None => repository == pattern,
-        };
         match self {
             Self::NeverVerify | Self::NeverVerifyPreloadedImages => true,
             // An image built on the node has no registry that could verify credentials.
             _ if repository.starts_with("localhost/") => true,
-            Self::NeverVerifyAllowlistedImages(allowlist) => allowlist.iter().any(covers),
+            Self::NeverVerifyAllowlistedImages(allowlist) => {
+                allowlist.iter().any(|pattern| pattern_matches(pattern, repository))
+            }
             Self::AlwaysVerify => false,
         }
     }
 
     pub(crate) fn validate(&self) -> Result<()> {
         let Self::NeverVerifyAllowlistedImages(allowlist) = self else { return Ok(()) };
-        allowlist.iter().find(|pattern| !is_valid_pattern(pattern)).map_or(Ok(()), |pattern| {
-            let expected = "expected a full image name without tag or digest, or a prefix that ends in /*";
-            Err(Error::Invalid(format!("preloadedImagesVerificationAllowlist: {pattern:?}: {expected}")))
-        })
+        let Some(pattern) = allowlist.iter().find(|pattern| !is_valid_pattern(pattern)) else {
+            return Ok(());
+        };
+
+        let expected = "expected a full image name without tag or digest, or a prefix that ends in /*";
+        Err(Error::Invalid(format!("preloadedImagesVerificationAllowlist: {pattern:?}: {expected}")))
+    }
+}
+
+fn pattern_matches(pattern: &str, repository: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => repository.starts_with(prefix),
+        None => repository == pattern,
     }
 }
 

@@ -8,8 +8,9 @@ use std::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::invalid;
 use crate::{
-    Capacity, Error, Result,
+    Capacity, Result,
     host::{cpu_set::format_list, topology::Topology},
 };
 
@@ -200,31 +201,30 @@ impl ResourcePolicies {
 
     /// Checks what does not depend on the machine.
     pub(crate) fn validate(&self, reserved: Capacity) -> Result<()> {
-        let listed_millis = self.reserved_cpus.len() as i64 * 1000;
-        let rules = [
-            (
-                self.pins_cpus() && reserved.cpu_millis <= 0,
+        if self.pins_cpus() && reserved.cpu_millis <= 0 {
+            return invalid(
                 "cpuManagerPolicy: static needs reservedSystemCPUs, or cpu in systemReserved or kubeReserved",
-            ),
-            (
-                listed_millis > 0 && listed_millis != reserved.cpu_millis,
-                "reserved_cpus: their number must equal the reserved CPU",
-            ),
-            (
-                self.align_by_uncore_cache && self.distribute_across_numa,
+            );
+        }
+        let listed_millis = self.reserved_cpus.len() as i64 * 1000;
+        if listed_millis > 0 && listed_millis != reserved.cpu_millis {
+            return invalid("reserved_cpus: their number must equal the reserved CPU");
+        }
+        if self.align_by_uncore_cache && self.distribute_across_numa {
+            return invalid(
                 "cpuManagerPolicyOptions: prefer-align-cpus-by-uncorecache and distribute-cpus-across-numa exclude each other",
-            ),
-            (self.reconcile_period.is_zero(), "reconcile_period: must not be 0"),
-            (
-                self.pins_memory() && self.reserved_memory.values().all(|bytes| *bytes <= 0),
-                "memoryManagerPolicy: Static needs reservedMemory",
-            ),
-            (
-                self.max_numa_nodes < 8,
-                "topologyManagerPolicyOptions: max-allowable-numa-nodes must be at least 8",
-            ),
-        ];
-        let broken = rules.into_iter().find(|(is_broken, _)| *is_broken);
-        broken.map_or(Ok(()), |(_, text)| Err(Error::Invalid(text.to_owned())))
+            );
+        }
+        if self.reconcile_period.is_zero() {
+            return invalid("reconcile_period: must not be 0");
+        }
+
+        if self.pins_memory() && self.reserved_memory.values().all(|bytes| *bytes <= 0) {
+            return invalid("memoryManagerPolicy: Static needs reservedMemory");
+        }
+        if self.max_numa_nodes < 8 {
+            return invalid("topologyManagerPolicyOptions: max-allowable-numa-nodes must be at least 8");
+        }
+        Ok(())
     }
 }

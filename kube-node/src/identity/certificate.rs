@@ -37,20 +37,23 @@ impl NodeCertificate {
     pub fn new(cert_pem: impl Into<String>, key_pem: impl Into<String>) -> Result<Self> {
         let cert_pem = cert_pem.into();
         let key_pem = key_pem.into();
-        let invalid = || Error::Invalid("not a PEM certificate".to_owned());
-        let (_, pem) = x509_parser::pem::parse_x509_pem(cert_pem.as_bytes()).map_err(|_| invalid())?;
-        let (_, certificate) = X509Certificate::from_der(&pem.contents).map_err(|_| invalid())?;
-        let names = certificate.subject_alternative_name().ok().flatten();
-        let names = names.iter().flat_map(|names| &names.value.general_names).filter_map(format_san);
+
+        let (_, pem) = x509_parser::pem::parse_x509_pem(cert_pem.as_bytes()).map_err(|_| invalid_pem())?;
+        let (_, certificate) = X509Certificate::from_der(&pem.contents).map_err(|_| invalid_pem())?;
+
+        // Missing or malformed names are not an error: such a certificate just does not match the node.
         let common_name = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
-        let time = |seconds| Timestamp::from_second(seconds).map_err(|_| invalid());
-        let begins = certificate.validity().not_before;
-        let ends = certificate.validity().not_after;
+        let subject_alt_names = match certificate.subject_alternative_name() {
+            Ok(Some(names)) => names.value.general_names.iter().filter_map(format_san).collect(),
+            Ok(None) | Err(_) => BTreeSet::new(),
+        };
+
+        let validity = certificate.validity();
         Ok(Self {
             common_name: common_name.unwrap_or_default().to_owned(),
-            subject_alt_names: names.collect(),
-            not_before: time(begins.timestamp())?,
-            not_after: time(ends.timestamp())?,
+            subject_alt_names,
+            not_before: Timestamp::from_second(validity.not_before.timestamp()).map_err(|_| invalid_pem())?,
+            not_after: Timestamp::from_second(validity.not_after.timestamp()).map_err(|_| invalid_pem())?,
             cert_pem,
             key_pem,
         })
@@ -84,14 +87,20 @@ impl NodeCertificate {
     }
 }
 
+/// Returns the error for text that cannot be parsed as a certificate.
+pub(super) fn invalid_pem() -> Error {
+    Error::Invalid("not a PEM certificate".to_owned())
+}
+
 /// Formats a subject alternative name that is a DNS name or an IP address.
 fn format_san(name: &GeneralName<'_>) -> Option<String> {
     match name {
         GeneralName::DNSName(name) => Some((*name).to_owned()),
-        GeneralName::IPAddress(bytes) => {
-            let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-            let address = v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
-            address.ok().map(|address| address.to_string())
+        GeneralName::IPAddress(bytes) if let Ok(v4) = <[u8; 4]>::try_from(*bytes) => {
+            Some(IpAddr::from(v4).to_string())
+        }
+        GeneralName::IPAddress(bytes) if let Ok(v6) = <[u8; 16]>::try_from(*bytes) => {
+            Some(IpAddr::from(v6).to_string())
         }
         _ => None,
     }

@@ -34,7 +34,7 @@ impl ClientIdentity {
     ) -> Result<Option<Self>> {
         let manager =
             CertificateManager::open(CertificateKind::Client, config, move |new| Ok(connect(new)?))?;
-        Ok(manager.has_certificate().then_some(Self { manager }))
+        if manager.has_certificate() { Ok(Some(Self { manager })) } else { Ok(None) }
     }
 
     /// Requests a new client certificate and waits until it is issued. `bootstrap_client` authenticates with
@@ -67,10 +67,11 @@ impl ClientIdentity {
     /// Rotates the certificate before it expires, until `shutdown` is cancelled.
     pub async fn run(self, shutdown: CancellationToken) {
         let client = self.client();
-        let _ = shutdown.run_until_cancelled(self.manager.run(client)).await;
+        shutdown.run_until_cancelled(self.manager.run(client)).await;
     }
 }
 
+/// Sends a request through the client of the latest certificate.
 async fn send(
     current: watch::Receiver<Option<Client>>,
     request: Request<Body>,

@@ -68,8 +68,15 @@ impl ClusterInfo {
     pub fn to_data(&self) -> Value {
         let cluster =
             json!({"certificate-authority-data": STANDARD.encode(&self.ca_pem), "server": self.server});
-        let kubeconfig = json!({"apiVersion": "v1", "kind": "Config", "clusters": [{"name": "", "cluster": cluster}],
-            "contexts": [], "current-context": "", "preferences": {}, "users": []});
+        let kubeconfig = json!({
+            "apiVersion": "v1",
+            "kind": "Config",
+            "clusters": [{"name": "", "cluster": cluster}],
+            "contexts": [],
+            "current-context": "",
+            "preferences": {},
+            "users": [],
+        });
         json!({KUBECONFIG_KEY: kubeconfig.to_string()})
     }
 
@@ -78,14 +85,19 @@ impl ClusterInfo {
     /// # Errors
     /// Returns [`DiscoveryError::Incomplete`] if a required field is missing or invalid.
     pub fn read(data: &BTreeMap<String, String>) -> Result<Self, DiscoveryError> {
-        let missing = DiscoveryError::Incomplete;
-        let text = data.get(KUBECONFIG_KEY).ok_or(missing("kubeconfig"))?;
-        let kubeconfig = Kubeconfig::from_yaml(text).map_err(|_| missing("valid kubeconfig"))?;
-        let cluster = kubeconfig.clusters.into_iter().find_map(|cluster| cluster.cluster);
-        let cluster = cluster.ok_or(missing("cluster"))?;
-        let ca = cluster.certificate_authority_data.and_then(|data| STANDARD.decode(data).ok());
-        let ca_pem = ca.and_then(|ca| String::from_utf8(ca).ok()).ok_or(missing("authority"))?;
-        Ok(Self { server: cluster.server.ok_or(missing("address"))?, ca_pem })
+        use DiscoveryError::Incomplete;
+
+        let text = data.get(KUBECONFIG_KEY).ok_or(Incomplete("kubeconfig"))?;
+        let kubeconfig = Kubeconfig::from_yaml(text).map_err(|_| Incomplete("valid kubeconfig"))?;
+        let cluster =
+            kubeconfig.clusters.into_iter().find_map(|named| named.cluster).ok_or(Incomplete("cluster"))?;
+
+        let encoded_ca = cluster.certificate_authority_data.ok_or(Incomplete("authority"))?;
+        let ca = STANDARD.decode(encoded_ca).map_err(|_| Incomplete("authority"))?;
+        let ca_pem = String::from_utf8(ca).map_err(|_| Incomplete("authority"))?;
+
+        let server = cluster.server.ok_or(Incomplete("address"))?;
+        Ok(Self { server, ca_pem })
     }
 
     /// Parses the ConfigMap's data, and verifies that it is signed with `token` and that the CA's public key
@@ -106,32 +118,39 @@ impl ClusterInfo {
         if !has_valid_signature(text, signature, token) {
             return Err(DiscoveryError::WrongSecret { id });
         }
+
         let info = Self::read(data)?;
-        // Only the first certificate is trusted, because the hash does not cover any others.
         let found =
             KeyHash::of_certificate(&info.ca_pem).map_err(|_| DiscoveryError::Incomplete("authority"))?;
         if found != *expected {
             return Err(DiscoveryError::WrongAuthority { expected: *expected, found });
         }
+
+        // Only the first certificate is trusted, because the hash does not cover any others.
         Ok(Self { ca_pem: first_certificate(&info.ca_pem).to_owned(), ..info })
     }
 }
 
 fn first_certificate(pem: &str) -> &str {
     const END: &str = "-----END CERTIFICATE-----";
-    pem.find(END).and_then(|at| pem.get(..at + END.len())).unwrap_or(pem)
+    match pem.find(END) {
+        Some(offset) => &pem[..offset + END.len()],
+        None => pem,
+    }
 }
 
 /// Verifies a JSON Web Signature with detached content (RFC 7515, appendix F).
 fn has_valid_signature(content: &str, signature: &str, token: &BootstrapToken) -> bool {
-    let Some((header, tag)) = signature.split_once("..") else { return false };
-    let decoded = URL_SAFE_NO_PAD.decode(header).ok();
-    let decoded =
-        decoded.and_then(|header| serde_json::from_slice::<Value>(&header).ok()).unwrap_or_default();
-    let signed = format!("{header}.{}", URL_SAFE_NO_PAD.encode(content));
+    let Some((encoded_header, encoded_tag)) = signature.split_once("..") else { return false };
+
+    let Ok(header) = URL_SAFE_NO_PAD.decode(encoded_header) else { return false };
+    let Ok(header) = serde_json::from_slice::<Value>(&header) else { return false };
+    if header["alg"] != "HS256" || header["kid"] != token.id() {
+        return false;
+    }
+
+    let Ok(tag) = URL_SAFE_NO_PAD.decode(encoded_tag) else { return false };
+    let signed = format!("{encoded_header}.{}", URL_SAFE_NO_PAD.encode(content));
     let key = hmac::Key::new(hmac::HMAC_SHA256, token.secret().as_bytes());
-    let tag = URL_SAFE_NO_PAD.decode(tag).unwrap_or_default();
-    decoded["alg"] == "HS256"
-        && decoded["kid"] == token.id()
-        && hmac::verify(&key, signed.as_bytes(), &tag).is_ok()
+    hmac::verify(&key, signed.as_bytes(), &tag).is_ok()
 }

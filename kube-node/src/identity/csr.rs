@@ -2,44 +2,50 @@
 
 use std::time::Duration;
 
+use k8s_openapi::ByteString;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use kube::api::{Api, PostParams};
 use kube::{Client, ResourceExt};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
+use super::certificate::invalid_pem;
 use super::request::{CertificateKind, build_csr};
 use super::{IdentityConfig, NodeCertificate};
 use crate::{Error, Result};
 
-/// The initial and maximum intervals for polling a CSR. Controllers approve within milliseconds, while manual
-/// approval takes minutes.
-const POLL_INTERVAL_RANGE: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
+/// The first interval for polling a CSR. Controllers approve within milliseconds.
+const INITIAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The longest interval for polling a CSR. Manual approval takes minutes.
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The time after which a warning is logged that a CSR is still pending.
 const PENDING_WARNING_DELAY: Duration = Duration::from_secs(5);
 
 /// Generates a key, submits a CSR for it through `client`, and waits for the certificate.
 pub(super) async fn request_certificate(
     client: &Client,
-    purpose: CertificateKind,
+    kind: CertificateKind,
     config: &IdentityConfig,
 ) -> Result<NodeCertificate> {
-    let (key, object) = build_csr(purpose, config)?;
-    let object = serde_json::from_value(object).map_err(|error| Error::Invalid(error.to_string()))?;
+    let (key_pem, request) = build_csr(kind, config)?;
     let requests: Api<CertificateSigningRequest> = Api::all(client.clone());
-    let name = requests.create(&PostParams::default(), &object).await?.name_any();
-    let issued = tokio::time::timeout(config.timeout, wait_for_certificate(&requests, &name)).await;
-    let pem =
-        issued.map_err(|_| Error::Deadline(format!("waiting for CertificateSigningRequest {name}")))??;
-    NodeCertificate::new(pem, key)
+    let name = requests.create(&PostParams::default(), &request).await?.name_any();
+
+    match timeout(config.timeout, wait_for_certificate(&requests, &name)).await {
+        Ok(cert_pem) => NodeCertificate::new(cert_pem?, key_pem),
+        Err(_elapsed) => Err(Error::Deadline(format!("waiting for CertificateSigningRequest {name}"))),
+    }
 }
 
+/// Polls a CSR until it is issued or refused. Only server and network errors are retried.
 async fn wait_for_certificate(requests: &Api<CertificateSigningRequest>, name: &str) -> Result<String> {
     let submitted_at = Instant::now();
-    let [mut interval, max_interval] = POLL_INTERVAL_RANGE;
+    let mut interval = INITIAL_POLL_INTERVAL;
     let mut has_warned = false;
+
     loop {
         sleep(interval).await;
-        interval = (interval * 2).min(max_interval);
+        interval = (interval * 2).min(MAX_POLL_INTERVAL);
+
         match requests.get(name).await {
             Ok(request) => {
                 if let Some(outcome) = csr_outcome(&request) {
@@ -49,8 +55,10 @@ async fn wait_for_certificate(requests: &Api<CertificateSigningRequest>, name: &
             Err(kube::Error::Api(status)) if status.code < 500 => return Err(kube::Error::Api(status).into()),
             Err(error) => tracing::debug!(%error, name, "failed to get the CertificateSigningRequest"),
         }
-        if submitted_at.elapsed() >= PENDING_WARNING_DELAY && !std::mem::replace(&mut has_warned, true) {
+
+        if !has_warned && submitted_at.elapsed() >= PENDING_WARNING_DELAY {
             tracing::warn!("CertificateSigningRequest {name} is waiting for approval");
+            has_warned = true;
         }
     }
 }
@@ -58,6 +66,7 @@ async fn wait_for_certificate(requests: &Api<CertificateSigningRequest>, name: &
 /// Returns a CSR's certificate, an error if the CSR was denied or failed, or `None` while it is pending.
 pub(super) fn csr_outcome(request: &CertificateSigningRequest) -> Option<Result<String>> {
     let status = request.status.as_ref()?;
+
     let denial = status.conditions.iter().flatten().find(|condition| {
         matches!(condition.type_.as_str(), "Denied" | "Failed") && condition.status == "True"
     });
@@ -66,7 +75,11 @@ pub(super) fn csr_outcome(request: &CertificateSigningRequest) -> Option<Result<
         let text = format!("CertificateSigningRequest {} was refused: {reason}", request.name_any());
         return Some(Err(Error::Failed(text)));
     }
-    let certificate = status.certificate.as_ref().filter(|certificate| !certificate.0.is_empty())?;
-    let text = String::from_utf8(certificate.0.clone());
-    Some(text.map_err(|_| Error::Invalid("not a PEM certificate".to_owned())))
+
+    match &status.certificate {
+        Some(ByteString(pem)) if !pem.is_empty() => {
+            Some(String::from_utf8(pem.clone()).map_err(|_| invalid_pem()))
+        }
+        _ => None,
+    }
 }

@@ -1,9 +1,10 @@
 use std::fmt;
 use std::str::FromStr;
 
-use ring::digest::{SHA256, digest};
+use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+use super::certificate::invalid_pem;
 use crate::{Error, Result};
 
 /// The hash of a CA's public key, written as `sha256:HEX`. A joining node uses it to verify the cluster.
@@ -16,14 +17,9 @@ impl KeyHash {
     /// # Errors
     /// Returns [`Error::Invalid`] if `pem` is not a valid certificate.
     pub fn of_certificate(pem: &str) -> Result<Self> {
-        let parsed = x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok();
-        let hash = parsed.and_then(|(_, pem)| Self::from_der(&pem.contents));
-        hash.ok_or_else(|| Error::Invalid("not a PEM certificate".to_owned()))
-    }
-
-    pub(super) fn from_der(der: &[u8]) -> Option<Self> {
-        let (_, certificate) = X509Certificate::from_der(der).ok()?;
-        digest(&SHA256, certificate.public_key().raw).as_ref().try_into().ok().map(Self)
+        let (_, pem) = x509_parser::pem::parse_x509_pem(pem.as_bytes()).map_err(|_| invalid_pem())?;
+        let (_, certificate) = X509Certificate::from_der(&pem.contents).map_err(|_| invalid_pem())?;
+        Ok(Self(Sha256::digest(certificate.public_key().raw).into()))
     }
 }
 
@@ -31,10 +27,12 @@ impl FromStr for KeyHash {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let bytes = text.strip_prefix("sha256:").and_then(|digits| hex::FromHex::from_hex(digits).ok());
-        bytes
-            .map(Self)
-            .ok_or_else(|| Error::Invalid(format!("{text:?} is not sha256: and 64 hexadecimal digits")))
+        if let Some(digits) = text.strip_prefix("sha256:")
+            && let Ok(bytes) = hex::FromHex::from_hex(digits)
+        {
+            return Ok(Self(bytes));
+        }
+        Err(Error::Invalid(format!("{text:?} is not sha256: and 64 hexadecimal digits")))
     }
 }
 

@@ -1,9 +1,10 @@
 //! Stores and rotates one certificate.
 
+use std::fmt::Display;
 use std::fs::DirBuilder;
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
@@ -21,14 +22,14 @@ use crate::{Error, Result};
 
 /// The minimum interval between certificate rotations, regardless of the certificates' validity periods.
 const MIN_ROTATION_INTERVAL: Duration = Duration::from_secs(10);
-/// The initial and maximum backoff between attempts to obtain a certificate.
-const RETRY_BACKOFF_RANGE: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5 * 60)];
+const INITIAL_RETRY_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_RETRY_BACKOFF: Duration = Duration::from_secs(5 * 60);
 
 type BuildFromCertificateFn<T> = Box<dyn Fn(&NodeCertificate) -> Result<T> + Send + Sync>;
 
 /// Stores and rotates a certificate, and publishes a value built from it, such as an API client or a TLS key.
 pub(super) struct CertificateManager<T> {
-    purpose: CertificateKind,
+    kind: CertificateKind,
     config: IdentityConfig,
     build: BuildFromCertificateFn<T>,
     certificate: Option<NodeCertificate>,
@@ -38,23 +39,26 @@ pub(super) struct CertificateManager<T> {
 impl<T> CertificateManager<T> {
     /// Loads the stored certificate, unless it has expired or does not match the node's name and addresses.
     pub(super) fn open(
-        purpose: CertificateKind,
+        kind: CertificateKind,
         config: &IdentityConfig,
         build: impl Fn(&NodeCertificate) -> Result<T> + Send + Sync + 'static,
     ) -> Result<Self> {
-        let config = config.clone();
         let mut manager = Self {
-            purpose,
-            config,
+            kind,
+            config: config.clone(),
             build: Box::new(build),
             certificate: None,
             current: watch::Sender::new(None),
         };
-        let stored = manager.read()?.filter(|stored| {
-            stored.not_after() > manager.config.clock.now() && purpose.matches_config(stored, &manager.config)
-        });
-        if let Some(stored) = stored {
-            manager.current.send_replace(Some((manager.build)(&stored)?));
+
+        let Some(stored) = manager.read()? else { return Ok(manager) };
+        if stored.not_after() <= config.clock.now() {
+            tracing::debug!(?kind, "ignoring the stored certificate, which has expired");
+        } else if !kind.matches_config(&stored, config) {
+            tracing::debug!(?kind, "ignoring the stored certificate, which is for other names or addresses");
+        } else {
+            let built = (manager.build)(&stored)?;
+            manager.current.send_replace(Some(built));
             manager.certificate = Some(stored);
         }
         Ok(manager)
@@ -70,25 +74,37 @@ impl<T> CertificateManager<T> {
     }
 
     fn path(&self) -> PathBuf {
-        self.config.dir.join(self.purpose.file_name())
+        self.config.dir.join(self.kind.file_name())
     }
 
+    /// Reads the stored certificate. A damaged file counts as a missing one, so that it is replaced.
     fn read(&self) -> Result<Option<NodeCertificate>> {
         let path = self.path();
-        let text = match std::fs::read_to_string(&path) {
+        let text = match kube_shared_base::text::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == ErrorKind::InvalidData => {
+                warn_damaged(&path, &error);
+                return Ok(None);
+            }
             text => text.map_err(Error::io(format!("read {}", path.display())))?,
         };
+
         // The private key follows the certificates in the file.
-        let key = text.find("-----BEGIN PRIVATE KEY-----").unwrap_or(text.len());
-        let (certificate, key) = text.split_at(key);
-        let read = NodeCertificate::new(certificate, key);
-        Ok(read.inspect_err(|error| tracing::warn!(%error, path = %path.display(), "asking anew")).ok())
+        let key_offset = text.find("-----BEGIN PRIVATE KEY-----").unwrap_or(text.len());
+        let (cert_pem, key_pem) = text.split_at(key_offset);
+        match NodeCertificate::new(cert_pem, key_pem) {
+            Ok(certificate) => Ok(Some(certificate)),
+            Err(error) => {
+                warn_damaged(&path, &error);
+                Ok(None)
+            }
+        }
     }
 
     fn write(&self, certificate: &NodeCertificate) -> Result<()> {
         let path = self.path();
         let text = format!("{}\n{}", certificate.cert_pem().trim_end(), certificate.key_pem());
+
         // An existing directory keeps its mode, since it may hold certificates that others read.
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&self.config.dir);
         let written = created.and_then(|()| files::write(&path, text.as_bytes()));
@@ -97,10 +113,18 @@ impl<T> CertificateManager<T> {
 
     /// Requests a new certificate through `client`, stores it and starts using it.
     pub(super) async fn renew(&mut self, client: &Client) -> Result<()> {
-        let new = request_certificate(client, self.purpose, &self.config).await?;
+        let new = request_certificate(client, self.kind, &self.config).await?;
+
+        // Building comes first, so that an unusable certificate does not replace the stored one.
         let built = (self.build)(&new)?;
         self.write(&new)?;
-        tracing::info!(node = self.config.node_name, purpose = ?self.purpose, ends = %new.not_after(), "obtained a new certificate");
+        tracing::info!(
+            node = self.config.node_name,
+            purpose = ?self.kind,
+            ends = %new.not_after(),
+            "obtained a new certificate"
+        );
+
         self.current.send_replace(Some(built));
         self.certificate = Some(new);
         Ok(())
@@ -109,25 +133,32 @@ impl<T> CertificateManager<T> {
     /// Obtains a certificate if there is none, then rotates each one at its deadline. Never returns.
     pub(super) async fn run(mut self, client: Client) {
         let mut random = fastrand::Rng::with_seed(self.config.seed);
-        let metrics = RotationMetrics::new(&self.config.node_name, self.purpose);
+        let metrics = RotationMetrics::new(&self.config.node_name, self.kind);
+        let action = format!("renew {}", self.kind.file_name());
+
         loop {
             if let Some(certificate) = &self.certificate {
                 metrics.set_expiry(certificate.not_after());
                 let deadline =
                     rotation_deadline(certificate.not_before(), certificate.not_after(), random.f64());
+                tracing::debug!(kind = ?self.kind, %deadline, "scheduled the certificate's rotation");
                 tokio::join!(sleep(MIN_ROTATION_INTERVAL), self.config.clock.sleep_until(deadline));
             }
-            let [mut backoff, max_backoff] = RETRY_BACKOFF_RANGE;
+
+            let mut backoff = INITIAL_RETRY_BACKOFF;
             let mut outage = Outage::default();
-            let action = format!("renew {}", self.purpose.file_name());
             while let Err(error) = self.renew(&client).await {
                 outage::record_failure(&mut outage, &action, &error);
                 metrics.count_error();
                 sleep(backoff).await;
-                backoff = (backoff * 2).min(max_backoff);
+                backoff = (backoff * 2).min(MAX_RETRY_BACKOFF);
             }
         }
     }
+}
+
+fn warn_damaged(path: &Path, error: &dyn Display) {
+    tracing::warn!(%error, path = %path.display(), "the stored certificate is damaged, so a new one is needed");
 }
 
 /// Returns the rotation deadline, at 70 to 90 % of the certificate's lifetime. `jitter`, from 0 to 1, keeps

@@ -10,11 +10,16 @@ use parking_lot::Mutex;
 
 use super::request::CertificateKind;
 
-/// The names of the lifetime gauge and of the error counter.
-type MetricNames = [&'static str; 2];
+/// The certificates that this process is rotating.
+static ROTATIONS: Mutex<BTreeMap<RotationKey, RotationState>> = Mutex::new(BTreeMap::new());
 
-/// The certificates that are being rotated, by node name.
-static ROTATIONS: Mutex<BTreeMap<(String, MetricNames), RotationState>> = Mutex::new(BTreeMap::new());
+/// Identifies a certificate by its node and the names of its metrics.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct RotationKey {
+    node: String,
+    ttl_metric: &'static str,
+    errors_metric: &'static str,
+}
 
 #[derive(Default)]
 struct RotationState {
@@ -23,20 +28,23 @@ struct RotationState {
 }
 
 /// The series of one certificate. Dropping it removes them.
-pub(super) struct RotationMetrics((String, MetricNames));
+pub(super) struct RotationMetrics(RotationKey);
 
 impl RotationMetrics {
     pub(super) fn new(node: &str, kind: CertificateKind) -> Self {
-        let names = match kind {
-            CertificateKind::Client => [
-                "kubelet_certificate_manager_client_ttl_seconds",
-                "kubelet_certificate_manager_client_expiration_renew_errors",
-            ],
-            CertificateKind::Serving => {
-                ["kubelet_certificate_manager_server_ttl_seconds", "kubelet_server_expiration_renew_errors"]
-            }
-        };
-        Self((node.to_owned(), names))
+        let node = node.to_owned();
+        Self(match kind {
+            CertificateKind::Client => RotationKey {
+                node,
+                ttl_metric: "kubelet_certificate_manager_client_ttl_seconds",
+                errors_metric: "kubelet_certificate_manager_client_expiration_renew_errors",
+            },
+            CertificateKind::Serving => RotationKey {
+                node,
+                ttl_metric: "kubelet_certificate_manager_server_ttl_seconds",
+                errors_metric: "kubelet_server_expiration_renew_errors",
+            },
+        })
     }
 
     pub(super) fn set_expiry(&self, not_after: Timestamp) {
@@ -56,11 +64,13 @@ impl Drop for RotationMetrics {
 
 /// Renders the metrics of the certificates that are rotated for `node`.
 pub(crate) fn render(text: &mut TextEncoder, node: &str, now: Timestamp) {
-    for ((_, [lifetime, errors]), state) in ROTATIONS.lock().iter().filter(|((name, _), _)| name == node) {
+    for (key, state) in ROTATIONS.lock().iter().filter(|(key, _)| key.node == node) {
         let seconds = state.not_after.map(|end| end.duration_since(now).as_secs().to_string());
         let help = "[ALPHA] Seconds until the certificate expires; +Inf without a certificate";
-        text.single(lifetime, Gauge, help, seconds.as_deref().unwrap_or("+Inf"));
-        text.single(errors, Counter, "[ALPHA] Failed attempts to renew the certificate", state.errors);
+        text.single(key.ttl_metric, Gauge, help, seconds.as_deref().unwrap_or("+Inf"));
+
+        let help = "[ALPHA] Failed attempts to renew the certificate";
+        text.single(key.errors_metric, Counter, help, state.errors);
     }
 }
 

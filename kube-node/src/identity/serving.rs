@@ -45,7 +45,7 @@ impl ServingIdentity {
     /// Obtains the first certificate and rotates it before it expires, until `shutdown` is cancelled.
     /// `client` must authenticate as the node.
     pub async fn run(self, client: Client, shutdown: CancellationToken) {
-        let _ = shutdown.run_until_cancelled(self.manager.run(client)).await;
+        shutdown.run_until_cancelled(self.manager.run(client)).await;
     }
 }
 
@@ -58,12 +58,15 @@ impl ResolvesServerCert for RotatingCertResolver {
     }
 }
 
-fn to_certified_key(new: &NodeCertificate) -> Result<Arc<CertifiedKey>> {
-    let invalid = |_| Error::Invalid("not a PEM certificate with its private key".to_owned());
-    let chain = CertificateDer::pem_slice_iter(new.cert_pem().as_bytes()).collect::<Result<Vec<_>, _>>();
-    let key = PrivateKeyDer::from_pem_slice(new.key_pem().as_bytes()).map_err(invalid)?;
-    let certified = CertifiedKey::from_der(chain.map_err(invalid)?, key, &crypto_provider());
-    let certified =
-        certified.map_err(|error| Error::Invalid(format!("invalid serving certificate: {error}")))?;
+fn to_certified_key(certificate: &NodeCertificate) -> Result<Arc<CertifiedKey>> {
+    let chain: Result<Vec<_>, _> =
+        CertificateDer::pem_slice_iter(certificate.cert_pem().as_bytes()).collect();
+    let key = PrivateKeyDer::from_pem_slice(certificate.key_pem().as_bytes());
+    let (Ok(chain), Ok(key)) = (chain, key) else {
+        return Err(Error::Invalid("not a PEM certificate with its private key".to_owned()));
+    };
+
+    let certified = CertifiedKey::from_der(chain, key, &crypto_provider())
+        .map_err(|error| Error::Invalid(format!("invalid serving certificate: {error}")))?;
     Ok(Arc::new(certified))
 }

@@ -32,12 +32,19 @@ impl BootstrapToken {
         let mut text = String::new();
         while text.len() < ID_LEN + SECRET_LEN {
             let mut bytes = [0; 32];
-            let reason = "the system gives none".to_owned();
-            random.fill(&mut bytes).map_err(|_| Error::Unavailable { what: "randomness", reason })?;
-            // Discard bytes from 252 (7 * 36) upwards to avoid modulo bias.
-            let letters = bytes.iter().filter(|byte| **byte < 252).map(|byte| usize::from(*byte) % 36);
-            text.extend(letters.filter_map(|at| ALPHABET.get(at)).map(|letter| char::from(*letter)));
+            random.fill(&mut bytes).map_err(|_| Error::Unavailable {
+                what: "randomness",
+                reason: "the system gives none".to_owned(),
+            })?;
+
+            for value in bytes.map(usize::from) {
+                // Larger values are discarded to avoid modulo bias.
+                if value < 256 - 256 % ALPHABET.len() {
+                    text.push(char::from(ALPHABET[value % ALPHABET.len()]));
+                }
+            }
         }
+
         text.truncate(ID_LEN + SECRET_LEN);
         let secret = text.split_off(ID_LEN);
         Ok(Self { id: text, secret })
@@ -58,17 +65,19 @@ impl FromStr for BootstrapToken {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let is_valid_part = |part: &str, length| {
-            part.len() == length
-                && part.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
-        };
-        let parts = text
-            .split_once('.')
-            .filter(|(id, secret)| is_valid_part(id, ID_LEN) && is_valid_part(secret, SECRET_LEN));
-        let (id, secret) = parts.ok_or_else(|| {
-            // The error does not quote the input, which may be a slightly mistyped real token.
-            Error::Invalid("a bootstrap token is 6 lowercase letters or digits, a dot and 16 more".to_owned())
-        })?;
-        Ok(Self { id: id.to_owned(), secret: secret.to_owned() })
+        if let Some((id, secret)) = text.split_once('.')
+            && is_valid_part(id, ID_LEN)
+            && is_valid_part(secret, SECRET_LEN)
+        {
+            return Ok(Self { id: id.to_owned(), secret: secret.to_owned() });
+        }
+
+        // The error does not quote the input, which may be a slightly mistyped real token.
+        let message = "a bootstrap token is 6 lowercase letters or digits, a dot and 16 more";
+        Err(Error::Invalid(message.to_owned()))
     }
+}
+
+fn is_valid_part(part: &str, length: usize) -> bool {
+    part.len() == length && part.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
 }

@@ -14,7 +14,10 @@ pub(super) fn replacement_patch(own: &NodeStatus, live: &NodeStatus) -> Value {
     let own = own.addresses.as_deref().unwrap_or_default();
     let others =
         live.addresses.iter().flatten().filter(|other| own.iter().all(|own| own.type_ != other.type_));
-    own.iter().chain(others).map(|address| json!(address)).chain([json!({"$patch": "replace"})]).collect()
+
+    let mut list: Vec<Value> = own.iter().chain(others).map(|address| json!(address)).collect();
+    list.push(json!({"$patch": "replace"}));
+    Value::Array(list)
 }
 
 #[cfg(test)]

@@ -18,9 +18,12 @@ fn has_provider(config: &Config) -> bool {
 /// a detected IP nor the default one is named.
 fn provided_ips(config: &Config) -> Option<String> {
     let is_chosen = !config.node_ips_detected && config.node_ips.iter().all(|ip| !ip.is_loopback());
-    let ips = Vec::from_iter(config.node_ips.iter().map(ToString::to_string));
+    if !has_provider(config) || !is_chosen {
+        return None;
+    }
 
-    (has_provider(config) && is_chosen).then(|| ips.join(","))
+    let ips: Vec<String> = config.node_ips.iter().map(ToString::to_string).collect();
+    Some(ips.join(","))
 }
 
 /// Annotates a new Node, which the provider may initialize before its first status update.
@@ -49,7 +52,9 @@ pub(super) fn adjust_patch(config: &Config, old: &NodeStatus, status: &NodeStatu
     }
 
     patch["metadata"]["annotations"][NODE_IP_ANNOTATION] = json!(provided_ips(config));
-    if let Some(fields) = patch["status"].as_object_mut().filter(|_| old.addresses == status.addresses) {
+    if let Some(fields) = patch["status"].as_object_mut()
+        && old.addresses == status.addresses
+    {
         fields.remove("addresses");
     }
 }

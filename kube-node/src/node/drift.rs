@@ -20,14 +20,18 @@ pub(super) struct NodeDigest(u64);
 
 impl NodeDigest {
     pub(super) fn of(node: &Node) -> Self {
+        // The attached volumes and any further conditions belong to other components.
         let mut status = node.status.as_ref().map(without_heartbeats).unwrap_or_default();
         status.volumes_attached = None;
         if let Some(conditions) = &mut status.conditions {
             conditions.retain(|condition| KUBELET_CONDITIONS.contains(&condition.type_.as_str()));
         }
         let labels = REQUIRED_LABELS.map(|key| node.metadata.labels.as_ref()?.get(key));
+
+        // `NodeStatus` does not implement `Hash`, so its JSON is hashed.
         let mut hasher = DefaultHasher::new();
-        (serde_json::to_vec(&status).unwrap_or_default(), labels).hash(&mut hasher);
+        serde_json::to_vec(&status).unwrap_or_default().hash(&mut hasher);
+        labels.hash(&mut hasher);
         Self(hasher.finish())
     }
 }

@@ -43,6 +43,8 @@ use crate::{
 /// How long the Node watch may lag behind the kubelet's status update before differing conditions count as
 /// overwritten by another component. Also limits how often the kubelet rewrites them.
 const WATCH_LAG_TOLERANCE: Duration = Duration::from_secs(1);
+/// The interval between status checks until the node is ready for the first time.
+const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Maintains the Node object: registration, status updates and Lease renewal.
 pub(crate) struct NodeStatusUpdater {
@@ -101,7 +103,7 @@ impl NodeStatusUpdater {
         let lease = self.run_lease_loop(observed.uid.subscribe());
         let cidrs = self.sync_pod_cidrs(observed.pod_cidrs.subscribe());
         let all = async { tokio::join!(status, lease, self.watch_node(&observed), cidrs) };
-        let _ = shutdown.run_until_cancelled(all).await;
+        shutdown.run_until_cancelled(all).await;
     }
 
     /// Creates the Node object, or updates the labels of an existing one.
@@ -161,19 +163,22 @@ impl NodeStatusUpdater {
         Ok((ReportedStatus { status: node.status.unwrap_or_default(), digest }, true))
     }
 
+    /// Syncs the Node status periodically, and at once when one of its inputs changes.
     async fn run_status_loop(&self, mut reconnected: watch::Receiver<()>, observed: &ObservedNode) {
-        let name = self.config.node_name.clone();
+        self.events.node(&self.config.node_name, Level::Normal, "Starting", "Starting kubelet.".to_owned());
+
         let mut live = observed.conditions.subscribe();
-        self.events.node(&name, Level::Normal, "Starting", "Starting kubelet.".to_owned());
-        let mut reported: Option<ReportedStatus> = None;
         let mut pressures = self.pressures.clone();
         let mut devices = self.devices.changes();
         let mut shutting_down = self.shutting_down.clone();
         let mut volumes = self.attached.subscribe_in_use();
+
+        let mut reported: Option<ReportedStatus> = None;
         let mut last_report = Instant::now();
         let mut devices_reported_at = None::<Instant>;
         let mut outage = kube_shared_base::Outage::default();
-        let mut wait = self.config.status_check.min(Duration::from_millis(200));
+        let mut wait = self.config.status_check.min(STARTUP_CHECK_INTERVAL);
+
         loop {
             let watched = *observed.digest.borrow();
             let result = self.sync_node_status(&mut reported, watched, &mut last_report).await;
@@ -183,28 +188,32 @@ impl NodeStatusUpdater {
                     self.ready.send_replace(ready);
                     // Use the configured status check interval only once the node is ready; until then, check
                     // more often.
-                    wait = if ready { self.config.status_check } else { wait };
+                    if ready {
+                        wait = self.config.status_check;
+                    }
                 }
                 Err(_) => {
                     reported = None;
                     wait = wait.min(self.config.status_check / 10);
                 }
             }
+
+            let conditions = reported.as_ref().map(|reported| object::kubelet_conditions(&reported.status));
+            // Rate-limit updates for flapping devices to the status check interval.
+            let may_report_devices =
+                devices_reported_at.is_none_or(|at| at.elapsed() >= self.config.status_check);
             tokio::select! {
                 biased;
                 () = sleep(wait) => {}
                 // The last reported status may no longer match the Node, so read the Node again.
                 Ok(()) = reconnected.changed() => reported = None,
-                () = wait_until_overwritten(&mut live, reported.as_ref().map(|reported| object::kubelet_conditions(&reported.status))) => reported = None,
+                () = wait_until_overwritten(&mut live, conditions) => reported = None,
                 // Report pressure immediately, so that no more pods are scheduled here.
                 Ok(()) = pressures.changed() => {}
                 Ok(()) = shutting_down.changed() => {}
                 // A pod cannot start until its volume is reported as in use.
                 Ok(()) = volumes.changed() => {}
-                // Rate-limit updates for flapping devices to the status check interval.
-                Ok(()) = devices.changed(), if devices_reported_at.is_none_or(|at| at.elapsed() >= self.config.status_check) => {
-                    devices_reported_at = Some(Instant::now());
-                }
+                Ok(()) = devices.changed(), if may_report_devices => devices_reported_at = Some(Instant::now()),
             }
         }
     }
@@ -219,55 +228,75 @@ impl NodeStatusUpdater {
         let (ReportedStatus { status: old, digest }, was_read) =
             self.baseline(reported.take(), watched).await?;
         let is_due = was_read || last_report.elapsed() >= self.config.status_report;
-        let begun = *self.attached.subscribe_in_use().borrow();
-        let measured = self.collect_status_inputs().await;
-        let begun = measured.volumes_in_use.as_ref().map_or(0, |_| begun);
-        let mut status = object::status(&self.config, &self.machine, &measured, &old, self.clock.now());
+
+        // Read the generation before listing the volumes, so that one that comes into use meanwhile does not
+        // count as reported. If the listing fails, none does.
+        let mut volumes_generation = *self.attached.subscribe_in_use().borrow();
+        let inputs = self.collect_status_inputs().await;
+        if inputs.volumes_in_use.is_none() {
+            volumes_generation = 0;
+        }
+
+        let mut status = object::status(&self.config, &self.machine, &inputs, &old, self.clock.now());
         HostMemory::read(&self.config).apply_to_status(&mut status);
         cloud::keep_addresses(&self.config, &old, &mut status);
-        if let Some(info) = status.node_info.as_mut().filter(|_| self.config.version.is_none()) {
-            info.kubelet_version = match old.node_info.as_ref().filter(|_| !is_due) {
-                Some(previous) => previous.kubelet_version.clone(),
-                None => self.follow_server_version().await?,
+
+        // The API server is asked for its version only when a report is due anyway.
+        if self.config.version.is_none()
+            && let Some(info) = &mut status.node_info
+        {
+            info.kubelet_version = match &old.node_info {
+                Some(previous) if !is_due => previous.kubelet_version.clone(),
+                _ => self.follow_server_version().await?,
             };
         }
+
+        // The last known features stay while the runtime does not respond.
         status.runtime_handlers = old.runtime_handlers.clone();
         status.features = old.features.clone();
         if self.config.files == PodFilesMode::Write
-            && measured.runtime.ready
+            && inputs.runtime.ready
             && let Err(error) = self.with_timeout(set_runtime_features(&*self.runtime, &mut status)).await
         {
             tracing::debug!(%error, "failed to read the runtime's features");
         }
-        let same = object::without_heartbeats(&old) == object::without_heartbeats(&status);
-        if same && last_report.elapsed() < self.config.status_report {
+
+        let is_unchanged = object::without_heartbeats(&old) == object::without_heartbeats(&status);
+        if is_unchanged && last_report.elapsed() < self.config.status_report {
             *reported = Some(ReportedStatus { status: old, digest });
-            self.attached.mark_reported(begun);
-            return Ok(measured.is_ready());
+            self.attached.mark_reported(volumes_generation);
+            return Ok(inputs.is_ready());
         }
+
+        let stored = self.patch_node_status(&old, &status).await?;
+        self.attached.observe_node(&stored);
+        self.attached.mark_reported(volumes_generation);
+        *last_report = Instant::now();
+        self.record_status_events(&old, &status);
+        *reported = Some(ReportedStatus { status, digest: NodeDigest::of(&stored) });
+        Ok(inputs.is_ready())
+    }
+
+    /// Sends `status` to the API server, and returns the Node as it was stored.
+    async fn patch_node_status(&self, old: &NodeStatus, status: &NodeStatus) -> Result<Node> {
+        let nodes = self.nodes();
+        let name = &self.config.node_name;
         let mut patch = json!({"status": status});
-        extend_status_patch(&self.config, &old, &mut patch);
+        extend_status_patch(&self.config, old, &mut patch);
+
         // Send only the kubelet's own conditions, because its copies of the others may be stale.
         if let Some(conditions) = patch["status"]["conditions"].as_array_mut() {
             conditions
                 .retain(|condition| object::KUBELET_CONDITIONS.iter().any(|own| condition["type"] == *own));
         }
-        if addresses::is_dual_stack(&status) || addresses::is_dual_stack(&old) {
-            let live =
-                self.with_timeout(self.nodes().get(&self.config.node_name)).await?.status.unwrap_or_default();
-            patch["status"]["addresses"] = addresses::replacement_patch(&status, &live);
+
+        if addresses::is_dual_stack(status) || addresses::is_dual_stack(old) {
+            let live = self.with_timeout(nodes.get(name)).await?.status.unwrap_or_default();
+            patch["status"]["addresses"] = addresses::replacement_patch(status, &live);
         }
-        cloud::adjust_patch(&self.config, &old, &status, &mut patch);
-        let nodes = self.nodes();
-        let params = PatchParams::default();
-        let patch = Patch::Strategic(&patch);
-        let stored = self.with_timeout(nodes.patch_status(&self.config.node_name, &params, &patch)).await?;
-        self.attached.observe_node(&stored);
-        self.attached.mark_reported(begun);
-        *last_report = Instant::now();
-        self.record_status_events(&old, &status);
-        *reported = Some(ReportedStatus { status, digest: NodeDigest::of(&stored) });
-        Ok(measured.is_ready())
+        cloud::adjust_patch(&self.config, old, status, &mut patch);
+
+        self.with_timeout(nodes.patch_status(name, &PatchParams::default(), &Patch::Strategic(&patch))).await
     }
 
     /// Adopts the API server's version, up to the newest that the kubelet implements, and returns it.
@@ -324,8 +353,13 @@ impl NodeStatusUpdater {
             return Some(Vec::new());
         }
         let root = self.config.root_dir.clone();
-        let found = blocking(move || in_use(&root)).await;
-        found.inspect_err(|error| tracing::warn!(%error, "failed to list the volumes in use")).ok()
+        match blocking(move || in_use(&root)).await {
+            Ok(volumes) => Some(volumes),
+            Err(error) => {
+                tracing::warn!(%error, "failed to list the volumes in use; the Node keeps its previous list");
+                None
+            }
+        }
     }
 
     /// Watches the Node object for changes by other components, such as pod CIDRs, attached volumes and
@@ -362,29 +396,34 @@ impl NodeStatusUpdater {
                 _ => continue,
             };
             is_missing = false;
-            if std::mem::replace(&mut is_cordoned, spec.unschedulable == Some(true)) != is_cordoned {
+
+            let was_cordoned = is_cordoned;
+            is_cordoned = spec.unschedulable == Some(true);
+            if is_cordoned != was_cordoned {
                 self.record_state(if is_cordoned { "NodeNotSchedulable" } else { "NodeSchedulable" });
             }
+
             let cidrs = pod_cidrs::from_spec(spec);
             if !cidrs.is_empty() {
                 send_if_changed(&observed.pod_cidrs, cidrs);
             }
-            self.sync_extended_resources(status).await;
+            if let Some(status) = status {
+                self.sync_extended_resources(&status).await;
+            }
         }
     }
 
     /// Updates `allocatable` to match the extended resources that other components have added to the node's
     /// capacity.
-    async fn sync_extended_resources(&self, status: Option<NodeStatus>) {
-        let Some(patch) = status
-            .and_then(|status| object::extended_resources_patch(&status, &self.devices.device_counts()))
-        else {
+    async fn sync_extended_resources(&self, status: &NodeStatus) {
+        let Some(patch) = object::extended_resources_patch(status, &self.devices.device_counts()) else {
             return;
         };
+
         let name = &self.config.node_name;
         let params = PatchParams::default();
         if let Err(error) = self.nodes().patch_status(name, &params, &Patch::Merge(&patch)).await {
-            tracing::warn!(%error, "failed to report extended resources");
+            tracing::warn!(%error, "failed to report extended resources; retrying when the Node changes");
         }
     }
 }

@@ -23,15 +23,19 @@ impl NodeStatusUpdater {
     /// marked unreachable and its watches may be dead.
     pub(super) async fn run_lease_loop(&self, node_uid: watch::Receiver<Option<String>>) {
         let period = self.config.lease_renew;
-        let mut owner = None;
-        let mut renewed = None::<Instant>;
+        let mut owner = None::<OwnerReference>;
+        let mut renewed_at = None::<Instant>;
         let mut outage = Outage::default();
+
         loop {
             // Refresh a stale ownerReference, because the garbage collector deletes a Lease owned by an
             // earlier Node of the same name.
-            owner.take_if(|owner: &mut OwnerReference| {
-                node_uid.borrow().as_ref().is_some_and(|uid| *uid != owner.uid)
-            });
+            if let Some(reference) = &owner
+                && node_uid.borrow().as_ref().is_some_and(|uid| *uid != reference.uid)
+            {
+                owner = None;
+            }
+
             // Time out the Lease renewal, because TCP's backoff would delay retransmitting a lost request by
             // as long as the outage has already lasted.
             let result = timeout(period / 2, self.renew_lease(&mut owner)).await;
@@ -41,13 +45,17 @@ impl NodeStatusUpdater {
                 sleep(period / 10).await;
                 continue;
             }
-            if renewed.replace(Instant::now()).is_some_and(|before| before.elapsed() > period * 2) {
+
+            if renewed_at.is_some_and(|previous| previous.elapsed() > period * 2) {
+                tracing::debug!("the Lease was renewed after an outage");
                 self.reconnected.send_replace(());
             }
+            renewed_at = Some(Instant::now());
             sleep(period).await;
         }
     }
 
+    /// Renews the Lease, or creates it if it does not exist. `owner` caches the reference to the Node.
     async fn renew_lease(&self, owner: &mut Option<OwnerReference>) -> Result<()> {
         let name = &self.config.node_name;
         let now = MicroTime(self.clock.now());
@@ -61,20 +69,23 @@ impl NodeStatusUpdater {
                 ..OwnerReference::default()
             });
         }
+
         let mut patch = json!({"spec": {"renewTime": now, "holderIdentity": name}});
         // Always patch the ownerReference, because the Lease may have been created before the Node.
         if let Some(owner) = owner {
             patch["metadata"] = json!({"ownerReferences": [owner]});
         }
         match leases.patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await {
+            Ok(_) => return Ok(()),
             Err(kube::Error::Api(status)) if status.code == 404 => {}
-            other => return other.map(|_| ()).map_err(Into::into),
+            Err(error) => return Err(error.into()),
         }
+
         let lease = Lease {
             metadata: ObjectMeta {
                 name: Some(name.clone()),
                 namespace: Some(LEASE_NAMESPACE.to_owned()),
-                owner_references: owner.clone().map(|o| vec![o]),
+                owner_references: owner.clone().map(|owner| vec![owner]),
                 ..ObjectMeta::default()
             },
             spec: Some(LeaseSpec {

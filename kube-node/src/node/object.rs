@@ -28,6 +28,7 @@ pub const VOLUMES_FILL_DISK: &str = "VolumesFillDisk";
 
 /// The maximum number of images listed in the Node status.
 const MAX_IMAGES: usize = 50;
+const MAX_NAMES_PER_IMAGE: usize = 5;
 
 /// The features that this kubelet declares to the scheduler and the API server, sorted.
 const DECLARED_FEATURES: [&str; 4] = [
@@ -63,29 +64,26 @@ pub(crate) fn labels(config: &Config) -> BTreeMap<String, String> {
     labels
 }
 
-fn resource_list(config: &Config, c: Capacity) -> BTreeMap<String, Quantity> {
-    let cpu = if c.cpu_millis % 1000 == 0 {
-        (c.cpu_millis / 1000).to_string()
-    } else {
-        format!("{}m", c.cpu_millis)
-    };
+fn resource_list(config: &Config, amounts: Capacity) -> BTreeMap<String, Quantity> {
+    let Capacity { cpu_millis, memory_bytes, disk_bytes } = amounts;
+    let cpu = if cpu_millis % 1000 == 0 { (cpu_millis / 1000).to_string() } else { format!("{cpu_millis}m") };
     let list = [
         ("cpu", cpu),
-        ("memory", format!("{}Ki", c.memory_bytes / 1024)),
-        ("ephemeral-storage", format!("{}Ki", c.disk_bytes / 1024)),
+        ("memory", format!("{}Ki", memory_bytes / 1024)),
+        ("ephemeral-storage", format!("{}Ki", disk_bytes / 1024)),
         ("hugepages-2Mi", "0".to_owned()),
         ("pods", config.max_pods.to_string()),
     ];
-    list.into_iter().map(|(k, v)| (k.to_owned(), Quantity(v))).collect()
+    list.into_iter().map(|(name, amount)| (name.to_owned(), Quantity(amount))).collect()
 }
 
 /// Returns the node's allocatable resources as an API resource list.
 pub(crate) fn allocatable(
     config: &Config,
-    c: Capacity,
+    capacity: Capacity,
     enforcement: MemoryEnforcement,
 ) -> BTreeMap<String, Quantity> {
-    resource_list(config, config.allocatable(c, enforcement))
+    resource_list(config, config.allocatable(capacity, enforcement))
 }
 
 /// Builds a patch that makes the extended resources in `allocatable` match those in `capacity`, or returns
@@ -95,18 +93,27 @@ pub(crate) fn extended_resources_patch(
     status: &NodeStatus,
     device_resources: &DeviceCounts,
 ) -> Option<Value> {
-    let none = BTreeMap::new();
-    let also_none = BTreeMap::new();
-    let capacity = status.capacity.as_ref().unwrap_or(&none);
-    let allocatable = status.allocatable.as_ref().unwrap_or(&also_none);
-    let new = capacity.iter().filter(|(name, amount)| allocatable.get(*name) != Some(*amount));
-    let gone = allocatable.keys().filter(|name| !capacity.contains_key(*name));
-    let changes = new.map(|(name, amount)| (name, json!(amount))).chain(gone.map(|name| (name, Value::Null)));
-    let changes: Map<_, _> = changes
-        .filter(|(name, _)| is_extended(name) && !device_resources.contains_key(*name))
-        .map(|(name, amount)| (name.clone(), amount))
-        .collect();
-    (!changes.is_empty()).then(|| json!({"status": {"allocatable": changes}}))
+    let empty = BTreeMap::new();
+    let capacity = status.capacity.as_ref().unwrap_or(&empty);
+    let allocatable = status.allocatable.as_ref().unwrap_or(&empty);
+    let is_synced = |name: &str| is_extended(name) && !device_resources.contains_key(name);
+
+    let mut changes = Map::new();
+    for (name, amount) in capacity {
+        if is_synced(name) && allocatable.get(name) != Some(amount) {
+            changes.insert(name.clone(), json!(amount));
+        }
+    }
+    for name in allocatable.keys() {
+        if is_synced(name) && !capacity.contains_key(name) {
+            changes.insert(name.clone(), Value::Null);
+        }
+    }
+
+    if changes.is_empty() {
+        return None;
+    }
+    Some(json!({"status": {"allocatable": changes}}))
 }
 
 /// Returns whether a resource is an extended resource, which has a domain outside `kubernetes.io`.
@@ -156,7 +163,7 @@ pub(crate) fn initial_node(config: &Config) -> Node {
             ..ObjectMeta::default()
         },
         spec: Some(NodeSpec {
-            taints: (!config.taints.is_empty()).then(|| config.taints.clone()),
+            taints: if config.taints.is_empty() { None } else { Some(config.taints.clone()) },
             provider_id: config.provider_id.clone(),
             ..NodeSpec::default()
         }),
@@ -172,17 +179,26 @@ pub(crate) fn status(
     old: &NodeStatus,
     now: Timestamp,
 ) -> NodeStatus {
-    let capacity = config.capacity.unwrap_or(machine.capacity);
+    let amounts = config.capacity.unwrap_or(machine.capacity);
+    let mut capacity = resource_list(config, amounts);
+    let mut allocatable = allocatable(config, amounts, machine.memory_enforcement);
+    for (name, [total, healthy]) in &inputs.devices {
+        capacity.insert(name.clone(), Quantity(total.to_string()));
+        allocatable.insert(name.clone(), Quantity(healthy.to_string()));
+    }
+
+    let kubelet_endpoint = match config.kubelet_port {
+        0 => None,
+        port => Some(DaemonEndpoint { port: port.into() }),
+    };
+
     let runtime = &inputs.runtime;
     NodeStatus {
         addresses: Some(addresses(config)),
-        capacity: Some(with_devices(resource_list(config, capacity), inputs, 0)),
-        allocatable: Some(with_devices(allocatable(config, capacity, machine.memory_enforcement), inputs, 1)),
+        capacity: Some(capacity),
+        allocatable: Some(allocatable),
         conditions: Some(conditions(inputs, old, now)),
-        daemon_endpoints: Some(NodeDaemonEndpoints {
-            kubelet_endpoint: (config.kubelet_port != 0)
-                .then(|| DaemonEndpoint { port: i32::from(config.kubelet_port) }),
-        }),
+        daemon_endpoints: Some(NodeDaemonEndpoints { kubelet_endpoint }),
         declared_features: Some(DECLARED_FEATURES.map(str::to_owned).into()),
         images: Some(images(&inputs.images)),
         node_info: Some(NodeSystemInfo {
@@ -203,21 +219,14 @@ pub(crate) fn status(
     }
 }
 
-fn with_devices(
-    mut amounts: BTreeMap<String, Quantity>,
-    inputs: &NodeStatusInputs,
-    index: usize,
-) -> BTreeMap<String, Quantity> {
-    let devices = inputs.devices.iter();
-    amounts.extend(devices.map(|(name, amounts)| (name.clone(), Quantity(amounts[index].to_string()))));
-    amounts
-}
-
 /// Returns `volumesInUse`, keeping the old value if the volumes cannot be listed. An empty list is reported
 /// only if the field was set before.
 fn volumes_in_use(inputs: &NodeStatusInputs, old: &NodeStatus) -> Option<Vec<String>> {
-    let Some(found) = &inputs.volumes_in_use else { return old.volumes_in_use.clone() };
-    (!found.is_empty() || old.volumes_in_use.is_some()).then(|| found.clone())
+    match &inputs.volumes_in_use {
+        None => old.volumes_in_use.clone(),
+        Some(found) if found.is_empty() && old.volumes_in_use.is_none() => None,
+        Some(found) => Some(found.clone()),
+    }
 }
 
 fn addresses(config: &Config) -> Vec<NodeAddress> {
@@ -232,11 +241,12 @@ fn addresses(config: &Config) -> Vec<NodeAddress> {
 fn images(list: &[ImageStatus]) -> Vec<ContainerImage> {
     let mut list: Vec<&ImageStatus> = list.iter().collect();
     list.sort_by(|a, b| b.size.cmp(&a.size).then_with(|| a.id.cmp(&b.id)));
-    let names = |i: &ImageStatus| i.repo_digests.iter().chain(&i.repo_tags).take(5).cloned().collect();
-    let largest = list.into_iter().take(MAX_IMAGES);
-    largest
-        .map(|i| ContainerImage { names: Some(names(i)), size_bytes: i64::try_from(i.size).ok() })
-        .collect()
+    list.into_iter().take(MAX_IMAGES).map(container_image).collect()
+}
+
+fn container_image(image: &ImageStatus) -> ContainerImage {
+    let names = image.repo_digests.iter().chain(&image.repo_tags).take(MAX_NAMES_PER_IMAGE);
+    ContainerImage { names: Some(names.cloned().collect()), size_bytes: i64::try_from(image.size).ok() }
 }
 
 /// The Node condition types that the kubelet owns.
@@ -251,99 +261,103 @@ pub(crate) fn kubelet_conditions(status: &NodeStatus) -> NodeConditionStatuses {
     own.map(|item| (item.type_.clone(), item.status.clone())).collect()
 }
 
-/// A pressure condition's type, whether it is active, and its reason and message when inactive and when active.
-type PressureCondition = (&'static str, bool, [&'static str; 2], [&'static str; 2]);
-
+/// Returns the kubelet's conditions, followed by those that other components have set in `old`.
 fn conditions(inputs: &NodeStatusInputs, old: &NodeStatus, now: Timestamp) -> Vec<NodeCondition> {
-    let pressures: [PressureCondition; 3] = [
-        (
-            "MemoryPressure",
-            inputs.memory_pressure,
-            ["KubeletHasSufficientMemory", "kubelet has sufficient memory available"],
-            ["KubeletHasInsufficientMemory", "kubelet has insufficient memory available"],
-        ),
-        (
-            "DiskPressure",
-            inputs.disk_pressure,
-            ["KubeletHasNoDiskPressure", "kubelet has no disk pressure"],
-            ["KubeletHasDiskPressure", "kubelet has disk pressure"],
-        ),
-        (
-            "PIDPressure",
-            inputs.pid_pressure,
-            ["KubeletHasSufficientPID", "kubelet has sufficient PID available"],
-            ["KubeletHasInsufficientPID", "kubelet has insufficient PID available"],
-        ),
+    let previous = old.conditions.as_deref().unwrap_or_default();
+    let mut conditions = vec![
+        memory_condition(inputs),
+        disk_condition(inputs),
+        pid_condition(inputs),
+        ready_condition(inputs),
     ];
-    let mut conditions: Vec<NodeCondition> = pressures
-        .into_iter()
-        .map(|(kind, is_active, no, yes)| {
-            let [reason, message] = if is_active { yes } else { no };
-            match &inputs.volume_shortage {
-                Some(volumes) if kind == "DiskPressure" => {
-                    condition(kind, is_active, VOLUMES_FILL_DISK, volumes.clone(), old, now)
-                }
-                _ => condition(kind, is_active, reason, message.to_owned(), old, now),
-            }
-        })
-        .collect();
-    let (ready, reason, message) = readiness(inputs);
-    conditions.push(condition("Ready", ready, reason, message, old, now));
-    let others =
-        old.conditions.iter().flatten().filter(|c| !conditions.iter().any(|n| n.type_ == c.type_)).cloned();
-    let others: Vec<_> = others.collect();
-    conditions.extend(others);
+
+    for condition in &mut conditions {
+        let unchanged =
+            previous.iter().find(|old| old.type_ == condition.type_ && old.status == condition.status);
+        let since = unchanged.and_then(|old| old.last_transition_time.clone());
+        condition.last_transition_time = Some(since.unwrap_or_else(|| api_time(now)));
+        condition.last_heartbeat_time = Some(api_time(now));
+    }
+
+    let others = previous.iter().filter(|old| !KUBELET_CONDITIONS.contains(&old.type_.as_str()));
+    conditions.extend(others.cloned());
     conditions
 }
 
+fn memory_condition(inputs: &NodeStatusInputs) -> NodeCondition {
+    let (reason, message) = if inputs.memory_pressure {
+        ("KubeletHasInsufficientMemory", "kubelet has insufficient memory available")
+    } else {
+        ("KubeletHasSufficientMemory", "kubelet has sufficient memory available")
+    };
+    condition("MemoryPressure", inputs.memory_pressure, reason, message)
+}
+
+fn disk_condition(inputs: &NodeStatusInputs) -> NodeCondition {
+    let (reason, message) = match &inputs.volume_shortage {
+        Some(volumes) => (VOLUMES_FILL_DISK, volumes.as_str()),
+        None if inputs.disk_pressure => ("KubeletHasDiskPressure", "kubelet has disk pressure"),
+        None => ("KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
+    };
+    condition("DiskPressure", inputs.disk_pressure, reason, message)
+}
+
+fn pid_condition(inputs: &NodeStatusInputs) -> NodeCondition {
+    let (reason, message) = if inputs.pid_pressure {
+        ("KubeletHasInsufficientPID", "kubelet has insufficient PID available")
+    } else {
+        ("KubeletHasSufficientPID", "kubelet has sufficient PID available")
+    };
+    condition("PIDPressure", inputs.pid_pressure, reason, message)
+}
+
+fn ready_condition(inputs: &NodeStatusInputs) -> NodeCondition {
+    let runtime = &inputs.runtime;
+    let mut problems = Vec::new();
+    if !runtime.ready {
+        problems.push(format!(
+            "container runtime not ready: RuntimeReady=false reason:{} message:{}",
+            runtime.reason, runtime.message
+        ));
+    } else if !runtime.network_ready {
+        problems.push(network_error(runtime));
+    }
+    if inputs.shutting_down {
+        problems.push("node is shutting down".to_owned());
+    }
+
+    let (reason, message) = match problems.as_slice() {
+        [] => ("KubeletReady", "kubelet is posting ready status".to_owned()),
+        [problem] => ("KubeletNotReady", problem.clone()),
+        several => ("KubeletNotReady", format!("[{}]", several.join(", "))),
+    };
+    condition("Ready", problems.is_empty(), reason, &message)
+}
+
 /// Describes why the runtime's network is not ready.
-pub(crate) fn network_error(RuntimeInfo { reason, message, .. }: &RuntimeInfo) -> String {
+pub(crate) fn network_error(runtime: &RuntimeInfo) -> String {
+    let RuntimeInfo { reason, message, .. } = runtime;
     format!("container runtime network not ready: NetworkReady=false reason:{reason} message:{message}")
 }
 
-fn readiness(inputs: &NodeStatusInputs) -> (bool, &'static str, String) {
-    let runtime = &inputs.runtime;
-    let detail = format!("reason:{} message:{}", runtime.reason, runtime.message);
-    let runtime_error = match (runtime.ready, runtime.network_ready) {
-        (true, true) => None,
-        (true, false) => Some(network_error(runtime)),
-        (false, _) => Some(format!("container runtime not ready: RuntimeReady=false {detail}")),
-    };
-    let shutdown_error = inputs.shutting_down.then(|| "node is shutting down".to_owned());
-    let message = match (runtime_error, shutdown_error) {
-        (None, None) => return (true, "KubeletReady", "kubelet is posting ready status".to_owned()),
-        (Some(runtime_error), Some(shutdown_error)) => format!("[{runtime_error}, {shutdown_error}]"),
-        (one, other) => one.or(other).unwrap_or_default(),
-    };
-    (false, "KubeletNotReady", message)
-}
-
-fn condition(
-    kind: &str,
-    is_active: bool,
-    reason: &str,
-    message: String,
-    old: &NodeStatus,
-    now: Timestamp,
-) -> NodeCondition {
+/// Builds a condition without its timestamps.
+fn condition(kind: &str, is_active: bool, reason: &str, message: &str) -> NodeCondition {
     let status = if is_active { "True" } else { "False" };
-    let before = old.conditions.iter().flatten().find(|c| c.type_ == kind && c.status == status);
     NodeCondition {
         type_: kind.to_owned(),
         status: status.to_owned(),
         reason: Some(reason.to_owned()),
-        message: Some(message),
-        last_heartbeat_time: Some(api_time(now)),
-        last_transition_time: before
-            .and_then(|c| c.last_transition_time.clone())
-            .or_else(|| Some(api_time(now))),
+        message: Some(message.to_owned()),
+        ..NodeCondition::default()
     }
 }
 
 /// Returns the Node status without its conditions' heartbeat times, so that two statuses can be compared.
 pub(crate) fn without_heartbeats(status: &NodeStatus) -> NodeStatus {
     let mut status = status.clone();
-    status.conditions.iter_mut().flatten().for_each(|c| c.last_heartbeat_time = None);
+    for condition in status.conditions.iter_mut().flatten() {
+        condition.last_heartbeat_time = None;
+    }
     status
 }
 

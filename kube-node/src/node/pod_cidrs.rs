@@ -4,7 +4,7 @@
 //! gets its previous ones. Checking for IPs outside the current CIDRs would be wrong, because a CNI plugin
 //! with its own IPAM ignores them.
 
-use std::path::PathBuf;
+use std::{net::IpAddr, path::PathBuf};
 
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::NodeSpec;
@@ -37,7 +37,7 @@ impl NodeStatusUpdater {
             match self.change_cidrs(&current, &cidrs).await {
                 Ok(()) => current = cidrs,
                 Err(error) => {
-                    tracing::warn!(%error, "failed to set the pod CIDRs");
+                    tracing::warn!(%error, "failed to set the pod CIDRs; retrying");
                     sleep(self.config.status_check).await;
                     assigned.mark_changed();
                 }
@@ -76,10 +76,10 @@ impl NodeStatusUpdater {
     async fn stop_stale_sandboxes(&self, former: &[IpNet], cidrs: &[IpNet]) -> Result<()> {
         let filter = SandboxFilter { state: Some(SandboxState::Ready), ..SandboxFilter::default() };
         for sandbox in self.runtime.sandboxes(&filter).await? {
-            let is_in = |list: &[IpNet], ip| list.iter().any(|cidr| cidr.contains(ip));
-            let Some(ip) = sandbox.ips.iter().find(|ip| is_in(former, *ip) && !is_in(cidrs, *ip)) else {
+            let Some(ip) = sandbox.ips.iter().find(|ip| contains(former, ip) && !contains(cidrs, ip)) else {
                 continue;
             };
+
             let message =
                 format!("Stopping the sandbox of pod {}: its IP {ip} is from a former pod CIDR", sandbox.pod);
             self.events.node(&self.config.node_name, Level::Warning, "PodCIDRChanged", message);
@@ -89,25 +89,36 @@ impl NodeStatusUpdater {
     }
 
     fn cidrs_file(&self) -> Option<PathBuf> {
-        (self.config.files == PodFilesMode::Write).then(|| self.config.root_dir.join(CIDRS_FILE))
+        match self.config.files {
+            PodFilesMode::Write => Some(self.config.root_dir.join(CIDRS_FILE)),
+            PodFilesMode::Skip => None,
+        }
     }
 
     async fn recorded_cidrs(&self) -> Vec<IpNet> {
         let Some(file) = self.cidrs_file() else { return Vec::new() };
-        let read =
+        let read: Result<Option<Vec<IpNet>>> =
             blocking(move || files::read_json(&file).map_err(Error::io(format!("read {CIDRS_FILE}")))).await;
-        read.inspect_err(|error| tracing::warn!(%error, "failed to read the former pod CIDRs"))
-            .ok()
-            .flatten()
-            .unwrap_or_default()
+        match read {
+            Ok(cidrs) => cidrs.unwrap_or_default(),
+            Err(error) => {
+                tracing::warn!(%error, "failed to read the former pod CIDRs; sandboxes keep their IPs");
+                Vec::new()
+            }
+        }
     }
 
     async fn record_cidrs(&self, cidrs: Vec<IpNet>) {
         let Some(file) = self.cidrs_file() else { return };
-        let write =
-            move || files::write_json(&file, &cidrs).map_err(Error::io(format!("write {CIDRS_FILE}")));
-        if let Err(error) = blocking(write).await {
-            tracing::warn!(%error, "failed to record the pod CIDRs");
+        let written = blocking(move || {
+            files::write_json(&file, &cidrs).map_err(Error::io(format!("write {CIDRS_FILE}")))
+        });
+        if let Err(error) = written.await {
+            tracing::warn!(%error, "failed to record the pod CIDRs; a change during a restart may go unnoticed");
         }
     }
+}
+
+fn contains(cidrs: &[IpNet], ip: &IpAddr) -> bool {
+    cidrs.iter().any(|cidr| cidr.contains(ip))
 }

@@ -163,9 +163,15 @@ pub(super) struct DurationField(#[serde(with = "kube_api_values::duration")] Sig
 impl DurationField {
     /// Returns the duration, or `None` if it is zero. `name` is the field name for the error message.
     pub(super) fn non_zero(self, name: &str) -> Result<Option<Duration>> {
-        let time = Duration::try_from(self.0);
-        let time =
-            time.map_err(|_| Error::Invalid(format!("invalid configuration: {name} must not be negative")))?;
-        Ok(Some(time).filter(|time| !time.is_zero()))
+        match Duration::try_from(self.0) {
+            Ok(duration) if duration.is_zero() => Ok(None),
+            Ok(duration) => Ok(Some(duration)),
+            Err(_) => Err(Error::Invalid(format!("invalid configuration: {name} must not be negative"))),
+        }
+    }
+
+    /// Returns the duration, or `default` if it is zero. `name` is the field name for the error message.
+    pub(super) fn or_default(self, name: &str, default: Duration) -> Result<Duration> {
+        Ok(self.non_zero(name)?.unwrap_or(default))
     }
 }

@@ -133,27 +133,26 @@ fn decode(text: &str) -> Result<KubeletConfiguration> {
 /// Rejects unsupported values, and returns the ignored fields with their reasons.
 fn check_unsupported_fields(document: &KubeletConfiguration) -> Result<Vec<(String, &'static str)>> {
     let mut ignored = Vec::new();
+
     let authentication = &document.authentication;
-    let authorization = &document.authorization;
-    if !authentication
-        .rest
-        .values()
-        .chain(authentication.webhook.rest.values())
-        .all(unsupported::is_zero_value)
-    {
+    let mut other_values = authentication.rest.values().chain(authentication.webhook.rest.values());
+    if !other_values.all(unsupported::is_zero_value) {
         ignored.push(("authentication".to_owned(), unsupported::AUTHENTICATION));
     }
+
+    let authorization = &document.authorization;
     let is_webhook = authorization.mode.as_deref().is_none_or(|mode| mode == "Webhook");
     if !is_webhook || !authorization.rest.values().all(unsupported::is_zero_value) {
         ignored.push(("authorization".to_owned(), unsupported::AUTHORIZATION));
     }
+
     for (name, value) in &document.rest {
-        match (unsupported::ignore_reason(name), unsupported::unsupported_value_error(name, value)) {
-            (_, Some(refusal)) => return Err(invalid(refusal)),
-            (Some(_), _) if unsupported::is_zero_value(value) => {}
-            (Some(reason), _) => ignored.push((name.clone(), reason)),
-            (None, None) if unsupported::is_restricted(name) => {}
-            (None, None) => ignored.push((name.clone(), "there is no such field")),
+        unsupported::check_value(name, value)?;
+        match unsupported::ignore_reason(name) {
+            Some(_) if unsupported::is_zero_value(value) => {}
+            Some(reason) => ignored.push((name.clone(), reason)),
+            None if unsupported::is_restricted(name) => {}
+            None => ignored.push((name.clone(), "there is no such field")),
         }
     }
     Ok(ignored)

@@ -37,26 +37,24 @@ pub(super) fn parse_quantity(field: &str, text: &str) -> Result<i64> {
 /// is the number of reserved PIDs.
 pub(super) fn sum_reserved(fields: &[(&str, &StringMap)]) -> Result<(Capacity, u32)> {
     let mut all = Capacity::default();
-    let mut pids = 0;
+    let mut pids = 0_i64;
     for &(field, amounts) in fields {
         for (resource, text) in amounts {
             let amount = parse_quantity(field, text)?;
-            let total = match resource.as_str() {
+            match resource.as_str() {
                 "cpu" => {
                     let millis = quantity::millis(&Quantity(text.clone()));
                     all.cpu_millis = all.cpu_millis.saturating_add(millis);
-                    continue;
                 }
-                "memory" => &mut all.memory_bytes,
-                "ephemeral-storage" => &mut all.disk_bytes,
-                "pid" => &mut pids,
+                "memory" => all.memory_bytes = all.memory_bytes.saturating_add(amount),
+                "ephemeral-storage" => all.disk_bytes = all.disk_bytes.saturating_add(amount),
+                "pid" => pids = pids.saturating_add(amount),
                 _ => {
                     return Err(invalid(format!(
                         "invalid configuration: {field}: cannot reserve {resource:?}"
                     )));
                 }
-            };
-            *total = total.saturating_add(amount);
+            }
         }
     }
     Ok((all, u32::try_from(pids).unwrap_or(u32::MAX)))

@@ -54,15 +54,13 @@ impl Settings {
     pub(super) fn read_resource_policies(&mut self, document: &KubeletConfiguration) -> Result<()> {
         let cpus = &document.reserved_system_cpus;
         let period = document.cpu_manager_reconcile_period;
-        let not_a_list =
-            || invalid_field("reservedSystemCPUs", format!("{cpus:?} is not a list such as 0-3,7"));
         let defaults = ResourcePolicies::default();
         let mut policies = ResourcePolicies {
             cpu_manager: policy("cpuManagerPolicy", &document.cpu_manager_policy)?,
-            reserved_cpus: parse_list(cpus).ok_or_else(not_a_list)?,
-            reconcile_period: period
-                .non_zero("cpuManagerReconcilePeriod")?
-                .unwrap_or(defaults.reconcile_period),
+            reserved_cpus: parse_list(cpus).ok_or_else(|| {
+                invalid_field("reservedSystemCPUs", format!("{cpus:?} is not a list such as 0-3,7"))
+            })?,
+            reconcile_period: period.or_default("cpuManagerReconcilePeriod", defaults.reconcile_period)?,
             memory_manager: policy("memoryManagerPolicy", &document.memory_manager_policy)?,
             reserved_memory: reserved_memory(&document.reserved_memory)?,
             topology_manager: policy("topologyManagerPolicy", &document.topology_manager_policy)?,
@@ -72,39 +70,36 @@ impl Settings {
             memory_reservation: policy("memoryReservationPolicy", &document.memory_reservation_policy)?,
             ..defaults
         };
+
         if policies.pins_cpus() {
             read_cpu_options(&mut policies, &document.cpu_manager_policy_options)?;
+        } else if !document.cpu_manager_policy_options.is_empty() {
+            self.ignore_without_policy("cpuManagerPolicyOptions");
+        }
+        if !policies.pins_memory() && !document.reserved_memory.is_empty() {
+            self.ignore_without_policy("reservedMemory");
         }
         if policies.aligns() {
             read_topology_options(&mut policies, &document.topology_manager_policy_options)?;
+        } else if !document.topology_manager_policy_options.is_empty() {
+            self.ignore_without_policy("topologyManagerPolicyOptions");
         }
 
         (policies.kube_reserved, policies.kube_reserved_pids) =
-            super::quantities::sum_reserved(&[("kubeReserved", &document.kube_reserved)])?;
+            quantities::sum_reserved(&[("kubeReserved", &document.kube_reserved)])?;
         if !policies.reserved_cpus.is_empty() {
             policies.kube_reserved.cpu_millis = 0;
             self.agent.reserved.cpu_millis = policies.reserved_cpus.len() as i64 * 1000;
         }
-        self.ignored.extend(unused_fields(&policies, document));
+
         self.agent.resource_policies = policies;
         Ok(())
     }
-}
 
-fn unused_fields(
-    policies: &ResourcePolicies,
-    document: &KubeletConfiguration,
-) -> Vec<(String, &'static str)> {
-    let fields = [
-        ("cpuManagerPolicyOptions", policies.pins_cpus() || document.cpu_manager_policy_options.is_empty()),
-        ("reservedMemory", policies.pins_memory() || document.reserved_memory.is_empty()),
-        (
-            "topologyManagerPolicyOptions",
-            policies.aligns() || document.topology_manager_policy_options.is_empty(),
-        ),
-    ];
-    let unused = fields.into_iter().filter(|(_, is_used)| !is_used);
-    unused.map(|(field, _)| (field.to_owned(), "its manager's policy is none")).collect()
+    /// Records that `field` has no effect, because its resource manager is off.
+    fn ignore_without_policy(&mut self, field: &str) {
+        self.ignored.push((field.to_owned(), "its manager's policy is none"));
+    }
 }
 
 fn read_cpu_options(policies: &mut ResourcePolicies, options: &StringMap) -> Result<()> {
@@ -150,7 +145,8 @@ fn reserved_memory(reservations: &[MemoryReservation]) -> Result<BTreeMap<u32, i
             if resource != "memory" {
                 return Err(invalid_field(FIELD, format!("cannot reserve {resource:?}")));
             }
-            if by_node.insert(*numa_node, quantities::parse_quantity(FIELD, &amount.0)?).is_some() {
+            let bytes = quantities::parse_quantity(FIELD, &amount.0)?;
+            if by_node.insert(*numa_node, bytes).is_some() {
                 return Err(invalid_field(FIELD, format!("NUMA node {numa_node} is listed twice")));
             }
         }

@@ -2,6 +2,8 @@
 
 use serde_json::{Value, json};
 
+use crate::{Error, Result};
+
 /// The ignored fields, each with the reason.
 const IGNORED_FIELDS: &[(&str, &str)] = &[
     ("cgroupsPerQOS", CGROUPS),
@@ -62,11 +64,16 @@ pub(super) fn ignore_reason(name: &str) -> Option<&'static str> {
     IGNORED_FIELDS.iter().find(|(field, _)| *field == name).map(|(_, reason)| *reason)
 }
 
-/// Returns an error message if the field's value is not supported.
-pub(super) fn unsupported_value_error(name: &str, value: &Value) -> Option<String> {
-    let (values, reason) = supported_values(name)?;
-    let is_supported = values.contains(value) || (is_zero_value(value) && !value.is_boolean());
-    (!is_supported).then(|| format!("invalid configuration: {name}: {value} is not supported: {reason}"))
+/// Fails if the field is restricted and its value is not supported.
+pub(super) fn check_value(name: &str, value: &Value) -> Result<()> {
+    let Some((values, reason)) = supported_values(name) else { return Ok(()) };
+
+    // A zero value selects the default, except that `false` turns a feature off.
+    let is_default = is_zero_value(value) && !value.is_boolean();
+    if is_default || values.contains(value) {
+        return Ok(());
+    }
+    Err(Error::Invalid(format!("invalid configuration: {name}: {value} is not supported: {reason}")))
 }
 
 /// Returns whether this kubelet supports only some values of a `KubeletConfiguration` field.
