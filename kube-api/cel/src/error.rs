@@ -3,6 +3,8 @@
 use std::fmt;
 
 use crate::scalars::authorizer::AuthorizerCheck;
+use crate::scalars::semver::SemverError;
+use crate::scalars::timestamp::TimeError;
 use crate::type_system::types::Type;
 
 /// A CEL evaluation error.
@@ -27,6 +29,18 @@ pub enum Failure {
 impl From<String> for Failure {
     fn from(text: String) -> Self {
         Self::Error(text)
+    }
+}
+
+impl From<TimeError> for Failure {
+    fn from(error: TimeError) -> Self {
+        Self::Error(error.to_string())
+    }
+}
+
+impl From<SemverError> for Failure {
+    fn from(error: SemverError) -> Self {
+        Self::Error(error.to_string())
     }
 }
 
@@ -93,11 +107,14 @@ impl CompileError {
         let start = before.rfind('\n').map_or(0, |at| at + 1);
         let column = before.get(start..).unwrap_or_default().chars().count();
         write!(f, "ERROR: <input>:{line}:{}: {}", column + 1, issue.message)?;
+
         let text = self.source.get(start..).and_then(|rest| rest.lines().next()).unwrap_or_default();
         if text.len() > MAX_SNIPPET_LEN {
             return Ok(());
         }
         write!(f, "\n | {}\n | ", text.replace('\t', " "))?;
+
+        // Upstream takes every non-ASCII character for a wide one, and points at it with full-width marks.
         let mut chars = text.chars();
         for char in chars.by_ref().take(column) {
             f.write_str(if char.len_utf8() > 1 { "\u{ff0e}" } else { "." })?;

@@ -59,14 +59,17 @@ impl Environment {
         let strict = check(expr, self, Strictness::Strict);
 
         let mut empty_sums = EmptySums::new();
-        strict.iter().for_each(|typed| typed.collect_empty_sums(&mut empty_sums));
+        if let Ok(typed) = &strict {
+            typed.collect_empty_sums(&mut empty_sums);
+        }
 
-        // Nothing that passes the strict checks may fail the lenient ones.
         let typed = match self.strictness {
             Strictness::Strict => strict,
-            Strictness::Lenient => {
-                check(expr, self, Strictness::Lenient).or_else(|issues| strict.or(Err(issues)))
-            }
+            Strictness::Lenient => match check(expr, self, Strictness::Lenient) {
+                // Nothing that passes the strict checks may fail the lenient ones.
+                Err(_) if strict.is_ok() => strict,
+                lenient => lenient,
+            },
         };
         let typed = typed.map_err(|issues| CompileError::new(text, issues))?;
         if self.is_strict() {
@@ -76,6 +79,7 @@ impl Environment {
         let cost = cost::estimate(&typed, self);
         let result_type = typed.ty;
 
+        // The parser adds each empty sum as an argument of its call.
         let program = if empty_sums.is_empty() { program } else { self.parse_with(text, empty_sums)? };
         Ok(Program { result_type, cost, ..program })
     }
@@ -87,8 +91,10 @@ impl Environment {
     /// Fails if the expression does not compile.
     pub fn define(&mut self, name: &str, text: &str) -> Result<(), Arc<CompileError>> {
         let program = self.compile(text).map_err(Arc::new);
-        let ty = program.as_ref().map_or_else(|_| Type::dynamic(), |program| program.result_type.clone());
-        let result = program.as_ref().map(|_| ()).map_err(Arc::clone);
+        let (ty, result) = match &program {
+            Ok(program) => (program.result_type.clone(), Ok(())),
+            Err(error) => (Type::dynamic(), Err(Arc::clone(error))),
+        };
         self.definitions.push(CompositedVariable { name: name.into(), ty, program });
         result
     }

@@ -23,15 +23,20 @@ const CONVERSIONS: [Function; 10] = [
 
 /// Returns the issues of literals that upstream's checker refuses.
 pub(crate) fn invalid_literals(expr: &Expr) -> Vec<CompileIssue> {
-    let mut issues = Vec::from_iter(invalid_literal(expr));
-    issues.extend(expr.operands().into_iter().flat_map(invalid_literals));
+    let mut issues = Vec::new();
+    if let Some(issue) = invalid_literal(expr) {
+        issues.push(issue);
+    }
+    for operand in expr.operands() {
+        issues.extend(invalid_literals(operand));
+    }
     issues
 }
 
 fn invalid_literal(call: &Expr) -> Option<CompileIssue> {
     let ExprKind::Call(function, args) = &call.kind else { return None };
     // Upstream takes the first argument in parentheses for the pattern, even in `matches(text, pattern)`.
-    let arg = args.get(usize::from(*function == Function::Matches))?;
+    let arg = args.get(if *function == Function::Matches { 1 } else { 0 })?;
     let is_invalid = match (function, &arg.kind) {
         (Function::ToDuration | Function::ToTimestamp, ExprKind::Constant(_)) => {
             evaluate_constant(call).is_err()
@@ -41,7 +46,11 @@ fn invalid_literal(call: &Expr) -> Option<CompileIssue> {
         }
         _ => false,
     };
-    is_invalid.then(|| CompileIssue::new(arg.offset, format!("invalid {} argument", function.name().0)))
+    if !is_invalid {
+        return None;
+    }
+    let (name, _) = function.name();
+    Some(CompileIssue::new(arg.offset, format!("invalid {name} argument")))
 }
 
 /// Evaluates the conversions of constants and compiles the constant patterns, as upstream does when it instantiates a
@@ -50,9 +59,6 @@ pub(crate) fn instantiate(expr: &Expr) -> Result<bool, CompileIssue> {
     let operands = expr.operands();
     let constants = operands.iter().map(|operand| instantiate(operand)).collect::<Result<Vec<_>, _>>()?;
     let are_constants = !constants.contains(&false);
-    let evaluate = |expr: &Expr| {
-        evaluate_constant(expr).map_err(|error| CompileIssue::new(expr.offset, error.to_string()))
-    };
 
     match (&expr.kind, operands.as_slice(), constants.as_slice()) {
         (ExprKind::Constant(value), ..) => Ok(!matches!(value, Value::Format(_))),
@@ -74,4 +80,8 @@ pub(crate) fn instantiate(expr: &Expr) -> Result<bool, CompileIssue> {
         },
         _ => Ok(false),
     }
+}
+
+fn evaluate(expr: &Expr) -> Result<Value<'static>, CompileIssue> {
+    evaluate_constant(expr).map_err(|error| CompileIssue::new(expr.offset, error.to_string()))
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use kube_api_values::regexp::Regex;
 
 use crate::compiler::lexer::Token;
-use crate::compiler::parser::{ExprWithDepth, Parser, parent_node, wrap_if_optional};
+use crate::compiler::parser::{Node, Parser};
+use crate::error::CompileIssue;
 use crate::interpreter::evaluate::evaluate_constant;
 use crate::program::ast::{Comprehension, Expr, ExprKind, MacroKind, MemberAccess};
 use crate::program::builtin::BuiltinFunction;
-use crate::program::environment::CompositedVariable;
+use crate::scalars::named_format::NamedFormat;
 use crate::type_system::escape::RESERVED;
 use crate::type_system::type_names::{DURATION, TIMESTAMP};
 use crate::values::value::Value;
@@ -40,42 +41,51 @@ const MAX_PRECOMPILED_REGEX_SIZE: usize = 20_000;
 
 const VARIABLES_TYPE: &str = "kubernetes.variables";
 
+/// How many iteration variables a macro takes.
+#[derive(Clone, Copy)]
+enum Variables {
+    One,
+    Two,
+    OneOrTwo,
+}
+
 fn optional_of(value: Expr) -> ExprKind {
     ExprKind::Call(BuiltinFunction::OptionalOf, vec![value])
 }
 
-fn undeclared_reference_error(name: &str) -> String {
-    format!("undeclared reference to '{name}' (in container '')")
+fn undeclared_reference(at: usize, name: &str) -> CompileIssue {
+    CompileIssue::new(at, format!("undeclared reference to '{name}' (in container '')"))
 }
 
 impl Parser<'_> {
     /// Parses an expression that starts with an identifier: a literal, a variable, a type or a function call.
-    pub(crate) fn parse_identifier(&mut self, name: Arc<str>) -> Result<ExprWithDepth, String> {
+    pub(crate) fn parse_identifier(&mut self, name: Arc<str>) -> Result<Node, CompileIssue> {
         let at = self.last_offset();
-        let node = |kind| Ok((Expr { offset: at, kind }, 1));
+        // The innermost variable shadows everything else.
         if let Some(index) = self.locals.iter().rposition(|other| *other == name) {
-            return node(ExprKind::Variable(index));
+            return Ok(Node::leaf(at, ExprKind::Variable(index)));
         }
         match &*name {
             "true" => return Ok(self.constant(Value::Bool(true))),
             "false" => return Ok(self.constant(Value::Bool(false))),
             "null" => return Ok(self.constant(Value::Null)),
             reserved if RESERVED.contains(&reserved) => {
-                return Err(self.error_at(at, format!("reserved identifier: {name}")));
+                return Err(CompileIssue::new(at, format!("reserved identifier: {name}")));
             }
             _ => {}
         }
+
         if self.eat("(") {
             return if &*name == "has" { self.parse_has() } else { self.parse_call(&name, None) };
         }
         if let Some(index) = self.resolve_global(&name) {
-            self.used.0.push(index);
-            return node(ExprKind::Global(index));
+            self.used_variables.push(index);
+            return Ok(Node::leaf(at, ExprKind::Global(index)));
         }
         if let Some(found) =
             TYPE_NAMES.into_iter().find(|type_name| self.matches_qualified_name(&name, type_name))
         {
-            self.advance(2 * found.matches('.').count());
+            self.skip_qualified_name(found);
             return Ok(self.constant(Value::Type(found)));
         }
         self.parse_qualified_name(at, &name)
@@ -86,13 +96,29 @@ impl Parser<'_> {
         let variables = self.environment.variables.iter().enumerate();
         let found = variables.filter(|(_, (name, _))| self.matches_qualified_name(first, name));
         let (index, (name, _)) = found.max_by_key(|(_, (name, _))| name.len())?;
-        let dots = name.matches('.').count();
-        self.advance(2 * dots);
+        self.skip_qualified_name(name);
         Some(index)
     }
 
+    /// Whether `first` and the following tokens spell the dotted name `qualified`.
+    fn matches_qualified_name(&self, first: &str, qualified: &str) -> bool {
+        let mut parts = qualified.split('.');
+        if parts.next() != Some(first) {
+            return false;
+        }
+        parts.enumerate().all(|(index, part)| {
+            self.peek_nth(2 * index) == Some(&Token::Punct("."))
+                && matches!(self.peek_nth(2 * index + 1), Some(Token::Ident(name)) if **name == *part)
+        })
+    }
+
+    /// Consumes the dot and the identifier of each part of `qualified` but the first.
+    fn skip_qualified_name(&mut self, qualified: &str) {
+        self.advance(2 * qualified.matches('.').count());
+    }
+
     /// Parses a namespaced function call, a `variables.NAME` reference or a struct literal.
-    fn parse_qualified_name(&mut self, at: usize, name: &str) -> Result<ExprWithDepth, String> {
+    fn parse_qualified_name(&mut self, at: usize, name: &str) -> Result<Node, CompileIssue> {
         let is_enabled = match name {
             "cel" => self.environment.bindings_enabled,
             "jsonpatch" => self.environment.patches_enabled,
@@ -104,6 +130,7 @@ impl Parser<'_> {
         if name == "variables" && !self.environment.definitions.is_empty() {
             return self.parse_composited_variables(at);
         }
+
         if self.environment.patches_enabled && matches!(name, "Object" | "JSONPatch") {
             let mut path = name.to_owned();
             while self.eat(".") {
@@ -114,42 +141,41 @@ impl Parser<'_> {
                 return self.parse_struct(&path);
             }
         }
-        Err(self.error_at(at, undeclared_reference_error(name)))
+        Err(undeclared_reference(at, name))
     }
 
     /// Parses what follows `variables`. Selecting one of them does not evaluate the others.
-    fn parse_composited_variables(&mut self, at: usize) -> Result<ExprWithDepth, String> {
+    fn parse_composited_variables(&mut self, at: usize) -> Result<Node, CompileIssue> {
         let is_method = self.peek_nth(2) == Some(&Token::Punct("("));
         if is_method || !self.eat(".") {
-            let definitions = self.environment.definitions.iter().enumerate();
-            let field = |(index, it): (usize, &CompositedVariable)| {
-                (it.name.clone(), Expr { offset: at, kind: ExprKind::Defined(index) })
-            };
-            self.used.1.extend(0..definitions.len());
-            return parent_node(
-                at,
-                ExprKind::Struct(VARIABLES_TYPE.into(), definitions.map(field).collect()),
-                [1],
-            );
+            // `variables` is used as a value, which has all of them as fields.
+            let mut fields = Vec::new();
+            for (index, definition) in self.environment.definitions.iter().enumerate() {
+                self.used_definitions.push(index);
+                fields.push((definition.name.clone(), Expr { offset: at, kind: ExprKind::Defined(index) }));
+            }
+            return self.parent_node(at, ExprKind::Struct(VARIABLES_TYPE.into(), fields), 1);
         }
 
         let at = self.last_offset();
         let is_optional = self.eat("?");
         let name = self.expect_identifier()?;
-        let index = self.environment.definition_index(&name).map_err(|error| self.error_at(at, error))?;
-        self.used.1.push(index);
+        let index = self.environment.definition_index(at, &name)?;
+        self.used_definitions.push(index);
 
-        let variable = Expr { offset: at, kind: ExprKind::Defined(index) };
-        if is_optional { parent_node(at, optional_of(variable), [1]) } else { Ok((variable, 1)) }
+        let variable = Node::leaf(at, ExprKind::Defined(index));
+        if is_optional {
+            self.parent_node(at, optional_of(variable.expr), variable.depth)
+        } else {
+            Ok(variable)
+        }
     }
 
     /// Parses a call of a namespaced function, such as `sets.contains`.
-    fn parse_namespaced_call(&mut self, namespace: &str) -> Result<ExprWithDepth, String> {
+    fn parse_namespaced_call(&mut self, namespace: &str) -> Result<Node, CompileIssue> {
         let full = format!("{namespace}.{}", self.expect_identifier()?);
         self.expect("(")?;
-        if let Some(format) =
-            full.strip_prefix("format.").and_then(crate::scalars::named_format::NamedFormat::from_name)
-        {
+        if let Some(format) = full.strip_prefix("format.").and_then(NamedFormat::from_name) {
             self.expect(")")?;
             return Ok(self.constant(Value::Format(format)));
         }
@@ -157,67 +183,78 @@ impl Parser<'_> {
     }
 
     /// Parses the fields of a struct literal, after its opening brace.
-    fn parse_struct(&mut self, path: &str) -> Result<ExprWithDepth, String> {
+    fn parse_struct(&mut self, path: &str) -> Result<Node, CompileIssue> {
         let at = self.last_offset();
-        let (fields, depth) = self.parse_comma_separated("}", |parser| {
-            let optional = parser.eat("?");
+        let mut fields = Vec::new();
+        let mut depth = 0;
+        self.parse_comma_separated("}", |parser| {
+            let is_optional = parser.eat("?");
             let name = parser.expect_identifier()?;
-            let offset = parser.last_offset();
             if path == "JSONPatch" && !["op", "path", "from", "value"].contains(&&*name) {
-                return Err(parser.error_at(offset, format!("undefined field '{name}'")));
+                return Err(CompileIssue::new(parser.last_offset(), format!("undefined field '{name}'")));
             }
             parser.expect(":")?;
-            let value = parser.parse_expression()?;
-            let (value, depth) = wrap_if_optional(optional, value)?;
-            Ok(((name, value), depth))
-        })?;
-        parent_node(at, ExprKind::Struct(path.into(), fields), [depth])
-    }
 
-    /// Whether `first` and the following tokens spell the dotted name `qualified`.
-    fn matches_qualified_name(&self, first: &str, qualified: &str) -> bool {
-        let mut parts = qualified.split('.');
-        let rest = |(place, part): (usize, &str)| {
-            let is_name = |token: &Token| matches!(token, Token::Ident(name) if **name == *part);
-            self.peek_nth(2 * place) == Some(&Token::Punct("."))
-                && self.peek_nth(2 * place + 1).is_some_and(is_name)
-        };
-        parts.next() == Some(first) && parts.enumerate().all(rest)
+            let value = parser.parse_entry_value(is_optional)?;
+            depth = value.depth.max(depth);
+            fields.push((name, value.expr));
+            Ok(())
+        })?;
+        self.parent_node(at, ExprKind::Struct(path.into(), fields), depth)
     }
 
     /// Parses the arguments of a function call, after its opening parenthesis.
-    fn parse_call(&mut self, name: &str, receiver: Option<ExprWithDepth>) -> Result<ExprWithDepth, String> {
+    fn parse_call(&mut self, name: &str, receiver: Option<Node>) -> Result<Node, CompileIssue> {
         let at = self.last_offset();
-        let method = receiver.is_some();
-        let (mut args, mut depth) = receiver.map_or((Vec::new(), 0), |(expr, depth)| (vec![expr], depth));
-        let (more, depth_of_more) = self.parse_expressions(")")?;
-        depth = depth.max(depth_of_more);
-        args.extend(more);
-        let Some(function) = BuiltinFunction::find(name, method, args.len()) else {
-            let is_declared = BuiltinFunction::ALL.iter().any(|(_, other, ..)| *other == name);
-            let no_overload =
-                || format!("found no matching overload for '{name}' applied to these arguments");
-            return Err(
-                self.error_at(at, if is_declared { no_overload() } else { undeclared_reference_error(name) })
-            );
+        let is_method = receiver.is_some();
+        let mut args = Vec::new();
+        let mut depth = 0;
+        if let Some(receiver) = receiver {
+            depth = receiver.depth;
+            args.push(receiver.expr);
+        }
+        self.parse_comma_separated(")", |parser| {
+            let arg = parser.parse_expression()?;
+            depth = arg.depth.max(depth);
+            args.push(arg.expr);
+            Ok(())
+        })?;
+
+        let Some(function) = BuiltinFunction::find(name, is_method, args.len()) else {
+            if BuiltinFunction::ALL.iter().any(|(_, other, ..)| *other == name) {
+                let message = format!("found no matching overload for '{name}' applied to these arguments");
+                return Err(CompileIssue::new(at, message));
+            }
+            return Err(undeclared_reference(at, name));
         };
 
-        args.extend(self.empty_sums.remove(&at).map(|zero| self.constant(zero).0));
+        if let Some(zero) = self.empty_sums.remove(&at) {
+            args.push(self.constant(zero).expr);
+        }
         self.precompile_pattern(function, &mut args)?;
-        let call = parent_node(at, ExprKind::Call(function, args), [depth])?;
-        if let ExprKind::Call(BuiltinFunction::ToDuration | BuiltinFunction::ToTimestamp, args) = &call.0.kind
+
+        let call = self.parent_node(at, ExprKind::Call(function, args), depth)?;
+        if let ExprKind::Call(BuiltinFunction::ToDuration | BuiltinFunction::ToTimestamp, args) =
+            &call.expr.kind
             && let [Expr { offset, kind: ExprKind::Constant(Value::Text(_)) }] = args.as_slice()
-            && evaluate_constant(&call.0).is_err()
+            && evaluate_constant(&call.expr).is_err()
         {
-            return Err(self.error_at(*offset, format!("invalid {name} argument")));
+            return Err(CompileIssue::new(*offset, format!("invalid {name} argument")));
         }
         Ok(call)
     }
 
     /// Under strict checks, an invalid pattern is reported after the type errors instead.
-    fn precompile_pattern(&mut self, function: BuiltinFunction, args: &mut [Expr]) -> Result<(), String> {
+    fn precompile_pattern(
+        &mut self,
+        function: BuiltinFunction,
+        args: &mut [Expr],
+    ) -> Result<(), CompileIssue> {
+        if !function.takes_pattern() {
+            return Ok(());
+        }
         let [_, Expr { offset, kind: ExprKind::Constant(pattern) }, ..] = args else { return Ok(()) };
-        let (true, Value::Text(text)) = (function.takes_pattern(), &*pattern) else { return Ok(()) };
+        let Value::Text(text) = &*pattern else { return Ok(()) };
 
         match Regex::new(text) {
             Ok(regex) if self.precompiled_regex_size + regex.size() <= MAX_PRECOMPILED_REGEX_SIZE => {
@@ -225,19 +262,20 @@ impl Parser<'_> {
                 *pattern = Value::Pattern(Arc::new(regex));
             }
             Err(error) if !self.environment.is_strict() => {
-                let is_matches = function.name().0 == "matches";
-                let message =
-                    if is_matches { "invalid matches argument".to_owned() } else { error.to_string() };
-                return Err(self.error_at(*offset, message));
+                let message = match function.name() {
+                    ("matches", _) => "invalid matches argument".to_owned(),
+                    _ => error.to_string(),
+                };
+                return Err(CompileIssue::new(*offset, message));
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn parse_has(&mut self) -> Result<ExprWithDepth, String> {
+    fn parse_has(&mut self) -> Result<Node, CompileIssue> {
         let at = self.last_offset();
-        let (arg, depth) = self.parse_expression()?;
+        let Node { expr: arg, depth } = self.parse_expression()?;
         self.expect(")")?;
 
         let offset = arg.offset;
@@ -254,29 +292,33 @@ impl Parser<'_> {
             },
             _ => None,
         };
-        let test = test.ok_or_else(|| self.error_at(offset, "invalid argument to has() macro".to_owned()))?;
-        parent_node(at, test, [depth])
+        let test = test.ok_or_else(|| CompileIssue::new(offset, "invalid argument to has() macro"))?;
+        self.parent_node(at, test, depth)
     }
 
-    fn parse_bind(&mut self) -> Result<ExprWithDepth, String> {
+    fn parse_bind(&mut self) -> Result<Node, CompileIssue> {
         let at = self.last_offset();
         let name = self.parse_macro_variable()?;
         let value = self.parse_expression()?;
         self.expect(",")?;
+
         self.locals.push(name);
         let body = self.parse_expression()?;
         self.locals.pop();
         self.expect(")")?;
-        let depths = [value.1, body.1];
-        parent_node(at, ExprKind::Bind(Box::new([value.0, body.0])), depths)
+
+        let depth = value.depth.max(body.depth);
+        self.parent_node(at, ExprKind::Bind(Box::new([value.expr, body.expr])), depth)
+    }
+
+    fn is_at_macro_variable(&self) -> bool {
+        matches!(self.peek(), Some(Token::Ident(_))) && self.peek_nth(1) == Some(&Token::Punct(","))
     }
 
     /// Parses a macro's variable name and the comma after it.
-    fn parse_macro_variable(&mut self) -> Result<Arc<str>, String> {
-        let is_name =
-            matches!(self.peek(), Some(Token::Ident(_))) && self.peek_nth(1) == Some(&Token::Punct(","));
-        if !is_name {
-            return Err("argument must be a simple name".to_owned());
+    fn parse_macro_variable(&mut self) -> Result<Arc<str>, CompileIssue> {
+        if !self.is_at_macro_variable() {
+            return Err(self.error("argument must be a simple name"));
         }
         let name = self.expect_identifier()?;
         self.expect(",")?;
@@ -284,45 +326,47 @@ impl Parser<'_> {
     }
 
     /// Parses a method call or macro on `receiver`, after its opening parenthesis.
-    pub(crate) fn parse_method_call(
-        &mut self,
-        receiver: ExprWithDepth,
-        name: &str,
-    ) -> Result<ExprWithDepth, String> {
-        let (kind, pairs) = match name {
-            "all" => (MacroKind::All, None),
-            "exists" => (MacroKind::Exists, None),
-            "exists_one" | "existsOne" => (MacroKind::ExistsOne, None),
-            "filter" => (MacroKind::Filter, Some(false)),
-            "map" => (MacroKind::Map, Some(false)),
-            "sortBy" => (MacroKind::SortBy, Some(false)),
-            "transformList" => (MacroKind::Map, Some(true)),
-            "transformMap" => (MacroKind::TransformMap, Some(true)),
-            "transformMapEntry" => (MacroKind::TransformMapEntry, Some(true)),
-            "optMap" => (MacroKind::OptMap, Some(false)),
-            "optFlatMap" => (MacroKind::OptFlatMap, Some(false)),
+    pub(crate) fn parse_method_call(&mut self, receiver: Node, name: &str) -> Result<Node, CompileIssue> {
+        let (kind, variables) = match name {
+            "all" => (MacroKind::All, Variables::OneOrTwo),
+            "exists" => (MacroKind::Exists, Variables::OneOrTwo),
+            "exists_one" | "existsOne" => (MacroKind::ExistsOne, Variables::OneOrTwo),
+            "filter" => (MacroKind::Filter, Variables::One),
+            "map" => (MacroKind::Map, Variables::One),
+            "sortBy" => (MacroKind::SortBy, Variables::One),
+            "transformList" => (MacroKind::Map, Variables::Two),
+            "transformMap" => (MacroKind::TransformMap, Variables::Two),
+            "transformMapEntry" => (MacroKind::TransformMapEntry, Variables::Two),
+            "optMap" => (MacroKind::OptMap, Variables::One),
+            "optFlatMap" => (MacroKind::OptFlatMap, Variables::One),
             _ => return self.parse_call(name, Some(receiver)),
         };
+
         let at = self.last_offset();
-        let names = self.parse_macro_variables(pairs)?;
+        let names = self.parse_macro_variables(variables)?;
+        // Upstream has this spelling only for two variables.
         if name == "existsOne" && names.len() == 1 && self.environment.is_strict() {
-            return Err(self.error_at(at, undeclared_reference_error(name)));
+            return Err(undeclared_reference(at, name));
         }
         self.parse_comprehension(at, kind, receiver, names)
     }
 
     /// Parses a macro's one or two variable names. If the macro allows both forms, a second identifier
     /// followed by a comma selects the two-variable form.
-    fn parse_macro_variables(&mut self, pairs: Option<bool>) -> Result<Vec<Arc<str>>, String> {
+    fn parse_macro_variables(&mut self, variables: Variables) -> Result<Vec<Arc<str>>, CompileIssue> {
         let first = self.parse_macro_variable()?;
-        let has_second =
-            matches!(self.peek(), Some(Token::Ident(_))) && self.peek_nth(1) == Some(&Token::Punct(","));
-        if !pairs.unwrap_or(has_second) {
+        let has_second = match variables {
+            Variables::One => false,
+            Variables::Two => true,
+            Variables::OneOrTwo => self.is_at_macro_variable(),
+        };
+        if !has_second {
             return Ok(vec![first]);
         }
+
         let second = self.parse_macro_variable()?;
         if first == second {
-            return Err(format!("duplicate variable name: {second}"));
+            return Err(self.error(format!("duplicate variable name: {second}")));
         }
         Ok(vec![first, second])
     }
@@ -331,24 +375,30 @@ impl Parser<'_> {
         &mut self,
         at: usize,
         kind: MacroKind,
-        over: ExprWithDepth,
+        range: Node,
         names: Vec<Arc<str>>,
-    ) -> Result<ExprWithDepth, String> {
+    ) -> Result<Node, CompileIssue> {
         let visible = self.locals.len();
-        let pairs = names.len() == 2;
+        let has_two_variables = names.len() == 2;
         self.locals.extend(names);
-        let first = self.parse_expression()?;
-        let conditional =
+
+        let mut body = self.parse_expression()?;
+        let mut depth = range.depth.max(body.depth);
+
+        // If another argument follows, the first was a filter.
+        let mut condition = None;
+        let takes_filter =
             matches!(kind, MacroKind::Map | MacroKind::TransformMap | MacroKind::TransformMapEntry);
-        let second = if conditional && self.eat(",") { Some(self.parse_expression()?) } else { None };
+        if takes_filter && self.eat(",") {
+            condition = Some(body.expr);
+            body = self.parse_expression()?;
+            depth = depth.max(body.depth);
+        }
         self.locals.truncate(visible);
         self.expect(")")?;
-        let depths = [over.1, first.1, second.as_ref().map_or(0, |second| second.1)];
-        let (condition, body) = match second {
-            Some(second) => (Some(first.0), second.0),
-            None => (None, first.0),
-        };
-        let comprehension = Comprehension { kind, range: over.0, condition, body, has_two_variables: pairs };
-        parent_node(at, ExprKind::Comprehension(Box::new(comprehension)), depths)
+
+        let comprehension =
+            Comprehension { kind, range: range.expr, condition, body: body.expr, has_two_variables };
+        self.parent_node(at, ExprKind::Comprehension(Box::new(comprehension)), depth)
     }
 }

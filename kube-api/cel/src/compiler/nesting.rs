@@ -63,16 +63,24 @@ impl NestingEstimator<'_> {
     }
 
     fn deepest<'x>(&mut self, parts: impl IntoIterator<Item = &'x Expr>) -> Result<usize, CompileIssue> {
-        parts.into_iter().try_fold(0, |deepest, part| Ok(self.estimate(part)?.max(deepest)))
+        let mut deepest = 0;
+        for part in parts {
+            deepest = deepest.max(self.estimate(part)?);
+        }
+        Ok(deepest)
     }
 
     fn comprehension(&mut self, comprehension: &Comprehension) -> Result<usize, CompileIssue> {
         let Comprehension { kind, range, condition, body, has_two_variables } = comprehension;
         let range = self.estimate(range)?;
 
+        // The variables are elements of the range, one level less deep.
         let visible = self.locals.len();
-        self.locals.resize(visible + 1 + usize::from(*has_two_variables), range.saturating_sub(1));
-        self.deepest(condition)?;
+        let variables = if *has_two_variables { 2 } else { 1 };
+        self.locals.resize(visible + variables, range.saturating_sub(1));
+        if let Some(condition) = condition {
+            self.estimate(condition)?;
+        }
         let body = self.estimate(body)?;
         self.locals.truncate(visible);
 

@@ -17,8 +17,24 @@ const MAX_NESTING: usize = 40;
 /// The maximum length of an expression in characters, as upstream.
 const MAX_LENGTH: usize = 100_000;
 
-/// An expression with its AST depth.
-pub(crate) type ExprWithDepth = (Expr, usize);
+/// An expression with its AST depth, which is limited because later passes are recursive.
+pub(crate) struct Node {
+    pub(crate) expr: Expr,
+    pub(crate) depth: usize,
+}
+
+impl Node {
+    pub(crate) fn leaf(at: usize, kind: ExprKind) -> Self {
+        Self { expr: Expr { offset: at, kind }, depth: 1 }
+    }
+}
+
+/// The `condition ? then :` of a conditional expression.
+struct Branch {
+    offset: usize,
+    condition: Node,
+    then: Node,
+}
 
 /// A parsed expression, with the indices of the environment's variables and composited variables that it
 /// references.
@@ -53,26 +69,24 @@ pub(crate) fn parse(
         end: text.trim_end().len(),
         position: 0,
         nesting: 0,
-        error_offset: None,
         locals: Vec::new(),
         precompiled_regex_size: 0,
-        used: (Vec::new(), Vec::new()),
+        used_variables: Vec::new(),
+        used_definitions: Vec::new(),
     };
-    match parser.parse_to_end() {
-        Ok((expr, depth)) => {
-            let value_nesting = value_nesting(&expr, environment)?;
-            let (variables, mut definitions) = parser.used;
-            definitions.sort_unstable();
-            definitions.dedup();
-            Ok(ParsedExpr { expr, depth, value_nesting, variables, definitions })
-        }
-        Err(message) => Err(CompileIssue::new(
-            parser.error_offset.unwrap_or_else(|| parser.token_offset(parser.position)),
-            message,
-        )),
+    let Node { expr, depth } = parser.parse_expression()?;
+    if parser.peek().is_some() {
+        return Err(parser.unexpected_next());
     }
+
+    let value_nesting = value_nesting(&expr, environment)?;
+    let mut definitions = parser.used_definitions;
+    definitions.sort_unstable();
+    definitions.dedup();
+    Ok(ParsedExpr { expr, depth, value_nesting, variables: parser.used_variables, definitions })
 }
 
+/// A recursive descent parser, which stops at the first error.
 pub(crate) struct Parser<'e> {
     pub(crate) environment: &'e Environment,
     pub(crate) empty_sums: EmptySums,
@@ -82,17 +96,16 @@ pub(crate) struct Parser<'e> {
     end: usize,
     position: usize,
     nesting: usize,
-    /// The byte offset of the error being returned, if it is not at the next token.
-    error_offset: Option<usize>,
     /// The comprehension and `cel.bind` variables in scope, in the order of their variable indices.
     pub(crate) locals: Vec<Arc<str>>,
     /// The total size of the regular expressions precompiled so far.
     pub(crate) precompiled_regex_size: usize,
     /// The indices of the environment's variables and composited variables referenced so far.
-    pub(crate) used: (Vec<usize>, Vec<usize>),
+    pub(crate) used_variables: Vec<usize>,
+    pub(crate) used_definitions: Vec<usize>,
 }
 
-fn unexpected(token: Option<&Token>) -> String {
+fn unexpected_message(token: Option<&Token>) -> String {
     let text = match token {
         None => return "Syntax error: mismatched input '<EOF>'".to_owned(),
         Some(Token::Int(value)) => value.to_string(),
@@ -143,25 +156,19 @@ fn operator(token: &Token) -> Option<BinaryOperator> {
     })
 }
 
-pub(crate) fn parent_node(
-    at: usize,
-    kind: ExprKind,
-    depths: impl IntoIterator<Item = usize>,
-) -> Result<ExprWithDepth, String> {
-    let depth = depths.into_iter().max().unwrap_or_default() + 1;
-    if depth > MAX_DEPTH {
-        return Err(RECURSION_LIMIT_ERROR.to_owned());
-    }
-    Ok((Expr { offset: at, kind }, depth))
-}
-
 impl Parser<'_> {
-    fn parse_to_end(&mut self) -> Result<ExprWithDepth, String> {
-        let node = self.parse_expression()?;
-        match self.peek() {
-            None => Ok(node),
-            Some(token) => Err(unexpected(Some(token))),
+    /// Creates a node above children whose greatest depth is `child_depth`.
+    pub(crate) fn parent_node(
+        &self,
+        at: usize,
+        kind: ExprKind,
+        child_depth: usize,
+    ) -> Result<Node, CompileIssue> {
+        let depth = child_depth + 1;
+        if depth > MAX_DEPTH {
+            return Err(self.error(RECURSION_LIMIT_ERROR));
         }
+        Ok(Node { expr: Expr { offset: at, kind }, depth })
     }
 
     fn token_offset(&self, token: usize) -> usize {
@@ -173,14 +180,13 @@ impl Parser<'_> {
         self.token_offset(self.position.saturating_sub(1))
     }
 
-    /// Records the byte offset of an error and returns its message.
-    pub(crate) fn error_at(&mut self, offset: usize, message: String) -> String {
-        self.error_offset = Some(offset);
-        message
+    /// Returns an error at the next token.
+    pub(crate) fn error(&self, message: impl Into<String>) -> CompileIssue {
+        CompileIssue::new(self.token_offset(self.position), message)
     }
 
-    pub(crate) fn constant(&self, value: Value<'static>) -> ExprWithDepth {
-        (Expr { offset: self.last_offset(), kind: ExprKind::Constant(value) }, 1)
+    pub(crate) fn constant(&self, value: Value<'static>) -> Node {
+        Node::leaf(self.last_offset(), ExprKind::Constant(value))
     }
 
     pub(crate) fn peek(&self) -> Option<&Token> {
@@ -202,274 +208,274 @@ impl Parser<'_> {
         token
     }
 
-    fn unexpected(&mut self, token: Option<&Token>) -> String {
-        self.error_at(self.last_offset(), unexpected(token))
+    /// Returns the error for a token that has just been consumed.
+    fn unexpected(&self, token: Option<&Token>) -> CompileIssue {
+        CompileIssue::new(self.last_offset(), unexpected_message(token))
     }
 
+    fn unexpected_next(&self) -> CompileIssue {
+        self.error(unexpected_message(self.peek()))
+    }
+
+    /// Consumes the next token if it is `punct`, and returns whether it was.
     pub(crate) fn eat(&mut self, punct: &'static str) -> bool {
         let found = self.peek() == Some(&Token::Punct(punct));
-        self.position += usize::from(found);
+        if found {
+            self.position += 1;
+        }
         found
     }
 
-    pub(crate) fn expect(&mut self, punct: &'static str) -> Result<(), String> {
-        if self.eat(punct) { Ok(()) } else { Err(unexpected(self.peek())) }
+    pub(crate) fn expect(&mut self, punct: &'static str) -> Result<(), CompileIssue> {
+        if self.eat(punct) { Ok(()) } else { Err(self.unexpected_next()) }
     }
 
-    pub(crate) fn expect_identifier(&mut self) -> Result<Arc<str>, String> {
+    pub(crate) fn expect_identifier(&mut self) -> Result<Arc<str>, CompileIssue> {
         match self.next_token() {
             Some(Token::Ident(name)) => Ok(name),
             other => Err(self.unexpected(other.as_ref())),
         }
     }
 
-    pub(crate) fn parse_expression(&mut self) -> Result<ExprWithDepth, String> {
+    pub(crate) fn parse_expression(&mut self) -> Result<Node, CompileIssue> {
         self.nesting += 1;
         if self.nesting > MAX_NESTING {
-            return Err(RECURSION_LIMIT_ERROR.to_owned());
+            return Err(self.error(RECURSION_LIMIT_ERROR));
         }
+
         // A chain of conditionals is parsed in a loop, so that it does not count as nested brackets.
         let mut node = self.parse_binary(1)?;
         let mut branches = Vec::new();
         while self.eat("?") {
-            branches.push((self.last_offset(), node, self.parse_binary(1)?));
+            branches.push(Branch {
+                offset: self.last_offset(),
+                condition: node,
+                then: self.parse_binary(1)?,
+            });
             self.expect(":")?;
             node = self.parse_binary(1)?;
         }
-        for (at, condition, then) in branches.into_iter().rev() {
-            let depths = [condition.1, then.1, node.1];
-            node = parent_node(at, ExprKind::Conditional(Box::new([condition.0, then.0, node.0])), depths)?;
+        for Branch { offset, condition, then } in branches.into_iter().rev() {
+            let depth = condition.depth.max(then.depth).max(node.depth);
+            let parts = Box::new([condition.expr, then.expr, node.expr]);
+            node = self.parent_node(offset, ExprKind::Conditional(parts), depth)?;
         }
+
         self.nesting -= 1;
         Ok(node)
     }
 
     /// Parses a binary expression whose operators have at least the precedence `min_precedence`.
-    fn parse_binary(&mut self, min_precedence: u8) -> Result<ExprWithDepth, String> {
+    fn parse_binary(&mut self, min_precedence: u8) -> Result<Node, CompileIssue> {
         let mut left = self.parse_unary()?;
-        loop {
-            let Some(token) = self.peek().cloned() else { return Ok(left) };
-            let Some(precedence) = precedence(&token).filter(|precedence| *precedence >= min_precedence)
-            else {
-                return Ok(left);
-            };
+        while let Some(token) = self.peek().cloned()
+            && let Some(precedence) = precedence(&token)
+            && precedence >= min_precedence
+        {
             self.position += 1;
             let at = self.last_offset();
             let right = self.parse_binary(precedence + 1)?;
-            left = binary_node(at, &token, left, right)?;
+            left = self.binary_node(at, &token, left, right)?;
         }
+        Ok(left)
     }
 
-    fn parse_unary(&mut self) -> Result<ExprWithDepth, String> {
-        let start = self.token_offset(self.position);
-        let mut nots = 0_usize;
-        let mut minuses = 0_usize;
-        while self.eat("!") {
-            nots += 1;
+    /// Builds a binary expression. Chains of `&&` and of `||` are flattened, so that long chains do not add depth.
+    fn binary_node(&self, at: usize, token: &Token, left: Node, right: Node) -> Result<Node, CompileIssue> {
+        if let Some(operator) = operator(token) {
+            let depth = left.depth.max(right.depth);
+            return self.parent_node(
+                at,
+                ExprKind::Binary(operator, Box::new([left.expr, right.expr])),
+                depth,
+            );
         }
-        while nots == 0 && self.eat("-") {
-            minuses += 1;
+
+        let is_and = *token == Token::Punct("&&");
+        let (mut operands, left_depth) = match left.expr.kind {
+            ExprKind::And(operands) if is_and => (operands, left.depth - 1),
+            ExprKind::Or(operands) if !is_and => (operands, left.depth - 1),
+            _ => (vec![left.expr], left.depth),
+        };
+        operands.push(right.expr);
+        let kind = if is_and { ExprKind::And(operands) } else { ExprKind::Or(operands) };
+        self.parent_node(at, kind, left_depth.max(right.depth))
+    }
+
+    fn parse_unary(&mut self) -> Result<Node, CompileIssue> {
+        let start = self.token_offset(self.position);
+        let is_not = self.peek() == Some(&Token::Punct("!"));
+        let mut count = 0_usize;
+        while self.eat(if is_not { "!" } else { "-" }) {
+            count += 1;
         }
         // Fold a minus sign into a numeric literal, so that `i64::MIN` can be written.
-        if minuses > 0 {
-            minuses -= match self.tokens.get_mut(self.position) {
-                Some(Token::Int(value)) => {
-                    *value = -*value;
-                    1
-                }
-                Some(Token::Double(value)) => {
-                    *value = -*value;
-                    1
-                }
-                _ => 0,
-            };
+        if count > 0 && !is_not && self.negate_literal() {
+            count -= 1;
         }
-        let mut node = self.parse_member()?;
+
+        let operand = self.parse_member()?;
         // Repeated operators cancel in pairs, whatever their operand.
-        if (nots + minuses) % 2 == 1 {
-            let expr = Box::new(node.0);
-            let depth = node.1;
-            node = parent_node(
-                start,
-                if nots > 0 { ExprKind::Not(expr) } else { ExprKind::Negate(expr) },
-                [depth],
-            )?;
+        if count.is_multiple_of(2) {
+            return Ok(operand);
         }
-        Ok(node)
+        let expr = Box::new(operand.expr);
+        let kind = if is_not { ExprKind::Not(expr) } else { ExprKind::Negate(expr) };
+        self.parent_node(start, kind, operand.depth)
     }
 
-    fn parse_member(&mut self) -> Result<ExprWithDepth, String> {
+    /// Negates the next token if it is a signed number, and returns whether it is.
+    fn negate_literal(&mut self) -> bool {
+        match self.tokens.get_mut(self.position) {
+            Some(Token::Int(value)) => *value = -*value,
+            Some(Token::Double(value)) => *value = -*value,
+            _ => return false,
+        }
+        true
+    }
+
+    /// Parses a primary expression with the fields, methods and indices after it.
+    fn parse_member(&mut self) -> Result<Node, CompileIssue> {
         let mut node = self.parse_primary()?;
         loop {
             if self.eat(".") {
-                let at = self.last_offset();
-                let optional = self.eat("?");
-                let name = self.expect_identifier()?;
-                if self.environment.is_strict() && matches!(&*name, "in" | "true" | "false" | "null") {
-                    return Err(self.unexpected(Some(&Token::Ident(name))));
-                }
-                node = if !optional && self.eat("(") {
-                    self.parse_method_call(node, &name)?
-                } else {
-                    self.select_field(at, node, name, optional)?
-                };
+                node = self.parse_selection(node)?;
             } else if self.eat("[") {
-                let at = self.last_offset();
-                let optional = self.eat("?");
-                let key = self.parse_expression()?;
-                self.expect("]")?;
-                let depths = [node.1, key.1];
-                let of = Box::new(node.0);
-                let key = Box::new(key.0);
-                node = parent_node(
-                    at,
-                    ExprKind::Get(MemberAccess { target: of, key, optional, is_field: false }),
-                    depths,
-                )?;
+                node = self.parse_index(node)?;
             } else {
                 return Ok(node);
             }
         }
     }
 
-    fn select_field(
-        &mut self,
-        at: usize,
-        (of, depth): ExprWithDepth,
-        name: Arc<str>,
-        optional: bool,
-    ) -> Result<ExprWithDepth, String> {
-        if let ExprKind::Global(index) = &of.kind
+    /// Parses a field or a method call, after its dot.
+    fn parse_selection(&mut self, target: Node) -> Result<Node, CompileIssue> {
+        let at = self.last_offset();
+        let optional = self.eat("?");
+        let name = self.expect_identifier()?;
+        // In upstream's grammar these are keywords, and not identifiers.
+        if self.environment.is_strict() && matches!(&*name, "in" | "true" | "false" | "null") {
+            return Err(self.unexpected(Some(&Token::Ident(name))));
+        }
+        if !optional && self.eat("(") {
+            return self.parse_method_call(target, &name);
+        }
+
+        if let ExprKind::Global(index) = &target.expr.kind
             && let Some((_, declared)) = self.environment.variables.get(*index)
             && let types::CelTypeKind::ObjectType(object) = &declared.kind
             && object.field(&name).is_none()
         {
-            return Err(self.error_at(at, format!("undefined field '{name}'")));
+            return Err(CompileIssue::new(at, format!("undefined field '{name}'")));
         }
-        let key = ExprKind::Constant(Value::Text(Text::Shared(name)));
-        let key = Box::new(Expr { offset: at, kind: key });
-        parent_node(
-            at,
-            ExprKind::Get(MemberAccess { target: Box::new(of), key, optional, is_field: true }),
-            [depth],
-        )
+
+        let key = Box::new(Expr { offset: at, kind: ExprKind::Constant(Value::Text(Text::Shared(name))) });
+        let access = MemberAccess { target: Box::new(target.expr), key, optional, is_field: true };
+        self.parent_node(at, ExprKind::Get(access), target.depth)
     }
 
-    fn parse_primary(&mut self) -> Result<ExprWithDepth, String> {
-        let token = self.next_token();
+    /// Parses an index, after its opening bracket.
+    fn parse_index(&mut self, target: Node) -> Result<Node, CompileIssue> {
         let at = self.last_offset();
-        Ok(match token {
+        let optional = self.eat("?");
+        let key = self.parse_expression()?;
+        self.expect("]")?;
+
+        let depth = target.depth.max(key.depth);
+        let access = MemberAccess {
+            target: Box::new(target.expr),
+            key: Box::new(key.expr),
+            optional,
+            is_field: false,
+        };
+        self.parent_node(at, ExprKind::Get(access), depth)
+    }
+
+    fn parse_primary(&mut self) -> Result<Node, CompileIssue> {
+        match self.next_token() {
             Some(Token::Int(value)) => {
-                let value = i64::try_from(value).map_err(|_| "invalid int literal")?;
-                self.constant(Value::Int(value))
+                let value = i64::try_from(value).map_err(|_| self.error("invalid int literal"))?;
+                Ok(self.constant(Value::Int(value)))
             }
-            Some(Token::Uint(value)) => self.constant(Value::Uint(value)),
-            Some(Token::Double(value)) => self.constant(Value::Double(value)),
-            Some(Token::Text(text)) => self.constant(Value::text(text)),
-            Some(Token::Bytes(bytes)) => self.constant(Value::Bytes(bytes)),
-            Some(Token::Ident(name)) => self.parse_identifier(name)?,
+            Some(Token::Uint(value)) => Ok(self.constant(Value::Uint(value))),
+            Some(Token::Double(value)) => Ok(self.constant(Value::Double(value))),
+            Some(Token::Text(text)) => Ok(self.constant(Value::text(text))),
+            Some(Token::Bytes(bytes)) => Ok(self.constant(Value::Bytes(bytes))),
+            Some(Token::Ident(name)) => self.parse_identifier(name),
             // A leading dot resolves a name in the root scope, which is the only scope.
             Some(Token::Punct(".")) => {
                 let name = self.expect_identifier()?;
-                self.parse_identifier(name)?
+                self.parse_identifier(name)
             }
             Some(Token::Punct("(")) => {
                 let node = self.parse_expression()?;
                 self.expect(")")?;
-                node
+                Ok(node)
             }
-            Some(Token::Punct("[")) => {
-                let (items, depth) = self.parse_list_elements("]")?;
-                parent_node(at, ExprKind::List(items), [depth])?
-            }
-            Some(Token::Punct("{")) => self.parse_map(at)?,
-            other => return Err(self.unexpected(other.as_ref())),
-        })
+            Some(Token::Punct("[")) => self.parse_list(),
+            Some(Token::Punct("{")) => self.parse_map(),
+            other => Err(self.unexpected(other.as_ref())),
+        }
     }
 
-    /// Parses comma-separated expressions up to the closing bracket `end`, and returns them with their
-    /// maximum depth.
-    pub(crate) fn parse_expressions(&mut self, end: &'static str) -> Result<(Vec<Expr>, usize), String> {
-        self.parse_comma_separated(end, Self::parse_expression)
-    }
-
-    /// Parses the elements of a list literal, each of which may be optional (`?x`).
-    fn parse_list_elements(&mut self, end: &'static str) -> Result<(Vec<Expr>, usize), String> {
-        self.parse_comma_separated(end, |parser| {
-            let optional = parser.eat("?");
-            let item = parser.parse_expression()?;
-            wrap_if_optional(optional, item)
-        })
-    }
-
-    pub(crate) fn parse_comma_separated<T>(
+    /// Calls `parse_item` for each item up to the closing bracket `end`.
+    pub(crate) fn parse_comma_separated(
         &mut self,
         end: &'static str,
-        mut item: impl FnMut(&mut Self) -> Result<(T, usize), String>,
-    ) -> Result<(Vec<T>, usize), String> {
-        let mut items = Vec::new();
-        let mut depth = 0;
+        mut parse_item: impl FnMut(&mut Self) -> Result<(), CompileIssue>,
+    ) -> Result<(), CompileIssue> {
         while !self.eat(end) {
-            let (item, item_depth) = item(self)?;
-            items.push(item);
-            depth = depth.max(item_depth);
+            parse_item(self)?;
             if !self.eat(",") {
-                self.expect(end)?;
-                break;
+                return self.expect(end);
             }
 
             // Only lists, maps and structs may have a trailing comma.
             if self.environment.is_strict() && self.peek() == Some(&Token::Punct(")")) {
-                return Err(unexpected(self.peek()));
+                return Err(self.unexpected_next());
             }
         }
-        Ok((items, depth))
+        Ok(())
     }
 
-    fn parse_map(&mut self, at: usize) -> Result<ExprWithDepth, String> {
-        let (entries, depth) = self.parse_comma_separated("}", |parser| {
-            let optional = parser.eat("?");
-            let (key, key_depth) = parser.parse_expression()?;
-            parser.expect(":")?;
-            let value = parser.parse_expression()?;
-            let (value, depth) = wrap_if_optional(optional, value)?;
-            Ok(((key, value), depth.max(key_depth)))
+    /// Parses the elements of a list literal, after its opening bracket.
+    fn parse_list(&mut self) -> Result<Node, CompileIssue> {
+        let at = self.last_offset();
+        let mut items = Vec::new();
+        let mut depth = 0;
+        self.parse_comma_separated("]", |parser| {
+            let is_optional = parser.eat("?");
+            let item = parser.parse_entry_value(is_optional)?;
+            depth = item.depth.max(depth);
+            items.push(item.expr);
+            Ok(())
         })?;
-        parent_node(at, ExprKind::Map(entries), [depth])
+        self.parent_node(at, ExprKind::List(items), depth)
     }
-}
 
-pub(crate) fn wrap_if_optional(
-    optional: bool,
-    (expr, depth): ExprWithDepth,
-) -> Result<ExprWithDepth, String> {
-    if optional {
-        parent_node(expr.offset, ExprKind::IfPresent(Box::new(expr)), [depth])
-    } else {
-        Ok((expr, depth))
+    /// Parses the entries of a map literal, after its opening brace.
+    fn parse_map(&mut self) -> Result<Node, CompileIssue> {
+        let at = self.last_offset();
+        let mut entries = Vec::new();
+        let mut depth = 0;
+        self.parse_comma_separated("}", |parser| {
+            let is_optional = parser.eat("?");
+            let key = parser.parse_expression()?;
+            parser.expect(":")?;
+            let value = parser.parse_entry_value(is_optional)?;
+            depth = key.depth.max(value.depth).max(depth);
+            entries.push((key.expr, value.expr));
+            Ok(())
+        })?;
+        self.parent_node(at, ExprKind::Map(entries), depth)
     }
-}
 
-/// Builds a binary expression. Chains of `&&` and of `||` are flattened, so that long chains do not add depth.
-fn binary_node(
-    at: usize,
-    token: &Token,
-    left: ExprWithDepth,
-    right: ExprWithDepth,
-) -> Result<ExprWithDepth, String> {
-    let depths = [left.1, right.1];
-    let Expr { offset: start, kind } = left.0;
-    let (all, depth) = match (token, operator(token), kind) {
-        (_, Some(operator), kind) => {
-            let operands = Box::new([Expr { offset: start, kind }, right.0]);
-            return parent_node(at, ExprKind::Binary(operator, operands), depths);
+    /// Parses a value in a list, map or struct literal. An entry that began with `?` is left out if it has none.
+    pub(crate) fn parse_entry_value(&mut self, is_optional: bool) -> Result<Node, CompileIssue> {
+        let value = self.parse_expression()?;
+        if !is_optional {
+            return Ok(value);
         }
-        (Token::Punct("&&"), _, ExprKind::And(mut all)) | (Token::Punct("||"), _, ExprKind::Or(mut all)) => {
-            all.push(right.0);
-            (all, depths[0].max(depths[1] + 1))
-        }
-        (_, _, kind) => (vec![Expr { offset: start, kind }, right.0], depths[0].max(depths[1]) + 1),
-    };
-    let kind = if *token == Token::Punct("&&") { ExprKind::And(all) } else { ExprKind::Or(all) };
-    parent_node(at, kind, [depth - 1])
+        self.parent_node(value.expr.offset, ExprKind::IfPresent(Box::new(value.expr)), value.depth)
+    }
 }

@@ -47,6 +47,7 @@ pub(crate) fn evaluate_constant(expr: &Expr) -> EvalResult<'static> {
 /// The cost of evaluating one AST node, in hundredths of a cost unit. Upstream charges nothing for constants
 /// and logical operators, and 1 for other nodes.
 const NODE_COST: usize = 25;
+/// The longest key that is looked up for free, which is longer than any label's.
 const FREE_KEY_BYTES: usize = 320;
 
 /// The state of one evaluation of a CEL expression.
@@ -74,6 +75,7 @@ impl<'d> Evaluator<'d, '_> {
     /// Charges the budget for reading `bytes` bytes. Reading is cheaper than allocating, because objects that
     /// upstream accepts would otherwise exceed the cost limit.
     pub(crate) fn charge_read(&mut self, bytes: usize) -> Result<(), Failure> {
+        // The budget is in whole units, so the rest of the last one is kept for the next charge.
         let units = bytes.saturating_sub(self.credit).div_ceil(100);
         self.credit = units.saturating_mul(100).saturating_add(self.credit).saturating_sub(bytes);
         let cost = u64::try_from(units).unwrap_or(u64::MAX);
@@ -118,17 +120,16 @@ impl<'d> Evaluator<'d, '_> {
             ExprKind::Or(operands) => self.short_circuit(operands.iter(), true, Self::eval),
             ExprKind::Conditional(parts) => self.eval_conditional(parts),
             // Upstream does not evaluate the left side, so its errors do not count.
-            ExprKind::Binary(BinaryOperator::In, sides) if matches!(&sides[1].kind, ExprKind::List(items) if items.is_empty()) => {
-                Ok(Value::Bool(false))
-            }
+            ExprKind::Binary(BinaryOperator::In, sides) if is_empty_list(&sides[1]) => Ok(Value::Bool(false)),
             ExprKind::Binary(operator, sides) => {
                 let [left, right] = &**sides;
                 let left = self.eval(left)?;
                 let right = self.eval(right)?;
                 self.eval_binary(*operator, &left, &right)
             }
-            ExprKind::Call(BuiltinFunction::Or, args) => self.eval_optional_or(args, false),
-            ExprKind::Call(BuiltinFunction::OrValue, args) => self.eval_optional_or(args, true),
+            ExprKind::Call(function @ (BuiltinFunction::Or | BuiltinFunction::OrValue), args) => {
+                self.eval_optional_or(*function, args)
+            }
             ExprKind::Call(function, args) => {
                 let args = self.eval_all(args)?;
                 function.call(self, &args)
@@ -179,13 +180,17 @@ impl<'d> Evaluator<'d, '_> {
 
     fn eval_program(&mut self, program: &Program) -> EvalResult<'d> {
         // Evaluate a long chain of dependencies iteratively, to avoid deep recursion.
-        for needed in program.dependencies.iter().filter(|_| program.depth > MAX_DEPTH) {
-            if let Err(failure @ (Failure::CostLimitExceeded | Failure::NeedsAuthorization(_))) =
-                self.eval_composited_variable(*needed)
-            {
-                return Err(failure);
+        if program.depth > MAX_DEPTH {
+            for needed in &program.dependencies {
+                // Any other failure is cached, and counts only if the program uses the variable.
+                if let Err(failure @ (Failure::CostLimitExceeded | Failure::NeedsAuthorization(_))) =
+                    self.eval_composited_variable(*needed)
+                {
+                    return Err(failure);
+                }
             }
         }
+
         let variables = std::mem::take(&mut self.locals);
         let value = self.eval(&program.expr);
         self.locals = variables;
@@ -202,7 +207,7 @@ impl<'d> Evaluator<'d, '_> {
         }
 
         let object = StructValue { name: Arc::clone(name), fields: evaluated };
-        object.check_field_types().map_err(Failure::Error)?;
+        object.check_field_types()?;
         Ok(Value::Struct(Arc::new(object)))
     }
 
@@ -239,13 +244,13 @@ impl<'d> Evaluator<'d, '_> {
         Ok(Value::Map(Arc::new(map)))
     }
 
-    /// Evaluates `or`, or `orValue` if `unwrap` is set. The second argument is evaluated only if the first is
-    /// `optional.none()`. As upstream, neither has to be an optional.
-    fn eval_optional_or(&mut self, args: &[Expr], unwrap: bool) -> EvalResult<'d> {
+    /// Evaluates `or` or `orValue`. The second argument is evaluated only if the first is `optional.none()`. As
+    /// upstream, neither has to be an optional.
+    fn eval_optional_or(&mut self, function: BuiltinFunction, args: &[Expr]) -> EvalResult<'d> {
         let [first, second] = args else { return Err(no_overload()) };
         match self.eval(first)? {
             Value::Optional(None) => self.eval(second),
-            Value::Optional(Some(inner)) if unwrap => Ok((*inner).clone()),
+            Value::Optional(Some(inner)) if function == BuiltinFunction::OrValue => Ok((*inner).clone()),
             found => Ok(found),
         }
     }
@@ -272,17 +277,22 @@ impl<'d> Evaluator<'d, '_> {
     ) -> EvalResult<'d> {
         let mut first_error = None;
         for operand in operands {
-            match evaluate(self, operand) {
+            let error = match evaluate(self, operand) {
                 Ok(Value::Bool(value)) if value == decisive => return Ok(Value::Bool(decisive)),
-                Ok(Value::Bool(_)) => {}
-                Ok(_) => _ = first_error.get_or_insert_with(no_overload),
+                Ok(Value::Bool(_)) => continue,
+                Ok(_) => no_overload(),
                 Err(failure @ (Failure::CostLimitExceeded | Failure::NeedsAuthorization(_))) => {
                     return Err(failure);
                 }
-                Err(error) => _ = first_error.get_or_insert(error),
-            }
+                Err(error) => error,
+            };
+            first_error.get_or_insert(error);
         }
-        first_error.map_or(Ok(Value::Bool(!decisive)), Err)
+
+        match first_error {
+            Some(error) => Err(error),
+            None => Ok(Value::Bool(!decisive)),
+        }
     }
 
     fn eval_access(&mut self, access: &MemberAccess) -> EvalResult<'d> {
@@ -294,10 +304,11 @@ impl<'d> Evaluator<'d, '_> {
             Value::Optional(Some(inner)) => ((*inner).clone(), true),
             operand => (operand, access.optional),
         };
-        match (presence_result(&operand, self.lookup(&operand, &key)?)?, optional) {
-            (found, true) => Ok(Value::Optional(found.map(Arc::new))),
-            (found, false) => found.ok_or_else(|| missing_key_error(&operand, &key)),
+        let found = presence_result(&operand, self.lookup(&operand, &key)?)?;
+        if optional {
+            return Ok(Value::Optional(found.map(Arc::new)));
         }
+        found.ok_or_else(|| missing_key_error(&operand, &key))
     }
 
     fn eval_has(&mut self, operand: &Expr, field: &Arc<str>) -> EvalResult<'d> {
@@ -338,6 +349,10 @@ impl<'d> Evaluator<'d, '_> {
         }
         Ok(found)
     }
+}
+
+fn is_empty_list(expr: &Expr) -> bool {
+    matches!(&expr.kind, ExprKind::List(items) if items.is_empty())
 }
 
 /// Returns the result of a presence test. On a value without fields or items, such as `null`, every field is

@@ -8,6 +8,29 @@ use crate::values::value::Value;
 
 /// The number of digits after the point: more than a double has, and what the cost budget was charged for.
 const MAX_PRECISION: usize = 100;
+const DEFAULT_PRECISION: usize = 6;
+const SUPERSCRIPT_DIGITS: [char; 10] = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
+
+/// The reason why a format string does not fit its arguments. The messages are upstream's.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FormatError {
+    #[error("unexpected end of string")]
+    UnexpectedEnd,
+    #[error("index {0} out of range")]
+    MissingArgument(usize),
+    #[error("could not parse formatting clause: {0}")]
+    Clause(ClauseError),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ClauseError {
+    #[error("unrecognized formatting clause \"{0}\"")]
+    UnknownVerb(char),
+    #[error("error while parsing precision: could not find end of precision specifier")]
+    UnterminatedPrecision,
+    #[error("error while parsing precision: expected at most {MAX_PRECISION}, not {0:?}")]
+    InvalidPrecision(String),
+}
 
 /// A placeholder such as `%.3f`.
 #[derive(Clone, Copy)]
@@ -40,55 +63,62 @@ impl Clause {
     }
 
     /// Parses what follows a `%`, and returns the rest too.
-    fn parse(text: &str) -> Result<(Self, &str), String> {
-        let (precision, text) =
-            parse_precision(text).map_err(|cause| format!("error while parsing precision: {cause}"))?;
+    fn parse(text: &str) -> Result<(Self, &str), ClauseError> {
+        let (precision, text) = parse_precision(text)?;
         let mut chars = text.chars();
         match chars.next() {
             Some(verb) if "sdfebxXo".contains(verb) => Ok((Self { verb, precision }, chars.as_str())),
-            other => Err(format!("unrecognized formatting clause \"{}\"", other.unwrap_or_default())),
+            other => Err(ClauseError::UnknownVerb(other.unwrap_or_default())),
         }
     }
 }
 
 /// Splits a format string, and pairs each clause with its argument. It ends after an error.
-pub(crate) fn pieces<'t, T>(
-    mut rest: &'t str,
-    args: &'t [T],
-) -> impl Iterator<Item = Result<FormatPiece<'t, T>, String>> {
-    let mut index = 0;
-    std::iter::from_fn(move || {
-        let text = Some(std::mem::take(&mut rest)).filter(|text| !text.is_empty())?;
-        let next = next_piece(text, args.get(index).ok_or(index));
-        Some(next.map(|(piece, after)| {
-            index += usize::from(matches!(piece, FormatPiece::Clause(..)));
-            rest = after;
-            piece
-        }))
-    })
+pub(crate) fn pieces<'t, T>(text: &'t str, args: &'t [T]) -> Pieces<'t, T> {
+    Pieces { rest: text, args, next_arg: 0 }
 }
 
-/// `arg` is the next argument, or its index if there is none.
-fn next_piece<'t, T>(
-    text: &'t str,
-    arg: Result<&'t T, usize>,
-) -> Result<(FormatPiece<'t, T>, &'t str), String> {
-    if let Some(rest) = text.strip_prefix("%%") {
-        return Ok((FormatPiece::Text("%"), rest));
-    }
+/// The iterator of [`pieces`].
+pub(crate) struct Pieces<'t, T> {
+    rest: &'t str,
+    args: &'t [T],
+    next_arg: usize,
+}
 
-    match text.strip_prefix('%') {
-        None => {
+impl<'t, T> Pieces<'t, T> {
+    /// Parses the first piece of `text`, and keeps what follows it.
+    fn parse(&mut self, text: &'t str) -> Result<FormatPiece<'t, T>, FormatError> {
+        if let Some(rest) = text.strip_prefix("%%") {
+            self.rest = rest;
+            return Ok(FormatPiece::Text("%"));
+        }
+        let Some(clause) = text.strip_prefix('%') else {
             let (plain, rest) = text.split_at(text.find('%').unwrap_or(text.len()));
-            Ok((FormatPiece::Text(plain), rest))
+            self.rest = rest;
+            return Ok(FormatPiece::Text(plain));
+        };
+        if clause.is_empty() {
+            return Err(FormatError::UnexpectedEnd);
         }
-        Some("") => Err("unexpected end of string".to_owned()),
-        Some(clause) => {
-            let arg = arg.map_err(|index| format!("index {index} out of range"))?;
-            let parsed =
-                Clause::parse(clause).map_err(|cause| format!("could not parse formatting clause: {cause}"));
-            parsed.map(|(clause, rest)| (FormatPiece::Clause(clause, arg), rest))
+
+        let arg = self.args.get(self.next_arg).ok_or(FormatError::MissingArgument(self.next_arg))?;
+        let (clause, rest) = Clause::parse(clause).map_err(FormatError::Clause)?;
+        self.next_arg += 1;
+        self.rest = rest;
+        Ok(FormatPiece::Clause(clause, arg))
+    }
+}
+
+impl<'t, T> Iterator for Pieces<'t, T> {
+    type Item = Result<FormatPiece<'t, T>, FormatError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        // Taking the text leaves nothing to parse after an error.
+        let text = std::mem::take(&mut self.rest);
+        if text.is_empty() {
+            return None;
         }
+        Some(self.parse(text))
     }
 }
 
@@ -96,7 +126,7 @@ fn next_piece<'t, T>(
 pub(crate) fn format(text: &str, values: &[Value<'_>]) -> Result<String, Failure> {
     let mut out = String::new();
     for piece in pieces(text, values) {
-        match piece? {
+        match piece.map_err(|error| Failure::Error(error.to_string()))? {
             FormatPiece::Text(text) => out += text,
             FormatPiece::Clause(clause, value) => out += &format_clause(clause, value)?,
         }
@@ -104,15 +134,14 @@ pub(crate) fn format(text: &str, values: &[Value<'_>]) -> Result<String, Failure
     Ok(out)
 }
 
-/// Parses the precision of a clause such as `.3f` (6 by default), and returns it with the rest of the clause.
-fn parse_precision(clause: &str) -> Result<(usize, &str), String> {
-    let Some(digits) = clause.strip_prefix('.') else { return Ok((6, clause)) };
-    let end =
-        digits.find(|c: char| !c.is_ascii_digit()).ok_or("could not find end of precision specifier")?;
+/// Parses the precision of a clause such as `.3f`, and returns it with the rest of the clause.
+fn parse_precision(clause: &str) -> Result<(usize, &str), ClauseError> {
+    let Some(digits) = clause.strip_prefix('.') else { return Ok((DEFAULT_PRECISION, clause)) };
+    let end = digits.find(|c: char| !c.is_ascii_digit()).ok_or(ClauseError::UnterminatedPrecision)?;
     let (digits, rest) = digits.split_at(end);
     match digits.parse() {
         Ok(digits @ 0..=MAX_PRECISION) => Ok((digits, rest)),
-        _ => Err(format!("expected at most {MAX_PRECISION}, not {digits:?}")),
+        _ => Err(ClauseError::InvalidPrecision(digits.to_owned())),
     }
 }
 
@@ -152,8 +181,7 @@ fn as_double(value: &Value<'_>) -> Option<f64> {
 }
 
 fn format_hex(kind: char, bytes: &[u8]) -> String {
-    let digits = |byte: &u8| if kind == 'x' { format!("{byte:02x}") } else { format!("{byte:02X}") };
-    bytes.iter().map(digits).collect()
+    bytes.iter().map(|byte| if kind == 'x' { format!("{byte:02x}") } else { format!("{byte:02X}") }).collect()
 }
 
 /// Formats a double for `%f`, with commas as thousands separators (the `en-US` locale).
@@ -200,21 +228,19 @@ fn format_scientific(value: f64, width: usize) -> String {
     let text = format!("{value:.6e}");
     let Some((mantissa, exponent)) = text.split_once('e') else { return format_non_finite(value) };
     let (sign, digits) = exponent.strip_prefix('-').map_or(("", exponent), |digits| ("\u{207b}", digits));
-    let superscript = |digit: char| {
-        let superscript = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
-        digit
-            .to_digit(10)
-            .and_then(|digit| superscript.get(usize::try_from(digit).ok()?))
-            .copied()
-            .unwrap_or(digit)
-    };
     let exponent: String = format!("{digits:0>2}").chars().map(superscript).collect();
     format!("{:>width$}", format!("{mantissa}×10{sign}{exponent}"))
 }
 
+fn superscript(digit: char) -> char {
+    digit.to_digit(10).map_or(digit, |number| SUPERSCRIPT_DIGITS[number as usize])
+}
+
 /// Formats a value for `%s`.
 pub(crate) fn format_as_string(value: &Value<'_>) -> Result<String, Failure> {
-    if let Some(text) = convert_to_string(value)?.filter(|_| !matches!(value, Value::Ip(_) | Value::Cidr(_)))
+    // `string()` takes addresses, but `%s` does not.
+    if let Some(text) = convert_to_string(value)?
+        && !matches!(value, Value::Ip(_) | Value::Cidr(_))
     {
         return Ok(text.to_string());
     }
@@ -227,11 +253,10 @@ pub(crate) fn format_as_string(value: &Value<'_>) -> Result<String, Failure> {
             format!("[{}]", items.join(", "))
         }
         map if map.is_map() => {
-            let entry = |(key, value): &(Value<'_>, Value<'_>)| {
-                Ok(format!("{}:{}", format_literal(key)?, format_literal(value)?))
-            };
-            let entries = map.pairs()?.unwrap_or_default();
-            let mut entries = entries.iter().map(entry).collect::<Result<Vec<_>, Failure>>()?;
+            let mut entries = Vec::new();
+            for (key, value) in map.pairs()?.unwrap_or_default() {
+                entries.push(format!("{}:{}", format_literal(&key)?, format_literal(&value)?));
+            }
             entries.sort_unstable();
             format!("{{{}}}", entries.join(", "))
         }

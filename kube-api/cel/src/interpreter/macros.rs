@@ -14,21 +14,24 @@ type IterationVariables<'d> = (Value<'d>, Option<Value<'d>>);
 
 impl<'d> Evaluator<'d, '_> {
     pub(crate) fn eval_comprehension(&mut self, comprehension: &Comprehension) -> EvalResult<'d> {
-        let Comprehension { kind, range: over, condition, body, has_two_variables: pairs } = comprehension;
-        let over = self.eval(over)?;
+        let Comprehension { kind, range, condition, body, has_two_variables } = comprehension;
+        let range = self.eval(range)?;
         if matches!(kind, MacroKind::OptMap | MacroKind::OptFlatMap) {
-            return self.map_optional(over, *kind == MacroKind::OptFlatMap, body);
+            return self.map_optional(range, *kind, body);
         }
-        if *pairs || over.is_list() {
-            self.charge_decoding(&over)?;
+
+        // A single variable takes only the keys of a map, which need no decoding.
+        if *has_two_variables || range.is_list() {
+            self.charge_decoding(&range)?;
         }
-        let mut iterations = collect_iterations(&over, *pairs)?;
+        let mut iterations = collect_iterations(&range, *has_two_variables)?;
         let collects =
             !matches!(kind, MacroKind::All | MacroKind::Exists | MacroKind::ExistsOne | MacroKind::Filter);
         self.charge_alloc(if collects { 10 * iterations.len() } else { iterations.len() })?;
         if let Some(condition) = condition {
             iterations = self.filter_iterations(iterations, condition)?;
         }
+
         match kind {
             MacroKind::All => self.short_circuit(iterations.into_iter(), false, |evaluator, iteration| {
                 evaluator.eval_predicate(iteration, body)
@@ -108,7 +111,13 @@ impl<'d> Evaluator<'d, '_> {
         for iteration in iterations {
             let more = self.eval_iteration(iteration, body)?;
             self.charge_decoding(&more)?;
-            for (key, value) in &more.pairs()?.filter(|_| more.is_map()).ok_or_else(no_overload)? {
+            let Some(pairs) = more.pairs()? else { return Err(no_overload()) };
+            // A list has pairs too.
+            if !more.is_map() {
+                return Err(no_overload());
+            }
+
+            for (key, value) in &pairs {
                 self.charge_alloc(value_size(key).saturating_add(10).saturating_mul(entries.len()))?;
                 if entries.iter().any(|(other, _)| other.equals(key)) {
                     let key = crate::interpreter::format::format_as_string(key)?;
@@ -120,20 +129,24 @@ impl<'d> Evaluator<'d, '_> {
         Ok(Value::Map(Arc::new(entries)))
     }
 
-    /// Implements `optMap`, or `optFlatMap` if `flat` is set, in which case `body` must itself yield an optional.
-    fn map_optional(&mut self, over: Value<'d>, flat: bool, body: &Expr) -> EvalResult<'d> {
-        let Value::Optional(inner) = over else { return Err(no_overload()) };
+    /// Implements `optMap`, and `optFlatMap`, whose `body` must itself yield an optional.
+    fn map_optional(&mut self, optional: Value<'d>, kind: MacroKind, body: &Expr) -> EvalResult<'d> {
+        let Value::Optional(inner) = optional else { return Err(no_overload()) };
         let Some(inner) = inner else { return Ok(Value::Optional(None)) };
-        match (self.eval_with_locals([(*inner).clone()], body)?, flat) {
-            (found @ Value::Optional(_), true) => Ok(found),
-            (_, true) => Err(no_overload()),
-            (found, false) => Ok(Value::Optional(Some(Arc::new(found)))),
+
+        let result = self.eval_with_locals([(*inner).clone()], body)?;
+        if kind == MacroKind::OptMap {
+            return Ok(Value::Optional(Some(Arc::new(result))));
         }
+        if matches!(result, Value::Optional(_)) { Ok(result) } else { Err(no_overload()) }
     }
 }
 
-fn collect_iterations<'d>(over: &Value<'d>, pairs: bool) -> Result<Vec<IterationVariables<'d>>, Failure> {
-    if pairs {
+fn collect_iterations<'d>(
+    over: &Value<'d>,
+    has_two_variables: bool,
+) -> Result<Vec<IterationVariables<'d>>, Failure> {
+    if has_two_variables {
         let pairs = over.pairs()?.ok_or_else(no_overload)?;
         return Ok(pairs.into_iter().map(|(key, value)| (key, Some(value))).collect());
     }

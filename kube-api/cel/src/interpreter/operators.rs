@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use crate::error::Failure;
 use crate::interpreter::evaluate::{EvalResult, Evaluator, no_overload};
 use crate::program::ast::BinaryOperator;
+use crate::scalars::timestamp::TimeError;
 use crate::type_system::types::ListType;
 use crate::values::size::value_size;
 use crate::values::value::Value;
@@ -160,12 +161,11 @@ fn arithmetic<'d>(operator: BinaryOperator, left: &Value<'d>, right: &Value<'d>)
 }
 
 fn time_arithmetic<'d>(operator: BinaryOperator, left: &Value<'d>, right: &Value<'d>) -> EvalResult<'d> {
-    let span = |span: Option<i64>| {
-        span.map(Value::Duration).ok_or_else(|| Failure::Error("duration overflow".to_owned()))
-    };
     match (operator, left, right) {
-        (BinaryOperator::Add, Value::Duration(a), Value::Duration(b)) => span(a.checked_add(*b)),
-        (BinaryOperator::Subtract, Value::Duration(a), Value::Duration(b)) => span(a.checked_sub(*b)),
+        (BinaryOperator::Add, Value::Duration(a), Value::Duration(b)) => checked_duration(a.checked_add(*b)),
+        (BinaryOperator::Subtract, Value::Duration(a), Value::Duration(b)) => {
+            checked_duration(a.checked_sub(*b))
+        }
         (BinaryOperator::Subtract, Value::Timestamp(a), Value::Timestamp(b)) => {
             Ok(Value::Duration(a.nanos_since(*b)?))
         }
@@ -174,6 +174,10 @@ fn time_arithmetic<'d>(operator: BinaryOperator, left: &Value<'d>, right: &Value
         }
         _ => Err(no_overload()),
     }
+}
+
+fn checked_duration<'d>(nanos: Option<i64>) -> EvalResult<'d> {
+    nanos.map(Value::Duration).ok_or_else(|| TimeError::DurationOverflow.into())
 }
 
 /// Converts the result of checked integer arithmetic: `None` becomes a division-by-zero or overflow error.

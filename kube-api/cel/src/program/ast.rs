@@ -38,9 +38,10 @@ impl Expr {
             ExprKind::Struct(_, fields) => fields.iter().map(|(_, value)| value).collect(),
             ExprKind::Conditional(parts) => parts.iter().collect(),
             ExprKind::Binary(_, parts) | ExprKind::Bind(parts) => parts.iter().collect(),
-            ExprKind::Comprehension(it) => {
-                [&it.range].into_iter().chain(&it.condition).chain([&it.body]).collect()
-            }
+            ExprKind::Comprehension(comprehension) => match &comprehension.condition {
+                Some(condition) => vec![&comprehension.range, condition, &comprehension.body],
+                None => vec![&comprehension.range, &comprehension.body],
+            },
         }
     }
 

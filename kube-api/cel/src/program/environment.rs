@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::error::CompileError;
+use crate::error::{CompileError, CompileIssue};
 use crate::program::ast::Expr;
 use crate::type_system::types::Type;
 
@@ -119,9 +119,10 @@ impl Environment {
         self.strictness == Strictness::Strict
     }
 
-    pub(crate) fn definition_index(&self, name: &str) -> Result<usize, String> {
+    /// Finds the composited variable that an expression names at the offset `at`. The last of that name wins.
+    pub(crate) fn definition_index(&self, at: usize, name: &str) -> Result<usize, CompileIssue> {
         let found = self.definitions.iter().rposition(|definition| *definition.name == *name);
-        found.ok_or_else(|| format!("undefined field '{name}'"))
+        found.ok_or_else(|| CompileIssue::new(at, format!("undefined field '{name}'")))
     }
 }
 

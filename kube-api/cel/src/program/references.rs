@@ -8,18 +8,19 @@ impl Environment {
     /// Whether a program of this environment selects the named field of a variable, or tests for its presence.
     #[must_use]
     pub fn references_field(&self, program: &Program, variable: &str, field: &str) -> bool {
-        let is_variable = |expr: &Expr| {
-            let ExprKind::Global(index) = expr.kind else { return false };
-            self.variables.get(index).is_some_and(|(name, _)| **name == *variable)
-        };
         any_subexpr(&program.expr, &|expr| match &expr.kind {
-            ExprKind::Has(operand, name) => **name == *field && is_variable(operand),
+            ExprKind::Has(operand, name) => **name == *field && self.is_variable(operand, variable),
             ExprKind::Get(MemberAccess { target: operand, key, .. }) => {
                 matches!(&key.kind, ExprKind::Constant(Value::Text(name)) if **name == *field)
-                    && is_variable(operand)
+                    && self.is_variable(operand, variable)
             }
             _ => false,
         })
+    }
+
+    fn is_variable(&self, expr: &Expr, variable: &str) -> bool {
+        let ExprKind::Global(index) = expr.kind else { return false };
+        self.variables.get(index).is_some_and(|(name, _)| **name == *variable)
     }
 }
 

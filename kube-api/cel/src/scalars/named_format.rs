@@ -44,9 +44,6 @@ impl NamedFormat {
 
     /// Returns the validation errors for `text`; empty if it matches this format.
     pub(crate) fn validate(self, text: &str) -> Vec<String> {
-        let unless = |valid: bool, message: &str| {
-            if valid { Vec::new() } else { vec![message.to_owned()] }
-        };
         match self {
             Self::Dns1123Label => names::dns1123_label(text),
             Self::Dns1123Subdomain => names::dns1123_subdomain(text),
@@ -56,13 +53,15 @@ impl NamedFormat {
             Self::Dns1035LabelPrefix => NameRule::Dns1035Label.validate(text, true),
             Self::QualifiedName => names::label_key(text),
             Self::LabelValue => names::label_value(text),
-            Self::Uri => Url::validate_request_uri(text).err().into_iter().collect(),
-            Self::Uuid => unless(is_uuid(text), "does not match the UUID format"),
-            Self::Byte => unless(is_base64(text), "invalid base64"),
-            Self::Date => {
-                unless(text.parse::<jiff::civil::Date>().is_ok() && text.len() == 10, "invalid date")
-            }
-            Self::Datetime => unless(is_datetime(text), "invalid datetime"),
+            Self::Uri => match Url::validate_request_uri(text) {
+                Ok(()) => Vec::new(),
+                Err(error) => vec![error.to_string()],
+            },
+            Self::Uuid if !is_uuid(text) => vec!["does not match the UUID format".to_owned()],
+            Self::Byte if !is_base64(text) => vec!["invalid base64".to_owned()],
+            Self::Date if !is_date(text) => vec!["invalid date".to_owned()],
+            Self::Datetime if !is_datetime(text) => vec!["invalid datetime".to_owned()],
+            Self::Uuid | Self::Byte | Self::Date | Self::Datetime => Vec::new(),
         }
     }
 }
@@ -85,40 +84,48 @@ fn is_uuid(text: &str) -> bool {
 
 fn is_base64(text: &str) -> bool {
     let digits = text.strip_suffix("==").or_else(|| text.strip_suffix('=')).unwrap_or(text);
-    let digit = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'+' || byte == b'/';
-    !text.is_empty() && text.len().is_multiple_of(4) && digits.bytes().all(digit)
+    !text.is_empty()
+        && text.len().is_multiple_of(4)
+        && digits.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'+' || byte == b'/')
+}
+
+fn is_date(text: &str) -> bool {
+    // jiff also accepts shorter forms, and a time after the date.
+    text.len() == "yyyy-mm-dd".len() && text.parse::<jiff::civil::Date>().is_ok()
 }
 
 fn is_datetime(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
     let mut parts = text.split('t');
-    let (Some(day), Some(time)) = (parts.next(), parts.next()) else { return false };
-    day.len() == 10 && day.parse::<jiff::civil::Date>().is_ok() && is_time(time)
+    parts.next().is_some_and(is_date) && parts.next().is_some_and(is_time)
 }
 
 /// Whether `time` is `hh:mm:ss` with an optional fraction and a time zone. Any character may precede the fraction.
 fn is_time(time: &str) -> bool {
-    let Some((clock, rest)) = time.split_at_checked(8) else { return false };
-    let bytes = clock.as_bytes();
-    let two = |from: usize, max: &str| {
-        clock.get(from..from + 2).is_some_and(|part| part <= max && part.bytes().all(|b| b.is_ascii_digit()))
-    };
-    let clock = two(0, "23") && two(3, "59") && two(6, "59") && bytes[2] == b':' && bytes[5] == b':';
-    let mut chars = rest.chars();
-    let fraction = match chars.next() {
-        Some(_) => chars.as_str().find(|c: char| !c.is_ascii_digit()).filter(|end| *end > 0),
-        None => None,
-    };
-    let without_fraction = fraction.and_then(|end| chars.as_str().get(end..));
-    clock && (is_zone(rest) || without_fraction.is_some_and(is_zone))
+    let Some((clock, rest)) = time.split_at_checked("hh:mm:ss".len()) else { return false };
+    let mut fields = clock.split(':');
+    let is_clock = ["23", "59", "59"]
+        .into_iter()
+        .all(|max| fields.next().is_some_and(|field| is_two_digits(field) && field <= max));
+    if !is_clock {
+        return false;
+    }
+    if is_zone(rest) {
+        return true;
+    }
+
+    let fraction = rest.trim_prefix(|_: char| true);
+    let zone = fraction.trim_start_matches(|c: char| c.is_ascii_digit());
+    zone.len() < fraction.len() && is_zone(zone)
 }
 
 fn is_zone(zone: &str) -> bool {
-    match zone.as_bytes() {
-        b"z" => true,
-        [b'+' | b'-', rest @ ..] if rest.len() == 5 => {
-            rest[2] == b':' && rest.iter().enumerate().all(|(at, byte)| at == 2 || byte.is_ascii_digit())
-        }
-        _ => false,
+    match zone.strip_prefix(['+', '-']).and_then(|offset| offset.split_once(':')) {
+        Some((hours, minutes)) => is_two_digits(hours) && is_two_digits(minutes),
+        None => zone == "z",
     }
+}
+
+fn is_two_digits(text: &str) -> bool {
+    text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_digit())
 }

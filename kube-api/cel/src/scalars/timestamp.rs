@@ -14,6 +14,19 @@ const VALID_SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_3
 /// input and not on the host.
 static TIME_ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
 
+/// The reason why an operation on timestamps or durations fails. The messages are upstream's.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TimeError {
+    #[error("timestamp overflow")]
+    TimestampOverflow,
+    #[error("duration overflow")]
+    DurationOverflow,
+    #[error("unknown time zone {0}")]
+    UnknownZone(String),
+    #[error("strconv.Atoi: parsing {0:?}: invalid syntax")]
+    InvalidOffset(String),
+}
+
 /// A timestamp with the UTC offset, in seconds, that it was written with.
 ///
 /// [`Timestamp`] cannot be used instead, because its range ends some hours before the end of the year 9999.
@@ -26,46 +39,39 @@ pub struct CelTimestamp {
 
 impl CelTimestamp {
     /// Creates a timestamp from seconds since the Unix epoch.
-    pub(crate) fn from_unix_seconds(seconds: i64) -> Result<Self, String> {
+    pub(crate) fn from_unix_seconds(seconds: i64) -> Result<Self, TimeError> {
         Self { seconds, nanos: 0, offset: 0 }.check_range()
     }
 
     /// Parses an RFC 3339 timestamp. Returns `None` if it is malformed, and an error if it is out of range.
-    pub(crate) fn parse(text: &str) -> Option<Result<Self, String>> {
-        let (whole, rest) = text.split_at_checked(19)?;
-        let (fraction, zone) = match rest.strip_prefix(['.', ',']) {
-            Some(rest) => rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?),
-            None => ("000", rest),
+    pub(crate) fn parse(text: &str) -> Option<Result<Self, TimeError>> {
+        let (whole, rest) = text.split_at_checked("yyyy-mm-ddThh:mm:ss".len())?;
+        let (nanos, zone) = match rest.strip_prefix(['.', ',']) {
+            Some(fraction) => parse_fraction(fraction)?,
+            None => (0, rest),
         };
-        let bytes = whole.as_bytes();
-        let separators = [(4, b'-'), (7, b'-'), (10, b'T'), (13, b':'), (16, b':')];
-        if fraction.is_empty() || separators.into_iter().any(|(at, sign)| bytes.get(at) != Some(&sign)) {
-            return None;
-        }
-        let part = |from: usize| parse_digits(whole.get(from..from + 2)?);
-        let year = i16::from(parse_digits(whole.get(..2)?)?) * 100 + i16::from(part(2)?);
-        let nanos = format!("{:0<9}", fraction).get(..9)?.parse().ok()?;
-        let day = Date::new(year, part(5)?, part(8)?).ok()?;
-        let local = day.to_datetime(Time::new(part(11)?, part(14)?, part(17)?, nanos).ok()?);
+        let local = parse_local_time(whole, nanos)?;
         let offset = parse_rfc3339_offset(zone)?;
+
         let total = local.duration_since(epoch()).as_nanos() - i128::from(offset) * NANOS_PER_SECOND;
         Some(Self::from_unix_nanos(total, offset))
     }
 
-    fn from_unix_nanos(total: i128, offset: i32) -> Result<Self, String> {
-        let seconds = i64::try_from(total.div_euclid(NANOS_PER_SECOND)).ok();
-        let parts = seconds.zip(i32::try_from(total.rem_euclid(NANOS_PER_SECOND)).ok());
-        let (seconds, nanos) = parts.ok_or("timestamp overflow")?;
+    fn from_unix_nanos(total: i128, offset: i32) -> Result<Self, TimeError> {
+        let seconds =
+            total.div_euclid(NANOS_PER_SECOND).try_into().map_err(|_| TimeError::TimestampOverflow)?;
+        let nanos =
+            total.rem_euclid(NANOS_PER_SECOND).try_into().map_err(|_| TimeError::TimestampOverflow)?;
         Self { seconds, nanos, offset }.check_range()
     }
 
-    fn check_range(self) -> Result<Self, String> {
-        if VALID_SECONDS.contains(&self.seconds) { Ok(self) } else { Err("timestamp overflow".to_owned()) }
+    fn check_range(self) -> Result<Self, TimeError> {
+        if VALID_SECONDS.contains(&self.seconds) { Ok(self) } else { Err(TimeError::TimestampOverflow) }
     }
 
     /// Whether this is the zero value of Go's `time.Time`, `0001-01-01T00:00:00Z`.
     pub(crate) fn is_zero(self) -> bool {
-        (self.seconds, self.nanos) == (*VALID_SECONDS.start(), 0)
+        self.seconds == *VALID_SECONDS.start() && self.nanos == 0
     }
 
     pub(crate) fn seconds(self) -> i64 {
@@ -77,17 +83,17 @@ impl CelTimestamp {
     }
 
     /// Adds a duration in nanoseconds.
-    pub(crate) fn add_nanos(self, nanos: i128) -> Result<Self, String> {
+    pub(crate) fn add_nanos(self, nanos: i128) -> Result<Self, TimeError> {
         Self::from_unix_nanos(self.unix_nanos() + nanos, self.offset)
     }
 
     /// Returns the duration since `other`, in nanoseconds.
-    pub(crate) fn nanos_since(self, other: Self) -> Result<i64, String> {
-        i64::try_from(self.unix_nanos() - other.unix_nanos()).map_err(|_| "duration overflow".to_owned())
+    pub(crate) fn nanos_since(self, other: Self) -> Result<i64, TimeError> {
+        i64::try_from(self.unix_nanos() - other.unix_nanos()).map_err(|_| TimeError::DurationOverflow)
     }
 
     /// Returns the civil date and time in a time zone: UTC by default, an IANA zone, or an offset such as `+01:00`.
-    pub(crate) fn in_time_zone(self, zone: Option<&str>) -> Result<DateTime, String> {
+    pub(crate) fn in_time_zone(self, zone: Option<&str>) -> Result<DateTime, TimeError> {
         let offset = match zone {
             None | Some("" | "UTC") => 0,
             Some(zone) => match zone.split_once(':') {
@@ -95,15 +101,18 @@ impl CelTimestamp {
                 None => self.named_zone_offset(zone)?,
             },
         };
-        self.at_offset(offset).ok_or_else(|| "timestamp overflow".to_owned())
+        self.at_offset(offset).ok_or(TimeError::TimestampOverflow)
     }
 
     /// Returns the UTC offset of an IANA time zone at this timestamp, in seconds.
-    fn named_zone_offset(self, zone: &str) -> Result<i64, String> {
-        let time_zone = TIME_ZONES.get(zone).ok().filter(|time_zone| time_zone.iana_name() == Some(zone));
-        let time_zone = time_zone.ok_or_else(|| format!("unknown time zone {zone}"))?;
+    fn named_zone_offset(self, zone: &str) -> Result<i64, TimeError> {
+        let time_zone = match TIME_ZONES.get(zone) {
+            // jiff ignores the case of a name, and Go does not.
+            Ok(time_zone) if time_zone.iana_name() == Some(zone) => time_zone,
+            _ => return Err(TimeError::UnknownZone(zone.to_owned())),
+        };
         let last = Timestamp::MAX.as_second();
-        let at = Timestamp::from_second(self.seconds.min(last)).map_err(|error| error.to_string())?;
+        let at = Timestamp::from_second(self.seconds.min(last)).map_err(|_| TimeError::TimestampOverflow)?;
         Ok(i64::from(time_zone.to_offset(at).seconds()))
     }
 
@@ -117,8 +126,34 @@ fn epoch() -> DateTime {
     date(1970, 1, 1).at(0, 0, 0, 0)
 }
 
-fn parse_digits(text: &str) -> Option<i8> {
-    text.bytes().all(|b| b.is_ascii_digit()).then(|| text.parse().ok())?
+/// Parses `yyyy-mm-ddThh:mm:ss`. jiff's own parser accepts more forms than Go's.
+fn parse_local_time(text: &str, nanos: i32) -> Option<DateTime> {
+    let separators = [(4, b'-'), (7, b'-'), (10, b'T'), (13, b':'), (16, b':')];
+    if separators.into_iter().any(|(at, separator)| text.as_bytes().get(at) != Some(&separator)) {
+        return None;
+    }
+
+    let field = |at: usize| parse_digits(text.get(at..at + 2)?);
+    let day = Date::new(parse_digits(text.get(..4)?)?, field(5)?, field(8)?).ok()?;
+    let time = Time::new(field(11)?, field(14)?, field(17)?, nanos).ok()?;
+    Some(day.to_datetime(time))
+}
+
+/// Parses the digits after a decimal point into nanoseconds, and returns the text after them too.
+fn parse_fraction(text: &str) -> Option<(i32, &str)> {
+    let (digits, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+    if digits.is_empty() {
+        return None;
+    }
+    Some((format!("{digits:0<9.9}").parse().ok()?, rest))
+}
+
+/// Parses a number without a sign.
+fn parse_digits<T: std::str::FromStr>(text: &str) -> Option<T> {
+    if !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    text.parse().ok()
 }
 
 /// Parses `Z` or an offset such as `+01:00` into seconds.
@@ -127,12 +162,18 @@ fn parse_rfc3339_offset(zone: &str) -> Option<i32> {
         return Some(0);
     }
     let (sign, rest) = zone.split_at_checked(1)?;
-    let (hours, minutes) = rest.split_once(':').filter(|(h, m)| h.len() == 2 && m.len() == 2)?;
-    let hours = i32::from(parse_digits(hours)?);
-    let minutes = i32::from(parse_digits(minutes)?);
+    let (hours, minutes) = rest.split_once(':')?;
+    if hours.len() != 2 || minutes.len() != 2 {
+        return None;
+    }
+    let hours: i32 = parse_digits(hours)?;
+    let minutes: i32 = parse_digits(minutes)?;
+    if hours > 24 || minutes > 59 {
+        return None;
+    }
+
     let seconds = (hours * 60 + minutes) * 60;
     match sign {
-        _ if hours > 24 || minutes > 59 => None,
         "+" => Some(seconds),
         "-" => Some(-seconds),
         _ => None,
@@ -140,15 +181,15 @@ fn parse_rfc3339_offset(zone: &str) -> Option<i32> {
 }
 
 /// Parses a time zone argument of the form `hours:minutes` into seconds. The sign applies to both parts.
-fn parse_zone_offset(zone: &str, hours: &str, minutes: &str) -> Result<i64, String> {
-    let number = |text: &str| {
-        let read = text.parse::<i32>().map(i64::from);
-        read.map_err(|_| format!("strconv.Atoi: parsing {text:?}: invalid syntax"))
-    };
-    let hours = number(hours)?;
-    let minutes = number(minutes)?;
+fn parse_zone_offset(zone: &str, hours: &str, minutes: &str) -> Result<i64, TimeError> {
+    let hours = parse_offset_field(hours)?;
+    let minutes = parse_offset_field(minutes)?;
     let minutes = if zone.starts_with('-') { hours * 60 - minutes } else { hours * 60 + minutes };
     Ok(minutes * 60)
+}
+
+fn parse_offset_field(text: &str) -> Result<i64, TimeError> {
+    text.parse::<i32>().map(i64::from).map_err(|_| TimeError::InvalidOffset(text.to_owned()))
 }
 
 impl Ord for CelTimestamp {

@@ -72,8 +72,10 @@ impl ObjectType {
     /// Looks up a field by its CEL name. A reserved word needs no escaping after a dot: `self.namespace` is
     /// `self.__namespace__`.
     pub(crate) fn field(&self, name: &str) -> Option<&FieldDecl> {
-        let escaped = || RESERVED.contains(&name).then(|| self.fields.get(&format!("__{name}__")))?;
-        self.fields.get(name).or_else(escaped)
+        match self.fields.get(name) {
+            None if RESERVED.contains(&name) => self.fields.get(&format!("__{name}__")),
+            found => found,
+        }
     }
 }
 
@@ -151,8 +153,10 @@ impl Type {
     /// An object type with exactly these fields.
     #[must_use]
     pub fn object<'f>(name: &str, fields: impl IntoIterator<Item = (&'f str, Self)>) -> Self {
-        let field = |(name, ty): (&str, Self)| (name.to_owned(), FieldDecl { name: name.to_owned(), ty });
-        let fields = fields.into_iter().map(field).collect();
+        let fields = fields
+            .into_iter()
+            .map(|(name, ty)| (name.to_owned(), FieldDecl { name: name.to_owned(), ty }))
+            .collect();
         Self::new(CelTypeKind::ObjectType(Arc::new(ObjectType { name: name.to_owned(), fields })))
             .with_max_size(0)
     }

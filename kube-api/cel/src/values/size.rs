@@ -15,16 +15,25 @@ const OBJECT_SIZE: usize = 100;
 
 /// Returns the size that bounds the cost of comparing a value. Past the limit, it exceeds any cost budget.
 pub(crate) fn value_size(value: &Value<'_>) -> usize {
-    // Comparing maps is quadratic: each key is found by a linear scan.
-    let map_size = |entries: usize| (ENTRY_SIZE * entries).saturating_mul(entries);
-    let mut counter = SizeCounter { remaining: MAX_COUNTED, map_size };
-    counter.value(value).map_or(OVER_BUDGET_SIZE, |()| MAX_COUNTED - counter.remaining)
+    let mut counter = SizeCounter { remaining: MAX_COUNTED, map_size: compared_map_size };
+    match counter.value(value) {
+        Some(()) => MAX_COUNTED - counter.remaining,
+        None => OVER_BUDGET_SIZE,
+    }
 }
 
 /// Whether a value is small enough to be copied into JSON, which shares nothing.
 pub(crate) fn fits_json(value: &Value<'_>) -> bool {
-    let map_size = |entries: usize| OBJECT_SIZE + ENTRY_SIZE * entries;
-    SizeCounter { remaining: MAX_COUNTED, map_size }.value(value).is_some()
+    SizeCounter { remaining: MAX_COUNTED, map_size: copied_map_size }.value(value).is_some()
+}
+
+/// Comparing maps is quadratic: each key is found by a linear scan.
+fn compared_map_size(entries: usize) -> usize {
+    (ENTRY_SIZE * entries).saturating_mul(entries)
+}
+
+fn copied_map_size(entries: usize) -> usize {
+    OBJECT_SIZE + ENTRY_SIZE * entries
 }
 
 /// Counts down, and returns `None` when nothing remains.
@@ -52,21 +61,29 @@ impl SizeCounter {
             }
             Value::Items(list) => self.json_array(list.items),
             Value::Fields(object) => self.json_object(object.map),
-            Value::Optional(Some(inner)) => self.count(1).and_then(|()| self.value(inner)),
+            Value::Optional(Some(inner)) => {
+                self.count(1)?;
+                self.value(inner)
+            }
             Value::List(items) => {
                 self.count(ELEMENT_SIZE * items.len())?;
                 items.iter().try_for_each(|item| self.value(item))
             }
             Value::Map(entries) => {
                 self.count((self.map_size)(entries.len()))?;
-                entries.iter().flat_map(|(key, value)| [key, value]).try_for_each(|part| self.value(part))
+                for (key, value) in entries.iter() {
+                    self.value(key)?;
+                    self.value(value)?;
+                }
+                Some(())
             }
             Value::Struct(object) => {
                 self.count((self.map_size)(object.fields.len()))?;
-                object
-                    .fields
-                    .iter()
-                    .try_for_each(|(name, value)| self.count(name.len()).and_then(|()| self.value(value)))
+                for (name, value) in &object.fields {
+                    self.count(name.len())?;
+                    self.value(value)?;
+                }
+                Some(())
             }
             _ => Some(()),
         }
@@ -87,9 +104,11 @@ impl SizeCounter {
     }
 
     fn json_object(&mut self, map: &Map<String, Json>) -> Option<()> {
-        // Keys as short as a label's cost no more than their entry.
-        map.iter().try_for_each(|(key, value)| {
-            self.count(ENTRY_SIZE.max(key.len() / 4)).and_then(|()| self.json(value))
-        })
+        for (key, value) in map {
+            // Keys as short as a label's cost no more than their entry.
+            self.count(ENTRY_SIZE.max(key.len() / 4))?;
+            self.json(value)?;
+        }
+        Some(())
     }
 }

@@ -254,7 +254,7 @@ impl<'d> Value<'d> {
     }
 
     /// Returns the index-value pairs of a list or the key-value pairs of a map.
-    pub(crate) fn pairs(&self) -> Result<Option<Vec<(Self, Self)>>, String> {
+    pub(crate) fn pairs(&self) -> Result<Option<Vec<(Self, Self)>>, Failure> {
         Ok(Some(match self {
             Self::List(items) => (0_i64..).map(Self::Int).zip(items.iter().cloned()).collect(),
             Self::Items(list) => (0_i64..).map(Self::Int).zip(list.iter()).collect(),
@@ -263,8 +263,7 @@ impl<'d> Value<'d> {
                 let Some(keys) = self.elements() else { return Ok(None) };
                 let mut pairs = Vec::with_capacity(keys.len());
                 for key in keys {
-                    let value =
-                        self.lookup(&key).map_err(|failure| failure.to_string())?.unwrap_or(Self::Null);
+                    let value = self.lookup(&key)?.unwrap_or(Self::Null);
                     pairs.push((key, value));
                 }
                 pairs
@@ -324,18 +323,22 @@ impl<'d> Value<'d> {
     }
 
     fn map_equals(&self, other: &Self) -> bool {
-        let key_count = |map: &Self| match map {
-            Self::Fields(fields) => Some(fields.key_count()),
-            map => map.len(),
-        };
-        if key_count(self) != key_count(other) {
+        if self.key_count() != other.key_count() {
             return false;
         }
 
         let Ok(Some(entries)) = self.pairs() else { return false };
-        let has =
-            |key: &Self, value: &Self| matches!(other.lookup(key), Ok(Some(found)) if value.equals(&found));
-        entries.iter().all(|(key, value)| has(key, value))
+        entries
+            .iter()
+            .all(|(key, value)| matches!(other.lookup(key), Ok(Some(found)) if value.equals(&found)))
+    }
+
+    /// Unlike [`len`](Self::len), leaves out the fields of an object that are null or not in its schema.
+    fn key_count(&self) -> Option<usize> {
+        match self {
+            Self::Fields(fields) => Some(fields.key_count()),
+            map => map.len(),
+        }
     }
 
     /// Whether this is the zero value of its type.

@@ -30,7 +30,11 @@ impl TypeChecker<'_> {
             result.ty = self.guard(at, filter, result.ty);
         }
 
-        operands.extend([Some(range), filter, Some(body)].into_iter().flatten());
+        operands.push(range);
+        if let Some(filter) = filter {
+            operands.push(filter);
+        }
+        operands.push(body);
         result
     }
 
@@ -93,15 +97,15 @@ impl TypeChecker<'_> {
     /// Returns the types of a macro's variables. A single one is a list's element or a map's key.
     fn iteration_types(&mut self, range: &TypedExpr<'_>, has_two_variables: bool) -> Vec<Type> {
         let ty = self.variables.resolve(&range.ty);
-        let [key, value] = match &ty.kind {
+        let (key, value) = match &ty.kind {
             Kind::List(element, _) if !has_two_variables => return vec![(**element).clone()],
-            Kind::List(element, _) => [Type::int(), (**element).clone()],
-            Kind::Map(parts) => (**parts).clone(),
-            _ if self.treat_as_dynamic(&ty) => [Type::dynamic(), Type::dynamic()],
+            Kind::List(element, _) => (Type::int(), (**element).clone()),
+            Kind::Map(parts) => (parts[0].clone(), parts[1].clone()),
+            _ if self.treat_as_dynamic(&ty) => (Type::dynamic(), Type::dynamic()),
             _ => {
                 let rule = "cannot be range of a comprehension (must be list, map, or dynamic)";
                 let error = self.report(range.expr.offset, format!("expression of type '{ty}' {rule}"));
-                [error.clone(), error]
+                (error.clone(), error)
             }
         };
         if has_two_variables { vec![key, value] } else { vec![key] }

@@ -68,19 +68,25 @@ impl TypeChecker<'_> {
                 ty.into()
             }
             _ => {
-                let formats = usize::from(expr.is_format_call());
-                self.format_depth += formats;
-                operands.extend(expr.operands().into_iter().map(|operand| self.infer(operand)));
-                self.format_depth -= formats;
+                let outer_depth = self.format_depth;
+                if expr.is_format_call() {
+                    self.format_depth += 1;
+                }
+                for operand in expr.operands() {
+                    operands.push(self.infer(operand));
+                }
+                self.format_depth = outer_depth;
                 self.node_type(expr, &operands)
             }
         };
 
-        // A literal keeps its variables, since a later use may still widen them.
-        let ty = match expr.kind {
-            _ if !self.is_strict() => self.variables.finish(&ty),
-            Node::List(_) | Node::Map(_) | Node::IfPresent(_) | Node::Variable(_) => ty,
-            _ => self.variables.resolve(&ty),
+        let ty = if !self.is_strict() {
+            self.variables.finish(&ty)
+        } else if matches!(expr.kind, Node::List(_) | Node::Map(_) | Node::IfPresent(_) | Node::Variable(_)) {
+            // A literal keeps its variables, since a later use may still widen them.
+            ty
+        } else {
+            self.variables.resolve(&ty)
         };
         TypedExpr { expr, ty, overloads, operands }
     }
@@ -95,7 +101,9 @@ impl TypeChecker<'_> {
 
     fn finish(&mut self, typed: &mut TypedExpr<'_>) {
         typed.ty = self.variables.finish(&typed.ty);
-        typed.operands.iter_mut().for_each(|operand| self.finish(operand));
+        for operand in &mut typed.operands {
+            self.finish(operand);
+        }
     }
 
     pub(super) fn is_strict(&self) -> bool {
@@ -103,7 +111,7 @@ impl TypeChecker<'_> {
     }
 
     fn node_type(&mut self, expr: &Expr, operands: &[TypedExpr<'_>]) -> ResolvedCall {
-        let types = Vec::from_iter(operands.iter().map(|operand| operand.ty.clone()));
+        let types: Vec<_> = operands.iter().map(|operand| operand.ty.clone()).collect();
         let first = types.first().cloned().unwrap_or_else(Type::dynamic);
         if let Some(name) = expr.function_name() {
             return self.call(expr.offset, &name, &types);
@@ -127,10 +135,9 @@ impl TypeChecker<'_> {
                 self.join(operands.iter().skip(1).step_by(2)),
             ),
             Node::Struct(name, fields) => {
-                fields
-                    .iter()
-                    .zip(operands)
-                    .for_each(|((field, _), value)| self.initialize(name, field, value));
+                for ((field, _), value) in fields.iter().zip(operands) {
+                    self.initialize(name, field, value);
+                }
                 Type::new(Kind::Struct(name.clone()))
             }
             Node::IfPresent(_) => self.unwrap_entry(expr.offset, &first),
@@ -161,12 +168,14 @@ impl TypeChecker<'_> {
 
     fn apply(&mut self, signature: &Signature, args: &[Type]) -> Option<Type> {
         let signature = signature.instantiate(|| self.variables.fresh());
-        let fits = self.variables.unify(args.iter().zip(&signature.args));
-        fits.then(|| self.variables.resolve(&signature.result))
+        if !self.variables.unify(args.iter().zip(&signature.args)) {
+            return None;
+        }
+        Some(self.variables.resolve(&signature.result))
     }
 
     fn report_no_overload(&mut self, at: usize, name: &str, args: &[Type]) -> Type {
-        let args = Vec::from_iter(args.iter().map(|ty| self.variables.finish(ty).to_string()));
+        let args: Vec<_> = args.iter().map(|ty| self.variables.finish(ty).to_string()).collect();
         let (name, args) = match (name.strip_prefix('.'), args.as_slice()) {
             (Some(name), [receiver, rest @ ..]) => (name, format!("{receiver}.({})", rest.join(", "))),
             _ => (name, format!("({})", args.join(", "))),
@@ -197,8 +206,8 @@ impl TypeChecker<'_> {
 
     fn select(&mut self, at: usize, access: &MemberAccess, target: &Type) -> Type {
         let ty = self.field(at, target, access.field_name().unwrap_or_default());
-        let is_optional = access.optional || self.variables.resolve(target).unwrap_optional().1;
-        if is_optional { Type::optional(ty) } else { ty }
+        let (_, is_chained) = self.variables.resolve(target).unwrap_optional();
+        if access.optional || is_chained { Type::optional(ty) } else { ty }
     }
 
     fn field(&mut self, at: usize, target: &Type, name: &str) -> Type {
@@ -227,8 +236,12 @@ impl TypeChecker<'_> {
             || (matches!(ty.kind, Kind::Param(_)) && self.variables.unify([(&Type::dynamic(), ty)]))
     }
 
+    /// Checks the value of a field in a struct literal.
     fn initialize(&mut self, structure: &str, field: &str, value: &TypedExpr<'_>) {
-        let Some(expected) = struct_field(structure, field).filter(|_| self.is_strict()) else { return };
+        if !self.is_strict() {
+            return;
+        }
+        let Some(expected) = struct_field(structure, field) else { return };
         if !self.variables.unify([(&expected, &value.ty)]) {
             let actual = &value.ty;
             let message =
@@ -249,12 +262,18 @@ impl TypeChecker<'_> {
     /// Returns the common type of a literal's elements, keys or values.
     fn join<'t, 'e: 't>(&mut self, mut parts: impl Iterator<Item = &'t TypedExpr<'e>>) -> Type {
         let Some(first) = parts.next() else { return self.variables.fresh() };
-        parts.fold(first.ty.clone(), |common, part| match self.variables.unify([(&common, &part.ty)]) {
-            true => most_general(&common, &part.ty).clone(),
-            // The strict rule is applied once all variables are bound.
-            false if self.is_strict() || self.format_depth > 0 => Type::dynamic(),
-            false => self.mismatch(part.expr.offset, &common, &part.ty),
-        })
+        let mut common = first.ty.clone();
+        for part in parts {
+            common = if self.variables.unify([(&common, &part.ty)]) {
+                most_general(&common, &part.ty).clone()
+            } else if self.is_strict() || self.format_depth > 0 {
+                // The strict rule is applied once all variables are bound.
+                Type::dynamic()
+            } else {
+                self.mismatch(part.expr.offset, &common, &part.ty)
+            };
+        }
+        common
     }
 }
 

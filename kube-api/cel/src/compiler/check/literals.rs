@@ -23,15 +23,20 @@ fn visit(typed: &TypedExpr<'_>, is_in_format: bool, issues: &mut Vec<CompileIssu
             issues.extend(mismatches(operands.iter().skip(1).step_by(2)));
         }
         (_, [text, args]) if typed.expr.is_format_call() => {
-            if let (Node::Constant(Value::Text(text)), Node::List(_)) = (&text.expr.kind, &args.expr.kind) {
-                issues.extend(check_format(typed.expr, text, &args.operands).err());
+            if let Node::Constant(Value::Text(text)) = &text.expr.kind
+                && matches!(args.expr.kind, Node::List(_))
+                && let Err(issue) = check_format(typed.expr, text, &args.operands)
+            {
+                issues.push(issue);
             }
         }
         _ => {}
     }
 
     let is_in_format = is_in_format || typed.expr.is_format_call();
-    operands.iter().for_each(|operand| visit(operand, is_in_format, issues));
+    for operand in operands {
+        visit(operand, is_in_format, issues);
+    }
 }
 
 /// Returns an issue for each part whose type is not that of the first. Even `dyn` differs from `int`.
@@ -48,7 +53,7 @@ fn mismatches<'t, 'e: 't>(
 fn check_format(call: &Expr, text: &str, args: &[TypedExpr<'_>]) -> Result<(), CompileIssue> {
     let mut used = 0;
     for piece in format::pieces(text, args) {
-        let piece = piece.map_err(|message| CompileIssue::new(call.offset, message))?;
+        let piece = piece.map_err(|error| CompileIssue::new(call.offset, error.to_string()))?;
         let FormatPiece::Clause(clause, arg) = piece else { continue };
         if let Some(wrong) = unformattable(clause, arg) {
             return Err(CompileIssue::new(
@@ -70,7 +75,10 @@ fn check_format(call: &Expr, text: &str, args: &[TypedExpr<'_>]) -> Result<(), C
 /// Returns the argument, or the part of a literal argument, whose type the clause does not take.
 fn unformattable<'t, 'e>(clause: Clause, arg: &'t TypedExpr<'e>) -> Option<&'t TypedExpr<'e>> {
     // An optional element is formatted only if it has a value, but upstream looks at the optional.
-    let arg = arg.operands.first().filter(|_| matches!(arg.expr.kind, Node::IfPresent(_))).unwrap_or(arg);
+    let arg = match (&arg.expr.kind, arg.operands.first()) {
+        (Node::IfPresent(_), Some(optional)) => optional,
+        _ => arg,
+    };
     let fits = match (clause.verb, &arg.ty.kind) {
         (_, Kind::Dyn) => true,
         ('s', _) if matches!(arg.expr.kind, Node::List(_) | Node::Map(_)) => {
@@ -86,5 +94,5 @@ fn unformattable<'t, 'e>(clause: Clause, arg: &'t TypedExpr<'e>) -> Option<&'t T
         | ('x' | 'X', Kind::Text | Kind::Bytes) => true,
         _ => false,
     };
-    (!fits).then_some(arg)
+    if fits { None } else { Some(arg) }
 }

@@ -38,9 +38,13 @@ impl TypedExpr<'_> {
                 CelTypeKind::Duration => Some(Value::Duration(0)),
                 _ => None,
             };
-            sums.extend(zero.map(|zero| (self.expr.offset, zero)));
+            if let Some(zero) = zero {
+                sums.insert(self.expr.offset, zero);
+            }
         }
-        self.operands.iter().for_each(|operand| operand.collect_empty_sums(sums));
+        for operand in &self.operands {
+            operand.collect_empty_sums(sums);
+        }
     }
 }
 

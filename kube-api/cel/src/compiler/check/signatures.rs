@@ -38,29 +38,30 @@ pub(crate) fn overloads(
 ) -> impl Iterator<Item = &'static Signature> + use<> {
     // All ordering operators share the signatures of `<`.
     let name = if matches!(name, "_<=_" | "_>_" | "_>=_") { "_<_" } else { name };
-    let all = SIGNATURES.get(name).into_iter().flatten();
-    all.filter(move |it| it.args.len() == count && (strictness == Strictness::Lenient || !it.is_lenient_only))
+    let all = SIGNATURES.get(name).map(Vec::as_slice).unwrap_or_default();
+    all.iter()
+        .filter(move |signature| signature.args.len() == count)
+        .filter(move |signature| strictness == Strictness::Lenient || !signature.is_lenient_only)
 }
 
 impl Signature {
     /// Replaces the type parameters by new type variables.
     pub(super) fn instantiate(&self, mut fresh: impl FnMut() -> Type) -> Self {
-        let mut variables: Vec<Type> = Vec::new();
-        let mut variable = |index: usize| {
-            variables.resize_with(variables.len().max(index + 1), &mut fresh);
-            variables.get(index).cloned().unwrap_or_else(Type::dynamic)
-        };
-
-        let args = self.args.iter().map(|arg| replace_parameters(arg, &mut variable)).collect();
-        Self { args, result: replace_parameters(&self.result, &mut variable), ..*self }
+        let mut variables = Vec::new();
+        let args = self.args.iter().map(|arg| replace_parameters(arg, &mut variables, &mut fresh)).collect();
+        Self { args, result: replace_parameters(&self.result, &mut variables, &mut fresh), ..*self }
     }
 }
 
-fn replace_parameters(ty: &Type, variable: &mut impl FnMut(usize) -> Type) -> Type {
-    match ty.kind {
-        CelTypeKind::Param(index) => variable(index),
-        _ => ty.map_parameters(|parameter| replace_parameters(parameter, variable)),
+/// `variables` has the variable of each parameter that has occurred so far.
+fn replace_parameters(ty: &Type, variables: &mut Vec<Type>, fresh: &mut impl FnMut() -> Type) -> Type {
+    let CelTypeKind::Param(index) = ty.kind else {
+        return ty.map_parameters(|parameter| replace_parameters(parameter, variables, fresh));
+    };
+    while variables.len() <= index {
+        variables.push(fresh());
     }
+    variables[index].clone()
 }
 
 /// Returns the type that an identifier such as `int` denotes.
@@ -71,40 +72,46 @@ pub(super) fn named_type(name: &'static str) -> Type {
         "null_type" => Type::new(CelTypeKind::Null),
         DURATION => Type::new(CelTypeKind::Duration),
         TIMESTAMP => Type::timestamp(),
-        _ => Some(parse_type(name))
-            .filter(|ty| !ty.is_dynamic())
-            .unwrap_or(Type::new(CelTypeKind::Opaque(name))),
+        _ => {
+            let ty = parse_type(name);
+            if ty.is_dynamic() { Type::new(CelTypeKind::Opaque(name)) } else { ty }
+        }
     }
 }
 
-fn parse_line(line: &str) -> Option<(&str, impl Iterator<Item = Signature>)> {
+/// Returns the function's name, and a signature for each combination of its arguments' alternatives.
+fn parse_line(line: &str) -> Option<(&str, Vec<Signature>)> {
     let is_lenient_only = line.starts_with('~');
     let (call, result) = line.trim_start_matches('~').rsplit_once(')')?;
     let (name, args) = call.split_once('(')?;
 
-    let mut combinations = vec![Vec::new()];
+    let mut signatures = vec![Signature { args: Vec::new(), result: parse_type(result), is_lenient_only }];
     for arg in split_top_level(args, ',') {
-        let choices = Vec::from_iter(split_top_level(arg, '|').into_iter().map(parse_type));
-        let extend =
-            |start: &Vec<Type>| Vec::from_iter(choices.iter().map(|ty| [start, &[ty.clone()][..]].concat()));
-        combinations = combinations.iter().flat_map(extend).collect();
+        let mut extended = Vec::new();
+        for start in &signatures {
+            for alternative in split_top_level(arg, '|') {
+                let mut signature = start.clone();
+                signature.args.push(parse_type(alternative));
+                extended.push(signature);
+            }
+        }
+        signatures = extended;
     }
-
-    let result = parse_type(result);
-    Some((
-        name,
-        combinations.into_iter().map(move |args| Signature { args, result: result.clone(), is_lenient_only }),
-    ))
+    Some((name, signatures))
 }
 
 /// Splits `text` at each `separator` outside angle brackets.
 fn split_top_level(text: &str, separator: char) -> Vec<&str> {
     let mut depth = 0;
-    let split = |char: char| {
-        depth += i32::from(char == '<') - i32::from(char == '>');
+    let parts = text.split(|char| {
+        match char {
+            '<' => depth += 1,
+            '>' => depth -= 1,
+            _ => {}
+        }
         char == separator && depth == 0
-    };
-    text.split(split).map(str::trim).filter(|part| !part.is_empty()).collect()
+    });
+    parts.map(str::trim).filter(|part| !part.is_empty()).collect()
 }
 
 fn parse_type(text: &str) -> Type {

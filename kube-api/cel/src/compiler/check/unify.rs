@@ -26,14 +26,18 @@ impl TypeVariables {
     /// Whether each pair is assignable. Variables are bound only if all are.
     pub(super) fn unify<'t>(&mut self, pairs: impl IntoIterator<Item = (&'t Type, &'t Type)>) -> bool {
         self.remaining_nodes = 4 * MAX_TYPE_NODES;
-        let fits = pairs.into_iter().all(|(one, other)| self.assign(one, other));
+        if pairs.into_iter().all(|(one, other)| self.assign(one, other)) {
+            self.undo.clear();
+            return true;
+        }
 
+        // A variable may have been bound twice, so the oldest binding is restored last.
         while let Some((index, earlier)) = self.undo.pop() {
-            if let Some(binding) = self.bindings.get_mut(index).filter(|_| !fits) {
+            if let Some(binding) = self.bindings.get_mut(index) {
                 *binding = earlier;
             }
         }
-        fits
+        false
     }
 
     /// Replaces the variables that are bound.

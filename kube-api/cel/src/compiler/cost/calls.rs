@@ -50,10 +50,8 @@ struct Call<'c, 't> {
 
 impl<'t> Call<'_, 't> {
     fn estimate(&self, name: &str, signature: &'static Signature) -> Estimate<'t> {
-        let [first, second] = [self.size(0), self.size(1)];
-        let sized = |cost, size| Estimate { size: Some(size), ..Estimate::costing(cost) };
-        let reading = |size| sized(traversal(first.max), size);
-        let entries = |index: usize| self.args.get(index).and_then(|arg| arg.entries);
+        let first = self.size(0);
+        let second = self.size(1);
 
         match (name, signature.args.first().map(|ty| &ty.kind)) {
             ("dyn", _) => {
@@ -63,15 +61,23 @@ impl<'t> Call<'_, 't> {
                 sized(traversal(first.plus(second).max), first.plus(second))
             }
             ("_+_", Some(Kind::List(..))) => Estimate {
-                entries: EntrySizes::union(entries(0), entries(1)),
+                entries: EntrySizes::union(self.entries(0), self.entries(1)),
                 ..sized(1, first.plus(second))
             },
             ("url" | "jsonpatch.escapeKey" | ".lowerAscii" | ".upperAscii" | ".substring" | ".trim", _) => {
-                reading(first)
+                sized(traversal(first.max), first)
             }
-            ("bytes", Some(Kind::Text)) => reading(Size { max: first.max.wrapping_mul(4), ..first }),
-            ("string", Some(Kind::Bytes)) => reading(Size { min: first.min / 4, ..first }),
-            ("strings.quote", _) => reading(Size::at_most(first.max.wrapping_mul(2).wrapping_add(2))),
+            // A character has up to four bytes.
+            ("bytes", Some(Kind::Text)) => {
+                sized(traversal(first.max), Size { max: first.max.wrapping_mul(4), ..first })
+            }
+            ("string", Some(Kind::Bytes)) => {
+                sized(traversal(first.max), Size { min: first.min / 4, ..first })
+            }
+            // Each character may be escaped, and two quotes are added.
+            ("strings.quote", _) => {
+                sized(traversal(first.max), Size::at_most(first.max.wrapping_mul(2).wrapping_add(2)))
+            }
             (".replace", _) => sized(two_traversals(first), replaced_size(first, second, self.size(2))),
             (".split", _) => sized(
                 two_traversals(first),
@@ -92,7 +98,8 @@ impl<'t> Call<'_, 't> {
 
     /// Returns the cost of a call whose result has no known size.
     fn cost(&self, name: &str, signature: &Signature) -> u64 {
-        let [first, second] = [self.size(0).max, self.size(1).max];
+        let first = self.size(0).max;
+        let second = self.size(1).max;
         let takes_text = |index: usize| signature.args.get(index).is_some_and(is_text_or_bytes);
         let parsing = if takes_text(1) { traversal(second) } else { 0 };
 
@@ -134,6 +141,10 @@ impl<'t> Call<'_, 't> {
 
     fn size(&self, index: usize) -> Size {
         self.args.get(index).map_or(Size::exactly(0), Estimate::size)
+    }
+
+    fn entries(&self, index: usize) -> Option<EntrySizes> {
+        self.args.get(index)?.entries
     }
 
     fn type_of(&self, index: usize) -> Option<&Type> {
@@ -178,6 +189,10 @@ impl<'t> Call<'_, 't> {
             None => traversal(count),
         }
     }
+}
+
+fn sized<'t>(cost: u64, size: Size) -> Estimate<'t> {
+    Estimate { size: Some(size), ..Estimate::costing(cost) }
 }
 
 fn new_list<'t>(count: u64, factor: f64) -> Estimate<'t> {

@@ -71,7 +71,7 @@ impl<'t> CostEstimator<'t> {
                 Estimate { path: Path::None, ..result.plus(value.cost).plus(LIST_COST) }
             }
             (_, operands) => {
-                let parts = Vec::from_iter(operands.iter().map(|operand| self.estimate(operand)));
+                let parts: Vec<_> = operands.iter().map(|operand| self.estimate(operand)).collect();
                 self.node(typed, &parts)
             }
         };
@@ -135,15 +135,16 @@ impl<'t> CostEstimator<'t> {
     /// Leaves out the cost of the operands.
     fn access(&self, typed: &TypedExpr<'_>, access: &MemberAccess, target: Estimate<'t>) -> Estimate<'t> {
         let target_kind = typed.operands.first().map(|target| &target.ty.kind);
+        if access.optional {
+            return Estimate::costing(1);
+        }
         match access.field_name() {
-            _ if access.optional => Estimate::costing(1),
             Some(name) => {
+                // Selecting a field of a `dyn` is free.
                 let is_typed =
                     matches!(target_kind, Some(Kind::Map(_) | Kind::ObjectType(_) | Kind::Struct(_)));
-                Estimate {
-                    path: target.path.join(Step::Field(name), self.root),
-                    ..Estimate::costing(is_typed.into())
-                }
+                let cost = if is_typed { 1 } else { 0 };
+                Estimate { path: target.path.join(Step::Field(name), self.root), ..Estimate::costing(cost) }
             }
             None if matches!(target_kind, Some(Kind::Optional(_))) => Estimate::costing(1),
             None => Estimate { cost: 1, ..self.element(target, Step::Value) },
@@ -152,7 +153,8 @@ impl<'t> CostEstimator<'t> {
 
     /// Returns the estimate of a key, an index or a value of a collection.
     fn element(&self, collection: Estimate<'t>, step: Step<'_>) -> Estimate<'t> {
-        let size = collection.entries.map(|it| if matches!(step, Step::Value) { it.value } else { it.key });
+        let size =
+            collection.entries.map(|sizes| if matches!(step, Step::Value) { sizes.value } else { sizes.key });
         Estimate { size, path: collection.path.join(step, self.root), ..Estimate::default() }
     }
 
@@ -166,7 +168,7 @@ impl<'t> CostEstimator<'t> {
     ) -> Estimate<'t> {
         let range = self.estimate(typed_range);
         let locals = self.macro_variables(comprehension, range, &typed_range.ty);
-        let parts = Vec::from_iter(rest.iter().map(|part| self.estimate_with_locals(&locals, part)));
+        let parts: Vec<_> = rest.iter().map(|part| self.estimate_with_locals(&locals, part)).collect();
         let body = parts.last().copied().unwrap_or_default();
 
         let (each, once) = macro_overhead(comprehension.kind);

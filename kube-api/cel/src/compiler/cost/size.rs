@@ -76,7 +76,8 @@ impl EntrySizes {
     }
 
     pub(super) fn union(one: Option<Self>, other: Option<Self>) -> Option<Self> {
-        let (one, other) = one.zip(other)?;
+        let one = one?;
+        let other = other?;
         Some(Self { key: one.key.union(other.key), ..one.with_value(other.value) })
     }
 }
@@ -118,7 +119,10 @@ impl<'t> Path<'t> {
 
     pub(super) fn size(self) -> Option<Size> {
         let Self::At(ty) = self else { return None };
-        Some(ty.max_size).filter(|max| *max != UNKNOWN_SIZE).map(Size::at_most)
+        if ty.max_size == UNKNOWN_SIZE {
+            return None;
+        }
+        Some(Size::at_most(ty.max_size))
     }
 }
 

@@ -16,7 +16,8 @@ const CHECK_COST: usize = 3_499_990;
 pub(super) fn call<'d>(
     function: BuiltinFunction,
     run: &mut Evaluator<'d, '_>,
-    (check, stage): (&AuthorizerCheck, AuthorizerBuilderStage),
+    check: &AuthorizerCheck,
+    stage: AuthorizerBuilderStage,
     rest: &[Value<'d>],
 ) -> FunctionCallResult<'d> {
     let mut next = check.clone();
@@ -79,12 +80,11 @@ fn non_empty_text(value: &Value<'_>, what: &str) -> Result<String, Failure> {
 }
 
 fn validate_service_account(namespace: &Text<'_>, name: &Text<'_>) -> Result<(String, String), Failure> {
-    let invalid = |what: &str| Err(Failure::Error(format!("Invalid service account {what}")));
     if !NamedFormat::Dns1123Subdomain.validate(name).is_empty() {
-        return invalid("name");
+        return Err(Failure::Error("Invalid service account name".to_owned()));
     }
     if !NamedFormat::Dns1123Label.validate(namespace).is_empty() {
-        return invalid("namespace");
+        return Err(Failure::Error("Invalid service account namespace".to_owned()));
     }
     Ok((namespace.to_string(), name.to_string()))
 }

@@ -33,9 +33,7 @@ pub(super) fn call<'d>(
         _ if !list.is_list() => return Ok(None),
         (BuiltinFunction::Join, []) => join_strings(evaluator, &items, "")?,
         (BuiltinFunction::Join, [Value::Text(separator)]) => join_strings(evaluator, &items, separator)?,
-        (BuiltinFunction::IsSorted, []) => Value::Bool(items.windows(2).try_fold(true, |sorted, pair| {
-            Ok::<_, Failure>(sorted && compare_elements(&pair[0], &pair[1])?.is_le())
-        })?),
+        (BuiltinFunction::IsSorted, []) => Value::Bool(is_sorted(&items)?),
         (BuiltinFunction::Min, []) => min_or_max("min", &items, Ordering::Less)?,
         (BuiltinFunction::Max, []) => min_or_max("max", &items, Ordering::Greater)?,
         (BuiltinFunction::Sum, [zero]) if items.is_empty() => zero.clone(),
@@ -65,8 +63,10 @@ fn call_transform<'d>(
         (BuiltinFunction::Slice, [Value::Int(from), Value::Int(to)]) => slice(&items, *from, *to)?,
         (BuiltinFunction::Flatten, []) => flatten(evaluator, &items, 1)?,
         (BuiltinFunction::Flatten, [Value::Int(depth)]) => {
-            let negative = || Failure::Error("level must be non-negative".to_owned());
-            flatten(evaluator, &items, u64::try_from(*depth).map_err(|_| negative())?)?
+            let Ok(depth) = u64::try_from(*depth) else {
+                return Err(Failure::Error("level must be non-negative".to_owned()));
+            };
+            flatten(evaluator, &items, depth)?
         }
         (BuiltinFunction::Distinct, []) => distinct(evaluator, items)?,
         (BuiltinFunction::Sort, []) => {
@@ -88,15 +88,17 @@ pub(super) fn range<'d>(evaluator: &mut Evaluator<'d, '_>, end: i64) -> EvalResu
 }
 
 fn slice<'d>(items: &[Value<'d>], from: i64, to: i64) -> EvalResult<'d> {
-    let failed = |reason: String| Failure::Error(format!("cannot slice({from}, {to}), {reason}"));
+    let failed = |reason: &str| Failure::Error(format!("cannot slice({from}, {to}), {reason}"));
     let (Ok(start), Ok(end)) = (usize::try_from(from), usize::try_from(to)) else {
-        return Err(failed("negative indexes not supported".to_owned()));
+        return Err(failed("negative indexes not supported"));
     };
     if start > end {
-        return Err(failed("start index must be less than or equal to end index".to_owned()));
+        return Err(failed("start index must be less than or equal to end index"));
     }
-    let too_long = || failed(format!("list is length {}", items.len()));
-    Ok(Value::list(items.get(start..end).ok_or_else(too_long)?.to_vec()))
+    let Some(part) = items.get(start..end) else {
+        return Err(failed(&format!("list is length {}", items.len())));
+    };
+    Ok(Value::list(part.to_vec()))
 }
 
 /// Flattens nested lists by up to `depth` levels.
@@ -154,9 +156,21 @@ pub(crate) fn sort_by_keys<'d>(
     )?;
     let mut pairs: Vec<_> = keys.into_iter().zip(items).collect();
     // NaN goes last, because sorting panics unless the order is total.
-    let is_nan = |key: &Value<'_>| matches!(key, Value::Double(number) if number.is_nan());
     pairs.sort_by(|(a, _), (b, _)| a.compare(b).unwrap_or_else(|| is_nan(a).cmp(&is_nan(b))));
     Ok(Value::list(pairs.into_iter().map(|(_, item)| item).collect()))
+}
+
+fn is_nan(value: &Value<'_>) -> bool {
+    matches!(value, Value::Double(number) if number.is_nan())
+}
+
+fn is_sorted(items: &[Value<'_>]) -> Result<bool, Failure> {
+    for [first, second] in items.array_windows() {
+        if compare_elements(first, second)?.is_gt() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn unwrap_optionals(items: Vec<Value<'_>>) -> EvalResult<'_> {
@@ -172,7 +186,10 @@ fn unwrap_optionals(items: Vec<Value<'_>>) -> EvalResult<'_> {
 }
 
 fn compare_elements(a: &Value<'_>, b: &Value<'_>) -> Result<Ordering, Failure> {
-    a.compare(b).filter(|_| a.is_comparable()).ok_or_else(no_overload)
+    if !a.is_comparable() {
+        return Err(no_overload());
+    }
+    a.compare(b).ok_or_else(no_overload)
 }
 
 fn min_or_max<'d>(name: &str, items: &[Value<'d>], ordering: Ordering) -> EvalResult<'d> {
@@ -182,10 +199,13 @@ fn min_or_max<'d>(name: &str, items: &[Value<'d>], ordering: Ordering) -> EvalRe
         return Err(no_overload());
     }
 
-    let better = |best, item: &Value<'d>| {
-        Ok::<_, Failure>(if compare_elements(item, &best)? == ordering { item.clone() } else { best })
-    };
-    rest.iter().try_fold(first.clone(), better)
+    let mut best = first;
+    for item in rest {
+        if compare_elements(item, best)? == ordering {
+            best = item;
+        }
+    }
+    Ok(best.clone())
 }
 
 fn join_strings<'d>(

@@ -33,13 +33,14 @@ impl BuiltinFunction {
         let reads_contents =
             !matches!(self, Self::Size | Self::SizeOf | Self::TypeOf | Self::Dyn | Self::First | Self::Last);
         for arg in args {
-            let size = if reads_contents || matches!(arg, Value::Text(_)) { value_size(arg) } else { 0 };
-            if !reads_contents || self.is_read_only() {
-                evaluator.charge_read(size)?
-            } else {
-                evaluator.charge_alloc(size)?
+            if reads_contents && !self.is_read_only() {
+                evaluator.charge_alloc(value_size(arg))?;
+            } else if reads_contents || matches!(arg, Value::Text(_)) {
+                evaluator.charge_read(value_size(arg))?;
             }
         }
+
+        // The only function without arguments is `optional.none`.
         let Some((first, rest)) = args.split_first() else { return Ok(Value::Optional(None)) };
         if rest.is_empty()
             && let Some(converted) = convert::call(self, evaluator, first)?
@@ -52,7 +53,7 @@ impl BuiltinFunction {
                 Some(Value::Int(to_cel_int(bytes.len())))
             }
             Value::Int(number) if self == Self::Range => Some(list::range(evaluator, *number)?),
-            Value::Authorizer(check, stage) => authorizer::call(self, evaluator, (check, *stage), rest)?,
+            Value::Authorizer(check, stage) => authorizer::call(self, evaluator, check, *stage, rest)?,
             Value::Decision(decision) if rest.is_empty() => authorizer::call_decision_method(self, decision),
             Value::Quantity(amount) => number::call_on_quantity(self, *amount, rest)?,
             Value::Version(version) => number::call_on_semver(self, version, rest),

@@ -19,26 +19,41 @@ pub(super) fn call_on_string<'d>(
     text: &str,
     rest: &[Value<'d>],
 ) -> FunctionCallResult<'d> {
-    let version = || match rest {
-        [Value::Bool(true)] => Some(SemanticVersion::parse_normalized(text)),
-        [] | [Value::Bool(false)] => Some(SemanticVersion::parse(text)),
-        _ => None,
-    };
-    Ok(match function {
-        BuiltinFunction::Quantity => {
-            let quantity = text.parse::<Quantity>().map_err(|error| Failure::Error(error.to_string()))?;
-            // Only an amount with a binary suffix is capped.
-            let uncapped = parse_nanos(text).filter(|_| !text.ends_with('i'));
-            Some(Value::Quantity(uncapped.unwrap_or(quantity.nanos())))
+    let value = match function {
+        BuiltinFunction::Quantity => Value::Quantity(parse_quantity(text)?),
+        BuiltinFunction::IsQuantity => Value::Bool(text.parse::<Quantity>().is_ok()),
+        BuiltinFunction::Semver | BuiltinFunction::IsSemver => {
+            let version = match rest {
+                [Value::Bool(true)] => SemanticVersion::parse_normalized(text),
+                [] | [Value::Bool(false)] => SemanticVersion::parse(text),
+                _ => return Ok(None),
+            };
+            if function == BuiltinFunction::IsSemver {
+                Value::Bool(version.is_ok())
+            } else {
+                Value::Version(Arc::new(version?))
+            }
         }
-        BuiltinFunction::IsQuantity => Some(Value::Bool(text.parse::<Quantity>().is_ok())),
-        BuiltinFunction::Semver => match version() {
-            Some(version) => Some(Value::Version(Arc::new(version?))),
-            None => None,
-        },
-        BuiltinFunction::IsSemver => version().map(|version| Value::Bool(version.is_ok())),
-        _ => None,
-    })
+        _ => return Ok(None),
+    };
+    Ok(Some(value))
+}
+
+/// Returns a quantity in nano-units.
+fn parse_quantity(text: &str) -> Result<i128, Failure> {
+    let quantity = text.parse::<Quantity>().map_err(|error| Failure::Error(error.to_string()))?;
+    // Only an amount with a binary suffix is capped.
+    if text.ends_with('i') {
+        return Ok(quantity.nanos());
+    }
+    Ok(parse_nanos(text).unwrap_or(quantity.nanos()))
+}
+
+fn as_integer(amount: i128) -> Option<i64> {
+    if amount % NANOS_PER_UNIT != 0 {
+        return None;
+    }
+    i64::try_from(amount / NANOS_PER_UNIT).ok()
 }
 
 pub(super) fn call_on_quantity<'d>(
@@ -54,8 +69,6 @@ pub(super) fn call_on_quantity<'d>(
         }
         _ => return Ok(None),
     };
-    let integer =
-        (amount % NANOS_PER_UNIT == 0).then(|| i64::try_from(amount / NANOS_PER_UNIT).ok()).flatten();
     Ok(Some(match function {
         BuiltinFunction::CompareTo => Value::Int(ordering_to_int(amount.cmp(&other))),
         BuiltinFunction::IsGreaterThan => Value::Bool(amount > other),
@@ -63,11 +76,11 @@ pub(super) fn call_on_quantity<'d>(
         BuiltinFunction::Add => Value::Quantity(amount.saturating_add(other)),
         BuiltinFunction::Sub => Value::Quantity(amount.saturating_sub(other)),
         BuiltinFunction::Sign | BuiltinFunction::SignOf => Value::Int(ordering_to_int(amount.cmp(&0))),
-        BuiltinFunction::IsInteger => Value::Bool(integer.is_some()),
-        BuiltinFunction::AsInteger => {
-            let none = || Failure::Error("cannot convert value to integer".to_owned());
-            Value::Int(integer.ok_or_else(none)?)
-        }
+        BuiltinFunction::IsInteger => Value::Bool(as_integer(amount).is_some()),
+        BuiltinFunction::AsInteger => match as_integer(amount) {
+            Some(integer) => Value::Int(integer),
+            None => return Err(Failure::Error("cannot convert value to integer".to_owned())),
+        },
         BuiltinFunction::AsApproximateFloat => Value::Double(to_approximate_float(amount)),
         _ => return Ok(None),
     }))

@@ -58,35 +58,38 @@ fn call_with_indices<'d>(
     text: &str,
     rest: &[Value<'d>],
 ) -> FunctionCallResult<'d> {
-    let count = || text.chars().count();
-    let part =
-        |from: usize, to: usize| Value::text(text.chars().skip(from).take(to - from).collect::<String>());
     Ok(Some(match (function, rest) {
         (BuiltinFunction::IndexOf, [Value::Text(part)]) => Value::Int(index_of(text, part, 0)?),
         (BuiltinFunction::IndexOf, [Value::Text(part), Value::Int(from)]) => {
             Value::Int(index_of(text, part, *from)?)
         }
+        (BuiltinFunction::LastIndexOf, [Value::Text(part)]) if text.len() < part.len() => Value::Int(-1),
         (BuiltinFunction::LastIndexOf, [Value::Text(part)]) => {
-            let last = if part.is_empty() { to_cel_int(count()) } else { to_cel_int(count()) - 1 };
-            Value::Int(if text.len() < part.len() { -1 } else { last_index_of(text, part, last)? })
+            // Only the empty string can start after the last character.
+            let count = to_cel_int(text.chars().count());
+            let last = if part.is_empty() { count } else { count - 1 };
+            Value::Int(last_index_of(text, part, last)?)
         }
         (BuiltinFunction::LastIndexOf, [Value::Text(part), Value::Int(to)]) => {
             Value::Int(last_index_of(text, part, *to)?)
         }
-        (BuiltinFunction::Substring, [Value::Int(from)]) => part(checked_index(*from, count())?, count()),
+        (BuiltinFunction::Substring, [Value::Int(from)]) => {
+            substring(text, checked_index(text, *from)?, usize::MAX)
+        }
         (BuiltinFunction::Substring, [Value::Int(from), Value::Int(to)]) => {
             if from > to {
-                let text = format!("invalid substring range. start: {from}, end: {to}");
-                return Err(text.into());
+                return Err(Failure::Error(format!("invalid substring range. start: {from}, end: {to}")));
             }
-            part(checked_index(*from, count())?, checked_index(*to, count())?)
+            let start = checked_index(text, *from)?;
+            substring(text, start, checked_index(text, *to)? - start)
         }
-        (BuiltinFunction::CharAt, [Value::Int(at)]) => {
-            let at = checked_index(*at, count())?;
-            part(at, at + 1)
-        }
+        (BuiltinFunction::CharAt, [Value::Int(at)]) => substring(text, checked_index(text, *at)?, 1),
         _ => return Ok(None),
     }))
+}
+
+fn substring<'d>(text: &str, start: usize, length: usize) -> Value<'d> {
+    Value::text(text.chars().skip(start).take(length).collect::<String>())
 }
 
 /// Implements `validate` on a named format: an optional list of error messages, which is absent if the string
@@ -98,15 +101,22 @@ pub(super) fn validate_format<'d>(
 ) -> Option<Value<'d>> {
     let (BuiltinFunction::Validate, [Value::Text(text)]) = (function, rest) else { return None };
     let errors: Vec<_> = format.validate(text).into_iter().map(Value::text).collect();
-    Some(Value::Optional((!errors.is_empty()).then(|| Arc::new(Value::list(errors)))))
+    if errors.is_empty() {
+        return Some(Value::Optional(None));
+    }
+    Some(Value::Optional(Some(Arc::new(Value::list(errors)))))
 }
 
 fn out_of_range_error(index: i64) -> Failure {
     Failure::Error(format!("index out of range: {index}"))
 }
 
-fn checked_index(index: i64, max: usize) -> Result<usize, Failure> {
-    usize::try_from(index).ok().filter(|place| *place <= max).ok_or_else(|| out_of_range_error(index))
+/// Checks a character index, which may also be that of the end.
+fn checked_index(text: &str, index: i64) -> Result<usize, Failure> {
+    match usize::try_from(index) {
+        Ok(index) if index <= text.chars().count() => Ok(index),
+        _ => Err(out_of_range_error(index)),
+    }
 }
 
 /// Replaces up to `times` occurrences of `from` with `to`; all occurrences if `times` is `None`.
@@ -137,11 +147,17 @@ fn split<'d>(
         return Ok(Value::list(text.splitn(limit, separator).map(Value::text).collect()));
     }
     // An empty separator splits into single characters, with the remainder in the last part.
-    let single = limit.saturating_sub(1).min(text.chars().count());
-    let end = text.char_indices().nth(single).map_or(text.len(), |(end, _)| end);
-    let rest = text.get(end..).filter(|rest| limit > 0 && !rest.is_empty());
-    let chars = text.chars().take(single).map(|char| Value::text(char.to_string()));
-    Ok(Value::list(chars.chain(rest.map(Value::text)).collect()))
+    let mut parts = Vec::new();
+    let mut chars = text.chars();
+    while parts.len() + 1 < limit
+        && let Some(char) = chars.next()
+    {
+        parts.push(Value::text(char.to_string()));
+    }
+    if limit > 0 && !chars.as_str().is_empty() {
+        parts.push(Value::text(chars.as_str()));
+    }
+    Ok(Value::list(parts))
 }
 
 fn chars_before(text: &str, at: usize) -> i64 {
