@@ -14,13 +14,15 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use http::{HeaderValue, Method, Response};
+use http::{HeaderValue, Method, Response, StatusCode};
 use kube_api_http::body::Body;
 use kube_api_http::request::{RequestInfo, Verb};
-use kube_api_kinds::kinds::Kinds;
+use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_shared_telemetry::prometheus::MetricsPage;
 use prometheus_client::registry::Registry;
 
+use super::respond;
+use crate::catalog::ServedApiCatalog;
 use crate::net::outbound;
 use crate::net::serve::process_metrics::write_process_metrics;
 use requests::RequestMetrics;
@@ -78,40 +80,42 @@ impl RequestLabels {
             return Self { resource: OTHER, ..plain };
         };
 
-        // A list of built-in objects stays one if it selects a name.
-        let is_collection =
-            matches!(info.verb, Verb::List | Verb::Watch) && kind.rules.crd_versions().is_none();
-        let scope = match (info.name.is_empty() || is_collection, info.namespace.is_empty()) {
-            _ if info.verb == Verb::Create => "resource",
-            (false, _) => "resource",
-            (true, false) => "namespace",
-            (true, true) => "cluster",
-        };
-
-        let verb = match (&info.verb, info.subresource.as_str()) {
-            (_, "log" | "exec" | "attach" | "portforward" | "proxy") => "CONNECT",
-            (Verb::Watch, _) => "WATCH",
-            (Verb::Get | Verb::List, _) if scope == "resource" => "GET",
-            (Verb::List, _) => "LIST",
-            (Verb::Patch, _) if request.is_apply => "APPLY",
+        let scope = scope_label(info, kind);
+        let is_connect =
+            matches!(info.subresource.as_str(), "log" | "exec" | "attach" | "portforward" | "proxy");
+        let verb = match info.verb {
+            _ if is_connect => "CONNECT",
+            Verb::Watch => "WATCH",
+            Verb::Get | Verb::List if scope == "resource" => "GET",
+            Verb::List => "LIST",
+            Verb::Patch if request.is_apply => "APPLY",
             _ => plain.verb,
         };
-
         let subresource = match info.subresource.as_str() {
             "" => NONE,
-            name => kind.subresource(name).map_or(OTHER, |part| part.name.clone()),
+            name => kind.subresource(name).map_or(OTHER, |subresource| subresource.name.clone()),
         };
-        let [group, version, resource] = [&kind.group, &kind.version, &kind.plural].map(Clone::clone);
-        Self { verb, group, version, resource, subresource, scope, ..plain }
+
+        Self {
+            verb,
+            group: kind.group.clone(),
+            version: kind.version.clone(),
+            resource: kind.plural.clone(),
+            subresource,
+            scope,
+            ..plain
+        }
     }
 
-    /// Names the health endpoints, as upstream.
+    /// Names the health endpoints, as upstream. All other paths share one label set.
     fn with_path(self, path: &str) -> Self {
-        let health = ["/healthz", "/livez", "/readyz"].into_iter().find(|health| *health == path);
-        health.map_or(self.clone(), |path| Self { subresource: path.into(), component: "", ..self })
+        match ["/healthz", "/livez", "/readyz"].into_iter().find(|endpoint| *endpoint == path) {
+            Some(endpoint) => Self { subresource: endpoint.into(), component: "", ..self },
+            None => self,
+        }
     }
 
-    /// Only the counter and the duration of requests have the label `dry_run`.
+    /// Returns all labels but `dry_run`, which only the counter and the duration of requests have.
     fn labels(&self) -> [(&'static str, &str); 7] {
         [
             ("verb", self.verb),
@@ -142,18 +146,22 @@ pub(crate) struct ApiServerMetrics {
 
 impl ApiServerMetrics {
     /// Creates the metrics for a server's object registry and its store requests.
-    pub(crate) fn new(objects: &Arc<crate::registry::Registry>, calls: StoreMetrics) -> Self {
+    pub(crate) fn new(objects: &Arc<crate::registry::Registry>, store_metrics: StoreMetrics) -> Self {
         let mut metrics = Self::empty();
-        metrics.registry.register_collector(Box::new(storage::StorageMetricsCollector(Arc::clone(objects))));
-        metrics.registry.register_collector(Box::new(calls.clone()));
-        metrics.stored = Some((Arc::clone(objects), calls));
-        metrics.registry.register_collector(Box::new(build_info::BuildInfoCollector(objects.level())));
-        metrics.registry.register_collector(Box::new(objects.admission.timings.metrics.clone()));
-        metrics.registry.register_collector(Box::new(outbound::WebhookCertificateCollector));
-        metrics.registry.register_collector(Box::new(crate::policy::auth::JwtMetricsCollector));
+
+        let registry = &mut metrics.registry;
+        registry.register_collector(Box::new(storage::StorageMetricsCollector(Arc::clone(objects))));
+        registry.register_collector(Box::new(store_metrics.clone()));
+        registry.register_collector(Box::new(build_info::BuildInfoCollector(objects.level())));
+        registry.register_collector(Box::new(objects.admission.timings.metrics.clone()));
+        registry.register_collector(Box::new(outbound::WebhookCertificateCollector));
+        registry.register_collector(Box::new(crate::policy::auth::JwtMetricsCollector));
+
+        metrics.stored = Some((Arc::clone(objects), store_metrics));
         metrics
     }
 
+    /// Creates metrics that cover only requests.
     fn empty() -> Self {
         let mut registry = Registry::default();
         let requests = RequestMetrics::default();
@@ -184,38 +192,59 @@ impl ApiServerMetrics {
 
     /// Drops the series of custom resources whose CRD is gone.
     fn prune_deleted_crd_series(&self) {
-        let Some((objects, calls)) = &self.stored else { return };
+        let Some((objects, store_metrics)) = &self.stored else { return };
         let catalog = objects.catalog();
-        let served: HashSet<_> = catalog.caches().map(|(group, plural, _)| (group, plural)).collect();
-        // A CRD's group always contains a dot.
-        let should_keep = |group: &str, plural: &str| {
-            !group.contains('.')
-                || served.contains(&(group, plural))
-                || catalog.resource(group, plural).is_some()
-        };
-        self.requests.retain(|target| should_keep(&target.group, &target.resource));
-        calls.retain(should_keep);
+        let cached: HashSet<_> = catalog.caches().map(|(group, plural, _)| (group, plural)).collect();
+
+        self.requests.retain(|labels| !is_deleted_crd(&catalog, &cached, &labels.group, &labels.resource));
+        store_metrics.retain(|group, plural| !is_deleted_crd(&catalog, &cached, group, plural));
         self.series_after_prune.store(self.series_count(), Ordering::Relaxed);
     }
 
     /// Counts the request and store series, where those of one label set or stored resource count as one.
     fn series_count(&self) -> usize {
-        self.requests.series_count() + self.stored.as_ref().map_or(0, |(_, calls)| calls.resource_count())
+        let store_series =
+            self.stored.as_ref().map_or(0, |(_, store_metrics)| store_metrics.resource_count());
+        self.requests.series_count() + store_series
     }
 
     /// Renders the metrics in the format that this `Accept` header prefers.
     pub(crate) fn response(&self, accept: Option<&HeaderValue>) -> Response<Body> {
         self.prune_deleted_crd_series();
+
         let accept = accept.and_then(|accept| accept.to_str().ok()).unwrap_or_default();
         let page = MetricsPage::render(accept, |text| {
             write_process_metrics(text);
             text.registry(&self.registry);
         });
-        let mut response = Response::new(Body::from(bytes::Bytes::from(page.body)));
-        response
-            .headers_mut()
-            .insert(http::header::CONTENT_TYPE, HeaderValue::from_static(page.content_type));
-        response
+
+        let body = Body::from(bytes::Bytes::from(page.body));
+        respond::with_content_type(StatusCode::OK, HeaderValue::from_static(page.content_type), body)
+    }
+}
+
+/// Whether a resource may have come from a CRD and is gone. `cached` has the group and plural of each watch cache.
+fn is_deleted_crd(
+    catalog: &ServedApiCatalog,
+    cached: &HashSet<(&str, &str)>,
+    group: &str,
+    plural: &str,
+) -> bool {
+    // A CRD's group always contains a dot.
+    group.contains('.') && !cached.contains(&(group, plural)) && catalog.resource(group, plural).is_none()
+}
+
+fn scope_label(info: &RequestInfo, kind: &Kind) -> &'static str {
+    // A list or watch of built-in objects counts as one of a collection, even if it selects a single name.
+    let is_collection = matches!(info.verb, Verb::List | Verb::Watch) && kind.rules.crd_versions().is_none();
+    let names_object = !info.name.is_empty() && !is_collection;
+
+    if names_object || info.verb == Verb::Create {
+        "resource"
+    } else if info.namespace.is_empty() {
+        "cluster"
+    } else {
+        "namespace"
     }
 }
 
@@ -233,8 +262,6 @@ fn method_label(method: &Method) -> &'static str {
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
-
-    use http::StatusCode;
 
     use kube_api_http::body::BodyObserver;
 
@@ -335,7 +362,9 @@ mod tests {
         };
         observe("networking.k8s.io", "ingresses".to_owned());
         let initial_count = metrics.series_count();
-        (0..10 * initial_count).for_each(|number| observe("example.com", format!("deleted{number}")));
+        for number in 0..10 * initial_count {
+            observe("example.com", format!("deleted{number}"));
+        }
         assert!(metrics.series_count() <= 2 * initial_count + 1, "{}", metrics.series_count());
         assert!(scrape(metrics).contains(r#"version="",resource="ingresses""#));
     }

@@ -5,6 +5,7 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
+/// Reports the served Kubernetes version.
 #[derive(Debug)]
 pub(super) struct BuildInfoCollector(pub(super) kube_api_schema::Level);
 

@@ -1,16 +1,18 @@
 //! Store request metrics, under the names of upstream's etcd metrics.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use kube_api_storage::metrics::histogram::{AtomicHistogram, MICROSECOND_SCALE, REQUEST_DURATION_BUCKETS};
 use kube_shared_telemetry::trace::Span;
 use kube_store::{
-    KeyRange, LeaseRequest, LeaseResponse, Op, RangeRequest, RangeResponse, Result, Revision, Store,
-    StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
+    CompareTarget, KeyRange, LeaseRequest, LeaseResponse, Op, RangeRequest, RangeResponse, Result, Revision,
+    Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
 };
 use parking_lot::RwLock;
 use prometheus_client::collector::Collector;
@@ -29,142 +31,20 @@ pub(crate) struct InstrumentedStore {
     metrics: StoreMetrics,
 }
 
-/// The values of the `operation` label.
-const OPERATIONS: [&str; 5] = ["get", "list", "create", "update", "delete"];
-
-/// Store request metrics by `group/plural` key prefix, and the store's size on disk as of the last status
-/// call. Every scrape makes such a call.
-#[derive(Debug, Default, Clone)]
-pub(crate) struct StoreMetrics(Arc<RwLock<HashMap<Box<str>, Arc<PerResourceStoreMetrics>>>>, Arc<AtomicU64>);
-
-/// The metrics of one resource, indexed by operation.
-type PerResourceStoreMetrics = [StoreOperationMetrics; OPERATIONS.len()];
-
-#[derive(Debug)]
-struct StoreOperationMetrics {
-    durations: AtomicHistogram,
-    errors: AtomicU64,
-}
-
-/// Returns the resource of an object key, such as `apps/deployments`, or `other` for any other key.
-fn resource_of_key(key: &[u8]) -> &str {
-    let rest = key.strip_prefix(b"/registry/").and_then(|rest| std::str::from_utf8(rest).ok());
-    let end = |rest: &str| rest.match_indices('/').nth(1).map(|(at, _)| at);
-    rest.and_then(|rest| rest.get(..end(rest)?)).unwrap_or("other")
-}
-
-/// Starts the span of a store request, for the operations that have one upstream.
-fn store_span(key: &[u8], operation: usize) -> Span {
-    let span = match OPERATIONS.get(operation).copied() {
-        Some("list") => Span::child("List(recursive=true) etcd3"),
-        Some("create") => Span::child("Create etcd3"),
-        Some("update") => Span::child("GuaranteedUpdate etcd3"),
-        _ => return Span::current(),
-    };
-    if !span.is_recording() {
-        return span;
-    }
-    let (group, resource) = resource_of_key(key).split_once('/').unwrap_or_default();
-    let group = if group == "core" { "" } else { group };
-    span.with("key", String::from_utf8_lossy(key)).with("group", group).with("resource", resource)
-}
-
-impl StoreMetrics {
-    fn for_resource(&self, resource: &str) -> Arc<PerResourceStoreMetrics> {
-        if let Some(calls) = self.0.read().get(resource) {
-            return Arc::clone(calls);
-        }
-        let new = || {
-            OPERATIONS.map(|_| StoreOperationMetrics {
-                durations: AtomicHistogram::new(REQUEST_DURATION_BUCKETS, MICROSECOND_SCALE),
-                errors: AtomicU64::default(),
-            })
-        };
-        Arc::clone(self.0.write().entry(resource.into()).or_insert_with(|| Arc::new(new())))
-    }
-
-    pub(super) fn resource_count(&self) -> usize {
-        self.0.read().len()
-    }
-
-    /// Drops the series of resources for which `should_keep(group, plural)` returns `false`.
-    pub(super) fn retain(&self, should_keep: impl Fn(&str, &str) -> bool) {
-        self.0.write().retain(|resource, _| match resource.split_once('/') {
-            Some((group, plural)) => should_keep(group, plural),
-            None => true,
-        });
-    }
-
-    async fn measure<T>(
-        &self,
-        key: &[u8],
-        operation: usize,
-        call: impl Future<Output = Result<T>>,
-    ) -> Result<T> {
-        let mut meter =
-            StoreCallMeter { metrics: self, key, operation, started: Instant::now(), has_failed: true };
-        let result = store_span(key, operation).instrument(call).await;
-        meter.has_failed = result.is_err();
-        result
-    }
-}
-
-/// Records a call when it is dropped, so that one whose request was abandoned counts too, as failed.
-struct StoreCallMeter<'m> {
-    metrics: &'m StoreMetrics,
-    key: &'m [u8],
-    operation: usize,
-    started: Instant,
-    has_failed: bool,
-}
-
-impl Drop for StoreCallMeter<'_> {
-    fn drop(&mut self) {
-        let elapsed = self.started.elapsed();
-        Layer::Store.record(elapsed);
-
-        let calls = self.metrics.for_resource(resource_of_key(self.key));
-        if let Some(call) = calls.get(self.operation) {
-            call.durations.observe(elapsed.as_secs_f64());
-            call.errors.fetch_add(u64::from(self.has_failed), Relaxed);
-        }
-    }
-}
-
 impl InstrumentedStore {
     /// Wraps a store, and returns the wrapper with its metrics.
     pub(crate) fn wrap(inner: Arc<dyn Store>) -> (Arc<dyn Store>, StoreMetrics) {
-        let calls = StoreMetrics::default();
-        (Arc::new(Self { inner, metrics: calls.clone() }), calls)
+        let metrics = StoreMetrics::default();
+        (Arc::new(Self { inner, metrics: metrics.clone() }), metrics)
     }
-}
-
-/// Classifies a transaction by its first write. Returns the key and the index into `OPERATIONS`.
-fn classify_txn(request: &TxnRequest) -> (Bytes, usize) {
-    let is_new = || {
-        let absent = |compare: &kube_store::Compare| {
-            matches!(
-                compare.target,
-                kube_store::CompareTarget::ModRevision(0) | kube_store::CompareTarget::CreateRevision(0)
-            )
-        };
-        request.compares.iter().any(absent)
-    };
-    for op in &request.success {
-        match op {
-            Op::Put(put) => return (put.key.clone(), if is_new() { 2 } else { 3 }),
-            Op::Delete(delete) => return (delete.range.start(), 4),
-            Op::Range(_) | Op::Txn(_) => {}
-        }
-    }
-    (Bytes::new(), 0)
 }
 
 #[async_trait]
 impl Store for InstrumentedStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
         let key = request.range.start();
-        let operation = usize::from(!matches!(request.range, KeyRange::Key(_)));
+        let operation =
+            if matches!(request.range, KeyRange::Key(_)) { Operation::Get } else { Operation::List };
         self.metrics.measure(&key, operation, self.inner.range(request)).await
     }
 
@@ -194,56 +74,221 @@ impl Store for InstrumentedStore {
     }
 
     async fn status(&self) -> Result<StoreStatus> {
-        let status = self.inner.status().await;
-        status.inspect(|status| self.metrics.1.store(status.bytes_on_disk, Relaxed))
+        let status = self.inner.status().await?;
+        self.metrics.bytes_on_disk.store(status.bytes_on_disk, Relaxed);
+        Ok(status)
     }
 }
 
-/// A counter definition: name, help text and value getter.
-type CounterDef = (&'static str, &'static str, fn(&StoreOperationMetrics) -> u64);
+/// The kind of a store request, as the `operation` label has it.
+#[derive(Debug, Clone, Copy)]
+enum Operation {
+    Get,
+    List,
+    Create,
+    Update,
+    Delete,
+}
+
+impl Operation {
+    const ALL: [Self; 5] = [Self::Get, Self::List, Self::Create, Self::Update, Self::Delete];
+
+    fn label(self) -> &'static str {
+        match self {
+            Self::Get => "get",
+            Self::List => "list",
+            Self::Create => "create",
+            Self::Update => "update",
+            Self::Delete => "delete",
+        }
+    }
+}
+
+/// The metrics of a store.
+#[derive(Debug, Default, Clone)]
+pub(crate) struct StoreMetrics {
+    /// The request metrics by `group/plural` key prefix.
+    resources: Arc<RwLock<HashMap<Box<str>, Arc<ResourceMetrics>>>>,
+    /// The store's size as of the last status call. Every scrape makes such a call.
+    bytes_on_disk: Arc<AtomicU64>,
+}
+
+/// The request metrics of one resource.
+#[derive(Debug, Default)]
+struct ResourceMetrics([OperationMetrics; Operation::ALL.len()]);
+
+impl ResourceMetrics {
+    fn of(&self, operation: Operation) -> &OperationMetrics {
+        &self.0[operation as usize]
+    }
+}
+
+#[derive(Debug)]
+struct OperationMetrics {
+    durations: AtomicHistogram,
+    errors: AtomicU64,
+}
+
+impl Default for OperationMetrics {
+    fn default() -> Self {
+        Self {
+            durations: AtomicHistogram::new(REQUEST_DURATION_BUCKETS, MICROSECOND_SCALE),
+            errors: AtomicU64::default(),
+        }
+    }
+}
+
+impl StoreMetrics {
+    pub(super) fn resource_count(&self) -> usize {
+        self.resources.read().len()
+    }
+
+    /// Drops the series of resources for which `should_keep(group, plural)` returns `false`.
+    pub(super) fn retain(&self, should_keep: impl Fn(&str, &str) -> bool) {
+        self.resources.write().retain(|resource, _| match resource.split_once('/') {
+            Some((group, plural)) => should_keep(group, plural),
+            None => true,
+        });
+    }
+
+    /// Returns the metrics of a resource. Only its first request takes the write lock.
+    fn for_resource(&self, resource: &str) -> Arc<ResourceMetrics> {
+        if let Some(metrics) = self.resources.read().get(resource) {
+            return Arc::clone(metrics);
+        }
+        Arc::clone(self.resources.write().entry(resource.into()).or_default())
+    }
+
+    /// Awaits a store request for `key`, and records its duration, its result and its span.
+    async fn measure<T>(
+        &self,
+        key: &[u8],
+        operation: Operation,
+        call: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let mut meter =
+            StoreCallMeter { metrics: self, key, operation, started: Instant::now(), has_failed: true };
+        let result = store_span(key, operation).instrument(call).await;
+        meter.has_failed = result.is_err();
+        result
+    }
+}
+
+/// Records a call when it is dropped, so that one whose request was abandoned counts too, as failed.
+struct StoreCallMeter<'m> {
+    metrics: &'m StoreMetrics,
+    key: &'m [u8],
+    operation: Operation,
+    started: Instant,
+    has_failed: bool,
+}
+
+impl Drop for StoreCallMeter<'_> {
+    fn drop(&mut self) {
+        let elapsed = self.started.elapsed();
+        Layer::Store.record(elapsed);
+
+        let resource = self.metrics.for_resource(resource_of_key(self.key));
+        let metrics = resource.of(self.operation);
+        metrics.durations.observe(elapsed.as_secs_f64());
+        if self.has_failed {
+            metrics.errors.fetch_add(1, Relaxed);
+        }
+    }
+}
 
 impl Collector for StoreMetrics {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let mut all: Vec<(Box<str>, Arc<PerResourceStoreMetrics>)> =
-            self.0.read().iter().map(|(resource, calls)| (resource.clone(), Arc::clone(calls))).collect();
-        all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-        let observed = || {
-            let each = |(resource, calls)| {
-                OPERATIONS.iter().zip(calls).map(move |(name, call)| (resource, *name, call))
-            };
-            let all = all.iter().map(|(resource, calls)| (&**resource, &**calls)).flat_map(each);
-            all.filter(|(_, _, call): &(&str, &str, &StoreOperationMetrics)| call.durations.count() > 0)
-        };
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        // Encoding works on a sorted copy, so that it does not hold the lock that requests need.
+        let resources: BTreeMap<Box<str>, Arc<ResourceMetrics>> =
+            self.resources.read().iter().map(|(name, metrics)| (name.clone(), Arc::clone(metrics))).collect();
+
+        // A series appears with its first request.
+        let mut series = Vec::new();
+        for (name, resource) in &resources {
+            for operation in Operation::ALL {
+                let metrics = resource.of(operation);
+                if metrics.durations.count() > 0 {
+                    let labels = [("operation", operation.label()), ("type", &**name)];
+                    series.push((labels, metrics));
+                }
+            }
+        }
+
         let name = "etcd_request_duration_seconds";
         let help = "Etcd request latency in seconds for each operation and object type";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
-        for (resource, operation, call) in observed() {
-            let labels = [("operation", operation), ("type", resource)];
-            call.durations.encode(family.encode_family(&labels)?)?;
+        for (labels, metrics) in &series {
+            metrics.durations.encode(family.encode_family(labels)?)?;
         }
-        let lines: [CounterDef; 2] = [
-            ("etcd_requests", "Etcd request counts for each operation and object type", |call| {
-                call.durations.count()
-            }),
-            (
-                "etcd_request_errors",
-                "Etcd failed request counts for each operation and object type",
-                |call| call.errors.load(Relaxed),
-            ),
-        ];
-        for (name, help, read) in lines {
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-            for (resource, operation, call) in observed() {
-                let labels = [("operation", operation), ("type", resource)];
-                ConstCounter::new(read(call)).encode(family.encode_family(&labels)?)?;
-            }
+
+        let name = "etcd_requests";
+        let help = "Etcd request counts for each operation and object type";
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+        for (labels, metrics) in &series {
+            ConstCounter::new(metrics.durations.count()).encode(family.encode_family(labels)?)?;
         }
-        let help = "Size of the storage database file physically allocated in bytes";
+
+        let name = "etcd_request_errors";
+        let help = "Etcd failed request counts for each operation and object type";
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+        for (labels, metrics) in &series {
+            ConstCounter::new(metrics.errors.load(Relaxed)).encode(family.encode_family(labels)?)?;
+        }
+
         let name = "apiserver_storage_size_bytes";
+        let help = "Size of the storage database file physically allocated in bytes";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        let size = i64::try_from(self.1.load(Relaxed)).unwrap_or(i64::MAX);
+        let size = i64::try_from(self.bytes_on_disk.load(Relaxed)).unwrap_or(i64::MAX);
         ConstGauge::new(size).encode(family.encode_family(&[("storage_cluster_id", "etcd-0")])?)
     }
+}
+
+/// Returns the key and the operation of a transaction's first write. One without a write counts as a `get`.
+fn classify_txn(request: &TxnRequest) -> (Bytes, Operation) {
+    for op in &request.success {
+        match op {
+            Op::Put(put) if requires_absent_key(request) => return (put.key.clone(), Operation::Create),
+            Op::Put(put) => return (put.key.clone(), Operation::Update),
+            Op::Delete(delete) => return (delete.range.start(), Operation::Delete),
+            Op::Range(_) | Op::Txn(_) => {}
+        }
+    }
+    (Bytes::new(), Operation::Get)
+}
+
+fn requires_absent_key(request: &TxnRequest) -> bool {
+    request.compares.iter().any(|compare| {
+        matches!(compare.target, CompareTarget::ModRevision(0) | CompareTarget::CreateRevision(0))
+    })
+}
+
+/// Returns the resource of an object key, such as `apps/deployments`, or `other` for any other key.
+fn resource_of_key(key: &[u8]) -> &str {
+    if let Some(path) = key.strip_prefix(b"/registry/")
+        && let Ok(path) = std::str::from_utf8(path)
+        && let Some((second_slash, _)) = path.match_indices('/').nth(1)
+    {
+        return &path[..second_slash];
+    }
+    "other"
+}
+
+/// Starts the span of a store request, for the operations that have one upstream.
+fn store_span(key: &[u8], operation: Operation) -> Span {
+    let span = match operation {
+        Operation::List => Span::child("List(recursive=true) etcd3"),
+        Operation::Create => Span::child("Create etcd3"),
+        Operation::Update => Span::child("GuaranteedUpdate etcd3"),
+        Operation::Get | Operation::Delete => return Span::current(),
+    };
+    if !span.is_recording() {
+        return span;
+    }
+
+    let (group, resource) = resource_of_key(key).split_once('/').unwrap_or_default();
+    let group = if group == "core" { "" } else { group };
+    span.with("key", String::from_utf8_lossy(key)).with("group", group).with("resource", resource)
 }
 
 #[cfg(test)]
@@ -269,7 +314,7 @@ mod tests {
         let mut text = String::new();
         registry.register_collector(Box::new(calls));
         encode(&mut text, &registry).unwrap();
-        for operation in OPERATIONS {
+        for operation in Operation::ALL.map(Operation::label) {
             let line =
                 format!("etcd_requests_total{{operation=\"{operation}\",type=\"apps/deployments\"}} 1");
             assert!(text.contains(&line), "{line}\n{text}");
