@@ -86,6 +86,8 @@ impl fmt::Display for GrpcError {
     }
 }
 
+impl std::error::Error for GrpcError {}
+
 impl From<GrpcError> for String {
     fn from(error: GrpcError) -> Self {
         error.to_string()

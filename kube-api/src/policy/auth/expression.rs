@@ -16,7 +16,7 @@ pub(super) enum ExpressionError {
     #[error("expression '{expression}' resulted in error: {failure}")]
     Failed { expression: String, failure: Failure },
     #[error("expression '{expression}' gave a {type_name} and no bool")]
-    NotBool { expression: String, type_name: String },
+    NotBool { expression: String, type_name: &'static str },
 }
 
 impl AuthConfigExpression {
@@ -50,10 +50,9 @@ impl AuthConfigExpression {
     pub(super) fn evaluate_bool(&self, scope: &mut Scope<'_>) -> Result<bool, ExpressionError> {
         match self.evaluate(scope)? {
             Cel::Bool(holds) => Ok(holds),
-            other => Err(ExpressionError::NotBool {
-                expression: self.text.clone(),
-                type_name: other.type_name().to_string(),
-            }),
+            other => {
+                Err(ExpressionError::NotBool { expression: self.text.clone(), type_name: other.type_name() })
+            }
         }
     }
 }

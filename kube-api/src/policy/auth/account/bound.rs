@@ -1,7 +1,5 @@
 //! Checks that the objects that a service account token is bound to still exist.
 
-use std::sync::Arc;
-
 use jiff::Timestamp;
 use kube_api_pki::token::{BoundObjectRef, KubernetesClaim};
 use kube_api_schema::error::Result;
@@ -15,29 +13,45 @@ use crate::catalog::ApiStateReader;
 /// informational only, and may be deleted before the pod.
 pub(super) async fn bound_objects_exist(bound: &KubernetesClaim, reader: &ApiStateReader) -> Result<bool> {
     let namespace = bound.namespace.as_str();
-    let node = bound.node.as_ref().filter(|_| bound.pod.is_none());
-    let objects = [
-        ("serviceaccounts", namespace, Some(&bound.serviceaccount)),
-        ("pods", namespace, bound.pod.as_ref()),
-        ("secrets", namespace, bound.secret.as_ref()),
-        ("nodes", "", node),
-    ];
     let now = reader.config.clock.now();
-    for (plural, namespace, reference) in objects {
-        let Some(reference) = reference else { continue };
-        let is_valid = |object: Option<Arc<Value>>| {
-            object.is_some_and(|object| matches_reference(&object, reference, now))
-        };
-        let name = reference.name.as_str();
-        // Fall back to the store, because another API server may just have recreated an object that is stale
-        // in this cache.
-        if !is_valid(reader.get_cached("", plural, namespace, name).await?)
-            && !is_valid(reader.lookup("", plural, namespace, name).await?)
-        {
-            return Ok(false);
-        }
+
+    if !object_exists(reader, "serviceaccounts", namespace, &bound.serviceaccount, now).await? {
+        return Ok(false);
+    }
+    if let Some(pod) = &bound.pod
+        && !object_exists(reader, "pods", namespace, pod, now).await?
+    {
+        return Ok(false);
+    }
+    if let Some(secret) = &bound.secret
+        && !object_exists(reader, "secrets", namespace, secret, now).await?
+    {
+        return Ok(false);
+    }
+    if bound.pod.is_none()
+        && let Some(node) = &bound.node
+    {
+        return object_exists(reader, "nodes", "", node, now).await;
     }
     Ok(true)
+}
+
+async fn object_exists(
+    reader: &ApiStateReader,
+    plural: &str,
+    namespace: &str,
+    reference: &BoundObjectRef,
+    now: Timestamp,
+) -> Result<bool> {
+    let cached = reader.get_cached("", plural, namespace, &reference.name).await?;
+    if cached.is_some_and(|object| matches_reference(&object, reference, now)) {
+        return Ok(true);
+    }
+
+    // Fall back to the store, because another API server may just have recreated an object that is stale in
+    // this cache.
+    let stored = reader.lookup("", plural, namespace, &reference.name).await?;
+    Ok(stored.is_some_and(|object| matches_reference(&object, reference, now)))
 }
 
 /// Whether an object has the UID that the token references, and is not past its `deletionTimestamp` by more

@@ -13,8 +13,12 @@ const MAX_AGE: Duration = Duration::from_secs(3600);
 
 impl ServiceAccountAuthenticator {
     fn published_keys(&self) -> Vec<PublicKey> {
-        let external = self.external.iter().flat_map(|external| external.published_keys());
-        external.chain(self.keys.iter().cloned()).collect()
+        let mut keys = match &self.external {
+            Some(external) => external.published_keys(),
+            None => Vec::new(),
+        };
+        keys.extend_from_slice(&self.keys);
+        keys
     }
 
     /// Returns how long verifiers may cache the discovery documents.
@@ -33,14 +37,18 @@ impl ServiceAccountAuthenticator {
         if !issuer.starts_with("https://") || issuer.contains(['?', '#']) {
             return None;
         }
+
         let mut algorithms: Vec<&str> = self.published_keys().iter().map(PublicKey::algorithm).collect();
         algorithms.sort_unstable();
         algorithms.dedup();
-        let address = std::net::SocketAddr::new(config.advertise_address, config.advertise_port);
-        let default_jwks_uri = || format!("https://{address}/openid/v1/jwks");
+
+        let jwks_uri = self.settings.jwks_uri.clone().unwrap_or_else(|| {
+            let address = std::net::SocketAddr::new(config.advertise_address, config.advertise_port);
+            format!("https://{address}/openid/v1/jwks")
+        });
         Some(json!({
             "issuer": issuer,
-            "jwks_uri": self.settings.jwks_uri.clone().unwrap_or_else(default_jwks_uri),
+            "jwks_uri": jwks_uri,
             "response_types_supported": ["id_token"],
             "subject_types_supported": ["public"],
             "id_token_signing_alg_values_supported": algorithms,

@@ -43,11 +43,13 @@ impl ServiceAccountAuthenticator {
             Ok(claims) => claims,
             Err(error) => return Ok(Err(error)),
         };
-        let valid_audiences = audiences.iter().filter(|audience| self.audiences.contains(audience)).cloned();
-        let valid_audiences: Vec<String> = valid_audiences.collect();
+        let valid_audiences: Vec<String> =
+            audiences.iter().filter(|audience| self.audiences.contains(audience)).cloned().collect();
         if valid_audiences.is_empty() {
             return Ok(Err(TokenError::Audience));
         }
+
+        // A missing Secret becomes `null`, which holds no token.
         let secret = objects.lookup("", "secrets", &claims.namespace, &claims.secret).await?;
         let secret = secret.unwrap_or_default();
         let stored_token = secret_data(&secret, "token");
@@ -60,12 +62,19 @@ impl ServiceAccountAuthenticator {
         if stored_token.as_deref() != Some(token) || !bound::bound_objects_exist(&bound, objects).await? {
             return Ok(Err(TokenError::Bound));
         }
+
+        // The use of a token is recorded even if the legacy token cleaner has invalidated it.
         if let Err(error) = Box::pin(record_last_used(objects, &secret)).await {
-            tracing::warn!(%error, secret = claims.secret, "failed to record legacy token use in its Secret");
+            tracing::warn!(
+                %error,
+                secret = claims.secret,
+                "failed to record legacy token use in its Secret, so it may be cleaned up as unused"
+            );
         }
         if !text(&secret, INVALID_SINCE).is_empty() {
             return Ok(Err(TokenError::Bound));
         }
+
         let owner = TokenOwner::new(service_account_user(&bound.namespace, &bound.serviceaccount))
             .with_audiences(valid_audiences);
         let annotation = ("authentication.k8s.io/legacy-token".to_owned(), owner.user.name.clone());

@@ -17,7 +17,7 @@ use kube_api_schema::error::{Error, Result};
 
 use super::{ServiceAccountTokens, TokenOwner};
 use crate::policy::auth::AuthnStorage;
-use external::ExternalSigner;
+use external::{ExternalSigner, SignerError};
 
 /// The allowed clock skew, in seconds.
 const CLOCK_SKEW_SECONDS: i64 = 60;
@@ -60,17 +60,20 @@ impl ServiceAccountAuthenticator {
         let Some(socket) = settings.signing_endpoint.clone() else {
             return Self::new(config, settings, None);
         };
-        let failed =
-            |error: String| Error::Unavailable(format!("external token signer at {socket}: {error}"));
-        let external = ExternalSigner::start(&socket, &config.issuer).await.map_err(failed)?;
-        let longest = settings.longest;
+        let external = ExternalSigner::start(&socket, &config.issuer)
+            .await
+            .map_err(|error| signer_unavailable(&socket, error))?;
+
+        // The default maximum lifetime is lowered to the signer's, but a configured one must be supported.
+        let configured = settings.longest;
         let supported = external.max_lifetime;
-        if longest > supported && longest != ServiceAccountTokens::default().longest {
-            return Err(failed(format!(
-                "it supports tokens for {supported:?}, less than the maximum of {longest:?}"
-            )));
+        if configured > supported && configured != ServiceAccountTokens::default().longest {
+            return Err(signer_unavailable(
+                &socket,
+                SignerError::LifetimeUnsupported { supported, configured },
+            ));
         }
-        settings.longest = longest.min(supported);
+        settings.longest = configured.min(supported);
         Self::new(config, settings, Some(external))
     }
 
@@ -79,32 +82,41 @@ impl ServiceAccountAuthenticator {
         settings: ServiceAccountTokens,
         external: Option<Arc<ExternalSigner>>,
     ) -> Result<Option<Self>> {
-        let key = config.service_account_key.as_deref();
-        let signer = key.map(|pem| Signer::from_pem(pem, &config.issuer)).transpose();
-        let signer = signer.map_err(Error::internal)?;
+        let signing_pem = config.service_account_key.as_deref();
+        let signer = match signing_pem {
+            Some(pem) => Some(Signer::from_pem(pem, &config.issuer).map_err(Error::internal)?),
+            None => None,
+        };
+
         let mut keys = Vec::new();
         for pem in &settings.keys {
             keys.extend(PublicKey::all_from_pem(pem).map_err(Error::internal)?);
         }
         // Also trust the keys that follow the signing key in its PEM data, to support key rotation.
-        let extra_keys =
-            key.and_then(|pem| PublicKey::all_from_pem(pem).ok()).unwrap_or_default().into_iter().skip(1);
-        keys.extend(extra_keys.filter(|other| !keys.contains(other)).collect::<Vec<_>>());
-        let signing_public_key = signer
-            .as_ref()
-            .map(Signer::public)
-            .filter(|signing_public_key| !keys.contains(signing_public_key))
-            .cloned();
-        keys.extend(signing_public_key);
-        let issuers = [std::slice::from_ref(&config.issuer), &settings.issuers].concat();
-        let audiences = config.audiences.clone();
-        Ok((!keys.is_empty() || external.is_some()).then_some(Self {
+        if let Some(pem) = signing_pem
+            && let Ok(pem_keys) = PublicKey::all_from_pem(pem)
+        {
+            let new_keys: Vec<_> = pem_keys.into_iter().skip(1).filter(|key| !keys.contains(key)).collect();
+            keys.extend(new_keys);
+        }
+        if let Some(signer) = &signer
+            && !keys.contains(signer.public())
+        {
+            keys.push(signer.public().clone());
+        }
+        if keys.is_empty() && external.is_none() {
+            return Ok(None);
+        }
+
+        let mut issuers = vec![config.issuer.clone()];
+        issuers.extend_from_slice(&settings.issuers);
+        Ok(Some(Self {
             signer,
             external,
             keys,
             signature_cache: Default::default(),
             issuers,
-            audiences,
+            audiences: config.audiences.clone(),
             settings,
         }))
     }
@@ -158,18 +170,20 @@ impl ServiceAccountAuthenticator {
         if is_legacy {
             return self.authenticate_legacy(&signed, token, audiences, objects).await;
         }
+
         let now = objects.config.clock.now().as_second();
-        let claims = signed.claims::<Claims>();
-        let checked = claims.and_then(|claims| {
-            self.validate_claims(&claims, audiences, now).map(|valid_audiences| (claims, valid_audiences))
-        });
-        let (claims, valid_audiences) = match checked {
-            Ok(checked) => checked,
+        let claims: Claims = match signed.claims() {
+            Ok(claims) => claims,
+            Err(error) => return Ok(Err(error)),
+        };
+        let valid_audiences = match self.validate_claims(&claims, audiences, now) {
+            Ok(audiences) => audiences,
             Err(error) => return Ok(Err(error)),
         };
         if !bound::bound_objects_exist(&claims.kubernetes, objects).await? {
             return Ok(Err(TokenError::Bound));
         }
+
         let owner = TokenOwner::new(user_from_claims(&claims)).with_audiences(valid_audiences);
         Ok(Ok(Some(AuthenticatedToken { owner, audit_annotations: stale_token_annotations(&claims, now) })))
     }
@@ -194,35 +208,45 @@ impl ServiceAccountAuthenticator {
     }
 }
 
+fn signer_unavailable(socket: &str, error: SignerError) -> Error {
+    Error::Unavailable(format!("external token signer at {socket}: {error}"))
+}
+
 /// Returns the audit annotation for a token that is used after its `warnafter` time.
 fn stale_token_annotations(claims: &Claims, now: i64) -> BTreeMap<String, String> {
-    let overdue =
-        claims.kubernetes.warn_after.map(|end| now.saturating_sub(end)).filter(|overdue| *overdue > 0);
-    let note = |overdue: i64| {
+    let mut annotations = BTreeMap::new();
+    if let Some(warn_after) = claims.kubernetes.warn_after
+        && now > warn_after
+    {
+        let overdue = now.saturating_sub(warn_after);
         let text = format!("subject: {}, seconds after warning threshold: {overdue}", claims.sub);
-        ("authentication.k8s.io/stale-token".to_owned(), text)
-    };
-    overdue.map(note).into_iter().collect()
+        annotations.insert("authentication.k8s.io/stale-token".to_owned(), text);
+    }
+    annotations
 }
 
 fn user_from_claims(claims: &Claims) -> User {
     let bound = &claims.kubernetes;
-    let mut extra = BTreeMap::new();
-    let mut note = |key: &str, value: &str| {
-        if !value.is_empty() {
-            extra.insert(format!("authentication.kubernetes.io/{key}"), vec![value.to_owned()]);
-        }
-    };
-    for (kind, reference) in [("pod", &bound.pod), ("node", &bound.node)] {
-        if let Some(reference) = reference {
-            note(&format!("{kind}-name"), &reference.name);
-            note(&format!("{kind}-uid"), &reference.uid);
-        }
+    let mut user = service_account_user(&bound.namespace, &bound.serviceaccount);
+    if let Some(pod) = &bound.pod {
+        add_extra(&mut user, "pod-name", &pod.name);
+        add_extra(&mut user, "pod-uid", &pod.uid);
+    }
+    if let Some(node) = &bound.node {
+        add_extra(&mut user, "node-name", &node.name);
+        add_extra(&mut user, "node-uid", &node.uid);
     }
     if !claims.jti.is_empty() {
-        note("credential-id", &format!("JTI={}", claims.jti));
+        add_extra(&mut user, "credential-id", &format!("JTI={}", claims.jti));
     }
-    User { extra, ..service_account_user(&bound.namespace, &bound.serviceaccount) }
+    user
+}
+
+/// Adds an `authentication.kubernetes.io` extra to a user, unless its value is empty.
+fn add_extra(user: &mut User, key: &str, value: &str) {
+    if !value.is_empty() {
+        user.extra.insert(format!("authentication.kubernetes.io/{key}"), vec![value.to_owned()]);
+    }
 }
 
 /// Builds the user for a ServiceAccount.

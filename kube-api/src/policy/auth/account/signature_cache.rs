@@ -13,14 +13,20 @@ const MAX_ENTRIES: usize = 14_000;
 pub(super) struct SignatureCache(Mutex<HashSet<[u8; 32]>>);
 
 impl SignatureCache {
+    /// Whether the token's signature is valid. Calls `verify` unless the token is cached.
     pub(super) fn check(&self, token: &str, verify: impl FnOnce() -> bool) -> bool {
         let Ok(key) = <[u8; 32]>::try_from(digest(&SHA256, token.as_bytes()).as_ref()) else {
             return verify();
         };
-        let is_cached = self.0.lock().contains(&key);
-        if is_cached || !verify() {
-            return is_cached;
+        if self.0.lock().contains(&key) {
+            return true;
         }
+
+        // Verification is slow, so it runs without the lock.
+        if !verify() {
+            return false;
+        }
+
         let mut cache = self.0.lock();
         if cache.len() >= MAX_ENTRIES {
             cache.clear();

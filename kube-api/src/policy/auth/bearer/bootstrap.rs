@@ -22,6 +22,27 @@ const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
 const SECRET_NAME_PREFIX: &str = "bootstrap-token-";
 const GROUP: &str = "system:bootstrappers";
 
+/// The lengths of a token's two parts.
+const ID_LEN: usize = 6;
+const SECRET_LEN: usize = 16;
+/// The maximum length of an extra group's name after `system:bootstrappers:`.
+const MAX_GROUP_SUFFIX_LEN: usize = 256;
+
+/// The reason why a Secret's token cannot authenticate. The message never contains the token.
+#[derive(Debug, thiserror::Error)]
+enum UnusableToken {
+    #[error("its Secret is being deleted, of another type or named after another token")]
+    WrongSecret,
+    #[error("usage-bootstrap-authentication is not true")]
+    NotForAuthentication,
+    #[error("its expiration is no time")]
+    InvalidExpiration,
+    #[error("auth-extra-groups has a group that is not system:bootstrappers:NAME")]
+    InvalidGroup,
+    #[error("token-secret is not {SECRET_LEN} lower-case letters or digits")]
+    InvalidSecret,
+}
+
 /// Authenticates bootstrap tokens against the current bootstrap token Secrets.
 #[derive(Debug, Clone)]
 pub(in crate::policy::auth) struct BootstrapTokens {
@@ -48,10 +69,11 @@ impl BootstrapTokens {
     pub(in crate::policy::auth) async fn start(reader: &ApiStateReader) -> Result<Self> {
         let hasher = SecretHasher::new()?;
         let query = format!("fieldSelector=type%3D{SECRET_TYPE}");
-        let compile = move |objects: &WatchedObjects| {
-            BootstrapTokenIndex::new(objects.list(SECRETS.0, SECRETS.1), hasher.clone())
-        };
-        let tokens = reader.filtered_view(&[SECRETS], "kube-system", &query, compile);
+        let tokens =
+            reader.filtered_view(&[SECRETS], "kube-system", &query, move |objects: &WatchedObjects| {
+                BootstrapTokenIndex::new(objects.list("", "secrets"), hasher.clone())
+            });
+
         let listed = match reader.watch_source(SECRETS) {
             Some((cache, _)) => cache.wait_ready().await,
             None => Ok(()),
@@ -82,24 +104,44 @@ impl TokenAuthenticator for BootstrapTokens {
 
 /// Whether `text` has exactly `length` characters, all lower-case letters or digits.
 fn is_token_part(text: &str, length: usize) -> bool {
-    text.len() == length && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
+    text.len() == length && text.bytes().all(is_lowercase_or_digit)
+}
+
+fn is_lowercase_or_digit(byte: u8) -> bool {
+    byte.is_ascii_lowercase() || byte.is_ascii_digit()
 }
 
 impl BootstrapTokenIndex {
     fn new<'o>(secrets: impl Iterator<Item = &'o Value>, hasher: SecretHasher) -> Self {
-        let by_id = secrets.filter_map(|secret| BootstrapToken::from_secret(secret, &hasher)).collect();
+        let mut by_id = HashMap::new();
+        for secret in secrets {
+            let name = meta(secret, "name");
+            let Some(id) = name.strip_prefix(SECRET_NAME_PREFIX) else { continue };
+            if !is_token_part(id, ID_LEN) {
+                continue;
+            }
+
+            match BootstrapToken::from_secret(id, secret, &hasher) {
+                Ok(token) => {
+                    by_id.insert(id.to_owned(), token);
+                }
+                Err(why) => tracing::debug!(name, %why, "ignoring bootstrap token"),
+            }
+        }
         Self { hasher, by_id }
     }
 
     fn user(&self, token: &str, now: Timestamp) -> Option<User> {
         let (id, secret) = token.split_once('.')?;
-        if !is_token_part(id, 6) || !is_token_part(secret, 16) {
+        if !is_token_part(id, ID_LEN) || !is_token_part(secret, SECRET_LEN) {
             return None;
         }
+
         let stored = self.by_id.get(id)?;
-        let is_valid =
-            self.hasher.matches(&stored.secret_hash, secret) && stored.expires.is_none_or(|end| now < end);
-        is_valid.then(|| User {
+        if !self.hasher.matches(&stored.secret_hash, secret) || stored.expires.is_some_and(|end| now >= end) {
+            return None;
+        }
+        Some(User {
             name: format!("system:bootstrap:{id}"),
             groups: stored.groups.clone(),
             ..User::default()
@@ -108,51 +150,50 @@ impl BootstrapTokenIndex {
 }
 
 impl BootstrapToken {
-    /// Parses a Secret into a token ID and its token. Returns `None` if the token is unusable for
-    /// authentication, and logs the reason without the token.
-    fn from_secret(secret: &Value, hasher: &SecretHasher) -> Option<(String, Self)> {
-        let name = meta(secret, "name");
-        let id = name.strip_prefix(SECRET_NAME_PREFIX).filter(|id| is_token_part(id, 6))?;
+    /// Parses the Secret that is named after the token `id`.
+    fn from_secret(id: &str, secret: &Value, hasher: &SecretHasher) -> Result<Self, UnusableToken> {
         let data = |key: &str| secret_data(secret, key).unwrap_or_default();
-        let ignored = |why: &str| {
-            tracing::debug!(name, why, "ignoring bootstrap token");
-            None
-        };
         if is_deleting(secret) || text(secret, "/type") != SECRET_TYPE || data("token-id") != id {
-            return ignored("its Secret is being deleted, of another type or named after another token");
+            return Err(UnusableToken::WrongSecret);
         }
         if data("usage-bootstrap-authentication") != "true" {
-            return ignored("usage-bootstrap-authentication is not true");
+            return Err(UnusableToken::NotForAuthentication);
         }
+
         let expires = match data("expiration").as_str() {
             "" => None,
-            end => match end.parse() {
-                Ok(end) => Some(end),
-                Err(_) => return ignored("its expiration is no time"),
-            },
+            end => Some(end.parse().map_err(|_| UnusableToken::InvalidExpiration)?),
         };
-        let Some(groups) = parse_groups(&data("auth-extra-groups")) else {
-            return ignored("auth-extra-groups has a group that is not system:bootstrappers:NAME");
-        };
-        let secret = data("token-secret");
-        is_token_part(&secret, 16)
-            .then(|| (id.to_owned(), Self { secret_hash: hasher.hash_secret(&secret), expires, groups }))
+        let groups = parse_groups(&data("auth-extra-groups"))?;
+
+        let token_secret = data("token-secret");
+        if !is_token_part(&token_secret, SECRET_LEN) {
+            return Err(UnusableToken::InvalidSecret);
+        }
+        Ok(Self { secret_hash: hasher.hash_secret(&token_secret), expires, groups })
     }
 }
 
-/// Returns `system:bootstrappers` and the groups in `auth-extra-groups`, or `None` if an extra group is invalid.
-fn parse_groups(extra_groups: &str) -> Option<Vec<String>> {
+/// Returns `system:bootstrappers` and the groups in `auth-extra-groups`, sorted and without duplicates.
+fn parse_groups(extra_groups: &str) -> Result<Vec<String>, UnusableToken> {
     let mut groups = BTreeSet::from([GROUP.to_owned()]);
-    for group in extra_groups.split(',').filter(|_| !extra_groups.is_empty()) {
-        let name = group.strip_prefix(GROUP)?.strip_prefix(':')?;
-        let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-        let has_valid_chars = name.bytes().all(|byte| is_alphanumeric(byte) || b":-".contains(&byte));
-        if name.len() > 256 || !has_valid_chars || !name.bytes().last().is_some_and(is_alphanumeric) {
-            return None;
+    if !extra_groups.is_empty() {
+        for group in extra_groups.split(',') {
+            if !is_valid_extra_group(group) {
+                return Err(UnusableToken::InvalidGroup);
+            }
+            groups.insert(group.to_owned());
         }
-        groups.insert(group.to_owned());
     }
-    Some(groups.into_iter().collect())
+    Ok(groups.into_iter().collect())
+}
+
+/// Whether a group is `system:bootstrappers:NAME`. Other groups would let a token claim `system:masters`.
+fn is_valid_extra_group(group: &str) -> bool {
+    let Some(suffix) = group.strip_prefix("system:bootstrappers:") else { return false };
+    suffix.len() <= MAX_GROUP_SUFFIX_LEN
+        && suffix.bytes().all(|byte| is_lowercase_or_digit(byte) || matches!(byte, b':' | b'-'))
+        && suffix.bytes().next_back().is_some_and(is_lowercase_or_digit)
 }
 
 #[cfg(test)]

@@ -64,10 +64,14 @@ impl StaticTokens {
                 tracing::warn!(line, "skipping empty token in token file");
                 continue;
             }
-            let groups = more.first().into_iter().flat_map(|groups| groups.split(','));
-            let groups = groups.map(str::to_owned).collect();
+
+            let groups = match more.first() {
+                Some(groups) => groups.split(',').map(str::to_owned).collect(),
+                None => Vec::new(),
+            };
             let user = User { name: name.clone(), uid: uid.clone(), groups, ..User::default() };
-            if users.insert(hasher.hash_secret(token).as_ref().to_vec(), user).is_some() {
+            let replaced = users.insert(hasher.hash_secret(token).as_ref().to_vec(), user);
+            if replaced.is_some() {
                 tracing::warn!(line, "duplicate token in token file, the later entry wins");
             }
         }
@@ -75,40 +79,44 @@ impl StaticTokens {
     }
 }
 
-/// Splits a CSV line into columns. A quoted column may contain commas and doubled quotation marks.
+/// Splits a CSV line into columns. Returns `None` if a quotation mark is misplaced.
 fn parse_csv_line(row: &str) -> Option<Vec<String>> {
     let mut columns = Vec::new();
     let mut rest = row;
     loop {
-        let mut column = String::new();
-        if let Some(mut quoted) = rest.strip_prefix('"') {
-            loop {
-                let (part, after) = quoted.split_once('"')?;
-                column.push_str(part);
-                match after.strip_prefix('"') {
-                    Some(more) => {
-                        column.push('"');
-                        quoted = more;
-                    }
-                    None => {
-                        rest = after;
-                        break;
-                    }
-                }
-            }
-        } else {
-            let end = rest.find(',').unwrap_or(rest.len());
-            column.push_str(&rest[..end]);
-            rest = &rest[end..];
-            if column.contains('"') {
-                return None;
-            }
-        }
+        let (column, after) = match rest.strip_prefix('"') {
+            Some(quoted) => split_quoted_column(quoted)?,
+            None => split_plain_column(rest)?,
+        };
         columns.push(column);
-        if rest.is_empty() {
+
+        if after.is_empty() {
             return Some(columns);
         }
-        rest = rest.strip_prefix(',')?;
+        rest = after.strip_prefix(',')?;
+    }
+}
+
+/// Returns an unquoted column and the text after it.
+fn split_plain_column(text: &str) -> Option<(String, &str)> {
+    let (column, after) = text.split_at(text.find(',').unwrap_or(text.len()));
+    if column.contains('"') {
+        return None;
+    }
+    Some((column.to_owned(), after))
+}
+
+/// Returns a quoted column and the text after it. `text` starts after the opening quotation mark.
+fn split_quoted_column(mut text: &str) -> Option<(String, &str)> {
+    let mut column = String::new();
+    loop {
+        let (part, after) = text.split_once('"')?;
+        column.push_str(part);
+
+        // A doubled quotation mark stands for one, and a single one ends the column.
+        let Some(more) = after.strip_prefix('"') else { return Some((column, after)) };
+        column.push('"');
+        text = more;
     }
 }
 

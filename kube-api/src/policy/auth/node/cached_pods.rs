@@ -36,7 +36,9 @@ fn grants(pod: &CacheEntry, node: &str, object: &NodeGraphVertex) -> bool {
         return false;
     }
 
+    // An undecodable pod grants nothing. The graph logs the error when it reaches that pod.
+    let Ok(edges) = decode_edges("pods", &stored) else { return false };
     let mut graph = NodeGraph::default();
-    graph.set(&pod.key, decode_edges("pods", &stored).ok().flatten());
+    graph.set(&pod.key, edges);
     graph.has_path(node, object)
 }

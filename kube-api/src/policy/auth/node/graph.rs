@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 
 use bytes::Bytes;
+use kube_api_schema::object::{list, text};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -43,7 +44,7 @@ pub(super) struct VolumeEdges {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ObjectEdges {
     Node(NodeEdges),
-    VolumeEdges(VolumeEdges),
+    Volume(VolumeEdges),
 }
 
 /// The objects that each node may access. Updated incrementally, because there are too many pods to rescan on
@@ -64,11 +65,17 @@ impl NodeGraph {
         if accessible.contains_key(vertex) {
             return true;
         }
+
+        // Only a PersistentVolume and its Secrets are reached indirectly, through a PVC of the node's pods.
         if !matches!(vertex.vertex_type, VertexType::Pv | VertexType::Secret) {
             return false;
         }
-        let claims = accessible.keys().filter(|claim| claim.vertex_type == VertexType::Pvc);
-        claims.filter_map(|claim| self.volumes.get(claim)).flatten().any(|volume| volume.grants(vertex))
+        accessible
+            .keys()
+            .filter(|claim| claim.vertex_type == VertexType::Pvc)
+            .filter_map(|claim| self.volumes.get(claim))
+            .flatten()
+            .any(|volume| volume.grants(vertex))
     }
 
     /// Replaces the edges of the object at `key`. `None` removes the object.
@@ -76,17 +83,17 @@ impl NodeGraph {
         if self.edges.get(key) == edges.as_ref() {
             return;
         }
+
         match self.edges.remove(key) {
-            Some(ObjectEdges::Node(old)) => self.update_ref_counts(&old, false),
-            Some(ObjectEdges::VolumeEdges(old)) => self.remove_volume(&old),
+            Some(ObjectEdges::Node(old)) => self.remove_references(&old),
+            Some(ObjectEdges::Volume(old)) => self.remove_volume(&old),
             None => {}
         }
+
         let Some(edges) = edges else { return };
         match &edges {
-            ObjectEdges::Node(new) => self.update_ref_counts(new, true),
-            ObjectEdges::VolumeEdges(new) => {
-                self.volumes.entry(new.claim.clone()).or_default().push(new.clone())
-            }
+            ObjectEdges::Node(new) => self.add_references(new),
+            ObjectEdges::Volume(new) => self.volumes.entry(new.claim.clone()).or_default().push(new.clone()),
         }
         self.edges.insert(key.clone(), edges);
     }
@@ -104,17 +111,25 @@ impl NodeGraph {
         }
     }
 
-    fn update_ref_counts(&mut self, node_edges: &NodeEdges, increment: bool) {
-        let node = self.nodes.entry(node_edges.node.clone()).or_default();
-        for vertex in &node_edges.vertices {
-            let count = node.entry(vertex.clone()).or_default();
-            *count = if increment { *count + 1 } else { count.saturating_sub(1) };
+    fn add_references(&mut self, edges: &NodeEdges) {
+        let counts = self.nodes.entry(edges.node.clone()).or_default();
+        for vertex in &edges.vertices {
+            *counts.entry(vertex.clone()).or_default() += 1;
+        }
+    }
+
+    fn remove_references(&mut self, edges: &NodeEdges) {
+        let Some(counts) = self.nodes.get_mut(&edges.node) else { return };
+        for vertex in &edges.vertices {
+            let Some(count) = counts.get_mut(vertex) else { continue };
+            *count = count.saturating_sub(1);
             if *count == 0 {
-                node.remove(vertex);
+                counts.remove(vertex);
             }
         }
-        if node.is_empty() {
-            self.nodes.remove(&node_edges.node);
+
+        if counts.is_empty() {
+            self.nodes.remove(&edges.node);
         }
     }
 }
@@ -190,32 +205,38 @@ struct RawClaimStatuses<'o> {
 /// hashing is far cheaper than decoding.
 pub(super) fn fingerprint(bytes: &[u8], state: &RandomState) -> Option<u64> {
     let RawEdgeFields { metadata, spec, status } = serde_json::from_slice(bytes).ok()?;
-    let claims = [status.resource_claim_statuses, status.extended_resource_claim_status];
-    let [first, second] = claims.map(|claims| claims.map(RawValue::get));
-    Some(state.hash_one((metadata.annotations.map(RawValue::get), spec.map(RawValue::get), first, second)))
+    let fields =
+        [metadata.annotations, spec, status.resource_claim_statuses, status.extended_resource_claim_status];
+    Some(state.hash_one(fields.map(|field| field.map(RawValue::get))))
 }
 
-/// Decodes the graph edges of a stored object of one of the watched kinds.
+/// Decodes the graph edges of a stored object of one of the watched kinds. Returns `None` if it is bound to
+/// neither a node nor a PVC.
 pub(super) fn decode_edges(plural: &str, bytes: &[u8]) -> serde_json::Result<Option<ObjectEdges>> {
     let object: GraphObject = serde_json::from_slice(bytes)?;
-    let field = |key: &str| object.spec.get(key).and_then(Value::as_str).unwrap_or_default();
-    let name = object.metadata.name.as_str();
-    let node_edges = |vertex_type, namespace| {
-        let vertices = vec![NodeGraphVertex::new(vertex_type, namespace, name)];
-        NodeEdges { node: field("nodeName").into(), vertices }
-    };
-    let node_edges = match plural {
-        "persistentvolumes" => return Ok(volume_edges(&object).map(ObjectEdges::VolumeEdges)),
-        "volumeattachments" => node_edges(VertexType::VolumeAttachment, ""),
-        "resourceslices" => node_edges(VertexType::ResourceSlice, ""),
-        "podcertificaterequests" => node_edges(VertexType::PodCertificateRequest, &object.metadata.namespace),
+    if plural == "persistentvolumes" {
+        return Ok(volume_edges(&object).map(ObjectEdges::Volume));
+    }
+
+    let node = text(&object.spec, "/nodeName");
+    if node.is_empty() {
+        return Ok(None);
+    }
+
+    let GraphObjectMeta { name, namespace, .. } = &object.metadata;
+    let vertices = match plural {
+        "volumeattachments" => vec![NodeGraphVertex::new(VertexType::VolumeAttachment, "", name)],
+        "resourceslices" => vec![NodeGraphVertex::new(VertexType::ResourceSlice, "", name)],
+        "podcertificaterequests" => {
+            vec![NodeGraphVertex::new(VertexType::PodCertificateRequest, namespace, name)]
+        }
         _ => {
-            let mut node_edges = node_edges(VertexType::Pod, &object.metadata.namespace);
-            node_edges.vertices.extend(object.references());
-            node_edges
+            let mut vertices = vec![NodeGraphVertex::new(VertexType::Pod, namespace, name)];
+            vertices.extend(object.references());
+            vertices
         }
     };
-    Ok((!node_edges.node.is_empty()).then_some(ObjectEdges::Node(node_edges)))
+    Ok(Some(ObjectEdges::Node(NodeEdges { node: node.into(), vertices })))
 }
 
 impl GraphObject {
@@ -225,18 +246,26 @@ impl GraphObject {
         if annotations.as_ref().is_some_and(|all| all.contains_key("kubernetes.io/config.mirror")) {
             return Vec::new();
         }
+
         let mut vertices = Vec::new();
-        let mut add =
-            |vertex_type, name: &str| vertices.push(NodeGraphVertex::new(vertex_type, namespace, name));
-        visit_pod_references(&self.spec, &mut add);
-        let volumes = self.spec.get("volumes").and_then(Value::as_array).into_iter().flatten();
-        for volume in volumes.filter(|volume| volume.get("ephemeral").is_some_and(Value::is_object)) {
-            let volume = volume.get("name").and_then(Value::as_str).unwrap_or_default();
-            add(VertexType::Pvc, &format!("{name}-{volume}"));
+        visit_pod_references(&self.spec, &mut |vertex_type, name| {
+            vertices.push(NodeGraphVertex::new(vertex_type, namespace, name));
+        });
+
+        // The PVC of a generic ephemeral volume is named after the pod and the volume.
+        for volume in list(&self.spec, "/volumes") {
+            if volume["ephemeral"].is_object() {
+                let claim_name = format!("{name}-{}", text(volume, "/name"));
+                vertices.push(NodeGraphVertex::new(VertexType::Pvc, namespace, &claim_name));
+            }
         }
+
+        // Only the status has the names of generated ResourceClaims.
         let generated = self.status.resource_claim_statuses.iter().flatten();
         for claim in generated.chain(&self.status.extended_resource_claim_status) {
-            claim.resource_claim_name.iter().for_each(|name| add(VertexType::ResourceClaim, name));
+            if let Some(claim_name) = &claim.resource_claim_name {
+                vertices.push(NodeGraphVertex::new(VertexType::ResourceClaim, namespace, claim_name));
+            }
         }
         vertices
     }
@@ -244,13 +273,14 @@ impl GraphObject {
 
 fn volume_edges(object: &GraphObject) -> Option<VolumeEdges> {
     let claim = object.spec.get("claimRef")?;
-    let text = |key: &str| claim.get(key).and_then(Value::as_str).unwrap_or_default();
-    let secrets = pv_secrets(&object.spec, text("namespace")).into_iter();
+    let claim_namespace = text(claim, "/namespace");
+    let secrets = pv_secrets(&object.spec, claim_namespace)
+        .into_iter()
+        .map(|(namespace, name)| NodeGraphVertex::new(VertexType::Secret, namespace, name))
+        .collect();
     Some(VolumeEdges {
         name: object.metadata.name.as_str().into(),
-        claim: NodeGraphVertex::new(VertexType::Pvc, text("namespace"), text("name")),
-        secrets: secrets
-            .map(|(namespace, name)| NodeGraphVertex::new(VertexType::Secret, &namespace, &name))
-            .collect(),
+        claim: NodeGraphVertex::new(VertexType::Pvc, claim_namespace, text(claim, "/name")),
+        secrets,
     })
 }

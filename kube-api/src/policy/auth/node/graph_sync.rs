@@ -61,6 +61,14 @@ pub(super) struct SyncedGraph {
     sync_deadline: OnceLock<Instant>,
 }
 
+/// An event from the watch of one kind.
+struct KindEvent {
+    plural: &'static str,
+    /// The prefix of the kind's storage keys.
+    prefix: Bytes,
+    event: ReflectorEvent,
+}
+
 impl SyncedGraph {
     /// Starts syncing the graph, until the registry is dropped.
     pub(super) fn start(reader: &ApiStateReader) -> Arc<Self> {
@@ -75,17 +83,25 @@ impl SyncedGraph {
             is_replacing: watch::Sender::new(false),
             sync_deadline: OnceLock::new(),
         });
-        let events = WATCHED_KINDS.into_iter().filter_map(|(kind, query)| {
-            let (cache, filter) = reader.filtered_watch_source(kind, "", query)?;
+
+        let mut watches = Vec::new();
+        for (kind, query) in WATCHED_KINDS {
+            // Checks must not wait for the list of a kind that cannot be watched.
+            let Some((cache, filter)) = reader.filtered_watch_source(kind, "", query) else { continue };
+            let (_, plural) = kind;
+            synced.unlisted.send_modify(|unlisted| unlisted.push(plural));
+
             let prefix = filter.prefix.clone();
-            synced.unlisted.send_modify(|unlisted| unlisted.push(kind.1));
-            Some(follow(cache, filter).map(move |event| (kind.1, prefix.clone(), event)).boxed())
-        });
-        let mut events = stream::select_all(events.collect::<Vec<_>>());
+            let events =
+                follow(cache, filter).map(move |event| KindEvent { plural, prefix: prefix.clone(), event });
+            watches.push(events.boxed());
+        }
+
+        let mut events = stream::select_all(watches);
         let stop = reader.stop.clone();
         let shared = Arc::clone(&synced);
         let task = async move {
-            while let Some((plural, prefix, event)) = events.next().await {
+            while let Some(KindEvent { plural, prefix, event }) = events.next().await {
                 shared.apply_event(plural, &prefix, event).await;
             }
         };
@@ -95,8 +111,13 @@ impl SyncedGraph {
 
     async fn apply_event(self: &Arc<Self>, plural: &'static str, prefix: &Bytes, event: ReflectorEvent) {
         match event {
-            ReflectorEvent::Upsert(entry) if self.is_unchanged(&entry) => return,
-            ReflectorEvent::Upsert(entry) => self.put(plural, &entry),
+            ReflectorEvent::Upsert(entry) => {
+                let has_changed = self.update_fingerprint(&entry);
+                if !has_changed {
+                    return;
+                }
+                self.put(plural, &entry);
+            }
             ReflectorEvent::Delete(key) => {
                 self.fingerprints.lock().remove(&key);
                 self.graph.write().set(&key, None);
@@ -126,31 +147,43 @@ impl SyncedGraph {
             && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread
         {
             let synced = Arc::clone(self);
-            let put_all = move || entries.into_iter().for_each(|entry| synced.put(plural, &entry));
-            if let Err(error) = tokio::task::spawn_blocking(put_all).await {
+            let task = tokio::task::spawn_blocking(move || {
+                for entry in entries {
+                    synced.put(plural, &entry);
+                }
+            });
+            if let Err(error) = task.await {
                 tracing::debug!(%error, "node authorizer stopped applying a list");
             }
             return;
         }
-        for (at, entry) in entries.iter().enumerate() {
+
+        for (index, entry) in entries.iter().enumerate() {
             self.put(plural, entry);
-            if (at + 1).is_multiple_of(YIELD_INTERVAL) {
+            if (index + 1).is_multiple_of(YIELD_INTERVAL) {
                 tokio::task::yield_now().await;
             }
         }
     }
 
+    /// Removes the objects under `prefix` that are not in `listed`, which is sorted by key.
     fn remove_unlisted(&self, prefix: &[u8], listed: &[Arc<CacheEntry>]) {
+        // A list is applied without fingerprints, so an old one could hide the object's next change.
         self.fingerprints.lock().retain(|key, _| !key.starts_with(prefix));
-        let is_deleted = |key: &&Bytes| listed.binary_search_by(|entry| entry.key.cmp(key)).is_err();
+
         let existing = self.graph.read().keys_with_prefix(prefix);
-        existing.iter().filter(is_deleted).for_each(|key| self.graph.write().set(key, None));
+        for key in &existing {
+            if listed.binary_search_by(|entry| entry.key.cmp(key)).is_err() {
+                self.graph.write().set(key, None);
+            }
+        }
     }
 
-    /// Stores an object's fingerprint, and returns whether it equals the previous one.
-    fn is_unchanged(&self, entry: &CacheEntry) -> bool {
-        let Some(outline) = fingerprint(&entry.object().stored, &self.hasher) else { return false };
-        self.fingerprints.lock().insert(entry.key.clone(), outline) == Some(outline)
+    /// Stores an object's fingerprint, and returns whether the object's edges may have changed.
+    fn update_fingerprint(&self, entry: &CacheEntry) -> bool {
+        let Some(current) = fingerprint(&entry.object().stored, &self.hasher) else { return true };
+        let previous = self.fingerprints.lock().insert(entry.key.clone(), current);
+        previous != Some(current)
     }
 
     /// Whether an object is related to a node, waiting briefly for the graph to catch up.
@@ -159,7 +192,7 @@ impl SyncedGraph {
             return true;
         }
 
-        let lacks_pods = self.unlisted.borrow().contains(&PODS.1);
+        let lacks_pods = self.unlisted.borrow().contains(&"pods");
         if lacks_pods && self.cached_pods.as_ref().is_some_and(|pods| pods.has_path(node, object)) {
             return true;
         }
@@ -172,6 +205,8 @@ impl SyncedGraph {
         let mut is_replacing = self.is_replacing.subscribe();
         let _ =
             tokio::time::timeout(REPLACE_TIMEOUT, is_replacing.wait_for(|is_replacing| !is_replacing)).await;
+
+        // The kubelet may have seen a new pod just before the graph does.
         let reached = async {
             while !self.graph.read().has_path(node, object) {
                 if changed.changed().await.is_err() {

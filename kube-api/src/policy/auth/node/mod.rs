@@ -26,7 +26,8 @@ pub(crate) use references::{VertexType, visit_pod_references};
 /// Returns the node name of a kubelet's user, which is empty if the user name has none. Returns `None` for
 /// all other users.
 pub(crate) fn node_identity(user: &User) -> Option<&str> {
-    user.name.strip_prefix("system:node:").filter(|_| user.is_in("system:nodes"))
+    let node = user.name.strip_prefix("system:node:")?;
+    if user.is_in("system:nodes") { Some(node) } else { None }
 }
 
 /// Authorizes requests from kubelets.
@@ -37,7 +38,7 @@ pub(crate) struct NodeAuthorizer {
     rules: Vec<PolicyRule>,
 }
 
-/// The reason why a request is not allowed, or empty if none is given.
+/// The reason in a [`Decision`] that does not allow a request, which the client sees. Empty if none is given.
 type DenialReason = String;
 
 const READ_VERBS: &[&str] = &["get", "list", "watch"];
@@ -52,8 +53,11 @@ impl NodeAuthorizer {
 
     async fn authorize_kubelet(&self, node: &str, request: &Request) -> Result<(), DenialReason> {
         let info = &request.info;
+        if !info.is_resource {
+            return self.authorize_by_static_rules(info);
+        }
+
         match (info.group.as_str(), info.resource.as_str(), info.subresource.as_str()) {
-            _ if !info.is_resource => self.authorize_by_static_rules(info),
             ("", "secrets", _) => self.authorize_read_namespaced(node, VertexType::Secret, info).await,
             ("", "configmaps", _) => self.authorize_read_namespaced(node, VertexType::ConfigMap, info).await,
             ("", "serviceaccounts", "") if info.verb.as_str() == "get" => {
@@ -148,12 +152,18 @@ impl NodeAuthorizer {
         match info.verb.as_str() {
             // `NodeRestriction` admission checks the ResourceSlice that the node creates.
             "create" => Ok(()),
-            "get" | "update" | "patch" | "delete" => self.authorize_related(node, VertexType::ResourceSlice, info).await,
+            "get" | "update" | "patch" | "delete" => {
+                self.authorize_related(node, VertexType::ResourceSlice, info).await
+            }
             "watch" | "list" | "deletecollection" if has_node_field_selector(request, node) => Ok(()),
-            "watch" | "list" | "deletecollection" => Err(
-                "can only list/watch/deletecollection resourceslices with nodeName field selector".to_owned(),
-            ),
-            _ => Err("only the following verbs are allowed for a ResourceSlice: get, watch, list, create, update, patch, delete, deletecollection".to_owned()),
+            "watch" | "list" | "deletecollection" => {
+                Err("can only list/watch/deletecollection resourceslices with nodeName field selector"
+                    .to_owned())
+            }
+            _ => {
+                let verbs = "get, watch, list, create, update, patch, delete, deletecollection";
+                Err(format!("only the following verbs are allowed for a ResourceSlice: {verbs}"))
+            }
         }
     }
 
@@ -269,7 +279,12 @@ impl Authorizer for NodeAuthorizer {
             }
             Some(node) => self.authorize_kubelet(node, request).await,
         };
-        result.map_or_else(|reason| Decision::NoOpinion(reason.into()), |()| Decision::Allow(Arc::default()))
+
+        // A request that is not allowed here is left to the later authorizers, such as RBAC.
+        match result {
+            Ok(()) => Decision::Allow(Arc::default()),
+            Err(reason) => Decision::NoOpinion(reason.into()),
+        }
     }
 
     async fn rules(&self, user: &User, _namespace: &str) -> RuleList {

@@ -1,5 +1,6 @@
 //! Finds the objects that a pod spec or a PersistentVolume spec references.
 
+use kube_api_schema::object::text;
 use kube_api_schema::pointer::{JsonLookupExt, split_first_segment};
 use serde_json::Value;
 
@@ -75,40 +76,44 @@ const PV_SECRET_REFERENCES: [&str; 10] = [
 
 /// Calls `visit` for every object in the pod's namespace that a pod spec references.
 pub(crate) fn visit_pod_references<'v>(spec: &'v Value, visit: &mut impl FnMut(VertexType, &'v str)) {
-    let mut visit_paths = |value, paths: &[(VertexType, &str)]| {
-        paths.iter().for_each(|(vertex_type, path)| {
-            visit_strings(value, path, &mut |name| visit(*vertex_type, name))
-        });
-    };
-    visit_paths(spec, POD_REFERENCES);
+    visit_paths(spec, POD_REFERENCES, visit);
     for (list, paths) in LIST_REFERENCES {
-        spec.field(list)
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten()
-            .for_each(|item| visit_paths(item, paths));
+        let Some(Value::Array(items)) = spec.field(list) else { continue };
+        for item in items {
+            visit_paths(item, paths, visit);
+        }
+    }
+}
+
+fn visit_paths<'v>(
+    value: &'v Value,
+    paths: &[(VertexType, &str)],
+    visit: &mut impl FnMut(VertexType, &'v str),
+) {
+    for (vertex_type, path) in paths {
+        visit_strings(value, path, &mut |name| visit(*vertex_type, name));
     }
 }
 
 /// Returns the namespace and name of each Secret that a node needs for a PersistentVolume. The namespace
 /// defaults to the PVC's.
-pub(super) fn pv_secrets(spec: &Value, claim_namespace: &str) -> Vec<(String, String)> {
-    let text =
-        |value: &Value, key: &str| value.field(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let or_claim_namespace =
-        |namespace: String| if namespace.is_empty() { claim_namespace.to_owned() } else { namespace };
+pub(super) fn pv_secrets<'v>(spec: &'v Value, claim_namespace: &'v str) -> Vec<(&'v str, &'v str)> {
     let mut secrets = Vec::new();
     for path in PV_SECRET_REFERENCES {
-        let reference = path.split('.').try_fold(spec, |value, key| value.field(key));
-        secrets.extend(
-            reference.map(|found| (or_claim_namespace(text(found, "namespace")), text(found, "name"))),
-        );
+        if let Some(reference) = path.split('.').try_fold(spec, |value, key| value.field(key)) {
+            secrets.push((text(reference, "/namespace"), text(reference, "/name")));
+        }
     }
-    let share = spec.field("azureFile");
-    secrets.extend(
-        share.map(|share| (or_claim_namespace(text(share, "secretNamespace")), text(share, "secretName"))),
-    );
+    if let Some(share) = spec.field("azureFile") {
+        secrets.push((text(share, "/secretNamespace"), text(share, "/secretName")));
+    }
+
     secrets.retain(|(_, name)| !name.is_empty());
+    for (namespace, _) in &mut secrets {
+        if namespace.is_empty() {
+            *namespace = claim_namespace;
+        }
+    }
     secrets
 }
 
@@ -122,11 +127,14 @@ fn visit_strings<'v>(value: &'v Value, path: &str, visit: &mut impl FnMut(&'v st
     } else {
         found.as_array().map_or(&[][..], Vec::as_slice)
     };
+
     for item in items {
-        match item.as_str() {
-            _ if !rest.is_empty() => visit_strings(item, rest, visit),
-            Some(text) if !text.is_empty() => visit(text),
-            _ => {}
+        if !rest.is_empty() {
+            visit_strings(item, rest, visit);
+        } else if let Some(name) = item.as_str()
+            && !name.is_empty()
+        {
+            visit(name);
         }
     }
 }

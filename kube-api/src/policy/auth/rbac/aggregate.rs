@@ -41,50 +41,76 @@ struct AggregationRule {
 
 /// Returns the aggregated ClusterRoles whose rules need an update. Aggregated roles may select each other.
 pub(crate) fn pending_aggregations<'o>(roles: impl Iterator<Item = &'o Value>) -> Vec<AggregatedRoleUpdate> {
+    // An undecodable role is left out, so that it does not block the aggregation of all others.
     let mut roles: Vec<ClusterRoleFields> =
         roles.filter_map(|role| ClusterRoleFields::deserialize(role).ok()).collect();
+    // A fixed order of the roles gives a fixed order of rules, so an unchanged role needs no update.
     roles.sort_by(|a, b| a.metadata.name.cmp(&b.metadata.name));
-    let aggregated: Vec<(usize, Vec<usize>)> =
-        (0..roles.len()).filter_map(|at| Some((at, selected_roles(&roles, at)?))).collect();
-    let mut changed = HashSet::new();
+
+    let aggregations: Vec<Aggregation> =
+        (0..roles.len()).filter_map(|index| Aggregation::new(&roles, index)).collect();
+
     // Each pass resolves at least one more level of nested aggregation.
-    for _ in 0..=aggregated.len() {
-        let before = changed.len();
+    let mut changed = HashSet::new();
+    for _ in 0..=aggregations.len() {
         let mut is_settled = true;
-        for (at, parts) in &aggregated {
-            let sum = union_of_rules(&roles, parts);
-            if let Some(role) = roles.get_mut(*at).filter(|role| role.rules != sum) {
-                role.rules = sum;
-                changed.insert(*at);
+        for aggregation in &aggregations {
+            let rules = aggregation.rules(&roles);
+            let role = &mut roles[aggregation.target];
+            if role.rules != rules {
+                role.rules = rules;
+                changed.insert(aggregation.target);
                 is_settled = false;
             }
         }
-        if is_settled && before == changed.len() {
+        if is_settled {
             break;
         }
     }
-    let updated = roles.into_iter().enumerate().filter(|(at, _)| changed.contains(at));
-    updated.map(|(_, role)| AggregatedRoleUpdate { name: role.metadata.name, rules: role.rules }).collect()
+
+    roles
+        .into_iter()
+        .enumerate()
+        .filter(|(index, _)| changed.contains(index))
+        .map(|(_, role)| AggregatedRoleUpdate { name: role.metadata.name, rules: role.rules })
+        .collect()
 }
 
-/// Returns the indices of the roles that an aggregated role selects, or `None` if it has no `aggregationRule`
-/// or an invalid selector.
-fn selected_roles(roles: &[ClusterRoleFields], at: usize) -> Option<Vec<usize>> {
-    let rule = roles.get(at)?.aggregation_rule.as_ref()?;
-    let selectors = rule.cluster_role_selectors.iter().map(LabelSelector::from_object);
-    let selectors: Vec<LabelSelector> = selectors.collect::<Result<_, _>>().ok()?;
-    let selected = |selector: LabelSelector| {
-        let matching = roles.iter().enumerate().filter(move |(_, role)| {
-            let labels = role.metadata.labels.as_ref();
-            selector.matches(|key| labels?.get(key)?.as_str())
-        });
-        matching.map(|(part, _)| part).filter(move |part| *part != at)
-    };
-    Some(selectors.into_iter().flat_map(selected).collect())
+/// An aggregated role and the roles that it selects, as indices into the list of all roles.
+struct Aggregation {
+    target: usize,
+    sources: Vec<usize>,
 }
 
-fn union_of_rules(roles: &[ClusterRoleFields], parts: &[usize]) -> Vec<PolicyRule> {
-    let mut seen = HashSet::new();
-    let rules = parts.iter().filter_map(|part| roles.get(*part)).flat_map(|role| &role.rules);
-    rules.filter(|rule| seen.insert(*rule)).cloned().collect()
+impl Aggregation {
+    /// Returns `None` if the role at `target` has no `aggregationRule` or an invalid selector.
+    fn new(roles: &[ClusterRoleFields], target: usize) -> Option<Self> {
+        let rule = roles[target].aggregation_rule.as_ref()?;
+
+        let mut sources = Vec::new();
+        for selector in &rule.cluster_role_selectors {
+            let selector = LabelSelector::from_object(selector).ok()?;
+            for (index, role) in roles.iter().enumerate() {
+                let labels = role.metadata.labels.as_ref();
+                if index != target && selector.matches(|key| labels?.get(key)?.as_str()) {
+                    sources.push(index);
+                }
+            }
+        }
+        Some(Self { target, sources })
+    }
+
+    /// Returns the current rules of the selected roles, without duplicates.
+    fn rules(&self, roles: &[ClusterRoleFields]) -> Vec<PolicyRule> {
+        let mut seen = HashSet::new();
+        let mut rules = Vec::new();
+        for &source in &self.sources {
+            for rule in &roles[source].rules {
+                if seen.insert(rule) {
+                    rules.push(rule.clone());
+                }
+            }
+        }
+        rules
+    }
 }

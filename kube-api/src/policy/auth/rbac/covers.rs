@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::PolicyRule;
-use super::rule::url_covers;
+use super::rule::{contains_or_wildcard, url_covers};
 
 /// The maximum number of single-verb, single-resource rules that a role is expanded into, since verbs,
 /// groups, resources and names multiply.
@@ -21,110 +21,138 @@ pub(super) fn uncovered_rules(
     owned: &[PolicyRule],
     requested: &[PolicyRule],
 ) -> Result<Vec<PolicyRule>, TooManyRuleCombinations> {
-    let uncovered = requested.iter().filter(|rule| !owned.iter().any(|own| covers(own, rule)));
     let mut missing = Vec::new();
-    let mut seen = 0;
-    for rule in uncovered {
-        for atomic_rule in expand_rule(rule) {
-            seen += 1;
-            if seen > MAX_ATOMIC_RULES {
-                return Err(TooManyRuleCombinations);
-            }
-            if !owned.iter().any(|own| covers(own, &atomic_rule)) {
-                missing.push(atomic_rule);
-            }
+    let mut expanded: usize = 0;
+    for rule in requested {
+        if is_covered(owned, rule) {
+            continue;
         }
+
+        // Several owned rules may cover the rule together, so its permissions are compared one by one.
+        expanded = expanded.saturating_add(atomic_rule_count(rule));
+        if expanded > MAX_ATOMIC_RULES {
+            return Err(TooManyRuleCombinations);
+        }
+        missing.extend(expand_rule(rule).into_iter().filter(|atomic_rule| !is_covered(owned, atomic_rule)));
     }
     Ok(missing)
 }
 
+/// Returns the number of rules that [`expand_rule`] creates.
+fn atomic_rule_count(rule: &PolicyRule) -> usize {
+    let names = rule.resource_names.len().max(1);
+    let resources = rule.api_groups.len().saturating_mul(rule.resources.len()).saturating_mul(names);
+    resources.saturating_add(rule.non_resource_urls.len()).saturating_mul(rule.verbs.len())
+}
+
 /// Expands a rule into atomic rules, each with one verb and one resource or URL.
-fn expand_rule(rule: &PolicyRule) -> impl Iterator<Item = PolicyRule> {
-    let names: Vec<Option<&String>> = match rule.resource_names.as_slice() {
-        [] => vec![None],
-        names => names.iter().map(Some).collect(),
-    };
-    let resources = rule.api_groups.iter().flat_map(move |group| {
-        let names = names.clone();
-        rule.resources.iter().flat_map(move |resource| {
-            let names = names.clone();
-            rule.verbs.iter().flat_map(move |verb| {
-                names.clone().into_iter().map(move |name| PolicyRule {
-                    resource_names: name.cloned().into_iter().collect(),
-                    ..PolicyRule::new([verb], [group], [resource])
-                })
-            })
-        })
-    });
-    let urls = rule.non_resource_urls.iter();
-    let urls = urls.flat_map(|url| rule.verbs.iter().map(move |verb| PolicyRule::of_urls([verb], [url])));
-    resources.chain(urls)
+fn expand_rule(rule: &PolicyRule) -> Vec<PolicyRule> {
+    let mut atomic_rules = Vec::new();
+    for group in &rule.api_groups {
+        for resource in &rule.resources {
+            for verb in &rule.verbs {
+                let any_name = PolicyRule::new([verb], [group], [resource]);
+                if rule.resource_names.is_empty() {
+                    atomic_rules.push(any_name);
+                    continue;
+                }
+                for name in &rule.resource_names {
+                    atomic_rules.push(PolicyRule { resource_names: vec![name.clone()], ..any_name.clone() });
+                }
+            }
+        }
+    }
+
+    for url in &rule.non_resource_urls {
+        for verb in &rule.verbs {
+            atomic_rules.push(PolicyRule::of_urls([verb], [url]));
+        }
+    }
+    atomic_rules
 }
 
-/// Whether the rule `own` grants every permission of `requested`.
+/// Whether a single one of the `owned` rules grants every permission of `requested`.
+fn is_covered(owned: &[PolicyRule], requested: &PolicyRule) -> bool {
+    owned.iter().any(|own| covers(own, requested))
+}
+
 fn covers(own: &PolicyRule, requested: &PolicyRule) -> bool {
-    let all = |own: &[String], requested: &[String]| {
-        own.iter().any(|item| item == "*") || requested.iter().all(|item| own.contains(item))
-    };
-    let resource = |requested: &String| {
-        own.resources.iter().any(|own| {
-            let part = own.strip_prefix("*/").zip(requested.split_once('/'));
-            own == "*" || own == requested || part.is_some_and(|(own, (_, part))| own == part)
-        })
-    };
-    let url = |requested: &String| own.non_resource_urls.iter().any(|own| url_covers(own, requested));
-    let names = &own.resource_names;
-    all(&own.verbs, &requested.verbs)
-        && all(&own.api_groups, &requested.api_groups)
-        && requested.resources.iter().all(resource)
-        && requested.non_resource_urls.iter().all(url)
-        && (names.is_empty()
-            || (!requested.resource_names.is_empty() && all_in(names, &requested.resource_names)))
+    requested.verbs.iter().all(|verb| contains_or_wildcard(&own.verbs, verb))
+        && requested.api_groups.iter().all(|group| contains_or_wildcard(&own.api_groups, group))
+        && requested.resources.iter().all(|resource| covers_resource(own, resource))
+        && requested.non_resource_urls.iter().all(|url| covers_url(own, url))
+        && covers_names(own, &requested.resource_names)
 }
 
-fn all_in(names: &[String], requested: &[String]) -> bool {
-    requested.iter().all(|name| names.contains(name))
+fn covers_resource(own: &PolicyRule, requested: &str) -> bool {
+    if contains_or_wildcard(&own.resources, requested) {
+        return true;
+    }
+
+    // An entry such as `*/scale` covers that subresource of every resource.
+    let Some((_, subresource)) = requested.split_once('/') else { return false };
+    own.resources.iter().any(|resource| resource.strip_prefix("*/") == Some(subresource))
+}
+
+fn covers_url(own: &PolicyRule, requested: &str) -> bool {
+    own.non_resource_urls.iter().any(|url| url_covers(url, requested))
+}
+
+/// Whether a rule covers the `requested` object names. An empty list means all names, on either side.
+fn covers_names(own: &PolicyRule, requested: &[String]) -> bool {
+    if own.resource_names.is_empty() {
+        return true;
+    }
+    !requested.is_empty() && requested.iter().all(|name| own.resource_names.contains(name))
 }
 
 /// Formats missing permissions like upstream's privilege escalation error: one line per resource, sorted.
 pub(super) fn format_rules(rules: &[PolicyRule]) -> String {
-    let mut verbs: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    // The verbs on one resource share a line, while those on a URL get a line each.
+    let mut verbs_by_target: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut lines = BTreeSet::new();
-    let line = |target: &str, verbs: &[&str]| format!("{{{target}, Verbs:{}}}", format_quoted_list(verbs));
-    for atomic_rule in rules {
-        let target = format_target(atomic_rule);
-        let own = atomic_rule.verbs.iter().map(String::as_str);
-        if atomic_rule.non_resource_urls.is_empty() {
-            verbs.entry(target).or_default().extend(own);
+    for rule in rules {
+        let target = format_target(rule);
+        if rule.non_resource_urls.is_empty() {
+            verbs_by_target.entry(target).or_default().extend_from_slice(&rule.verbs);
         } else {
-            lines.insert(line(&target, &own.collect::<Vec<_>>()));
+            lines.insert(format_line(&target, &rule.verbs));
         }
     }
-    lines.extend(verbs.iter().map(|(target, verbs)| line(target, verbs)));
-    let rest = lines.len().saturating_sub(MAX_LISTED);
+    for (target, verbs) in &verbs_by_target {
+        lines.insert(format_line(target, verbs));
+    }
+
+    let omitted = lines.len().saturating_sub(MAX_LISTED);
     let mut listed: Vec<String> = lines.into_iter().take(MAX_LISTED).collect();
-    if rest > 0 {
-        listed.push(format!("and {rest} more"));
+    if omitted > 0 {
+        listed.push(format!("and {omitted} more"));
     }
     listed.join("\n")
 }
 
-fn format_target(atomic_rule: &PolicyRule) -> String {
-    let parts = [
-        ("APIGroups", &atomic_rule.api_groups),
-        ("Resources", &atomic_rule.resources),
-        ("NonResourceURLs", &atomic_rule.non_resource_urls),
-        ("ResourceNames", &atomic_rule.resource_names),
+fn format_line(target: &str, verbs: &[String]) -> String {
+    format!("{{{target}, Verbs:{}}}", format_quoted_list(verbs))
+}
+
+/// Formats the non-empty fields of a rule, except its verbs.
+fn format_target(rule: &PolicyRule) -> String {
+    let fields = [
+        ("APIGroups", &rule.api_groups),
+        ("Resources", &rule.resources),
+        ("NonResourceURLs", &rule.non_resource_urls),
+        ("ResourceNames", &rule.resource_names),
     ];
-    let given = parts.into_iter().filter(|(_, values)| !values.is_empty());
-    given
+    let formatted: Vec<String> = fields
+        .into_iter()
+        .filter(|(_, values)| !values.is_empty())
         .map(|(name, values)| format!("{name}:{}", format_quoted_list(values)))
-        .collect::<Vec<_>>()
-        .join(", ")
+        .collect();
+    formatted.join(", ")
 }
 
 /// Formats strings like Go's `%q` for a slice: `["a" "b"]`.
-pub(super) fn format_quoted_list(texts: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    let quoted: Vec<String> = texts.into_iter().map(|text| format!("{:?}", text.as_ref())).collect();
+pub(super) fn format_quoted_list(texts: &[String]) -> String {
+    let quoted: Vec<String> = texts.iter().map(|text| format!("{text:?}")).collect();
     format!("[{}]", quoted.join(" "))
 }

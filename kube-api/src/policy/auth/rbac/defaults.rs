@@ -1,33 +1,17 @@
 //! Builds the bootstrap RBAC roles and bindings from their text table.
+//!
+//! An unindented line of the table starts a role: `NAME` for a ClusterRole, `NAMESPACE/NAME` for a Role. The rest of
+//! that line holds options: `part-of=NAME` and `sum-of=NAME` for aggregation, and the subjects to bind, or just
+//! `bound` for a binding without subjects. The binding has the role's name unless `as=NAME` overrides it.
+//!
+//! The indented lines below are the rules: verbs, API groups (`core` for the empty group), resources and names; or
+//! verbs and non-resource URLs. If a later Kubernetes version repeats a role, its rules are appended.
 
 use kube_api_schema::Level;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::aggregate::pending_aggregations;
 use super::{GROUP, PolicyRule};
-
-/// Parses the table of bootstrap roles. An unindented line starts a role: `NAME` for a ClusterRole,
-/// `NAMESPACE/NAME` for a Role. The rest of that line holds options: `part-of=NAME` and `sum-of=NAME` for
-/// aggregation, and the subjects to bind, or just `bound` for a binding without subjects. The binding has the
-/// role's name unless `as=NAME` overrides it. The indented lines below are the rules: verbs, API groups
-/// (`core` for the empty group), resources and names; or verbs and non-resource URLs. If a later Kubernetes
-/// version repeats a role, its rules are appended.
-fn parse_table(level: Level) -> Vec<(&'static str, Vec<PolicyRule>)> {
-    let mut roles = Vec::<(&str, Vec<_>)>::new();
-    let mut lines = kube_api_schema::default_roles(level).peekable();
-    while let Some(head) = lines.next() {
-        let rules = std::iter::from_fn(|| lines.next_if(|line| line.starts_with(' '))).filter_map(parse_rule);
-        match roles.iter_mut().find(|(existing, _)| is_header_of(existing, head)) {
-            Some((_, existing)) => existing.extend(rules),
-            None => roles.push((head, rules.collect())),
-        }
-    }
-    roles
-}
-
-fn is_header_of(head: &str, name: &str) -> bool {
-    head.split(' ').next() == Some(name)
-}
 
 /// A bootstrap role or binding that every cluster has.
 #[derive(Debug)]
@@ -38,29 +22,82 @@ pub(crate) struct BootstrapRbacObject {
     pub(crate) object: Value,
 }
 
+impl BootstrapRbacObject {
+    /// Creates an object that has only its metadata.
+    fn new(kind: &str, plural: &'static str, namespace: &str, name: &str) -> Self {
+        let mut object = json!({
+            "apiVersion": format!("{GROUP}/v1"),
+            "kind": kind,
+            "metadata": {
+                "name": name,
+                "labels": {"kubernetes.io/bootstrapping": "rbac-defaults"},
+                "annotations": {"rbac.authorization.kubernetes.io/autoupdate": "true"},
+            },
+        });
+        if !namespace.is_empty() {
+            object["metadata"]["namespace"] = namespace.into();
+        }
+        Self { plural, namespace: namespace.to_owned(), name: name.to_owned(), object }
+    }
+}
+
 /// Returns all bootstrap roles and bindings, with the rules of aggregated roles filled in.
 pub(crate) fn defaults(level: Level) -> Vec<BootstrapRbacObject> {
-    let mut defaults =
-        Vec::from_iter(parse_table(level).iter().flat_map(|(head, rules)| role_and_binding(head, rules)));
-    let due = pending_aggregations(
-        defaults.iter().filter(|entry| entry.plural == "clusterroles").map(|entry| &entry.object),
-    );
-    for due in due {
-        let role = defaults.iter_mut().find(|entry| entry.plural == "clusterroles" && entry.name == due.name);
-        if let Some(role) = role {
-            role.object["rules"] = json!(due.rules);
+    let mut objects = Vec::new();
+    for entry in parse_table(level) {
+        let header = RoleHeader::parse(entry.header);
+        objects.push(header.role(&entry.rules));
+        if header.is_bound {
+            objects.push(header.binding());
         }
     }
-    defaults
+
+    let cluster_roles = objects.iter().filter(|role| role.plural == "clusterroles").map(|role| &role.object);
+    let updates = pending_aggregations(cluster_roles);
+    for update in updates {
+        let role = objects.iter_mut().find(|role| role.plural == "clusterroles" && role.name == update.name);
+        if let Some(role) = role {
+            role.object["rules"] = json!(update.rules);
+        }
+    }
+    objects
 }
 
 /// Returns the rules of a bootstrap ClusterRole that is not aggregated.
 pub(crate) fn role_rules(level: Level, name: &str) -> Vec<PolicyRule> {
-    parse_table(level)
-        .into_iter()
-        .find(|(head, _)| is_header_of(head, name))
-        .map(|(_, rules)| rules)
-        .unwrap_or_default()
+    parse_table(level).into_iter().find(|entry| entry.has_name(name)).map_or_default(|entry| entry.rules)
+}
+
+/// One role of the table.
+struct TableEntry {
+    /// The unindented line that starts the role.
+    header: &'static str,
+    rules: Vec<PolicyRule>,
+}
+
+impl TableEntry {
+    fn has_name(&self, name: &str) -> bool {
+        self.header.split(' ').next() == Some(name)
+    }
+}
+
+fn parse_table(level: Level) -> Vec<TableEntry> {
+    let mut entries: Vec<TableEntry> = Vec::new();
+    let mut lines = kube_api_schema::default_roles(level).peekable();
+    while let Some(header) = lines.next() {
+        let mut rules = Vec::new();
+        while let Some(line) = lines.next_if(|line| line.starts_with(' ')) {
+            if let Some(rule) = parse_rule(line) {
+                rules.push(rule);
+            }
+        }
+
+        match entries.iter_mut().find(|entry| entry.has_name(header)) {
+            Some(entry) => entry.rules.extend(rules),
+            None => entries.push(TableEntry { header, rules }),
+        }
+    }
+    entries
 }
 
 fn parse_rule(line: &str) -> Option<PolicyRule> {
@@ -79,48 +116,80 @@ fn group_names<'t>(words: &[&'t str]) -> Vec<&'t str> {
     words.iter().map(|word| if *word == "core" { "" } else { word }).collect()
 }
 
-fn role_and_binding(head: &str, rules: &[PolicyRule]) -> Vec<BootstrapRbacObject> {
-    let mut words = head.split_whitespace();
-    let qualified_name = words.next().unwrap_or_default();
-    let (namespace, name) = qualified_name.split_once('/').unwrap_or(("", qualified_name));
-    let mut labels = Map::from_iter([("kubernetes.io/bootstrapping".to_owned(), "rbac-defaults".into())]);
-    let mut binding = name;
-    let mut is_bound = false;
-    let mut subjects = Vec::new();
-    let mut aggregation_rule = None;
-    for word in words {
-        let label = |name: &str| format!("rbac.authorization.k8s.io/aggregate-to-{name}");
-        match word.split_once('=') {
-            Some(("part-of", whole)) => _ = labels.insert(label(whole), "true".into()),
-            Some(("sum-of", parts)) => {
-                aggregation_rule =
-                    Some(json!({"clusterRoleSelectors": [{"matchLabels": {label(parts): "true"}}]}));
+/// The name and options of a role in the table.
+#[derive(Default)]
+struct RoleHeader<'t> {
+    /// The namespace of a Role, or empty for a ClusterRole.
+    namespace: &'t str,
+    name: &'t str,
+    /// The aggregated roles that include this one.
+    part_of: Vec<&'t str>,
+    /// The name under which other roles are aggregated into this one.
+    sum_of: Option<&'t str>,
+    /// Whether the role has a binding.
+    is_bound: bool,
+    binding_name: &'t str,
+    subjects: Vec<Value>,
+}
+
+impl<'t> RoleHeader<'t> {
+    fn parse(line: &'t str) -> Self {
+        let mut words = line.split_whitespace();
+        let qualified_name = words.next().unwrap_or_default();
+        let (namespace, name) = qualified_name.split_once('/').unwrap_or(("", qualified_name));
+
+        let mut header = Self { namespace, name, binding_name: name, ..Self::default() };
+        for word in words {
+            match word.split_once('=') {
+                Some(("part-of", name)) => header.part_of.push(name),
+                Some(("sum-of", name)) => header.sum_of = Some(name),
+                Some(("as", name)) => header.binding_name = name,
+                Some((kind, name)) => {
+                    header.subjects.push(subject(kind, name));
+                    header.is_bound = true;
+                }
+                None => header.is_bound = true,
             }
-            Some(("as", name)) => binding = name,
-            Some((kind, name)) => subjects.push(subject(kind, name)),
-            None => is_bound = true,
         }
+        header
     }
-    let (role, bound) = if namespace.is_empty() {
-        (("ClusterRole", "clusterroles"), ("ClusterRoleBinding", "clusterrolebindings"))
-    } else {
-        (("Role", "roles"), ("RoleBinding", "rolebindings"))
-    };
-    let mut built = vec![object(role, namespace, name, &labels)];
-    built[0].object["rules"] = json!(rules);
-    if let Some(aggregation_rule) = aggregation_rule {
-        built[0].object["aggregationRule"] = aggregation_rule;
+
+    fn role_kind(&self) -> &'static str {
+        if self.namespace.is_empty() { "ClusterRole" } else { "Role" }
     }
-    if is_bound || !subjects.is_empty() {
-        labels.retain(|label, _| label == "kubernetes.io/bootstrapping");
-        let mut binding_object = object(bound, namespace, binding, &labels);
-        binding_object.object["roleRef"] = json!({"apiGroup": GROUP, "kind": role.0, "name": name});
-        if !subjects.is_empty() {
-            binding_object.object["subjects"] = subjects.into();
+
+    fn role(&self, rules: &[PolicyRule]) -> BootstrapRbacObject {
+        let plural = if self.namespace.is_empty() { "clusterroles" } else { "roles" };
+        let mut role = BootstrapRbacObject::new(self.role_kind(), plural, self.namespace, self.name);
+        role.object["rules"] = json!(rules);
+
+        for name in &self.part_of {
+            role.object["metadata"]["labels"][aggregation_label(name)] = "true".into();
         }
-        built.push(binding_object);
+        if let Some(name) = self.sum_of {
+            let selector = json!({"matchLabels": {aggregation_label(name): "true"}});
+            role.object["aggregationRule"] = json!({"clusterRoleSelectors": [selector]});
+        }
+        role
     }
-    built
+
+    fn binding(&self) -> BootstrapRbacObject {
+        let mut binding = if self.namespace.is_empty() {
+            BootstrapRbacObject::new("ClusterRoleBinding", "clusterrolebindings", "", self.binding_name)
+        } else {
+            BootstrapRbacObject::new("RoleBinding", "rolebindings", self.namespace, self.binding_name)
+        };
+
+        binding.object["roleRef"] = json!({"apiGroup": GROUP, "kind": self.role_kind(), "name": self.name});
+        if !self.subjects.is_empty() {
+            binding.object["subjects"] = json!(self.subjects);
+        }
+        binding
+    }
+}
+
+fn aggregation_label(name: &str) -> String {
+    format!("rbac.authorization.k8s.io/aggregate-to-{name}")
 }
 
 fn subject(kind: &str, name: &str) -> Value {
@@ -131,21 +200,4 @@ fn subject(kind: &str, name: &str) -> Value {
         ("group", _) => json!({"apiGroup": GROUP, "kind": "Group", "name": name}),
         _ => json!({"apiGroup": GROUP, "kind": "User", "name": name}),
     }
-}
-
-fn object(
-    kind: (&str, &'static str),
-    namespace: &str,
-    name: &str,
-    labels: &Map<String, Value>,
-) -> BootstrapRbacObject {
-    let annotations = json!({"rbac.authorization.kubernetes.io/autoupdate": "true"});
-    let mut object = json!({
-        "apiVersion": format!("{GROUP}/v1"), "kind": kind.0,
-        "metadata": {"name": name, "labels": labels, "annotations": annotations},
-    });
-    if !namespace.is_empty() {
-        object["metadata"]["namespace"] = namespace.into();
-    }
-    BootstrapRbacObject { plural: kind.1, namespace: namespace.to_owned(), name: name.to_owned(), object }
 }

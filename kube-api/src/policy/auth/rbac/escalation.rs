@@ -61,7 +61,9 @@ impl NoEscalation {
             return Ok(());
         }
         self.confirm_no_escalation(review, &rules(role)?)?;
-        if [Some(role), old].into_iter().flatten().any(is_aggregated) {
+
+        // An aggregation rule can select any role, so only a user with every permission may use one.
+        if is_aggregated(role) || old.is_some_and(is_aggregated) {
             let everything = RuleList::everything().rules;
             let detail = "must have cluster-admin privileges to use the aggregationRule";
             self.confirm_no_escalation(review, &everything)
@@ -98,11 +100,12 @@ impl NoEscalation {
     /// Rejects rules that the requester's own rules do not cover.
     fn confirm_no_escalation(&self, review: &Review<'_>, rules: &[PolicyRule]) -> Result<()> {
         let own = self.rbac_index.get().rules_for(review.user, review.namespace);
-        let refuse = |detail: String| Error::forbidden(review.target(), detail);
-        let missing = uncovered_rules(&own.rules, rules).map_err(|error| refuse(error.to_string()))?;
+        let missing = uncovered_rules(&own.rules, rules)
+            .map_err(|error| Error::forbidden(review.target(), error.to_string()))?;
         if missing.is_empty() {
             return Ok(());
         }
+
         let user = &review.user.name;
         let groups = format_quoted_list(&review.user.groups);
         let missing = format_rules(&missing);
@@ -112,7 +115,7 @@ impl NoEscalation {
         if !own.error.is_empty() {
             detail = format!("{detail}; resolution errors: [{}]", own.error);
         }
-        Err(refuse(detail))
+        Err(Error::forbidden(review.target(), detail))
     }
 }
 

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::rule::list;
 use super::{GROUP, PolicyRule};
 use crate::catalog::view::WatchedObjects;
-use crate::policy::auth::{Decision, Request, RuleList};
+use crate::policy::auth::{Decision, Request, RuleList, format_error_list};
 
 /// RBAC permissions indexed by subject, so that the cost of a decision does not grow with the number of bindings.
 #[derive(Debug, Default)]
@@ -82,9 +82,11 @@ impl RbacIndex {
     pub(crate) fn new(objects: &WatchedObjects) -> Self {
         let mut roles = RulesByRole::new();
         for plural in ["clusterroles", "roles"] {
-            let found = objects.parse_each(GROUP, plural, RbacRole::deserialize);
-            roles.extend(found.map(|RbacRole { metadata: m, rules }| ((m.namespace, m.name), rules.into())));
+            for RbacRole { metadata, rules } in objects.parse_each(GROUP, plural, RbacRole::deserialize) {
+                roles.insert((metadata.namespace, metadata.name), rules.into());
+            }
         }
+
         let mut index = Self::default();
         for plural in ["clusterrolebindings", "rolebindings"] {
             for binding in objects.parse_each(GROUP, plural, RbacBinding::deserialize) {
@@ -102,7 +104,9 @@ impl RbacIndex {
         } else {
             self.by_namespace.entry(namespace.into()).or_default()
         };
+
         for subject in &binding.subjects {
+            // A ServiceAccount subject defaults to the binding's namespace, and matches nobody without one.
             let subject_namespace = if subject.namespace.is_empty() { namespace } else { subject.namespace };
             let (map, key) = match subject.kind {
                 "User" => (&mut scope.users, subject.name.to_owned()),
@@ -140,9 +144,11 @@ impl RbacIndex {
                 Err(error) => errors.push(&**error),
             }
         }
-        let reason =
-            if errors.is_empty() { Arc::default() } else { format!("RBAC: {}", join_errors(errors)).into() };
-        Decision::NoOpinion(reason)
+
+        if errors.is_empty() {
+            return Decision::NoOpinion(Arc::default());
+        }
+        Decision::NoOpinion(format!("RBAC: {}", join_errors(errors)).into())
     }
 
     /// Returns all rules that apply to a user in a namespace.
@@ -163,33 +169,33 @@ impl RbacIndex {
 }
 
 /// Deduplicates and joins errors in the format of upstream's aggregate error.
-fn join_errors(mut errors: Vec<&str>) -> String {
-    let mut seen = Vec::new();
-    errors.retain(|error| {
-        !seen.contains(error) && {
-            seen.push(*error);
-            true
+fn join_errors(errors: Vec<&str>) -> String {
+    let mut distinct = Vec::new();
+    for error in errors {
+        if !distinct.contains(&error) {
+            distinct.push(error);
         }
-    });
-    match errors.as_slice() {
-        [one] => (*one).to_owned(),
-        many => format!("[{}]", many.join(", ")),
     }
+    format_error_list(&distinct)
 }
 
 impl RoleRef<'_> {
+    /// Returns the rules of the role that a binding in `namespace` refers to. The error is the text that
+    /// decisions and rule lists report.
     fn rules(&self, namespace: &str, roles: &RulesByRole<'_>) -> Result<Arc<[PolicyRule]>, Arc<str>> {
-        let (scope, resource) = match self.kind {
-            "ClusterRole" => ("", "clusterrole"),
-            "Role" => (namespace, "role"),
+        let (found, resource) = match self.kind {
+            "ClusterRole" => (roles.get(&("", self.name)), "clusterrole"),
+            // Without a namespace, the lookup would find the ClusterRole of the same name.
+            "Role" if namespace.is_empty() => (None, "role"),
+            "Role" => (roles.get(&(namespace, self.name)), "role"),
             other => return Err(format!("unsupported role reference kind: {other:?}").into()),
         };
-        let found = roles.get(&(scope, self.name)).filter(|_| self.kind != "Role" || !namespace.is_empty());
         found.cloned().ok_or_else(|| format!("{resource}.{GROUP} {:?} not found", self.name).into())
     }
 }
 
 impl RbacBinding<'_> {
+    /// Returns the reason for a request that this binding allows to `subject`.
     fn reason(&self, subject: &RbacSubject<'_>, subject_namespace: &str) -> Arc<str> {
         let name = self.metadata.name;
         let namespace = self.metadata.namespace;

@@ -30,12 +30,16 @@ pub(crate) fn reconcile_action(stored: &Value, desired: &Value) -> Option<RbacRe
     if stored.get("roleRef") != desired.get("roleRef") {
         return Some(RbacReconcileAction::Replace);
     }
+
     let mut object = stored.clone();
-    for key in ["labels", "annotations"] {
-        let desired = desired["metadata"][key].as_object().into_iter().flatten();
-        let existing = field_mut(field_value(&mut object, "metadata"), key);
-        desired.for_each(|(key, value)| _ = existing.entry(key).or_insert_with(|| value.clone()));
+    for field in ["labels", "annotations"] {
+        let existing = field_mut(field_value(&mut object, "metadata"), field);
+        let Some(defaults) = desired["metadata"][field].as_object() else { continue };
+        for (key, value) in defaults {
+            existing.entry(key).or_insert_with(|| value.clone());
+        }
     }
+
     if desired.get("roleRef").is_some() {
         append_missing(&mut object, "subjects", items(&desired["subjects"]));
     } else if let Some(selectors) = desired.pointer(SELECTORS) {
@@ -43,10 +47,15 @@ pub(crate) fn reconcile_action(stored: &Value, desired: &Value) -> Option<RbacRe
         append_missing(field_value(&mut object, "aggregationRule"), "clusterRoleSelectors", items(selectors));
     } else {
         map_mut(&mut object).remove("aggregationRule");
+        // The bootstrap roles are far too small to exceed the limit on rule combinations.
         let absent = uncovered_rules(&rules(stored), &rules(desired)).unwrap_or_default();
         append_missing(&mut object, "rules", absent.iter().map(|rule| json!(rule)));
     }
-    (object != *stored).then_some(RbacReconcileAction::Update(object))
+
+    if object == *stored {
+        return None;
+    }
+    Some(RbacReconcileAction::Update(object))
 }
 
 fn field_value<'v>(object: &'v mut Value, key: &str) -> &'v mut Value {

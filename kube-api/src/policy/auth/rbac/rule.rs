@@ -57,23 +57,29 @@ impl PolicyRule {
 
     /// Whether the rule allows a request.
     pub fn allows(&self, info: &RequestInfo) -> bool {
-        let has = |list: &[String], requested: &str| list.iter().any(|item| item == "*" || item == requested);
-        if !has(&self.verbs, info.verb.as_str()) {
+        if !contains_or_wildcard(&self.verbs, info.verb.as_str()) {
             return false;
         }
         if !info.is_resource {
             return self.non_resource_urls.iter().any(|url| url_covers(url, &info.path));
         }
-        has(&self.api_groups, &info.group)
+        contains_or_wildcard(&self.api_groups, &info.group)
             && self.resources.iter().any(|rule| resource_matches(rule, &info.resource, &info.subresource))
             && (self.resource_names.is_empty() || self.resource_names.contains(&info.name))
     }
 }
 
+/// Whether a rule's list contains `requested` or `*`.
+pub(super) fn contains_or_wildcard(list: &[String], requested: &str) -> bool {
+    list.iter().any(|item| item == "*" || item == requested)
+}
+
 /// Whether a rule's resource entry matches a resource and subresource.
 fn resource_matches(rule: &str, resource: &str, subresource: &str) -> bool {
+    if rule == "*" {
+        return true;
+    }
     match rule.split_once('/') {
-        _ if rule == "*" => true,
         None => subresource.is_empty() && rule == resource,
         Some((rule_resource, rule_subresource)) => {
             !subresource.is_empty()

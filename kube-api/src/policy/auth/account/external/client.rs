@@ -110,8 +110,12 @@ impl SignerClient {
     }
 }
 
+/// Counts a call under its gRPC status code, and passes its result on.
 fn count<T>(calls: &CallsByCode, result: Result<T, GrpcError>) -> Result<T, GrpcError> {
-    let code = result.as_ref().map_or_else(|error| error.code.clone(), |_| "OK".to_owned());
+    let code = match &result {
+        Ok(_) => "OK".to_owned(),
+        Err(error) => error.code.clone(),
+    };
     calls.get_or_create(&[("code", code)]).inc();
     result
 }

@@ -6,9 +6,10 @@ use kube_api_pki::token::{PublicKey, UnverifiedToken};
 use serde::Deserialize;
 
 use super::super::signature_cache::SignatureCache;
+use super::SignerError;
 use super::client::{FetchKeysResponse, Key, SignResponse};
 
-const MAX_KEY_ID_BYTES: usize = 1024;
+pub(super) const MAX_KEY_ID_BYTES: usize = 1024;
 const ALGORITHMS: [&str; 4] = ["RS256", "ES256", "ES384", "ES512"];
 
 #[derive(Debug, PartialEq, Eq)]
@@ -34,10 +35,10 @@ struct TokenHeader {
 }
 
 impl SignerKeys {
-    pub(super) fn parse(response: &FetchKeysResponse) -> Result<Self, String> {
+    pub(super) fn parse(response: &FetchKeysResponse) -> Result<Self, SignerError> {
         if response.keys.is_empty() || response.data_timestamp.is_none() || response.refresh_hint_seconds <= 0
         {
-            return Err("the response lacks keys, a data timestamp or a positive refresh hint".to_owned());
+            return Err(SignerError::IncompleteKeys);
         }
         let keys = response.keys.iter().map(parse_key).collect::<Result<_, _>>()?;
         Ok(Self { keys, verified: SignatureCache::default() })
@@ -64,31 +65,36 @@ impl SignerKeys {
     }
 }
 
-fn parse_key(key: &Key) -> Result<SignerKey, String> {
+fn parse_key(key: &Key) -> Result<SignerKey, SignerError> {
     check_key_id(&key.key_id)?;
     let public = PublicKey::from_der(&key.key)
-        .map_err(|_| format!("key {:?} is not an RSA or ECDSA key", key.key_id))?;
+        .map_err(|_| SignerError::UnsupportedKey { key_id: key.key_id.clone() })?;
     Ok(SignerKey {
         public: public.with_id(key.key_id.clone()),
         is_published: !key.exclude_from_oidc_discovery,
     })
 }
 
-fn check_key_id(id: &str) -> Result<(), String> {
-    let is_valid = (1..=MAX_KEY_ID_BYTES).contains(&id.len());
-    if is_valid { Ok(()) } else { Err(format!("a key ID must have 1 to {MAX_KEY_ID_BYTES} bytes")) }
+fn check_key_id(id: &str) -> Result<(), SignerError> {
+    if id.is_empty() || id.len() > MAX_KEY_ID_BYTES {
+        return Err(SignerError::InvalidKeyId);
+    }
+    Ok(())
 }
 
 /// Validates the signer's parts of a token, and returns the ID of the key that it used.
-pub(super) fn signing_key_id(response: &SignResponse) -> Result<String, String> {
-    let invalid = |error: &dyn std::fmt::Display| format!("invalid token header: {error}");
-    let json = URL_SAFE_NO_PAD.decode(&response.header).map_err(|error| invalid(&error))?;
-    let header: TokenHeader = serde_json::from_slice(&json).map_err(|error| invalid(&error))?;
+pub(super) fn signing_key_id(response: &SignResponse) -> Result<String, SignerError> {
+    let json = URL_SAFE_NO_PAD.decode(&response.header).map_err(SignerError::HeaderEncoding)?;
+    let header: TokenHeader = serde_json::from_slice(&json).map_err(SignerError::HeaderJson)?;
+
     check_key_id(&header.kid)?;
     if header.typ != "JWT" || !ALGORITHMS.contains(&header.alg.as_str()) {
-        return Err(invalid(&format!("unsupported type {:?} or algorithm {:?}", header.typ, header.alg)));
+        return Err(SignerError::UnsupportedHeader { token_type: header.typ, algorithm: header.alg });
     }
-    if response.signature.is_empty() { Err("the signature is empty".to_owned()) } else { Ok(header.kid) }
+    if response.signature.is_empty() {
+        return Err(SignerError::EmptySignature);
+    }
+    Ok(header.kid)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! stay in use while it is unavailable.
 
 mod client;
+mod error;
 mod keys;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,12 +14,13 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kube_api_pki::token::{Claims, PublicKey, UnverifiedToken};
-use kube_api_storage::grpc::is_transient;
+use kube_api_storage::grpc::GrpcError;
 use parking_lot::{Mutex, RwLock};
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
 use client::SignerClient;
+pub(super) use error::SignerError;
 use keys::SignerKeys;
 
 /// How long startup waits for the signer, which may start at the same time, and how often it asks.
@@ -47,14 +49,13 @@ pub(crate) struct ExternalSigner {
 
 impl ExternalSigner {
     /// Connects to the signer and fetches its keys. They are refreshed until the result is dropped.
-    pub(super) async fn start(socket: &str, issuer: &str) -> Result<Arc<Self>, String> {
+    pub(super) async fn start(socket: &str, issuer: &str) -> Result<Arc<Self>, SignerError> {
         let client = SignerClient::new(socket);
         let seconds = wait_for_max_lifetime(&client).await?;
         if seconds < MIN_LIFETIME_SECONDS {
-            return Err(format!(
-                "its maximum token lifetime of {seconds}s is less than {MIN_LIFETIME_SECONDS}s"
-            ));
+            return Err(SignerError::LifetimeTooShort { seconds });
         }
+
         let signer = Arc::new(Self {
             client,
             issuer: issuer.to_owned(),
@@ -69,13 +70,15 @@ impl ExternalSigner {
         Ok(signer)
     }
 
-    pub(super) async fn sign(&self, claims: &Claims) -> Result<String, String> {
+    pub(super) async fn sign(&self, claims: &Claims) -> Result<String, SignerError> {
         let claims = Claims { iss: self.issuer.clone(), ..claims.clone() };
-        let payload = URL_SAFE_NO_PAD.encode(serde_json::to_vec(&claims).map_err(|error| error.to_string())?);
+        let payload = URL_SAFE_NO_PAD.encode(serde_json::to_vec(&claims).map_err(SignerError::EncodeClaims)?);
         let response = self.client.sign(payload.clone()).await?;
+
+        // Third parties could not verify a token whose key is not published.
         let key_id = keys::signing_key_id(&response)?;
         if self.keys_with(&key_id).await.is_verify_only(&key_id) {
-            return Err(format!("the signing key {key_id:?} is excluded from OIDC discovery"));
+            return Err(SignerError::UnpublishedKey { key_id });
         }
         Ok(format!("{}.{payload}.{}", response.header, response.signature))
     }
@@ -113,46 +116,55 @@ impl ExternalSigner {
     async fn refresh(&self) {
         let started = self.fetches_started.load(Ordering::SeqCst);
         let _only_fetch = self.fetch_lock.lock().await;
-        if self
-            .fetches_started
-            .compare_exchange(started, started + 1, Ordering::SeqCst, Ordering::SeqCst)
-            .is_ok()
-            && let Err(error) = self.fetch_keys().await
-        {
+
+        // The count has changed if another fetch began while this call waited for the lock.
+        if self.fetches_started.load(Ordering::SeqCst) != started {
+            return;
+        }
+        self.fetches_started.fetch_add(1, Ordering::SeqCst);
+
+        if let Err(error) = self.fetch_keys().await {
             tracing::warn!(
-                error,
+                %error,
                 "failed to fetch the external token signer's keys, keeping the previous ones"
             );
         }
     }
 
-    async fn fetch_keys(&self) -> Result<(), String> {
+    async fn fetch_keys(&self) -> Result<(), SignerError> {
         let response = self.client.fetch_keys().await?;
+
+        // Unchanged keys are not replaced, so that their cache of verified tokens is kept.
         let fetched = SignerKeys::parse(&response)?;
         if !fetched.is_same(&self.keys()) {
             *self.keys.write() = Arc::new(fetched);
         }
+
         let hint = Duration::from_secs(response.refresh_hint_seconds.unsigned_abs());
         *self.next_refresh.lock() = Instant::now() + hint.min(MAX_REFRESH_INTERVAL);
         Ok(())
     }
 }
 
-async fn wait_for_max_lifetime(client: &SignerClient) -> Result<i64, String> {
+async fn wait_for_max_lifetime(client: &SignerClient) -> Result<i64, GrpcError> {
     let deadline = Instant::now() + STARTUP_TIMEOUT;
     loop {
         match client.max_lifetime_seconds().await {
-            Err(_) if Instant::now() < deadline => tokio::time::sleep(STARTUP_RETRY_INTERVAL).await,
-            result => return Ok(result?),
+            Err(error) if Instant::now() < deadline => {
+                tracing::debug!(%error, "waiting for the external token signer");
+                tokio::time::sleep(STARTUP_RETRY_INTERVAL).await;
+            }
+            result => return result,
         }
     }
 }
 
-async fn wait_for_keys(signer: &ExternalSigner) -> Result<(), String> {
+async fn wait_for_keys(signer: &ExternalSigner) -> Result<(), SignerError> {
     let deadline = Instant::now() + STARTUP_TIMEOUT;
     loop {
         match signer.fetch_keys().await {
-            Err(error) if is_transient(&error) && Instant::now() < deadline => {
+            Err(error) if error.is_transient() && Instant::now() < deadline => {
+                tracing::debug!(%error, "waiting for the external token signer's keys");
                 tokio::time::sleep(STARTUP_RETRY_INTERVAL).await;
             }
             result => return result,
@@ -166,8 +178,11 @@ async fn refresh_loop(signer: Weak<ExternalSigner>) {
             signer.refresh().await;
         }
         // The refresh is still due if it failed. Another fetch may shorten the hint, so the sleep is capped too.
-        let delay = Some(signer.time_to_refresh()).filter(|delay| !delay.is_zero());
+        let remaining = signer.time_to_refresh();
+        let delay = if remaining.is_zero() { RETRY_INTERVAL } else { remaining.min(RETRY_INTERVAL) };
+
+        // This task must not keep the signer alive while it sleeps.
         drop(signer);
-        tokio::time::sleep(delay.map_or(RETRY_INTERVAL, |delay| delay.min(RETRY_INTERVAL))).await;
+        tokio::time::sleep(delay).await;
     }
 }
