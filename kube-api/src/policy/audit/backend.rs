@@ -26,13 +26,28 @@ pub(super) trait AuditBackend: Send + Sync + Debug + 'static {
         1
     }
 
-    /// Delivers a batch of encoded events. An error means that they are lost, and gives the reason.
-    async fn deliver(&self, events: &[Bytes]) -> Result<(), String>;
+    /// Delivers a batch of encoded events. An error means that they are lost.
+    async fn deliver(&self, events: &[Bytes]) -> Result<(), DeliveryError>;
 
     /// Resolves once a background task of the backend has ended.
     async fn failed(&self) {
         std::future::pending().await
     }
+}
+
+/// The reason why a backend has lost events.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(super) enum DeliveryError {
+    #[error("the log is closed")]
+    LogClosed,
+    /// A write to the log failed. All requests whose events it held share the error.
+    #[error("{0}")]
+    Write(Arc<std::io::Error>),
+    /// A request to the webhook failed. Holds the message of the outbound client.
+    #[error("{0}")]
+    Request(String),
+    #[error("context deadline exceeded")]
+    Timeout,
 }
 
 /// An audit sink that encodes, truncates and optionally batches events for a backend.
@@ -50,9 +65,11 @@ impl BackendSink {
     /// Creates the sink. In batch mode, must be called within a tokio runtime.
     pub(super) fn new(backend: Arc<dyn AuditBackend>, delivery: &AuditDeliveryConfig) -> Self {
         let dropped = Arc::<DroppedEventCounters>::default();
-        let is_batched = delivery.mode == DeliveryMode::Batch;
-        let queue =
-            is_batched.then(|| AuditBatchQueue::start(Arc::clone(&backend), delivery, Arc::clone(&dropped)));
+        let queue = if delivery.mode == DeliveryMode::Batch {
+            Some(AuditBatchQueue::start(Arc::clone(&backend), delivery, Arc::clone(&dropped)))
+        } else {
+            None
+        };
         Self { backend, mode: delivery.mode, truncation: delivery.truncation, dropped, queue }
     }
 
@@ -63,12 +80,11 @@ impl BackendSink {
         if line.len() <= limit {
             return Some(line);
         }
+
+        // An event of a lower level has no bodies to remove.
         if event.level >= Level::Request {
-            let annotations = [("audit.k8s.io/truncated".to_owned(), "true".to_owned())];
-            let annotations = event.annotations.clone().into_iter().chain(annotations).collect();
-            let request_object = None;
-            let response_object = None;
-            let truncated = Event { request_object, response_object, annotations, ..event.clone() };
+            let mut truncated = Event { request_object: None, response_object: None, ..event.clone() };
+            truncated.annotations.insert("audit.k8s.io/truncated".to_owned(), "true".to_owned());
             let line = self.backend.encode(&truncated);
             if line.len() <= limit {
                 return Some(line);
@@ -89,9 +105,14 @@ impl AuditSink for BackendSink {
             }
             return Ok(());
         }
-        let Err(reason) = self.backend.deliver(&[line]).await else { return Ok(()) };
-        self.dropped.add(self.backend.name(), 1, &reason);
-        if self.mode == DeliveryMode::BlockingStrict { Err(AuditError(reason)) } else { Ok(()) }
+
+        if let Err(error) = self.backend.deliver(&[line]).await {
+            self.dropped.add(self.backend.name(), 1, &error);
+            if self.mode == DeliveryMode::BlockingStrict {
+                return Err(AuditError(error.to_string()));
+            }
+        }
+        Ok(())
     }
 
     async fn flush(&self) {
@@ -114,6 +135,9 @@ impl AuditSink for BackendSink {
     }
 
     fn waiting(&self) -> Vec<(&'static str, u64)> {
-        self.queue.iter().map(|queue| (self.backend.name(), queue.bytes() as u64)).collect()
+        match &self.queue {
+            Some(queue) => vec![(self.backend.name(), queue.bytes() as u64)],
+            None => Vec::new(),
+        }
     }
 }

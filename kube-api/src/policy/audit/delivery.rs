@@ -18,28 +18,28 @@ pub enum DeliveryMode {
     BlockingStrict,
 }
 
-const NAMES: [(&str, DeliveryMode); 3] = [
-    ("batch", DeliveryMode::Batch),
-    ("blocking", DeliveryMode::Blocking),
-    ("blocking-strict", DeliveryMode::BlockingStrict),
-];
-
 impl FromStr for DeliveryMode {
     type Err = ConfigurationError;
 
     fn from_str(name: &str) -> Result<Self, ConfigurationError> {
-        let found = NAMES.iter().find(|(known, _)| *known == name);
-        found.map(|(_, mode)| *mode).ok_or_else(|| {
-            ConfigurationError::UnknownName(format!(
+        match name {
+            "batch" => Ok(Self::Batch),
+            "blocking" => Ok(Self::Blocking),
+            "blocking-strict" => Ok(Self::BlockingStrict),
+            _ => Err(ConfigurationError::UnknownName(format!(
                 "invalid audit mode {name:?}, allowed modes are batch, blocking and blocking-strict"
-            ))
-        })
+            ))),
+        }
     }
 }
 
 impl fmt::Display for DeliveryMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(NAMES.iter().find(|(_, mode)| mode == self).map_or("", |(name, _)| name))
+        f.write_str(match self {
+            Self::Batch => "batch",
+            Self::Blocking => "blocking",
+            Self::BlockingStrict => "blocking-strict",
+        })
     }
 }
 
@@ -149,19 +149,30 @@ impl AuditDeliveryConfig {
                 ));
             }
         }
+
+        // The blocking modes ignore the batch settings.
         if self.mode != DeliveryMode::Batch {
             return Ok(());
         }
-        let (qps, burst) = self.throttle.map_or((1.0, 1), |throttle| (throttle.per_second, throttle.burst));
-        let invalid = [
-            ("buffer size", self.buffer_events == 0 || self.buffer_bytes == 0),
-            ("max batch size", self.batch_events == 0),
-            ("throttle QPS", !(qps > 0.0 && qps.is_finite())),
-            ("throttle burst", burst == 0),
-        ];
-        match invalid.iter().find(|(_, invalid)| *invalid) {
-            Some((setting, _)) => Err(format!("invalid audit batch {setting}, must be a positive number")),
-            None => Ok(()),
+        if self.buffer_events == 0 || self.buffer_bytes == 0 {
+            return Err(not_positive("buffer size"));
         }
+        if self.batch_events == 0 {
+            return Err(not_positive("max batch size"));
+        }
+        if let Some(Throttle { per_second, burst }) = self.throttle {
+            if !per_second.is_finite() || per_second <= 0.0 {
+                return Err(not_positive("throttle QPS"));
+            }
+            if burst == 0 {
+                return Err(not_positive("throttle burst"));
+            }
+        }
+        Ok(())
     }
+}
+
+/// Returns the validation message for a batch setting that must be positive.
+fn not_positive(setting: &str) -> String {
+    format!("invalid audit batch {setting}, must be a positive number")
 }

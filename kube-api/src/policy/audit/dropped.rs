@@ -22,25 +22,24 @@ struct DroppedEventCount {
 }
 
 impl DroppedEventCounters {
-    pub(super) fn add(&self, part: &'static str, events: usize, why: &dyn Display) {
-        let (total, should_log) = {
-            let mut counts = self.0.lock();
-            let at = counts.iter().position(|count| count.component == part).unwrap_or(counts.len());
-            if at == counts.len() {
-                counts.push(DroppedEventCount { component: part, events: 0, last_logged: None });
-            }
-            let Some(count) = counts.get_mut(at) else { return };
-            count.events += events as u64;
-            let should_log =
-                count.last_logged.is_none_or(|last_logged| last_logged.elapsed() >= LOG_INTERVAL);
-            if should_log {
-                count.last_logged = Some(Instant::now());
-            }
-            (count.events, should_log)
+    /// Counts events that `component` has dropped, and logs the reason unless it has logged one recently.
+    pub(super) fn add(&self, component: &'static str, events: usize, reason: &dyn Display) {
+        let mut counts = self.0.lock();
+        let count = match counts.iter().position(|count| count.component == component) {
+            Some(index) => &mut counts[index],
+            None => counts.push_mut(DroppedEventCount { component, events: 0, last_logged: None }),
         };
-        if should_log {
-            tracing::error!(part, total, error = %why, "dropping audit events");
+        count.events += events as u64;
+
+        if count.last_logged.is_some_and(|last_logged| last_logged.elapsed() < LOG_INTERVAL) {
+            return;
         }
+        count.last_logged = Some(Instant::now());
+        let total = count.events;
+
+        // Other requests must not wait for the lock while the line is written.
+        drop(counts);
+        tracing::error!(part = component, total, error = %reason, "dropping audit events");
     }
 
     pub(super) fn totals(&self) -> Vec<(&'static str, u64)> {

@@ -56,15 +56,15 @@ pub struct Event {
     /// The Kubernetes verb, or the lower-case HTTP method for a non-resource request.
     pub verb: String,
     /// The authenticated user.
-    #[serde(serialize_with = "user")]
+    #[serde(serialize_with = "user_info")]
     pub user: User,
     /// The impersonated user, if any.
-    #[serde(serialize_with = "acting", skip_serializing_if = "Option::is_none")]
+    #[serde(serialize_with = "optional_user_info", skip_serializing_if = "Option::is_none")]
     pub impersonated_user: Option<User>,
     /// The constrained impersonation verb that allowed the impersonation, such as `impersonate:user-info`.
     #[serde(
         rename = "authenticationMetadata",
-        serialize_with = "constrained",
+        serialize_with = "authentication_metadata",
         skip_serializing_if = "Option::is_none"
     )]
     pub impersonation_constraint: Option<String>,
@@ -158,17 +158,15 @@ impl ResponseStatus {
     /// Builds a response status from an HTTP code and an optional `Status` body.
     pub(super) fn new(code: u16, status: Option<&Value>) -> Self {
         let Some(status) = status else { return Self { code, ..Self::default() } };
-        let field = |pointer| text(status, pointer).to_owned();
-        let details = status.get("details").filter(|details| details.is_object()).cloned();
-        let status = field("/status");
-        let message = field("/message");
-        let reason = field("/reason");
-        Self { status, message, reason, details, code, ..Self::default() }
+        Self {
+            metadata: EmptyMetadata {},
+            status: text(status, "/status").to_owned(),
+            message: text(status, "/message").to_owned(),
+            reason: text(status, "/reason").to_owned(),
+            details: status.get("details").filter(|details| details.is_object()).cloned(),
+            code,
+        }
     }
-}
-
-fn constrained<S: Serializer>(verb: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_map([("impersonationConstraint", verb)])
 }
 
 impl Event {
@@ -177,16 +175,23 @@ impl Event {
         const HEAD: &[u8] = br#"{"kind":"Event","apiVersion":"audit.k8s.io/v1""#;
         let mut out = Vec::with_capacity(1024);
         out.extend_from_slice(HEAD);
+
         // Serialization cannot fail: all keys are strings, and the output is a `Vec`.
         let _ = serde_json::to_writer(&mut out, self);
-        if let Some(open) = out.get_mut(HEAD.len()) {
-            *open = b',';
+
+        // The event's opening brace becomes a comma, which joins its fields to those of the head.
+        if let Some(brace) = out.get_mut(HEAD.len()) {
+            *brace = b',';
         }
         out.into()
     }
 }
 
-fn user<S: Serializer>(user: &User, serializer: S) -> Result<S::Ok, S::Error> {
+fn authentication_metadata<S: Serializer>(verb: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map([("impersonationConstraint", verb)])
+}
+
+fn user_info<S: Serializer>(user: &User, serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
     struct UserInfo<'u> {
         #[serde(skip_serializing_if = "str::is_empty")]
@@ -202,9 +207,9 @@ fn user<S: Serializer>(user: &User, serializer: S) -> Result<S::Ok, S::Error> {
         .serialize(serializer)
 }
 
-fn acting<S: Serializer>(impersonated: &Option<User>, serializer: S) -> Result<S::Ok, S::Error> {
-    match impersonated {
-        Some(impersonated) => user(impersonated, serializer),
+fn optional_user_info<S: Serializer>(user: &Option<User>, serializer: S) -> Result<S::Ok, S::Error> {
+    match user {
+        Some(user) => user_info(user, serializer),
         None => serializer.serialize_none(),
     }
 }

@@ -97,13 +97,23 @@ impl LatencyTracker {
         if total <= THRESHOLD {
             return Vec::new();
         }
-        let annotation = |(name, time): (&str, Duration)| {
-            let time = SignedDuration::try_from(time).unwrap_or(SignedDuration::MAX);
-            (format!("apiserver.latency.k8s.io/{name}"), kube_api_values::duration::format(time))
-        };
-        let layers = NAMES.into_iter().zip(*self.layers.lock()).filter(|(_, time)| !time.is_zero());
-        layers.chain([("total", total)]).map(annotation).collect()
+
+        let layers = *self.layers.lock();
+        let mut annotations = Vec::new();
+        for (name, time) in NAMES.into_iter().zip(layers) {
+            if !time.is_zero() {
+                annotations.push(annotation(name, time));
+            }
+        }
+        annotations.push(annotation("total", total));
+        annotations
     }
+}
+
+/// Returns the key and value of a latency annotation.
+fn annotation(name: &str, time: Duration) -> (String, String) {
+    let time = SignedDuration::try_from(time).unwrap_or(SignedDuration::MAX);
+    (format!("apiserver.latency.k8s.io/{name}"), kube_api_values::duration::format(time))
 }
 
 impl Layer {

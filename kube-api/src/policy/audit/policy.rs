@@ -3,13 +3,12 @@
 use kube_api_http::request::RequestInfo;
 use kube_api_http::user::User;
 use kube_api_schema::decode::{MediaType, decode};
-use kube_api_schema::field::FieldError;
-use kube_api_schema::object::text;
+use kube_api_schema::object::{list, text};
 use serde_json::Value;
 
-use super::rule::{self, AuditRule, parse_omit_stages};
+use super::rule::{self, AuditRule, RuleDefaults, parse_omit_stages};
 use super::{Level, Stage};
-use crate::policy::auth::Request;
+use crate::policy::auth::{Request, format_error_list};
 
 /// An invalid audit policy, with upstream's error message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -70,22 +69,24 @@ impl Policy {
             let found = format!("unknown group version field {version}, Kind={kind} in policy");
             return Err(PolicyError(found));
         }
+
         let mut errors = Vec::new();
-        let omitted_stages = parse_omit_stages(&mut errors, policy, "omitStages");
-        let omits_managed_fields =
-            policy.get("omitManagedFields").is_some_and(|omits_managed_fields| *omits_managed_fields == true);
-        let rules = policy.get("rules").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-        let read = |(at, rule)| {
-            rule::parse(&mut errors, rule, &format!("rules[{at}]"), (omitted_stages, omits_managed_fields))
+        let defaults = RuleDefaults {
+            omitted_stages: parse_omit_stages(&mut errors, policy, "omitStages"),
+            omits_managed_fields: policy["omitManagedFields"].as_bool().unwrap_or(false),
         };
-        let rules: Vec<AuditRule> = rules.iter().enumerate().map(read).collect();
-        let lines: Vec<String> = errors.iter().map(FieldError::to_string).collect();
-        match lines.as_slice() {
-            [] if rules.is_empty() => Err(PolicyError("loaded illegal policy with 0 rules".to_owned())),
-            [] => Ok(Self { rules }),
-            [one] => Err(PolicyError(one.clone())),
-            many => Err(PolicyError(format!("[{}]", many.join(", ")))),
+        let mut rules = Vec::new();
+        for (index, value) in list(policy, "/rules").iter().enumerate() {
+            rules.push(rule::parse(&mut errors, value, &format!("rules[{index}]"), defaults));
         }
+
+        if !errors.is_empty() {
+            return Err(PolicyError(format_error_list(&errors)));
+        }
+        if rules.is_empty() {
+            return Err(PolicyError("loaded illegal policy with 0 rules".to_owned()));
+        }
+        Ok(Self { rules })
     }
 
     /// Returns the audit level for a request.
@@ -94,15 +95,16 @@ impl Policy {
     }
 
     pub(super) fn audit_config(&self, user: &User, info: &RequestInfo) -> RequestAuditConfig {
-        let rule = self.rules.iter().find(|rule| rule.matches(user, info));
-        let mut scope = rule.map_or(
-            RequestAuditConfig { level: Level::None, omitted_stages: 0, omits_managed_fields: false },
-            |rule| rule.config,
-        );
+        let Some(rule) = self.rules.iter().find(|rule| rule.matches(user, info)) else {
+            return RequestAuditConfig { level: Level::None, omitted_stages: 0, omits_managed_fields: false };
+        };
+
+        // Unlike upstream, no policy can put credentials into the audit log.
+        let mut config = rule.config;
         if has_sensitive_body(info) {
-            scope.level = scope.level.min(Level::Metadata);
+            config.level = config.level.min(Level::Metadata);
         }
-        scope
+        config
     }
 }
 

@@ -33,8 +33,14 @@ enum AuditQueueItem {
 #[derive(Debug)]
 struct QueuedEvent {
     bytes: Bytes,
+    /// The event's share of the queue's byte budget.
     _permit: OwnedSemaphorePermit,
 }
+
+/// The queue has no room for an event.
+#[derive(Debug, thiserror::Error)]
+#[error("audit buffer queue blocked")]
+pub(super) struct QueueFull;
 
 impl AuditBatchQueue {
     /// Spawns the worker, which sends batches until the queue is dropped and drained.
@@ -63,11 +69,11 @@ impl AuditBatchQueue {
     }
 
     /// Enqueues an event without waiting. Fails if the buffer is full.
-    pub(super) fn push(&self, bytes: Bytes) -> Result<(), &'static str> {
-        let full = "audit buffer queue blocked";
-        let size = u32::try_from(bytes.len()).map_err(|_| full)?;
-        let permit = Arc::clone(&self.budget).try_acquire_many_owned(size).map_err(|_| full)?;
-        self.sender.try_send(AuditQueueItem::Event(QueuedEvent { bytes, _permit: permit })).map_err(|_| full)
+    pub(super) fn push(&self, bytes: Bytes) -> Result<(), QueueFull> {
+        let size = u32::try_from(bytes.len()).map_err(|_| QueueFull)?;
+        let permit = Arc::clone(&self.budget).try_acquire_many_owned(size).map_err(|_| QueueFull)?;
+        let event = QueuedEvent { bytes, _permit: permit };
+        self.sender.try_send(AuditQueueItem::Event(event)).map_err(|_| QueueFull)
     }
 
     /// Returns the size of the queued and in-flight events, in bytes.
@@ -107,9 +113,12 @@ impl AuditBatchWorker {
             for part in self.split_batch(batch) {
                 self.send(part).await;
             }
+
             if let Some(flush_done) = flush_done {
+                // All permits are free once no batch is in flight. The semaphore is never closed.
                 let all = u32::try_from(self.max_in_flight).unwrap_or(u32::MAX);
                 let _ = self.in_flight.acquire_many(all).await;
+                // The caller may have stopped waiting.
                 let _ = flush_done.send(());
             }
         }
@@ -131,6 +140,7 @@ impl AuditBatchWorker {
             if batch.len() >= self.delivery.batch_events {
                 break;
             }
+            // The batch also ends at the deadline, or when the queue is dropped.
             next = timeout_at(deadline, self.receiver.recv()).await.ok().flatten();
         }
         (batch, None)
@@ -166,9 +176,16 @@ impl AuditBatchWorker {
             if let Err(reason) = backend.deliver(&lines).await {
                 dropped.add(backend.name(), lines.len(), &reason);
             }
-            drop((batch, permit));
+            // The events count against the byte budget until their delivery has ended.
+            drop(batch);
+            drop(permit);
         };
-        if self.max_in_flight == 1 { delivery.await } else { drop(tokio::spawn(delivery)) }
+
+        if self.max_in_flight == 1 {
+            delivery.await;
+        } else {
+            tokio::spawn(delivery);
+        }
     }
 }
 

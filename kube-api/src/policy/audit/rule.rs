@@ -3,7 +3,7 @@
 use kube_api_http::request::RequestInfo;
 use kube_api_http::user::User;
 use kube_api_schema::field::FieldError;
-use kube_api_schema::object::text;
+use kube_api_schema::object::{list, text};
 use kube_api_values::names;
 use serde_json::Value;
 
@@ -53,15 +53,30 @@ struct GroupResources {
     names: Vec<String>,
 }
 
-fn list(parent: &Value, key: &str) -> Vec<String> {
-    let items = parent.get(key).and_then(Value::as_array).into_iter().flatten();
-    items.map(|item| item.as_str().map_or_else(|| item.to_string(), str::to_owned)).collect()
+/// The policy-wide settings that apply to each rule.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RuleDefaults {
+    /// A bit mask of the stages that are omitted in addition to the rule's own.
+    pub(super) omitted_stages: u8,
+    /// The `omitManagedFields` of a rule that does not set it.
+    pub(super) omits_managed_fields: bool,
+}
+
+/// Returns the list at a JSON pointer. An item that is not a string, such as a YAML number, becomes its JSON text.
+fn strings(parent: &Value, pointer: &str) -> Vec<String> {
+    list(parent, pointer)
+        .iter()
+        .map(|item| match item {
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        })
+        .collect()
 }
 
 /// Parses `omitStages` into a bit mask.
 pub(super) fn parse_omit_stages(errors: &mut Vec<FieldError>, parent: &Value, path: &str) -> u8 {
     let mut bits = 0;
-    for (at, name) in list(parent, "omitStages").into_iter().enumerate() {
+    for (at, name) in strings(parent, "/omitStages").into_iter().enumerate() {
         match STAGES.iter().find(|(known, _)| *known == name) {
             Some((_, stage)) => bits |= stage_bit(*stage),
             None => {
@@ -86,65 +101,77 @@ fn parse_level(errors: &mut Vec<FieldError>, rule: &Value, path: &str) -> Level 
     Level::None
 }
 
-/// Parses a rule. `defaults` holds the policy-wide `omitStages` and `omitManagedFields`.
+/// Parses a rule. The result is usable only if nothing was added to `errors`.
 pub(super) fn parse(
     errors: &mut Vec<FieldError>,
     rule: &Value,
     path: &str,
-    defaults: (u8, bool),
+    defaults: RuleDefaults,
 ) -> AuditRule {
-    let unknown = |key: &&String| !KNOWN_FIELDS.contains(&key.as_str());
-    if let Some(field) = rule.as_object().and_then(|rule| rule.keys().find(unknown)) {
-        tracing::warn!(path, field, "unknown field in audit policy");
+    if let Some(fields) = rule.as_object()
+        && let Some(field) = fields.keys().find(|key| !KNOWN_FIELDS.contains(&key.as_str()))
+    {
+        tracing::warn!(path, field, "ignoring unknown field in audit policy");
     }
-    let omitted = defaults.0 | parse_omit_stages(errors, rule, &format!("{path}.omitStages"));
-    let omits = rule.get("omitManagedFields").and_then(Value::as_bool).unwrap_or(defaults.1);
+
+    let omitted_stages = parse_omit_stages(errors, rule, &format!("{path}.omitStages"));
     let config = RequestAuditConfig {
         level: parse_level(errors, rule, path),
-        omitted_stages: omitted,
-        omits_managed_fields: omits,
+        omitted_stages: defaults.omitted_stages | omitted_stages,
+        omits_managed_fields: rule["omitManagedFields"].as_bool().unwrap_or(defaults.omits_managed_fields),
     };
-    let resources = rule.get("resources").and_then(Value::as_array).into_iter().flatten();
-    let resources = resources.map(|entry| GroupResources {
+
+    let resources = list(rule, "/resources").iter().map(|entry| GroupResources {
         group: text(entry, "/group").to_owned(),
-        resources: list(entry, "resources"),
-        names: list(entry, "resourceNames"),
+        resources: strings(entry, "/resources"),
+        names: strings(entry, "/resourceNames"),
     });
     let rule = AuditRule {
         config,
-        users: list(rule, "users"),
-        groups: list(rule, "userGroups"),
-        verbs: list(rule, "verbs"),
-        namespaces: list(rule, "namespaces"),
+        users: strings(rule, "/users"),
+        groups: strings(rule, "/userGroups"),
+        verbs: strings(rule, "/verbs"),
+        namespaces: strings(rule, "/namespaces"),
         resources: resources.collect(),
-        urls: list(rule, "nonResourceURLs"),
+        urls: strings(rule, "/nonResourceURLs"),
     };
     rule.validate(errors, path);
     rule
 }
 
+fn validate_url(errors: &mut Vec<FieldError>, url: &str, path: &str) {
+    if url == "*" {
+        return;
+    }
+    if !url.starts_with('/') {
+        errors.push(FieldError::invalid(path, url, "non-resource URL rules must begin with a '/' character"));
+    }
+    if url.trim_suffix('*').contains('*') {
+        let detail = "non-resource URL wildcards '*' must be the final character of the rule";
+        errors.push(FieldError::invalid(path, url, detail));
+    }
+}
+
 impl AuditRule {
-    pub(super) fn everything(level: Level, omitted: u8) -> Self {
-        let config = RequestAuditConfig { level, omitted_stages: omitted, omits_managed_fields: false };
-        let users = Vec::new();
-        let groups = Vec::new();
-        let verbs = Vec::new();
-        let namespaces = Vec::new();
-        Self { config, users, groups, verbs, namespaces, resources: Vec::new(), urls: Vec::new() }
+    /// Creates a rule that matches every request.
+    pub(super) fn everything(level: Level, omitted_stages: u8) -> Self {
+        Self {
+            config: RequestAuditConfig { level, omitted_stages, omits_managed_fields: false },
+            users: Vec::new(),
+            groups: Vec::new(),
+            verbs: Vec::new(),
+            namespaces: Vec::new(),
+            resources: Vec::new(),
+            urls: Vec::new(),
+        }
     }
 
     fn validate(&self, errors: &mut Vec<FieldError>, path: &str) {
-        let at = format!("{path}.nonResourceURLs");
-        for (index, url) in self.urls.iter().enumerate().filter(|(_, url)| *url != "*") {
-            let mut add_error =
-                |detail| errors.push(FieldError::invalid(format!("{at}[{index}]"), url.as_str(), detail));
-            if !url.starts_with('/') {
-                add_error("non-resource URL rules must begin with a '/' character");
-            }
-            if url.find('*').is_some_and(|star| star + 1 < url.len()) {
-                add_error("non-resource URL wildcards '*' must be the final character of the rule");
-            }
+        let urls_path = format!("{path}.nonResourceURLs");
+        for (index, url) in self.urls.iter().enumerate() {
+            validate_url(errors, url, &format!("{urls_path}[{index}]"));
         }
+
         for entry in &self.resources {
             let group_errors = names::dns1123_subdomain(&entry.group);
             if !matches!(entry.group.as_str(), "" | "*") && !group_errors.is_empty() {
@@ -157,28 +184,42 @@ impl AuditRule {
                 errors.push(FieldError::invalid(path, entry.names.clone(), detail));
             }
         }
-        let is_about_resources = !self.resources.is_empty() || !self.namespaces.is_empty();
-        if is_about_resources && !self.urls.is_empty() {
+
+        if self.selects_resources() && !self.urls.is_empty() {
             let detail = "rules cannot apply to both regular resources and non-resource URLs";
-            errors.push(FieldError::invalid(at, self.urls.clone(), detail));
+            errors.push(FieldError::invalid(urls_path, self.urls.clone(), detail));
         }
     }
 
+    /// Whether the rule applies only to resource requests.
+    fn selects_resources(&self) -> bool {
+        !self.resources.is_empty() || !self.namespaces.is_empty()
+    }
+
     pub(super) fn matches(&self, user: &User, info: &RequestInfo) -> bool {
-        let has = |list: &[String], value: &str| list.is_empty() || list.iter().any(|item| item == value);
-        if !has(&self.users, &user.name)
-            || !(self.groups.is_empty() || user.groups.iter().any(|group| self.groups.contains(group)))
-            || !has(&self.verbs, info.verb.as_str())
-        {
+        if !self.matches_user(user) || !is_empty_or_contains(&self.verbs, info.verb.as_str()) {
             return false;
         }
-        if !self.namespaces.is_empty() || !self.resources.is_empty() {
+
+        if self.selects_resources() {
             return info.is_resource
-                && has(&self.namespaces, &info.namespace)
+                && is_empty_or_contains(&self.namespaces, &info.namespace)
                 && (self.resources.is_empty() || self.resources.iter().any(|entry| entry.matches(info)));
         }
-        self.urls.is_empty() || !info.is_resource && self.urls.iter().any(|url| path_matches(url, &info.path))
+        if !self.urls.is_empty() {
+            return !info.is_resource && self.urls.iter().any(|url| path_matches(url, &info.path));
+        }
+        true
     }
+
+    fn matches_user(&self, user: &User) -> bool {
+        is_empty_or_contains(&self.users, &user.name)
+            && (self.groups.is_empty() || user.groups.iter().any(|group| self.groups.contains(group)))
+    }
+}
+
+fn is_empty_or_contains(items: &[String], value: &str) -> bool {
+    items.is_empty() || items.iter().any(|item| item == value)
 }
 
 fn path_matches(rule: &str, path: &str) -> bool {
@@ -187,10 +228,14 @@ fn path_matches(rule: &str, path: &str) -> bool {
 
 impl GroupResources {
     fn matches(&self, info: &RequestInfo) -> bool {
-        let named = self.names.is_empty() || self.names.contains(&info.name);
-        (self.group == info.group || self.group == "*")
-            && (self.resources.is_empty()
-                || named && self.resources.iter().any(|rule| resource_matches(rule, info)))
+        if self.group != info.group && self.group != "*" {
+            return false;
+        }
+        if self.resources.is_empty() {
+            return true;
+        }
+        is_empty_or_contains(&self.names, &info.name)
+            && self.resources.iter().any(|rule| resource_matches(rule, info))
     }
 }
 

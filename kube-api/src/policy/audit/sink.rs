@@ -102,9 +102,13 @@ fn sum_by_name(all: impl Iterator<Item = (&'static str, u64)>) -> Vec<(&'static 
 #[async_trait]
 impl AuditSink for Vec<Arc<dyn AuditSink>> {
     async fn record(&self, event: &Event) -> Result<(), AuditError> {
+        // A failing sink must not keep the event from the others. The first error is returned.
         let mut result = Ok(());
         for sink in self {
-            result = result.and(sink.record(event).await);
+            let recorded = sink.record(event).await;
+            if result.is_ok() {
+                result = recorded;
+            }
         }
         result
     }
@@ -118,6 +122,7 @@ impl AuditSink for Vec<Arc<dyn AuditSink>> {
     async fn failed(&self) {
         let mut failures: FuturesUnordered<_> = self.iter().map(|sink| sink.failed()).collect();
         if failures.next().await.is_none() {
+            // An empty union never fails.
             std::future::pending().await
         }
     }

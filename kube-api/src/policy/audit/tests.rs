@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use super::backend::{AuditBackend, BackendSink};
+use super::backend::{AuditBackend, BackendSink, DeliveryError};
 use super::*;
 use crate::policy::auth;
 
@@ -132,9 +132,9 @@ impl AuditBackend for GatedBackend {
         "slow"
     }
 
-    async fn deliver(&self, events: &[Bytes]) -> Result<(), String> {
+    async fn deliver(&self, events: &[Bytes]) -> Result<(), DeliveryError> {
         if self.is_broken {
-            return Err("it is broken".to_owned());
+            return Err(DeliveryError::LogClosed);
         }
         self.gate.notified().await;
         self.batches.lock().push(events.len());
@@ -230,7 +230,7 @@ impl AuditBackend for PanickingBackend {
         "panicking"
     }
 
-    async fn deliver(&self, _: &[Bytes]) -> Result<(), String> {
+    async fn deliver(&self, _: &[Bytes]) -> Result<(), DeliveryError> {
         panic!("a requested panic")
     }
 }

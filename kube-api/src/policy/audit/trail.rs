@@ -88,14 +88,20 @@ impl Auditor {
         latency: &Arc<LatencyTracker>,
     ) -> Result<AuditContext> {
         let sender = user.ok().cloned().unwrap_or_default();
-        let method = || parts.method.as_str().to_ascii_lowercase();
-        let non_resource_info = || Cow::Owned(Request::of_path(&sender, &method(), parts.uri.path()).info);
-        let info = info.map_or_else(non_resource_info, Cow::Borrowed);
+        let info = match info {
+            Some(info) => Cow::Borrowed(info),
+            None => {
+                let method = parts.method.as_str().to_ascii_lowercase();
+                Cow::Owned(Request::of_path(&sender, &method, parts.uri.path()).info)
+            }
+        };
+
         let config = self.policy.audit_config(&sender, &info);
         self.metrics.record_level(config.level);
         if config.level == Level::None {
             return Ok(AuditContext::default());
         }
+
         let mut event = request_head::event(id, parts, &info, self.clock.now());
         event.level = config.level;
         event.user = sender;
@@ -144,23 +150,25 @@ impl AuditedRequestState {
     async fn capture_response(&mut self, response: Response<Body>) -> Response<Body> {
         let (mut parts, body) = response.into_parts();
         let captures_body = self.config.level == Level::RequestResponse;
-        let may_be_status = !parts.status.is_success() || self.event.verb == Verb::Delete.as_str();
+        let is_failure = !parts.status.is_success();
+
+        // Every level records a `Status` body, which is the response to a failure and to some deletes.
+        let may_be_status = is_failure || self.event.verb == Verb::Delete.as_str();
         let limit = if captures_body { MAX_OBJECT_BYTES } else { MAX_STATUS_BYTES };
         let (body, captured) = if captures_body || may_be_status { body.peek(limit) } else { (body, None) };
         let is_truncated =
             captures_body && captured.is_none() && http_body::Body::size_hint(&body).upper().is_some();
+
         // A deleted object need not be decoded to see that it is not a `Status`.
-        let is_other_kind =
-            |json: &[u8]| json.starts_with(br#"{"kind":"#) && !json.starts_with(br#"{"kind":"Status","#);
-        let captured = captured
-            .filter(|captured| captures_body || !parts.status.is_success() || !is_other_kind(captured));
         let object = match captured {
-            Some(captured) => object::decode_response(&parts.headers, &captured).await,
-            None => None,
+            Some(captured) if captures_body || is_failure || !is_other_kind_than_status(&captured) => {
+                object::decode_response(&parts.headers, &captured).await
+            }
+            _ => None,
         };
         let status = object.as_ref().filter(|object| object["kind"] == "Status");
-        let code = parts.status.as_u16();
-        self.event.response_status = Some(ResponseStatus::new(code, status));
+        self.event.response_status = Some(ResponseStatus::new(parts.status.as_u16(), status));
+
         if let Some(AuditAnnotations(annotations)) = parts.extensions.get_mut() {
             self.event.annotations.append(&mut annotations.clone());
         }
@@ -171,11 +179,17 @@ impl AuditedRequestState {
         if is_truncated {
             self.event.annotations.insert("audit.k8s.io/truncated".to_owned(), "true".to_owned());
         }
-        let object = object.filter(|_| captures_body && self.event.object_ref.is_some());
-        self.event.response_object =
-            object.map(|object| object::prepare_for_audit(object, self.config.omits_managed_fields));
+
+        if captures_body && self.event.object_ref.is_some() {
+            self.event.response_object = object.map(|object| object::prepare_for_audit(object, self.config));
+        }
         Response::from_parts(parts, body)
     }
+}
+
+/// Whether a body is JSON that starts with a kind other than `Status`.
+fn is_other_kind_than_status(body: &[u8]) -> bool {
+    body.starts_with(br#"{"kind":"#) && !body.starts_with(br#"{"kind":"Status","#)
 }
 
 impl AuditContext {
@@ -191,9 +205,9 @@ impl AuditContext {
     pub(crate) fn record_authorization(&mut self, decision: &Decision) {
         let Some(active) = &mut self.0 else { return };
         let outcome = if decision.is_allowed() { "allow" } else { "forbid" };
-        for (key, value) in [("decision", outcome), ("reason", decision.reason())] {
-            active.event.annotations.insert(format!("authorization.k8s.io/{key}"), value.to_owned());
-        }
+        let annotations = &mut active.event.annotations;
+        annotations.insert("authorization.k8s.io/decision".to_owned(), outcome.to_owned());
+        annotations.insert("authorization.k8s.io/reason".to_owned(), decision.reason().to_owned());
     }
 
     /// Whether the event includes the response body, which must then be in a readable encoding.
@@ -237,28 +251,36 @@ impl AuditContext {
 impl Drop for AuditContext {
     fn drop(&mut self) {
         let Some(mut active) = self.0.take() else { return };
-        let panics = std::thread::panicking();
-        let status_with = |code, message: &str| {
-            let status = ResponseStatus { code, ..ResponseStatus::default() };
-            ResponseStatus { message: message.to_owned(), ..status }
+        let is_panicking = std::thread::panicking();
+
+        let event = &mut active.event;
+        if is_panicking {
+            event.response_status = Some(status_with_message(500, "APIServer panic'd"));
+        } else if event.response_status.is_none() {
+            let status = if event.verb == Verb::Watch.as_str() {
+                status_with_message(200, "Connection closed early")
+            } else {
+                abandoned_status()
+            };
+            event.response_status = Some(status);
+        }
+
+        // A destructor cannot wait for the sink, so a task records the event.
+        let Ok(runtime) = Handle::try_current() else {
+            tracing::error!("dropping audit event: server has shut down");
+            return;
         };
-        if panics {
-            active.event.response_status = Some(status_with(500, "APIServer panic'd"));
-        }
-        let is_watch = active.event.verb == Verb::Watch.as_str();
-        active.event.response_status.get_or_insert_with(|| match is_watch {
-            true => status_with(200, "Connection closed early"),
-            false => abandoned_status(),
-        });
-        let stage = if panics { Stage::Panic } else { Stage::ResponseComplete };
-        match Handle::try_current() {
-            Ok(runtime) => drop(runtime.spawn(async move { active.emit(stage).await })),
-            Err(_) => tracing::error!("dropping audit event: server has shut down"),
-        }
+        let stage = if is_panicking { Stage::Panic } else { Stage::ResponseComplete };
+        runtime.spawn(async move { active.emit(stage).await });
     }
 }
 
-/// A success would hide that a write may not have happened.
+fn status_with_message(code: u16, message: &str) -> ResponseStatus {
+    ResponseStatus { code, message: message.to_owned(), ..ResponseStatus::default() }
+}
+
+/// Returns the status of a request that was cancelled before its response. It is a failure, because a success
+/// would hide that a write may not have happened.
 fn abandoned_status() -> ResponseStatus {
     ResponseStatus {
         status: "Failure".to_owned(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::backend::{AuditBackend, BackendSink};
+use super::backend::{AuditBackend, BackendSink, DeliveryError};
 use super::{AuditDeliveryConfig, AuditError, AuditSink};
 use crate::net::outbound::{KubeconfigMode, OutboundClient, OutboundTarget};
 
@@ -68,34 +68,45 @@ impl AuditBackend for WebhookBackend {
         MAX_IN_FLIGHT
     }
 
-    async fn deliver(&self, events: &[Bytes]) -> Result<(), String> {
+    async fn deliver(&self, events: &[Bytes]) -> Result<(), DeliveryError> {
         let list = encode_event_list(events);
         let mut backoff = self.initial_backoff;
-        let mut attempt = 1;
-        loop {
-            let sent = tokio::time::timeout(REQUEST_TIMEOUT, self.client.deliver(list.clone())).await;
-            let Err(reason) = sent.unwrap_or_else(|_| Err("context deadline exceeded".to_owned())) else {
-                return Ok(());
-            };
-            if attempt == MAX_ATTEMPTS {
-                return Err(reason);
+        for attempt in 1..MAX_ATTEMPTS {
+            match self.send(list.clone()).await {
+                Ok(()) => return Ok(()),
+                Err(error) => tracing::debug!(%error, attempt, "failed to send audit events, retrying"),
             }
             tokio::time::sleep(backoff).await;
-            attempt += 1;
             backoff = backoff.mul_f64(BACKOFF_FACTOR);
+        }
+        self.send(list).await
+    }
+}
+
+impl WebhookBackend {
+    /// Makes one attempt to deliver an `EventList`.
+    async fn send(&self, list: Bytes) -> Result<(), DeliveryError> {
+        match tokio::time::timeout(REQUEST_TIMEOUT, self.client.deliver(list)).await {
+            Ok(result) => result.map_err(DeliveryError::Request),
+            Err(_) => Err(DeliveryError::Timeout),
         }
     }
 }
 
+/// Joins encoded events into an `EventList`, without decoding them.
 fn encode_event_list(events: &[Bytes]) -> Bytes {
     const HEAD: &[u8] = br#"{"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{},"items":["#;
-    let mut out =
-        Vec::with_capacity(HEAD.len() + events.iter().map(|event| event.len() + 1).sum::<usize>() + 2);
+    const TAIL: &[u8] = b"]}";
+
+    let items_len: usize = events.iter().map(|event| event.len() + ",".len()).sum();
+    let mut out = Vec::with_capacity(HEAD.len() + items_len + TAIL.len());
     out.extend_from_slice(HEAD);
-    for (at, event) in events.iter().enumerate() {
-        out.extend_from_slice(if at == 0 { b"" } else { b"," });
+    for (index, event) in events.iter().enumerate() {
+        if index > 0 {
+            out.push(b',');
+        }
         out.extend_from_slice(event);
     }
-    out.extend_from_slice(b"]}");
+    out.extend_from_slice(TAIL);
     out.into()
 }

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -35,10 +35,10 @@ struct LogBackupNaming {
 
 impl LogBackupNaming {
     fn new(path: &Path) -> Self {
-        let part = |part: Option<&std::ffi::OsStr>| part.map(|part| part.to_string_lossy().into_owned());
-        let extension = part(path.extension()).map_or(String::new(), |extension| format!(".{extension}"));
-        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        Self { dir: dir.to_owned(), stem: part(path.file_stem()).unwrap_or_default(), extension }
+        let dir = path.parent().filter(|dir| !dir.is_empty()).unwrap_or(Path::new("."));
+        let stem = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        let extension = path.extension().map_or_default(|extension| format!(".{}", extension.display()));
+        Self { dir: dir.to_owned(), stem, extension }
     }
 
     fn path_for(&self, time: Timestamp) -> PathBuf {
@@ -57,24 +57,35 @@ impl LogBackupNaming {
     /// apply, and is kept in a hidden file beside the log. Without a readable record, every file so far is spared.
     fn spared_until(&self, newest: Timestamp) -> Timestamp {
         let record = self.dir.join(format!(".{}{}.kept-until", self.stem, self.extension));
-        let recorded =
-            fs::read_to_string(&record).ok().and_then(|text| text.trim().parse::<Timestamp>().ok());
-        recorded.unwrap_or_else(|| {
-            if let Err(error) = fs::write(&record, format!("{newest}\n")) {
-                tracing::warn!(path = %record.display(), %error, "the default limits on audit logs cannot apply");
-            }
-            newest
-        })
+        if let Ok(text) = fs::read_to_string(&record)
+            && let Ok(recorded) = text.trim().parse()
+        {
+            return recorded;
+        }
+
+        if let Err(error) = fs::write(&record, format!("{newest}\n")) {
+            tracing::warn!(
+                path = %record.display(),
+                %error,
+                "failed to record which audit logs to keep, so the default retention limits do not apply"
+            );
+        }
+        newest
     }
 
     /// Lists all rotated files, newest first.
     fn list(&self) -> io::Result<Vec<(Timestamp, PathBuf)>> {
-        let entries = fs::read_dir(&self.dir)?.filter_map(Result::ok);
-        let rotated =
-            entries.filter_map(|entry| Some((self.parse_time(entry.file_name().to_str()?)?, entry.path())));
-        let mut all: Vec<_> = rotated.collect();
-        all.sort_by(|a, b| b.cmp(a));
-        Ok(all)
+        let mut backups = Vec::new();
+        // An unreadable entry is skipped, so that the other files are still cleaned up.
+        for entry in fs::read_dir(&self.dir)?.flatten() {
+            if let Some(name) = entry.file_name().to_str()
+                && let Some(time) = self.parse_time(name)
+            {
+                backups.push((time, entry.path()));
+            }
+        }
+        backups.sort_by(|a, b| b.cmp(a));
+        Ok(backups)
     }
 }
 
@@ -85,14 +96,10 @@ impl LogBackups {
         let (cleanup_sender, requests) = channel();
         let files = names.clone();
         let config = config.clone();
-        let work = move || {
-            while requests.recv().is_ok() {
-                if let Err(error) = tidy(&files, &config, Clock::system().now()) {
-                    tracing::error!(dir = %files.dir.display(), %error, "cleanup of rotated audit logs failed");
-                }
-            }
-        };
-        let thread = std::thread::Builder::new().name("audit-log-old".to_owned()).spawn(work)?;
+        let thread = std::thread::Builder::new()
+            .name("audit-log-old".to_owned())
+            .spawn(move || cleanup_loop(&files, &config, &requests))?;
+
         let backups = Self {
             names,
             last_rotation: Timestamp::MIN,
@@ -112,6 +119,7 @@ impl LogBackups {
 
     pub(super) fn request_cleanup(&self) {
         if let Some(cleanup_sender) = &self.cleanup_sender {
+            // This fails only if the thread has panicked, and logging goes on without cleanup.
             let _ = cleanup_sender.send(());
         }
     }
@@ -120,28 +128,58 @@ impl LogBackups {
 /// Waits for pending cleanup, so that no file is left half compressed.
 impl Drop for LogBackups {
     fn drop(&mut self) {
+        // Closing the channel ends the thread.
         self.cleanup_sender = None;
         if let Some(thread) = self.thread.take() {
+            // The panic hook has already reported a panic of the thread.
             let _ = thread.join();
         }
     }
 }
 
+/// Limits on the rotated files. A limit of 0 does not apply.
+struct Retention {
+    max_backups: usize,
+    max_age_days: u32,
+}
+
+impl Retention {
+    /// Whether a file is to be deleted, given its age and the number of newer files.
+    fn is_exceeded(&self, newer_files: usize, age: SignedDuration) -> bool {
+        let max_age = SignedDuration::from_hours(24 * i64::from(self.max_age_days));
+        let is_too_old = self.max_age_days > 0 && age > max_age;
+        let is_surplus = self.max_backups > 0 && newer_files >= self.max_backups;
+        is_too_old || is_surplus
+    }
+}
+
+fn cleanup_loop(names: &LogBackupNaming, config: &LogConfig, requests: &Receiver<()>) {
+    while requests.recv().is_ok() {
+        if let Err(error) = tidy(names, config, Clock::system().now()) {
+            tracing::error!(
+                dir = %names.dir.display(),
+                %error,
+                "cleanup of rotated audit logs failed, retrying after the next rotation"
+            );
+        }
+    }
+}
+
+/// Deletes the rotated files that exceed the retention limits, and compresses the others if so configured.
 fn tidy(names: &LogBackupNaming, config: &LogConfig, now: Timestamp) -> io::Result<()> {
-    let exceeds = |max_backups: usize, max_age_days: u32, index: usize, time: Timestamp| {
-        let max_age = SignedDuration::from_hours(24 * i64::from(max_age_days));
-        (max_age_days > 0 && now.duration_since(time) > max_age) || (max_backups > 0 && index >= max_backups)
-    };
-    let all = names.list()?;
-    let defaults = &config.versioned;
-    let spared_until = match all.first() {
-        Some((newest, _)) if defaults.limits_retention() => names.spared_until(*newest),
+    let versioned = &config.versioned;
+    let configured = Retention { max_backups: config.max_backups, max_age_days: config.max_age_days };
+    let default = Retention { max_backups: versioned.max_backups, max_age_days: versioned.max_age_days };
+
+    let backups = names.list()?;
+    let spared_until = match backups.first() {
+        Some((newest, _)) if versioned.limits_retention() => names.spared_until(*newest),
         _ => Timestamp::MAX,
     };
-    for (index, (time, path)) in all.into_iter().enumerate() {
-        if exceeds(config.max_backups, config.max_age_days, index, time)
-            || (time > spared_until && exceeds(defaults.max_backups, defaults.max_age_days, index, time))
-        {
+
+    for (index, (time, path)) in backups.into_iter().enumerate() {
+        let age = now.duration_since(time);
+        if configured.is_exceeded(index, age) || (time > spared_until && default.is_exceeded(index, age)) {
             fs::remove_file(&path)?;
         } else if config.compress && path.extension().is_none_or(|extension| extension != "gz") {
             compress(&path)?;

@@ -50,14 +50,17 @@ impl RotatingLogFile {
 impl Write for RotatingLogFile {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         let new_size = self.size.saturating_add(text.len() as u64);
-        if self.size > 0
-            && new_size > self.config.max_bytes
-            && !self.config.versioned.disables_rotation()
-            && let Err(error) = self.rotate()
-        {
+        let needs_rotation =
+            self.size > 0 && new_size > self.config.max_bytes && !self.config.versioned.disables_rotation();
+        if needs_rotation && let Err(error) = self.rotate() {
             // Keep writing if rotation fails, since an oversized log is better than lost events.
-            tracing::error!(path = %self.config.path.display(), %error, "audit log rotation failed");
+            tracing::error!(
+                path = %self.config.path.display(),
+                %error,
+                "audit log rotation failed, appending to the current file"
+            );
         }
+
         let written = self.file.write(text)?;
         self.size = self.size.saturating_add(written as u64);
         Ok(written)
@@ -101,7 +104,8 @@ mod tests {
             config.versioned.never_rotates = true;
             let mut log = RotatingLogFile::open(&config).unwrap();
             config.versioned.set_level(level);
-            ["one\n", "two\n"].iter().for_each(|text| log.write_all(text.as_bytes()).unwrap());
+            log.write_all(b"one\n").unwrap();
+            log.write_all(b"two\n").unwrap();
             drop(log);
             assert_eq!(files(dir.path()).len(), count, "{level}");
         }

@@ -15,7 +15,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
-use super::backend::{AuditBackend, BackendSink};
+use super::backend::{AuditBackend, BackendSink, DeliveryError};
 use super::{AuditDeliveryConfig, AuditSink, Event};
 pub use defaults::VersionedLogDefaults;
 use file::RotatingLogFile;
@@ -109,14 +109,20 @@ pub fn log(config: LogConfig) -> io::Result<Arc<dyn AuditSink>> {
         .name("audit-log".to_owned())
         .spawn(move || write_loop(writer, batch_receiver))?;
     tokio::spawn(coalesce_writes(requests, batch_sender));
-    Ok(Arc::new(BackendSink::new(Arc::new(LogBackend { format: config.format, sender }), &config.delivery)))
+
+    let backend = LogBackend { format: config.format, sender };
+    Ok(Arc::new(BackendSink::new(Arc::new(backend), &config.delivery)))
 }
 
 /// The maximum number of queued write requests that are combined into one write.
 const MAX_COALESCED_WRITES: usize = 256;
 
 /// The lines to write, and the channel that reports the result.
-type LogWriteRequest = (Vec<Bytes>, oneshot::Sender<Result<(), String>>);
+#[derive(Debug)]
+struct LogWriteRequest {
+    lines: Vec<Bytes>,
+    done: oneshot::Sender<Result<(), DeliveryError>>,
+}
 
 #[derive(Debug)]
 struct LogBackend {
@@ -137,11 +143,11 @@ impl AuditBackend for LogBackend {
         }
     }
 
-    async fn deliver(&self, events: &[Bytes]) -> Result<(), String> {
+    async fn deliver(&self, events: &[Bytes]) -> Result<(), DeliveryError> {
         let (done, written) = oneshot::channel();
-        let closed = || "the log is closed".to_owned();
-        self.sender.send((events.to_vec(), done)).await.map_err(|_| closed())?;
-        written.await.map_err(|_| closed())?
+        let request = LogWriteRequest { lines: events.to_vec(), done };
+        self.sender.send(request).await.map_err(|_| DeliveryError::LogClosed)?;
+        written.await.map_err(|_| DeliveryError::LogClosed)?
     }
 
     async fn failed(&self) {
@@ -166,22 +172,33 @@ async fn coalesce_writes(
         let Ok(permit) = batch_sender.reserve().await else { return };
 
         tokio::task::yield_now().await;
-        permit.send(
-            std::iter::once(first)
-                .chain(std::iter::from_fn(|| requests.try_recv().ok()).take(MAX_COALESCED_WRITES))
-                .collect(),
-        );
+        let mut batch = vec![first];
+        for _ in 0..MAX_COALESCED_WRITES {
+            let Ok(request) = requests.try_recv() else { break };
+            batch.push(request);
+        }
+        permit.send(batch);
     }
 }
 
 /// Writes lines until all senders are dropped. A hung disk blocks only this thread, not the runtime.
 fn write_loop(mut writer: Box<dyn Write + Send>, mut requests: mpsc::Receiver<Vec<LogWriteRequest>>) {
     while let Some(batch) = requests.blocking_recv() {
-        let lines = batch.iter().flat_map(|(lines, _)| lines);
-        let text: Vec<u8> = lines.flat_map(|line| [line.as_ref(), b"\n"]).collect::<Vec<_>>().concat();
-        let result = writer.write_all(&text).and_then(|()| writer.flush()).map_err(|error| error.to_string());
-        for (_, done) in batch {
-            let _ = done.send(result.clone());
+        let result = write_batch(&mut writer, &batch).map_err(|error| DeliveryError::Write(Arc::new(error)));
+        for request in batch {
+            // The receiver is gone if its request was cancelled.
+            let _ = request.done.send(result.clone());
         }
     }
+}
+
+/// Writes all lines at once, so that the log is never rotated in the middle of a line.
+fn write_batch(writer: &mut impl Write, batch: &[LogWriteRequest]) -> io::Result<()> {
+    let mut parts: Vec<&[u8]> = Vec::new();
+    for line in batch.iter().flat_map(|request| &request.lines) {
+        parts.push(line);
+        parts.push(b"\n");
+    }
+    writer.write_all(&parts.concat())?;
+    writer.flush()
 }

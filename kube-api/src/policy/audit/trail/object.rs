@@ -6,7 +6,6 @@ use http::header::CONTENT_TYPE;
 use kube_api_http::body::LARGE_BODY_BYTES;
 use kube_api_schema::decode::{MediaType, decode};
 use kube_api_schema::nesting;
-use kube_api_schema::object::meta_mut;
 use serde_json::Value;
 
 use crate::policy::audit::policy::RequestAuditConfig;
@@ -25,12 +24,18 @@ async fn read_body<T: Default + Send + 'static>(
     if body.len() < LARGE_BODY_BYTES {
         return read(body);
     }
+
     let body = body.clone();
-    let done = tokio::task::spawn_blocking(move || read(&body)).await;
-    done.inspect_err(|error| tracing::error!(%error, "failed to decode body for audit event"))
-        .unwrap_or_default()
+    match tokio::task::spawn_blocking(move || read(&body)).await {
+        Ok(value) => value,
+        Err(error) => {
+            tracing::error!(%error, "failed to decode body for audit event, recording the event without it");
+            T::default()
+        }
+    }
 }
 
+/// Decodes a body. An invalid one is left out of the event, which is still recorded.
 fn decode_value(body: &[u8], media: MediaType) -> Option<Value> {
     decode(body, media).ok().map(|decoded| decoded.value)
 }
@@ -45,23 +50,29 @@ pub(super) async fn decode_response(headers: &HeaderMap, body: &Bytes) -> Option
     .await
 }
 
-/// Removes `managedFields` from an object, list or table if `omits_managed_fields` is set.
-pub(super) fn prepare_for_audit(mut object: Value, omits_managed_fields: bool) -> Value {
-    if !omits_managed_fields {
+/// Removes `managedFields` from an object, list or table if the policy omits them.
+pub(super) fn prepare_for_audit(mut object: Value, config: RequestAuditConfig) -> Value {
+    if !config.omits_managed_fields {
         return object;
     }
+
     strip_managed_fields(&mut object);
-    for key in ["items", "rows"] {
-        for item in object.get_mut(key).and_then(Value::as_array_mut).into_iter().flatten() {
-            strip_managed_fields(if key == "rows" { &mut item["object"] } else { item });
+    if let Some(Value::Array(items)) = object.get_mut("items") {
+        for item in items {
+            strip_managed_fields(item);
+        }
+    }
+    if let Some(Value::Array(rows)) = object.get_mut("rows") {
+        for row in rows {
+            strip_managed_fields(&mut row["object"]);
         }
     }
     object
 }
 
 fn strip_managed_fields(object: &mut Value) {
-    if object.get("metadata").is_some_and(Value::is_object) {
-        meta_mut(object).map(|metadata| metadata.remove("managedFields"));
+    if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
+        metadata.remove("managedFields");
     }
 }
 
@@ -77,7 +88,7 @@ pub(super) async fn record_request_body(
     }
     let Some(media) = media_type(headers) else { return };
     let object = read_body(body, move |body| decode_value(body, media)).await;
-    event.request_object = object.map(|object| prepare_for_audit(object, config.omits_managed_fields));
+    event.request_object = object.map(|object| prepare_for_audit(object, config));
 }
 
 #[cfg(test)]

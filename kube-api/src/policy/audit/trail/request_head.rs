@@ -16,15 +16,6 @@ const MAX_USER_AGENT_BYTES: usize = 1024;
 
 /// Builds an event from a request's head. The caller sets the level and the user.
 pub(in crate::policy::audit) fn event(id: &str, parts: &Parts, info: &RequestInfo, now: Timestamp) -> Event {
-    let target = info.is_resource.then(|| ObjectReference {
-        resource: info.resource.clone(),
-        namespace: info.namespace.clone(),
-        name: info.name.clone(),
-        api_group: info.group.clone(),
-        api_version: info.version.clone(),
-        subresource: info.subresource.clone(),
-        ..ObjectReference::default()
-    });
     Event {
         level: Level::Metadata,
         audit_id: id.to_owned(),
@@ -36,7 +27,7 @@ pub(in crate::policy::audit) fn event(id: &str, parts: &Parts, info: &RequestInf
         impersonation_constraint: None,
         source_ips: source_ips(parts),
         user_agent: user_agent(&parts.headers),
-        object_ref: target,
+        object_ref: object_reference(info),
         response_status: None,
         request_object: None,
         response_object: None,
@@ -46,19 +37,38 @@ pub(in crate::policy::audit) fn event(id: &str, parts: &Parts, info: &RequestInf
     }
 }
 
+fn object_reference(info: &RequestInfo) -> Option<ObjectReference> {
+    if !info.is_resource {
+        return None;
+    }
+    Some(ObjectReference {
+        resource: info.resource.clone(),
+        namespace: info.namespace.clone(),
+        name: info.name.clone(),
+        api_group: info.group.clone(),
+        api_version: info.version.clone(),
+        subresource: info.subresource.clone(),
+        ..ObjectReference::default()
+    })
+}
+
 /// Returns the request's path and query, with tokens redacted.
 fn redacted_uri(uri: &Uri) -> String {
     let Some(query) = uri.query() else { return uri.path().to_owned() };
-    let redact = |part: &str| match part.split_once('=') {
+
+    // Most queries have no token, and need not be split.
+    if !query.contains("token=") {
+        return format!("{}?{query}", uri.path());
+    }
+    let parameters: Vec<String> = query.split('&').map(redact_parameter).collect();
+    format!("{}?{}", uri.path(), parameters.join("&"))
+}
+
+fn redact_parameter(parameter: &str) -> String {
+    match parameter.split_once('=') {
         Some((key @ ("access_token" | "token"), _)) => format!("{key}=REDACTED"),
-        _ => part.to_owned(),
-    };
-    let query = if query.contains("token=") {
-        query.split('&').map(redact).collect::<Vec<_>>().join("&")
-    } else {
-        query.to_owned()
-    };
-    format!("{}?{query}", uri.path())
+        _ => parameter.to_owned(),
+    }
 }
 
 fn user_agent(headers: &HeaderMap) -> String {
@@ -72,13 +82,28 @@ fn user_agent(headers: &HeaderMap) -> String {
 
 /// Returns the source IPs from `X-Forwarded-For` and `X-Real-Ip`, followed by the connection's peer address.
 fn source_ips(parts: &Parts) -> Vec<IpAddr> {
-    let header =
-        |name: &str| parts.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let forwarded = header("x-forwarded-for").split(',').filter_map(|address| address.trim().parse().ok());
-    let mut addresses: Vec<IpAddr> = forwarded.collect();
+    // Any client can set these headers, so values that are not addresses are ignored.
+    let mut addresses: Vec<IpAddr> = header_text(&parts.headers, "x-forwarded-for")
+        .split(',')
+        .filter_map(|address| address.trim().parse().ok())
+        .collect();
+    if let Ok(real_ip) = header_text(&parts.headers, "x-real-ip").trim().parse::<IpAddr>()
+        && !addresses.contains(&real_ip)
+    {
+        addresses.push(real_ip);
+    }
+
+    // The peer is always last, even if a header has listed it earlier.
+    if let Some(peer) = parts.extensions.get::<SocketAddr>() {
+        let peer_ip = peer.ip().to_canonical();
+        if addresses.last() != Some(&peer_ip) {
+            addresses.push(peer_ip);
+        }
+    }
     addresses
-        .extend(header("x-real-ip").trim().parse::<IpAddr>().ok().filter(|real| !addresses.contains(real)));
-    let peer = parts.extensions.get::<SocketAddr>().map(|peer| peer.ip().to_canonical());
-    addresses.extend(peer.filter(|peer| addresses.last() != Some(peer)));
-    addresses
+}
+
+/// Returns a header's value, or an empty string if it is absent or not ASCII.
+fn header_text<'h>(headers: &'h HeaderMap, name: &str) -> &'h str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
