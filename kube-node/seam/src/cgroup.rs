@@ -50,7 +50,10 @@ impl FromStr for CgroupDriver {
     type Err = Error;
 
     fn from_str(name: &str) -> Result<Self, Error> {
-        let found = [Self::Cgroupfs, Self::Systemd].into_iter().find(|driver| driver.to_string() == name);
-        found.ok_or_else(|| Error::Invalid(format!("{name:?} is not a cgroup driver: cgroupfs, systemd")))
+        match name {
+            "cgroupfs" => Ok(Self::Cgroupfs),
+            "systemd" => Ok(Self::Systemd),
+            _ => Err(Error::Invalid(format!("{name:?} is not a cgroup driver: cgroupfs, systemd"))),
+        }
     }
 }

@@ -13,11 +13,11 @@ use crate::{
 const RELIST_PERIOD: Duration = Duration::from_secs(1);
 
 pub(crate) fn relist_events() -> BoxStream<'static, RuntimeEvent> {
-    let lagged = |()| async {
+    let events = stream::repeat(()).then(|()| async {
         tokio::time::sleep(RELIST_PERIOD).await;
         RuntimeEvent { pod_uid: String::new(), kind: RuntimeEventKind::Lagged }
-    };
-    stream::repeat(()).then(lagged).boxed()
+    });
+    events.boxed()
 }
 
 /// The default image service, which reports every image as present.

@@ -2,11 +2,12 @@
 
 use std::{
     collections::BTreeSet,
-    fs,
+    fs, io,
     path::{Path, PathBuf},
 };
 
-use kube_shared_base::bounded;
+use kube_api_values::{json, yaml};
+use kube_shared_base::{bounded, text};
 
 use super::spec_file::{CdiDevice, CdiSpec, ContainerEdits};
 
@@ -17,6 +18,21 @@ const MAX_SPECS_PER_DIR: usize = 1000;
 /// The maximum number of unreadable spec files listed in the error for a missing device.
 const MAX_REPORTED_ERRORS: usize = 3;
 
+/// The reason why a container cannot get its CDI devices. The messages become the container's status.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CdiError {
+    #[error("unresolvable CDI devices {}{}", .devices.join(", "), in_parentheses(.unreadable))]
+    Unresolvable { devices: Vec<String>, unreadable: Vec<String> },
+    #[error("CDI devices {}: {field} is not supported", .devices.join(", "))]
+    Unsupported { devices: Vec<String>, field: &'static str },
+    #[error("conflicting CDI device {device} (in {} and {})", .first.display(), .second.display())]
+    Conflict { device: String, first: PathBuf, second: PathBuf },
+}
+
+fn in_parentheses(errors: &[String]) -> String {
+    if errors.is_empty() { String::new() } else { format!(" ({})", errors.join("; ")) }
+}
+
 /// A parsed CDI spec file and the index of its directory. A higher index takes precedence.
 struct CdiSpecFile {
     dir_index: usize,
@@ -25,15 +41,15 @@ struct CdiSpecFile {
 }
 
 /// Returns the container edits for `devices`, which are named `VENDOR/CLASS=NAME`. Each spec's common edits
-/// are applied once, before the edits of its devices. Errors are user-facing messages.
-pub(crate) fn resolve_edits(dirs: &[PathBuf], devices: &[String]) -> Result<ContainerEdits, String> {
-    let (sources, errors) = load_specs(dirs);
+/// are applied once, before the edits of its devices.
+pub(crate) fn resolve_edits(dirs: &[PathBuf], devices: &[String]) -> Result<ContainerEdits, CdiError> {
+    let (sources, unreadable) = load_specs(dirs);
     let mut edits = ContainerEdits::default();
     let mut applied_specs = BTreeSet::new();
     let mut missing = Vec::new();
     for name in devices {
         let Some((source, device)) = find_device(&sources, name)? else {
-            missing.push(name.as_str());
+            missing.push(name.clone());
             continue;
         };
         if applied_specs.insert(&source.path) {
@@ -41,49 +57,53 @@ pub(crate) fn resolve_edits(dirs: &[PathBuf], devices: &[String]) -> Result<Cont
         }
         edits.append(&device.container_edits);
     }
+
+    // An unreadable file is the likely cause of a missing device.
     if !missing.is_empty() {
-        let details = if errors.is_empty() { String::new() } else { format!(" ({})", errors.join("; ")) };
-        return Err(format!("unresolvable CDI devices {}{details}", missing.join(", ")));
+        return Err(CdiError::Unresolvable { devices: missing, unreadable });
     }
-    match edits.unsupported_field() {
-        Some(field) => Err(format!("CDI devices {}: {field} is not supported", devices.join(", "))),
-        None => Ok(edits),
+    if let Some(field) = edits.unsupported_field() {
+        return Err(CdiError::Unsupported { devices: devices.to_vec(), field });
     }
+    Ok(edits)
 }
 
 /// Finds a device and its spec file. The last directory wins, and duplicates within that directory are an error.
 fn find_device<'a>(
     sources: &'a [CdiSpecFile],
     name: &str,
-) -> Result<Option<(&'a CdiSpecFile, &'a CdiDevice)>, String> {
-    let Some((kind, device)) = name.split_once('=') else { return Ok(None) };
-    let of_kind = sources.iter().filter(|source| source.spec.kind == kind);
-    let all: Vec<(&CdiSpecFile, &CdiDevice)> = of_kind
-        .flat_map(|source| source.spec.devices.iter().map(move |device| (source, device)))
-        .filter(|(_, candidate)| candidate.name == device)
-        .collect();
-    let last = all.iter().map(|(source, _)| source.dir_index).max();
-    let mut best = all.into_iter().filter(|(source, _)| Some(source.dir_index) == last);
-    match (best.next(), best.next()) {
-        (Some((one, _)), Some((other, _))) => {
-            let one = one.path.display();
-            let other = other.path.display();
-            Err(format!("conflicting CDI device {name} (in {one} and {other})"))
+) -> Result<Option<(&'a CdiSpecFile, &'a CdiDevice)>, CdiError> {
+    let Some((kind, device_name)) = name.split_once('=') else { return Ok(None) };
+
+    let mut found: Vec<(&CdiSpecFile, &CdiDevice)> = Vec::new();
+    for source in sources.iter().filter(|source| source.spec.kind == kind) {
+        for device in source.spec.devices.iter().filter(|device| device.name == device_name) {
+            // The sources are in the order of their directories.
+            found.retain(|(earlier, _)| earlier.dir_index == source.dir_index);
+            found.push((source, device));
         }
-        (found, _) => Ok(found),
     }
+
+    if let [(first, _), (second, _), ..] = found[..] {
+        return Err(CdiError::Conflict {
+            device: name.to_owned(),
+            first: first.path.clone(),
+            second: second.path.clone(),
+        });
+    }
+    Ok(found.pop())
 }
 
-/// Loads the CDI specs of all directories, and also returns the errors of unreadable files.
+/// Loads the CDI specs of all directories, and also describes the first unreadable files.
 fn load_specs(dirs: &[PathBuf]) -> (Vec<CdiSpecFile>, Vec<String>) {
     let mut sources = Vec::new();
     let mut errors = Vec::new();
-    for (dir_index, path) in dirs.iter().enumerate() {
-        for path in list_spec_files(path) {
+    for (dir_index, dir) in dirs.iter().enumerate() {
+        for path in list_spec_files(dir) {
             match read_spec(&path) {
-                Ok(document) => sources.push(CdiSpecFile { dir_index, path, spec: document }),
+                Ok(spec) => sources.push(CdiSpecFile { dir_index, path, spec }),
                 Err(error) => {
-                    tracing::warn!(path = %path.display(), error, "failed to read a CDI spec");
+                    tracing::warn!(path = %path.display(), %error, "failed to read a CDI spec, so its devices are unavailable");
                     errors.push(format!("{}: {error}", path.display()));
                 }
             }
@@ -93,26 +113,30 @@ fn load_specs(dirs: &[PathBuf]) -> (Vec<CdiSpecFile>, Vec<String>) {
     (sources, errors)
 }
 
-/// Returns the sorted paths of a directory's spec files. A missing directory has none.
+/// Returns the sorted paths of a directory's spec files.
 fn list_spec_files(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let is_spec_file = |path: &PathBuf| {
-        // `is_file` follows symlinks and excludes FIFOs, which would block forever.
-        path.extension().is_some_and(|extension| extension == "json" || extension == "yaml") && path.is_file()
-    };
-    let mut files: Vec<PathBuf> =
-        entries.map(|entry| entry.path()).filter(is_spec_file).take(MAX_SPECS_PER_DIR).collect();
+    // Most hosts have no CDI directory.
+    let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
+    let mut files: Vec<PathBuf> = entries
+        .flatten()
+        .map(|entry| entry.path())
+        .filter(|path| is_spec_file(path))
+        .take(MAX_SPECS_PER_DIR)
+        .collect();
     files.sort_unstable();
     files
 }
 
-fn read_spec(path: &Path) -> Result<CdiSpec, String> {
-    let bytes = bounded::read_regular(path, MAX_SPEC_BYTES).map_err(|error| error.to_string())?;
-    let text = kube_shared_base::text::decode(bytes).map_err(|error| error.to_string())?;
+fn is_spec_file(path: &Path) -> bool {
+    // `is_file` follows symlinks and excludes FIFOs, which would block forever.
+    path.extension().is_some_and(|extension| extension == "json" || extension == "yaml") && path.is_file()
+}
+
+fn read_spec(path: &Path) -> io::Result<CdiSpec> {
+    let text = text::decode(bounded::read_regular(path, MAX_SPEC_BYTES)?)?;
     if path.extension().is_some_and(|extension| extension == "json") {
-        return kube_api_values::json::from_slice(text.as_bytes()).map_err(|error| error.to_string());
+        return json::from_slice(text.as_bytes()).map_err(io::Error::other);
     }
-    let documents: Vec<CdiSpec> =
-        kube_api_values::yaml::documents(&text).map_err(|error| error.to_string())?;
-    documents.into_iter().next().ok_or_else(|| "it is empty".to_owned())
+    let documents: Vec<CdiSpec> = yaml::documents(&text).map_err(io::Error::other)?;
+    documents.into_iter().next().ok_or_else(|| io::Error::other("it is empty"))
 }

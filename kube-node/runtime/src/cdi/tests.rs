@@ -43,7 +43,7 @@ fn cdi_applies_device_edits_and_common_edits_once() {
 #[test]
 fn cdi_errors_name_device_and_reason() {
     let (_root, dirs) = spec_dirs();
-    let error = |device: &str| resolve_edits(&dirs, &[device.to_owned()]).unwrap_err();
+    let error = |device: &str| resolve_edits(&dirs, &[device.to_owned()]).unwrap_err().to_string();
     for missing in ["example.com/gpu=2", "other.com/gpu=0", "gpu"] {
         assert_eq!(error(missing), format!("unresolvable CDI devices {missing}"));
     }

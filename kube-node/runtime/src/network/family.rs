@@ -68,6 +68,8 @@ pub(super) fn octets(address: IpAddr) -> Vec<u8> {
 /// that differ only within 32 adjacent bits never collide.
 pub(super) fn fold_to_mac_suffix(address: IpAddr) -> [u8; 4] {
     let mut folded = [0; 4];
-    octets(address).into_iter().enumerate().for_each(|(index, byte)| folded[index % 4] ^= byte);
+    for (index, byte) in octets(address).into_iter().enumerate() {
+        folded[index % 4] ^= byte;
+    }
     folded
 }

@@ -6,8 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::IpNet;
 use kube_netproxy_netlink::message::{Ack, NetlinkBatch, flags};
 use kube_netproxy_netlink::table::{NftMessageType, SUBSYSTEM, TableMessages};
-use kube_node_seam::{Error, Result};
-use kube_node_seam::{PortMapping, Protocol};
+use kube_node_seam::{Error, PortMapping, Protocol, Result};
 
 use super::family::IpFamily;
 use super::link::HostNetns;
@@ -37,12 +36,11 @@ pub(super) type NftRules = Vec<(NetfilterHook, NftExpressions)>;
 
 /// Replaces the nftables table with the desired contents.
 pub(super) fn apply(host: &HostNetns, table: &str, desired: &DesiredNftTable) -> Result<()> {
-    let filtering =
-        (desired.family == IpFamily::V4 && !desired.host_ports.is_empty()).then_some(NetfilterHook::Input);
-    let hooks: Vec<_> = [NetfilterHook::Postrouting, NetfilterHook::Prerouting, NetfilterHook::Output]
-        .into_iter()
-        .chain(filtering)
-        .collect();
+    let mut hooks = vec![NetfilterHook::Postrouting, NetfilterHook::Prerouting, NetfilterHook::Output];
+    // Only the guard of IPv4's loopback addresses filters input.
+    if desired.family == IpFamily::V4 && !desired.host_ports.is_empty() {
+        hooks.push(NetfilterHook::Input);
+    }
     replace(host, desired.family, table, &hooks, &[], &rules(desired))
 }
 
@@ -58,9 +56,15 @@ pub(super) fn replace(
 ) -> Result<()> {
     let changes = delete_table_then(family, table, |messages| {
         new_table(messages);
-        hooks.iter().for_each(|hook| messages.chain(hook.name(), Some(hook.base_chain())));
-        (1..).zip(sets).for_each(|(id, set)| set.write(family, id, messages));
-        rules.iter().for_each(|(hook, rule)| messages.rule(hook.name(), "", |out| out.raw(rule)));
+        for hook in hooks {
+            messages.chain(hook.name(), Some(hook.base_chain()));
+        }
+        for (id, set) in (1..).zip(sets) {
+            set.write(family, id, messages);
+        }
+        for (hook, rule) in rules {
+            messages.rule(hook.name(), "", |out| out.raw(rule));
+        }
     });
     let replaced = host.netfilter_socket()?.request(changes, |_| {});
     replaced.map_err(Error::io("set the pod network's nftables rules"))
@@ -101,6 +105,7 @@ pub(super) fn remove(host: &HostNetns, family: IpFamily, table: &str) -> Result<
     }
 }
 
+/// Returns the rules for host ports, and those that masquerade what pods send out of the cluster.
 pub(super) fn rules(desired: &DesiredNftTable) -> NftRules {
     let multicast = if desired.family == IpFamily::V4 { MULTICAST } else { MULTICAST_6 };
     let mut rules = host_port_rules(desired);
@@ -123,31 +128,31 @@ fn host_port_rules(desired: &DesiredNftTable) -> NftRules {
         return NftRules::new();
     }
     let mut rules = loopback_guard_rules(desired);
-    // A host port with a `hostIP` is open only in that IP family, except that `::` means all addresses.
-    let is_open = |(address, port): &&(IpAddr, PortMapping)| {
-        port.host_ip.is_none_or(|ip| ip.is_ipv4() == address.is_ipv4() || ip == Ipv6Addr::UNSPECIFIED)
-    };
     for hook in [NetfilterHook::Prerouting, NetfilterHook::Output] {
-        rules.extend(
-            desired
-                .host_ports
-                .iter()
-                .filter(is_open)
-                .map(|(address, port)| (hook, dnat_rule(*address, port))),
-        );
+        for (pod_ip, port) in &desired.host_ports {
+            if is_open_in_family(port, *pod_ip) {
+                rules.push((hook, dnat_rule(*pod_ip, port)));
+            }
+        }
     }
-    let pods: BTreeSet<IpNet> = desired.host_ports.iter().map(|(address, _)| (*address).into()).collect();
+
     // Masquerade loopback and hairpin traffic to host ports, because the pod's replies to 127.0.0.1 or to its
     // own IP would never leave the pod.
-    let flows = pods.into_iter().flat_map(|pod| [(LOOPBACK, pod), (pod, pod)]);
-    let masqueraded =
-        |(from, to)| [nft::source_in(from), nft::destination_in(to), nft::masquerade()].concat();
-    rules.extend(
-        flows
-            .filter(|(from, _)| desired.family.matches(from.addr()))
-            .map(|flow| (NetfilterHook::Postrouting, masqueraded(flow))),
-    );
+    let pods: BTreeSet<IpNet> = desired.host_ports.iter().map(|(address, _)| (*address).into()).collect();
+    for pod in pods {
+        for source in [LOOPBACK, pod] {
+            if desired.family.matches(source.addr()) {
+                let rule = [nft::source_in(source), nft::destination_in(pod), nft::masquerade()].concat();
+                rules.push((NetfilterHook::Postrouting, rule));
+            }
+        }
+    }
     rules
+}
+
+/// A host port with a `hostIP` is open only in that IP family, except that `::` means all addresses.
+fn is_open_in_family(port: &PortMapping, pod_ip: IpAddr) -> bool {
+    port.host_ip.is_none_or(|ip| ip.is_ipv4() == pod_ip.is_ipv4() || ip == Ipv6Addr::UNSPECIFIED)
 }
 
 fn loopback_guard_rules(desired: &DesiredNftTable) -> NftRules {

@@ -12,8 +12,7 @@ use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
 use kube_node_host::files;
-use kube_node_seam::PortMapping;
-use kube_node_seam::{Error, Result};
+use kube_node_seam::{Error, PortMapping, Result};
 use serde::{Deserialize, Serialize};
 
 use super::family::{IpFamily, ip_to_u128};
@@ -55,9 +54,12 @@ impl IpAllocator {
             };
             // An unreadable lease file must not prevent the other leases from loading.
             match files::read_json(&path) {
-                Ok(lease) => allocated.extend(lease.map(|lease| (address, lease))),
+                Ok(Some(lease)) => {
+                    allocated.insert(address, lease);
+                }
+                Ok(None) => {}
                 Err(error) => {
-                    tracing::warn!(path = %path.display(), %error, "failed to read an IP address lease")
+                    tracing::warn!(path = %path.display(), %error, "failed to read an IP address lease, so its address counts as free")
                 }
             }
         }
@@ -91,8 +93,9 @@ impl IpAllocator {
         {
             return Ok(leased);
         }
-        let free = self.next_free(range).zip(gateway(range));
-        let (address, gateway) = free.ok_or_else(|| Error::Failed(format!("no free address in {range}")))?;
+        let (Some(address), Some(gateway)) = (self.next_free(range), gateway(range)) else {
+            return Err(Error::Failed(format!("no free address in {range}")));
+        };
         let lease = PodIpLease { sandbox: sandbox.to_owned(), ports: ports.to_vec(), gateway };
         // Advance the last allocated address even if writing the lease file fails, so that the next pod tries
         // a different address.
@@ -101,7 +104,8 @@ impl IpAllocator {
         let written =
             serde_json::to_vec(&lease).map_err(io::Error::from).and_then(|text| fs::write(&path, text));
         if let Err(error) = written {
-            let _ignored = fs::remove_file(&path);
+            // A full disk can leave an empty file. The write's error is the one to report.
+            let _ = fs::remove_file(&path);
             return Err(Error::io(format!("write {}", path.display()))(error));
         }
         self.allocated.insert(address, lease);
@@ -110,6 +114,7 @@ impl IpAllocator {
 
     pub(super) fn next_free(&self, range: IpNet) -> Option<IpAddr> {
         let family = IpFamily::from_address(range.addr());
+        // The network and broadcast addresses are reserved, and the first host address is the gateway.
         let first = ip_to_u128(range.network()).checked_add(2)?;
         let last = ip_to_u128(range.broadcast()).checked_sub(1)?;
         let next = self.last_allocated.get(&family).map_or(first, |last| last.saturating_add(1));
@@ -122,12 +127,12 @@ impl IpAllocator {
     pub(super) fn release(&mut self, sandbox: &str) -> Result<()> {
         for LeasedAddress { address, .. } in self.addresses_of(sandbox) {
             let path = self.dir.join(address.to_string());
-            match fs::remove_file(&path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(Error::io(format!("remove {}", path.display()))(error));
-                }
-                _ => self.allocated.remove(&address),
-            };
+            if let Err(error) = fs::remove_file(&path)
+                && error.kind() != io::ErrorKind::NotFound
+            {
+                return Err(Error::io(format!("remove {}", path.display()))(error));
+            }
+            self.allocated.remove(&address);
         }
         Ok(())
     }

@@ -94,8 +94,8 @@ pub(crate) async fn loopback_up(netns: PathBuf) -> Result<()> {
 
 /// Returns the index of an interface that must exist.
 fn require_interface(routes: &NetnsSocket, name: &str) -> io::Result<u32> {
-    let not_found = || io::Error::new(io::ErrorKind::NotFound, format!("interface {name} is gone"));
-    routes.interface_index(name)?.ok_or_else(not_found)
+    let index = routes.interface_index(name)?;
+    index.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("interface {name} is gone")))
 }
 
 /// The host's network namespace. Its methods block on netlink, usually for a few milliseconds.

@@ -22,14 +22,13 @@ pub(super) fn run_in_netns<T: Send>(
     netns: &Path,
     action: impl FnOnce() -> io::Result<T> + Send,
 ) -> io::Result<T> {
-    let enter = || {
-        let namespace = File::open(netns)?;
-        move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
-        action()
-    };
-    let broken = |_| io::Error::other("the thread in the network namespace panicked");
     std::thread::scope(|threads| {
-        std::thread::Builder::new().spawn_scoped(threads, enter)?.join().map_err(broken)?
+        let thread = std::thread::Builder::new().spawn_scoped(threads, || {
+            let namespace = File::open(netns)?;
+            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+            action()
+        })?;
+        thread.join().map_err(|_| io::Error::other("the thread in the network namespace panicked"))?
     })
 }
 

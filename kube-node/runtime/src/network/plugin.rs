@@ -9,8 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use ipnet::IpNet;
-use kube_node_seam::{Error, Result};
-use kube_node_seam::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, SandboxId};
+use kube_node_seam::{Error, NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, Result, SandboxId};
 use tokio::sync::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -96,7 +95,9 @@ impl RoutedNetwork {
         let dir = self.inner.config.state_dir.clone();
         self.inner
             .on_host(move |host| {
-                IpFamily::BOTH.into_iter().try_for_each(|family| filter::remove(host, family, &name))?;
+                for family in IpFamily::BOTH {
+                    filter::remove(host, family, &name)?;
+                }
                 HostNetworkChanges::undo(&dir, host)
             })
             .await
@@ -107,16 +108,23 @@ impl RoutedNetwork {
 impl NetworkPlugin for RoutedNetwork {
     async fn configure(&self, pod_cidrs: &[IpNet]) -> Result<()> {
         let ranges: Vec<_> = pod_cidrs.iter().map(IpNet::trunc).collect();
-        ranges.iter().try_for_each(|range| self.inner.validate_pod_cidr(range))?;
+        for range in &ranges {
+            self.inner.validate_pod_cidr(range)?;
+        }
+
+        // The host's settings are recorded before they change, so that cleanup can revert them after a crash.
         let mut state = self.inner.state.lock().await;
         let desired = ranges.clone();
         let dir = self.inner.config.state_dir.clone();
         self.inner.on_host(move |host| HostNetworkChanges::record(&dir, host, &desired)).await?;
         state.pod_cidrs = ranges;
+
         self.audit
             .get_or_init(|| AbortOnDropHandle::new(tokio::spawn(resync::run(Arc::downgrade(&self.inner)))));
         self.inner.release_stale_leases(&mut state).await?;
         self.inner.sync_nftables(&mut state).await?;
+
+        // The sysctl exists only once there are NAT rules.
         let dir = self.inner.config.state_dir.clone();
         if let Err(error) =
             self.inner.on_host(move |host| HostNetworkChanges::raise_close_wait(&dir, host)).await
@@ -141,13 +149,15 @@ impl NetworkPlugin for RoutedNetwork {
             mtu: self.inner.config.mtu,
         };
         let mac = veth.pod_mac_string();
-        let create = move |host: &HostNetns| match host.has_interface(&veth.host.interface)? {
-            true => Ok(()),
-            false => host.create_veth(&veth),
-        };
-        let created = self.inner.on_host(create).await;
+
+        // The state is not locked meanwhile, so that pods start in parallel. A repeated call finds the pair.
+        let creating = self.inner.on_host(move |host| {
+            if host.has_interface(&veth.host.interface)? { Ok(()) } else { host.create_veth(&veth) }
+        });
+        let created = creating.await;
         self.inner.state.lock().await.adding.remove(&pod.sandbox.0);
         created?;
+
         addresses.sort_by_key(|leased| !primary.matches(leased.address));
         Ok(NetworkStatus {
             ips: addresses.iter().map(|leased| leased.address.into()).collect(),
@@ -172,12 +182,12 @@ impl NetworkPlugin for RoutedNetwork {
         if self.inner.state.lock().await.leases.addresses_of(&pod.sandbox.0).is_empty() {
             return Err(Error::Failed("the sandbox has no address".to_owned()));
         }
-        self.inner
-            .on_host(move |host| match host.has_interface(&interface)? {
-                true => Ok(()),
-                false => Err(Error::Failed(format!("interface {interface} is gone"))),
-            })
-            .await
+
+        let name = interface.clone();
+        if !self.inner.on_host(move |host| host.has_interface(&name)).await? {
+            return Err(Error::Failed(format!("interface {interface} is gone")));
+        }
+        Ok(())
     }
 
     async fn ready(&self) -> Result<NetworkReady> {
@@ -192,15 +202,11 @@ impl NetworkPlugin for RoutedNetwork {
     }
 
     async fn gc(&self, valid: &[SandboxId]) -> Result<()> {
-        let leased: BTreeSet<_> = self
-            .inner
-            .state
-            .lock()
-            .await
-            .leases
-            .iter()
-            .map(|(_, lease)| SandboxId(lease.sandbox.clone()))
-            .collect();
+        let state = self.inner.state.lock().await;
+        let leased: BTreeSet<_> =
+            state.leases.iter().map(|(_, lease)| SandboxId(lease.sandbox.clone())).collect();
+        drop(state);
+
         for sandbox in leased.into_iter().filter(|sandbox| !valid.contains(sandbox)) {
             self.remove(&PodNetwork { sandbox, ..PodNetwork::default() }).await?;
         }

@@ -30,6 +30,11 @@ fn record_path(state_dir: &Path) -> PathBuf {
     state_dir.join("host.json")
 }
 
+/// Whether there is a pod CIDR in a family whose forwarding is off.
+fn needs_forwarding(host: &HostNetns, family: IpFamily, ranges: &[IpNet]) -> Result<bool> {
+    Ok(!family.filter_cidrs(ranges).is_empty() && !host.is_forwarding_enabled(family)?)
+}
+
 impl HostNetworkChanges {
     /// Loads the recorded changes. A missing or corrupt file counts as no changes, since nothing is known to
     /// revert.
@@ -42,16 +47,16 @@ impl HostNetworkChanges {
     pub(super) fn record(state_dir: &Path, host: &HostNetns, ranges: &[IpNet]) -> Result<()> {
         let before = Self::read(state_dir);
         let mut updated = before.clone();
-        let is_off = |family: IpFamily| {
-            Ok::<_, Error>(!family.filter_cidrs(ranges).is_empty() && !host.is_forwarding_enabled(family)?)
-        };
-        updated.forwarding |= is_off(IpFamily::V4)?;
-        if updated.ipv6_forwarding.is_none() && is_off(IpFamily::V6)? {
+        if needs_forwarding(host, IpFamily::V4, ranges)? {
+            updated.forwarding = true;
+        }
+        if updated.ipv6_forwarding.is_none() && needs_forwarding(host, IpFamily::V6, ranges)? {
             updated.ipv6_forwarding = Some(host.interfaces_accepting_ra()?);
         }
         if !ranges.is_empty() {
-            let mut former = before.ranges.iter().filter(|range| !ranges.contains(range));
-            former.try_for_each(|range| host.remove_unreachable_route(*range))?;
+            for former in before.ranges.iter().filter(|range| !ranges.contains(range)) {
+                host.remove_unreachable_route(*former)?;
+            }
             updated.ranges = ranges.to_vec();
         }
         if updated == before { Ok(()) } else { updated.write(state_dir) }
@@ -79,7 +84,9 @@ impl HostNetworkChanges {
     /// Reverts the recorded changes and deletes the record.
     pub(super) fn undo(state_dir: &Path, host: &HostNetns) -> Result<()> {
         let changes = Self::read(state_dir);
-        changes.ranges.iter().try_for_each(|range| host.remove_unreachable_route(*range))?;
+        for range in &changes.ranges {
+            host.remove_unreachable_route(*range)?;
+        }
         if changes.forwarding {
             host.disable_forwarding(IpFamily::V4)?;
         }

@@ -99,7 +99,10 @@ mod tests {
         let pod = testing::pod("p", json!({"spec": {"containers": [container]}}));
         let mut snapshot = Snapshot::new();
         let old = Arc::new(testing::node("n", json!({})));
-        let new = Arc::new(testing::node("n", json!({"status": {"declaredFeatures": [FEATURES[0].0]}})));
+        let new = Arc::new(testing::node(
+            "n",
+            json!({"status": {"declaredFeatures": ["RestartAllContainersOnContainerExits"]}}),
+        ));
         let rejection = "0/1 nodes are available: 1 node(s) didn't match Pod's required features.";
         for (node, expected) in [(&old, rejection), (&new, "n")] {
             snapshot.upsert_node(Arc::clone(node));

@@ -70,11 +70,19 @@ fn checked_object(review: &Review<'_>) -> Option<CheckedObjectKind> {
     match (review.kind.group.as_ref(), review.kind.plural.as_ref(), review.subresource) {
         ("", "pods", "" | "ephemeralcontainers" | "resize") => Some(CheckedObjectKind::Pod),
         ("", "namespaces", "") => Some(CheckedObjectKind::Namespace),
-        ("", "podtemplates", "") => Some(CheckedObjectKind::Template("/template")),
-        ("", "replicationcontrollers", "")
-        | ("apps", "replicasets" | "deployments" | "statefulsets" | "daemonsets", "")
-        | ("batch", "jobs", "") => Some(CheckedObjectKind::Template("/spec/template")),
-        ("batch", "cronjobs", "") => Some(CheckedObjectKind::Template("/spec/jobTemplate/spec/template")),
+        (group, plural, "") => template_pointer(group, plural).map(CheckedObjectKind::Template),
+        _ => None,
+    }
+}
+
+/// Returns the JSON pointer to the pod template of a workload resource.
+fn template_pointer(group: &str, plural: &str) -> Option<&'static str> {
+    match (group, plural) {
+        ("", "podtemplates") => Some("/template"),
+        ("", "replicationcontrollers")
+        | ("apps", "replicasets" | "deployments" | "statefulsets" | "daemonsets")
+        | ("batch", "jobs") => Some("/spec/template"),
+        ("batch", "cronjobs") => Some("/spec/jobTemplate/spec/template"),
         _ => None,
     }
 }

@@ -172,7 +172,17 @@ fn pod_security_stricter_enforce_level_warns_about_existing_pods() {
 
 #[test]
 fn pod_security_finds_pod_spec_in_every_workload_kind() {
-    for (group, plural, pointer) in POD_TEMPLATE_POINTERS {
+    for (group, plural) in [
+        ("", "replicationcontrollers"),
+        ("", "podtemplates"),
+        ("apps", "replicasets"),
+        ("apps", "deployments"),
+        ("apps", "statefulsets"),
+        ("apps", "daemonsets"),
+        ("batch", "jobs"),
+        ("batch", "cronjobs"),
+    ] {
+        let pointer = template_pointer(group, plural).unwrap();
         let kind = Kinds::builtin().find(group, "v1", plural).unwrap();
         let mut object = json!({});
         let mut at = &mut object;

@@ -43,30 +43,27 @@ pub(in crate::network) fn has_firewalld(socket: &NetnsSocket) -> bool {
 
 impl DetectedFirewalls {
     pub(super) fn read(config: &FirewallConfig) -> Result<Self> {
-        let socket = socket()?;
-        let read = || {
-            let mut found = Self::default();
-            for chain in nft::chains(&socket)? {
-                match (chain.table.as_str(), chain.name.as_str()) {
-                    ("filter", "INPUT" | "FORWARD" | "OUTPUT") if chain.family == nft::IPV4 => {
-                        found.iptables.push(IpFamily::V4)
-                    }
-                    ("filter", "INPUT" | "FORWARD" | "OUTPUT") if chain.family == nft::IPV6 => {
-                        found.iptables.push(IpFamily::V6)
-                    }
-                    ("firewalld", "filter_INPUT") => {
-                        found.firewalld = Some(TableRules::read(&socket, &chain)?)
-                    }
-                    _ if chain.has_drop_policy && (config.ipv6 || chain.family != nft::IPV6) => {
-                        let table_rules = TableRules::read(&socket, &chain)?;
-                        found.drop_chains.push(DropPolicyChain { chain, table_rules });
-                    }
-                    _ => {}
-                }
+        Self::read_from(&socket()?, config).map_err(Error::io("list the chains of nftables"))
+    }
+
+    fn read_from(socket: &NetnsSocket, config: &FirewallConfig) -> std::io::Result<Self> {
+        let mut found = Self::default();
+        for chain in nft::chains(socket)? {
+            // iptables-nft keeps its chains under these names.
+            let is_iptables =
+                chain.table == "filter" && matches!(chain.name.as_str(), "INPUT" | "FORWARD" | "OUTPUT");
+            if is_iptables && chain.family == nft::IPV4 {
+                found.iptables.push(IpFamily::V4);
+            } else if is_iptables && chain.family == nft::IPV6 {
+                found.iptables.push(IpFamily::V6);
+            } else if chain.table == "firewalld" && chain.name == "filter_INPUT" {
+                found.firewalld = Some(TableRules::read(socket, &chain)?);
+            } else if chain.has_drop_policy && (config.ipv6 || chain.family != nft::IPV6) {
+                let table_rules = TableRules::read(socket, &chain)?;
+                found.drop_chains.push(DropPolicyChain { chain, table_rules });
             }
-            Ok(found)
-        };
-        read().map_err(Error::io("list the chains of nftables"))
+        }
+        Ok(found)
     }
 }
 

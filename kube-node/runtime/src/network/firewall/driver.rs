@@ -157,7 +157,8 @@ impl Firewall {
         let generation = detect::generation()?;
         // Legacy iptables has no ruleset generation counter, so the cached firewall state cannot be used with it.
         if let Some(last) = &cache.last_sync
-            && (last.generation, last.action) == (generation, action)
+            && last.generation == generation
+            && last.action == action
             && !self.config.families().any(iptables::has_legacy)
         {
             self.on_table(MarkTable::repair).await?;
@@ -168,11 +169,14 @@ impl Firewall {
         let observed = Observed::read(&self.config).await?;
         let has_zones = self.read_zones(&mut cache, &observed, action).await;
         let desired = DesiredTable { config: self.config.clone(), zones: cache.zones.clone() };
-        self.set_table(observed.can_drop().then_some(desired)).await?;
+        self.set_table(if observed.can_drop() { Some(desired) } else { None }).await?;
 
+        // After a failure the next call tries again, even if the ruleset has not changed.
         let states = observed.reconcile(&self.config, action).await;
-        let is_complete = has_zones && states.iter().all(|state| state.failure().is_none());
-        cache.last_sync = is_complete.then(|| LastSync { generation, action, states: states.clone() });
+        cache.last_sync = None;
+        if has_zones && states.iter().all(|state| state.failure().is_none()) {
+            cache.last_sync = Some(LastSync { generation, action, states: states.clone() });
+        }
         Ok(states)
     }
 
@@ -267,7 +271,9 @@ impl Observed {
     async fn reconcile(&self, config: &FirewallConfig, action: FirewallAction) -> Vec<FirewallState> {
         let mut states = Vec::new();
         for iptables in &self.iptables {
-            states.extend(iptables.reconcile(config, action).await);
+            if let Some(state) = iptables.reconcile(config, action).await {
+                states.push(state);
+            }
         }
         if self.nftables.firewalld.is_some() {
             let has_pods = self.firewalld_has_pods(config);

@@ -23,14 +23,20 @@ pub(super) fn has_legacy(family: IpFamily) -> bool {
 
 /// Returns the iptables binaries whose `filter` table exists. Running any other variant would create its table.
 pub(super) fn variants(family: IpFamily, has_nft: bool) -> Vec<&'static str> {
-    let [plain, nft, legacy] = match family {
-        IpFamily::V4 => ["iptables", "iptables-nft", "iptables-legacy"],
-        IpFamily::V6 => ["ip6tables", "ip6tables-nft", "ip6tables-legacy"],
+    let (plain, nft, legacy) = match family {
+        IpFamily::V4 => ("iptables", "iptables-nft", "iptables-legacy"),
+        IpFamily::V6 => ("ip6tables", "ip6tables-nft", "ip6tables-legacy"),
     };
-    let used = [(has_nft, nft), (has_legacy(family), legacy)].into_iter();
-    used.filter(|(is_used, _)| *is_used)
-        .map(move |(_, name)| command::find(name).map_or(plain, |_| name))
-        .collect()
+    let mut used = Vec::new();
+    if has_nft {
+        used.push(nft);
+    }
+    if has_legacy(family) {
+        used.push(legacy);
+    }
+
+    // A host with one variant may have it only under the plain name.
+    used.into_iter().map(|name| if command::find(name).is_some() { name } else { plain }).collect()
 }
 
 /// The `filter` table of one iptables variant.
@@ -134,13 +140,19 @@ impl<'a> IptablesFilterTable<'a> {
         Self(listing.lines().map(str::trim).collect())
     }
 
+    /// Returns the program that a user would know the table from.
     fn owner(&self) -> &'static str {
-        let has = |chain: &str| self.0.iter().any(|line| line.starts_with("-A") && line.contains(chain));
-        match (has("-j ufw-"), has("-j DOCKER")) {
-            (true, _) => "ufw",
-            (_, true) => "Docker's iptables rules",
-            _ => "iptables",
+        if self.has_rule_with("-j ufw-") {
+            "ufw"
+        } else if self.has_rule_with("-j DOCKER") {
+            "Docker's iptables rules"
+        } else {
+            "iptables"
         }
+    }
+
+    fn has_rule_with(&self, text: &str) -> bool {
+        self.0.iter().any(|line| line.starts_with("-A") && line.contains(text))
     }
 
     /// Returns a chain's rules without the `-A` prefix.
@@ -151,8 +163,11 @@ impl<'a> IptablesFilterTable<'a> {
 
     /// Returns whether the chain drops packets that no rule accepts.
     fn can_drop(&self, chain: &str) -> bool {
-        let ends = |rule: &&str| matches!(unconditional_target(rule), Some("DROP" | "REJECT"));
-        self.0.contains(&format!("-P {chain} DROP").as_str()) || self.rules(chain).iter().any(ends)
+        self.0.contains(&format!("-P {chain} DROP").as_str())
+            || self
+                .rules(chain)
+                .iter()
+                .any(|rule| matches!(unconditional_target(rule), Some("DROP" | "REJECT")))
     }
 
     fn dropping_chains(&self) -> Vec<&'static str> {
@@ -161,51 +176,65 @@ impl<'a> IptablesFilterTable<'a> {
 
     /// Returns whether a chain accepts the cluster's traffic, or even all that passes the pods' interfaces.
     fn is_open(&self, config: &FirewallConfig, chain: &str) -> bool {
-        let accepts_all = |flag| self.accepts(chain, &format!("{flag} {}+", config.interface_prefix));
-        self.accepts(chain, &condition(config, chain))
-            || (accepts_all("-i") && (chain == "INPUT" || accepts_all("-o")))
+        if self.accepts(chain, &condition(config, chain)) {
+            return true;
+        }
+        let prefix = &config.interface_prefix;
+        self.accepts(chain, &format!("-i {prefix}+"))
+            && (chain == "INPUT" || self.accepts(chain, &format!("-o {prefix}+")))
     }
 
     /// Returns whether an accept rule with this condition exists in any chain for that direction, since ufw keeps
     /// user rules in `ufw-user-input`.
     fn accepts(&self, chain: &str, condition: &str) -> bool {
-        let is_match = |line: &&&str| line.contains(&format!(" {condition} ")) && line.ends_with("-j ACCEPT");
-        self.0.iter().filter(is_match).any(|line| line.to_uppercase().contains(chain))
+        let condition = format!(" {condition} ");
+        self.0.iter().any(|line| {
+            line.contains(&condition) && line.ends_with("-j ACCEPT") && line.to_uppercase().contains(chain)
+        })
     }
 
     /// Returns the `iptables-restore` lines that insert, reposition or delete the pod network's rules.
     fn changes(&self, config: &FirewallConfig, action: FirewallAction) -> Vec<String> {
-        let interfaces = format!(" {}+ ", config.interface_prefix);
-        let is_ours = |rule: &&str| {
-            rule.contains(COMMENT) && (rule.contains(&interfaces) || rule.starts_with(FORMER_DNAT_RULE))
-        };
-
         let mut changes = Vec::new();
         for chain in CHAINS {
             let present = self.rules(chain);
-            let (ours, mut desired): (Vec<&str>, Vec<&str>) = present.iter().copied().partition(is_ours);
+            let (ours, mut desired): (Vec<&str>, Vec<&str>) =
+                present.iter().copied().partition(|rule| is_own_rule(config, rule));
             let is_needed = action != FirewallAction::Close && self.can_drop(chain);
             let needed = if is_needed { own_rules(config, chain) } else { Vec::new() };
 
+            // The administrator's rules come first, so that they can still deny the cluster's traffic.
             let position = desired.iter().position(|rule| ends_chain(rule)).unwrap_or(desired.len());
             desired.splice(position..position, needed.iter().map(String::as_str));
-            if desired != present {
-                changes.extend(ours.iter().map(|rule| format!("-D {rule}")));
-                let numbered = needed.iter().zip(position + 1..);
-                changes.extend(
-                    numbered.map(|(rule, n)| format!("-I {}", rule.replacen(' ', &format!(" {n} "), 1))),
-                );
+            if desired == present {
+                continue;
+            }
+
+            for rule in ours {
+                changes.push(format!("-D {rule}"));
+            }
+            // The rule's number, which counts from 1, goes after the name of its chain.
+            for (rule, number) in needed.iter().zip(position + 1..) {
+                changes.push(format!("-I {}", rule.replacen(' ', &format!(" {number} "), 1)));
             }
         }
         changes
     }
 }
 
+fn is_own_rule(config: &FirewallConfig, rule: &str) -> bool {
+    let interfaces = format!(" {}+ ", config.interface_prefix);
+    rule.contains(COMMENT) && (rule.contains(&interfaces) || rule.starts_with(FORMER_DNAT_RULE))
+}
+
 /// Returns a rule's target if the rule matches every packet.
 fn unconditional_target(rule: &str) -> Option<&str> {
     let (before, target) = rule.split_once(" -j ")?;
-    let conditions = before.split(" -m comment ").next()?;
-    (!conditions.contains(' ')).then(|| target.split(' ').next()).flatten()
+    // Without a condition, only the chain's name precedes the comment.
+    if before.split(" -m comment ").next()?.contains(' ') {
+        return None;
+    }
+    target.split(' ').next()
 }
 
 /// Returns whether a rule marks the end of the administrator's rules, after which packets are logged and dropped.

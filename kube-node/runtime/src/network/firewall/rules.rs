@@ -43,6 +43,10 @@ pub(super) struct Chain {
 }
 
 impl Chain {
+    fn new(name: &'static str, hook: NetfilterHook, priority: i32, rules: Vec<NftExpressions>) -> Self {
+        Self { name, hook, priority, rules }
+    }
+
     pub(super) fn base_chain(&self) -> BaseChainHook {
         BaseChainHook { priority: self.priority, ..self.hook.base_chain() }
     }
@@ -60,18 +64,17 @@ pub(super) fn chains(
     let pods = family.filter_cidrs(&config.pod_cidrs);
     let rules = RuleBuilder { config, family, pods, services: family.filter_cidrs(service_cidrs) };
     let unmark = vec![nft::clear_mark(config.mark())];
-    let chain = |name, hook, priority, rules| Chain { name, hook, priority, rules };
 
     let mut chains = vec![
-        chain("mark-input", Input, MARK_PRIORITY, rules.mark_input()),
-        chain("mark-forward", Forward, MARK_PRIORITY, rules.mark_forward()),
-        chain("unmark-input", Input, UNMARK_PRIORITY, unmark.clone()),
-        chain("unmark-forward", Forward, UNMARK_PRIORITY, unmark),
-        chain("node-source", Postrouting, SNAT_PRIORITY, rules.node_source()),
+        Chain::new("mark-input", Input, MARK_PRIORITY, rules.mark_input()),
+        Chain::new("mark-forward", Forward, MARK_PRIORITY, rules.mark_forward()),
+        Chain::new("unmark-input", Input, UNMARK_PRIORITY, unmark.clone()),
+        Chain::new("unmark-forward", Forward, UNMARK_PRIORITY, unmark),
+        Chain::new("node-source", Postrouting, SNAT_PRIORITY, rules.node_source()),
     ];
     if let Some(zones) = zones {
-        chains.push(chain("guard-input", Input, GUARD_PRIORITY, rules.guard(zones)));
-        chains.push(chain("guard-forward", Forward, GUARD_PRIORITY, rules.guard(zones)));
+        chains.push(Chain::new("guard-input", Input, GUARD_PRIORITY, rules.guard(zones)));
+        chains.push(Chain::new("guard-forward", Forward, GUARD_PRIORITY, rules.guard(zones)));
     }
     chains
 }

@@ -1,7 +1,6 @@
 //! Keeps the nftables table `kube-firewall` equal to its desired rules and entries. Blocks on netlink.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 
 use kube_netproxy_netlink::message::{Ack, NetlinkBatch, flags};
 use kube_netproxy_netlink::table::{NftMessageType, SUBSYSTEM, TableMessages};
@@ -102,7 +101,10 @@ impl MarkTable {
                 write_elements(table, *family, NftMessageType::DeleteElements, &changes.removed);
                 write_elements(table, *family, NftMessageType::NewElements, &changes.added);
             });
-            sent.inspect_err(|error| tracing::debug!(%error, "the firewall's table will be replaced")).is_ok()
+            if let Err(error) = &sent {
+                tracing::debug!(%error, "the firewall's table will be replaced");
+            }
+            sent.is_ok()
         });
         Ok(())
     }
@@ -125,13 +127,14 @@ impl MarkTable {
     }
 
     fn chains(&self, desired: &DesiredTable, family: IpFamily) -> Vec<Chain> {
-        let mut service_cidrs = BTreeSet::from_iter(desired.config.service_cidrs.iter().copied());
+        let mut service_cidrs: BTreeSet<_> = desired.config.service_cidrs.iter().copied().collect();
         for entry in self.entries.iter().flatten() {
             if let Entry::ServiceCidr(cidr) = entry {
                 service_cidrs.insert(*cidr);
             }
         }
-        rules::chains(&desired.config, family, &Vec::from_iter(service_cidrs), desired.zones.as_ref())
+        let service_cidrs: Vec<_> = service_cidrs.into_iter().collect();
+        rules::chains(&desired.config, family, &service_cidrs, desired.zones.as_ref())
     }
 
     fn write(&self, family: IpFamily, chains: &[Chain]) -> Result<()> {
@@ -159,11 +162,11 @@ impl MarkTable {
 
 fn identity(family: IpFamily) -> Result<TableIdentity> {
     let socket = HOST.netfilter_socket()?;
-    let read = || -> io::Result<_> {
-        let handle = nft::table_handle(&socket, family, TABLE)?;
-        Ok(TableIdentity { handle, rule_count: nft::count_rules(&socket, family, TABLE)? })
-    };
-    read().map_err(Error::io(format!("read the nftables table {TABLE}")))
+    let identity = nft::table_handle(&socket, family, TABLE).and_then(|handle| {
+        let rule_count = nft::count_rules(&socket, family, TABLE)?;
+        Ok(TableIdentity { handle, rule_count })
+    });
+    identity.map_err(Error::io(format!("read the nftables table {TABLE}")))
 }
 
 /// Sends one transaction, which starts by creating the table if it is missing.

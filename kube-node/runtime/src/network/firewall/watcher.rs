@@ -114,11 +114,14 @@ impl DeclarationWatcher {
 
     fn apply(&mut self, kind: Kind, event: Event<WatchedObject>) {
         match event {
-            Event::Begun => _ = self.listing.insert(kind, BTreeSet::new()),
+            Event::Begun => {
+                self.listing.insert(kind, BTreeSet::new());
+            }
             Event::Applied(object) => {
                 self.mark_listed(kind, &object.key);
                 self.declarations.set(kind, object.key, object.declaration);
             }
+            // An object that cannot be read keeps its last declaration.
             Event::Unreadable(object) => self.mark_listed(kind, &object.key()),
             Event::Deleted(metadata) => {
                 self.declarations.set(kind, Key::from(&*metadata), Declaration::default());

@@ -44,9 +44,10 @@ impl LoopbackFallbacks {
         let socket =
             NetnsSocket::open(None, NetlinkSubsystem::Routing).map_err(Error::io("open a routing socket"))?;
         let own = address(LOOPBACK, Self::ADDRESS);
-        let change = match self.address {
-            true => (NLM_F_CREATE, Message::NewAddress(own)),
-            false => (0, Message::DelAddress(own)),
+        let change = if self.address {
+            (NLM_F_CREATE, Message::NewAddress(own))
+        } else {
+            (0, Message::DelAddress(own))
         };
         let done = socket.execute_ignoring(change, &[Errno::EXIST, Errno::ADDRNOTAVAIL]);
         done.map_err(Error::io(format!("change the address {ADDRESS} of lo")))?;
@@ -54,39 +55,42 @@ impl LoopbackFallbacks {
     }
 
     fn apply_routes(&self, socket: &NetnsSocket) -> Result<()> {
-        let failed = || Error::io("change the fallback routes to Services");
+        // Only IPv6 routes need to know the host's interfaces.
         let has_ipv6 = self.routes.iter().any(|(to, _)| to.addr().is_ipv6());
         let host = if has_ipv6 { HostNetwork::read_in(None)? } else { HostNetwork::default() };
-        let desired = self
-            .routes
-            .iter()
-            .filter_map(|(to, source)| Some((to.trunc(), next_hop_attributes(*to, *source, &host, socket)?)));
-        let desired = desired.collect::<BTreeMap<_, _>>();
-        let mut present = BTreeSet::new();
-        let listed =
-            socket.query(NLM_F_DUMP, Message::GetRoute(RouteMessage::default()), |reply| match reply {
-                Message::NewRoute(route)
-                    if route.header.protocol == RouteProtocol::Other(Self::ROUTE_PROTOCOL) =>
-                {
-                    present.extend(destination(&route));
-                }
-                _ => {}
-            });
-        listed.map_err(failed())?;
-        for stale in present.iter().filter(|range| !desired.contains_key(range)) {
-            socket
-                .execute_ignoring((0, Message::DelRoute(fallback_route(*stale))), &[Errno::SRCH])
-                .map_err(failed())?;
+
+        let mut desired = BTreeMap::new();
+        for &(to, source) in &self.routes {
+            if let Some(next_hop) = next_hop_attributes(to, source, &host, socket) {
+                desired.insert(to.trunc(), next_hop);
+            }
         }
-        for (to, attributes) in desired.into_iter().filter(|(to, _)| !present.contains(to)) {
-            let mut missing = fallback_route(to);
-            missing.attributes.extend(attributes);
-            socket
-                .execute_ignoring((NLM_F_CREATE, Message::NewRoute(missing)), &[Errno::EXIST, Errno::NETDOWN])
-                .map_err(failed())?;
-        }
-        Ok(())
+        sync_routes(socket, desired).map_err(Error::io("change the fallback routes to Services"))
     }
+}
+
+/// Makes the fallback routes exactly those to the `desired` CIDRs, each with its next hop.
+fn sync_routes(socket: &NetnsSocket, desired: BTreeMap<IpNet, Vec<RouteAttribute>>) -> std::io::Result<()> {
+    let mut present = BTreeSet::new();
+    socket.query(NLM_F_DUMP, Message::GetRoute(RouteMessage::default()), |reply| {
+        if let Message::NewRoute(route) = reply
+            && route.header.protocol == RouteProtocol::Other(LoopbackFallbacks::ROUTE_PROTOCOL)
+            && let Some(to) = destination(&route)
+        {
+            present.insert(to);
+        }
+    })?;
+
+    for stale in present.iter().filter(|range| !desired.contains_key(range)) {
+        socket.execute_ignoring((0, Message::DelRoute(fallback_route(*stale))), &[Errno::SRCH])?;
+    }
+    for (to, next_hop) in desired.into_iter().filter(|(to, _)| !present.contains(to)) {
+        let mut missing = fallback_route(to);
+        missing.attributes.extend(next_hop);
+        socket
+            .execute_ignoring((NLM_F_CREATE, Message::NewRoute(missing)), &[Errno::EXIST, Errno::NETDOWN])?;
+    }
+    Ok(())
 }
 
 /// Returns a fallback route's next-hop attributes. Linux treats an IPv6 route via `lo` as unreachable, so
@@ -104,7 +108,7 @@ fn next_hop_attributes(
         (IpNet::V6(_), IpAddr::V6(_)) => {
             let (_, interface) = host.addresses().find(|(address, _)| *address == source)?;
             let index = socket.interface_index(interface).ok()??;
-            (index != LOOPBACK).then(|| vec![RouteAttribute::Oif(index)])
+            if index == LOOPBACK { None } else { Some(vec![RouteAttribute::Oif(index)]) }
         }
         _ => None,
     }

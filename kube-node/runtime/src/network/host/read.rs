@@ -39,10 +39,15 @@ impl HostNetwork {
         let requests =
             [Message::GetAddress(AddressMessage::default()), Message::GetRoute(RouteMessage::default())];
         for request in requests {
-            let result = socket.query(NLM_F_DUMP, request, |reply| match reply {
-                Message::NewAddress(address) => _ = reader.add_address(&address),
-                Message::NewRoute(route) => _ = reader.add_route(&route),
-                _ => {}
+            let result = socket.query(NLM_F_DUMP, request, |reply| {
+                let network = match reply {
+                    Message::NewAddress(address) => reader.read_address(&address),
+                    Message::NewRoute(route) => reader.read_route(&route),
+                    _ => None,
+                };
+                if let Some(network) = network {
+                    reader.host.networks.push(network);
+                }
             });
             result.map_err(Error::io("list addresses and routes"))?;
         }
@@ -55,8 +60,10 @@ pub(in crate::network) fn all_addresses() -> std::io::Result<BTreeSet<IpAddr>> {
     let socket = NetnsSocket::open(None, NetlinkSubsystem::Routing)?;
     let mut addresses = BTreeSet::new();
     socket.query(NLM_F_DUMP, Message::GetAddress(AddressMessage::default()), |reply| {
-        if let Message::NewAddress(message) = reply {
-            addresses.extend(own_address(&message));
+        if let Message::NewAddress(message) = reply
+            && let Some(address) = own_address(&message)
+        {
+            addresses.insert(address);
         }
     })?;
     Ok(addresses)
@@ -71,45 +78,51 @@ struct HostNetworkReader<'a> {
 impl HostNetworkReader<'_> {
     /// Returns an interface's name, or `None` for a pod interface.
     fn interface_name(&mut self, index: u32) -> Option<String> {
-        let name = || {
+        let name = self.names.entry(index).or_insert_with(|| {
             self.socket.interface_name(index).filter(|name| !starts_with_any(name, &POD_INTERFACE_PREFIXES))
-        };
-        self.names.entry(index).or_insert_with(name).clone()
+        });
+        name.clone()
     }
 
-    fn add_address(&mut self, message: &AddressMessage) -> Option<()> {
-        let address = own_address(message).filter(|address| is_routable(*address))?;
-        (message.header.scope == AddressScope::Universe && address != LoopbackFallbacks::ADDRESS)
-            .then_some(())?;
+    fn read_address(&mut self, message: &AddressMessage) -> Option<Network> {
+        let address = own_address(message)?;
+        if !is_routable(address)
+            || message.header.scope != AddressScope::Universe
+            || address == LoopbackFallbacks::ADDRESS
+        {
+            return None;
+        }
         let address = IpNet::new(address, message.header.prefix_len).ok()?;
-        let interface = self.interface_name(message.header.index)?;
-        self.host.networks.push(Network::Address(address, interface));
-        Some(())
+        Some(Network::Address(address, self.interface_name(message.header.index)?))
     }
 
-    fn add_route(&mut self, message: &RouteMessage) -> Option<()> {
+    /// Returns the network of a route. A default route has none, and is only noted.
+    fn read_route(&mut self, message: &RouteMessage) -> Option<Network> {
         let header = &message.header;
-        let is_ours = [MESH_ROUTES, LoopbackFallbacks::ROUTE_PROTOCOL]
-            .map(RouteProtocol::Other)
-            .contains(&header.protocol);
-        (header.kind == RouteType::Unicast && !is_ours).then_some(())?;
+        let is_ours =
+            matches!(header.protocol, RouteProtocol::Other(MESH_ROUTES | LoopbackFallbacks::ROUTE_PROTOCOL));
+        if header.kind != RouteType::Unicast || is_ours {
+            return None;
+        }
+
         let mut to = None;
         let mut via = None;
         for attribute in &message.attributes {
             match attribute {
                 RouteAttribute::Destination(address) => to = ip(address),
                 RouteAttribute::Gateway(address) => via = ip(address),
-                RouteAttribute::Oif(index) => _ = self.interface_name(*index)?,
+                // A route to pods is the cluster's own.
+                RouteAttribute::Oif(index) if self.interface_name(*index).is_none() => return None,
                 _ => {}
             }
         }
+
         if header.destination_prefix_length < MIN_PREFIX_LEN {
             self.host.has_default_route |= header.address_family == netlink_packet_route::AddressFamily::Inet;
             return None;
         }
         let to = IpNet::new(to.filter(|to| is_routable(*to))?, header.destination_prefix_length).ok()?;
-        self.host.networks.push(Network::Route(to, via));
-        Some(())
+        Some(Network::Route(to, via))
     }
 }
 

@@ -100,13 +100,15 @@ impl Lan {
     /// Redirects TCP and UDP to the gateway's `port`, unless the destination is in this network or in `excluded`.
     pub fn redirect_outbound(&self, port: u16, excluded: &[IpNet]) -> io::Result<()> {
         let hook = NetfilterHook::Prerouting;
-        let kept = excluded.iter().copied().chain([self.gateway.into()]);
-        let accepts = kept.map(|range| [nft::destination_in(range), nft::accept()]);
-        let redirects = [Protocol::Tcp, Protocol::Udp].map(|protocol| {
-            [nft::l4_protocol(protocol_number(protocol)), nft::dnat(self.gateway.addr().into(), port)]
-        });
+        let mut rules = Vec::new();
+        for range in excluded.iter().copied().chain([self.gateway.into()]) {
+            rules.push((hook, [nft::destination_in(range), nft::accept()].concat()));
+        }
+        for protocol in [Protocol::Tcp, Protocol::Udp] {
+            let to_gateway = nft::dnat(self.gateway.addr().into(), port);
+            rules.push((hook, [nft::l4_protocol(protocol_number(protocol)), to_gateway].concat()));
+        }
 
-        let rules = Vec::from_iter(accepts.chain(redirects).map(|rule| (hook, rule.concat())));
         filter::replace(&self.netns(), IpFamily::V4, "outbound", &[hook], &[], &rules)
             .map_err(io::Error::other)
     }

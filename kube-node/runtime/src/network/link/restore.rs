@@ -57,20 +57,28 @@ impl HostVeth {
 impl HostNetns {
     /// Enables IP forwarding and adds any missing routes.
     pub(in crate::network) fn restore(&self, ranges: &[IpNet], veths: &[HostVeth]) -> Result<()> {
-        ranges.iter().try_for_each(|range| self.enable_forwarding(IpFamily::from_address(range.addr())))?;
+        for range in ranges {
+            self.enable_forwarding(IpFamily::from_address(range.addr()))?;
+        }
+
         let socket = self.route_socket()?;
-        let (unreachable, routed) = destinations(&socket).map_err(Error::io("list routes"))?;
+        let Destinations { unreachable, routed } = destinations(&socket).map_err(Error::io("list routes"))?;
         self.sync_unreachable_routes(&socket, ranges, &unreachable)?;
+
         for veth in veths {
-            let failed = || Error::io(format!("restore {}", veth.interface));
+            // Host ports also need a sysctl, which can be reset while the routes stay.
             let is_routed = veth.addresses.iter().all(|leased| routed.contains(&leased.address.into()));
             if is_routed && !veth.has_host_ports {
                 continue;
             }
+
+            let failed = || Error::io(format!("restore {}", veth.interface));
             let Some(index) = socket.interface_index(&veth.interface).map_err(failed())? else { continue };
             self.set_veth_sysctls(veth)?;
-            for message in veth.messages(index).into_iter().filter(|_| !is_routed) {
-                socket.execute_ignoring(message, &[Errno::EXIST, Errno::NODEV]).map_err(failed())?;
+            if !is_routed {
+                for message in veth.messages(index) {
+                    socket.execute_ignoring(message, &[Errno::EXIST, Errno::NODEV]).map_err(failed())?;
+                }
             }
         }
         Ok(())
@@ -87,15 +95,19 @@ impl HostNetns {
     ) -> Result<()> {
         let host = HostNetwork::read_in(self.netns.as_deref())?;
         for range in ranges.iter().copied() {
-            let is_lan =
-                |network: &Network| matches!(network, Network::Address(..)) && network.overlaps(range);
-            let unreachable = Message::NewRoute(route(range, RouteType::Unreachable, RouteScope::Universe));
-            match (host.networks.iter().any(is_lan), unreachable_cidrs.contains(&range)) {
-                (true, true) => self.remove_unreachable_route(range)?,
-                (false, false) => socket
+            let overlaps_lan = host
+                .networks
+                .iter()
+                .any(|network| matches!(network, Network::Address(..)) && network.overlaps(range));
+            let has_route = unreachable_cidrs.contains(&range);
+            if overlaps_lan && has_route {
+                self.remove_unreachable_route(range)?;
+            } else if !overlaps_lan && !has_route {
+                let unreachable =
+                    Message::NewRoute(route(range, RouteType::Unreachable, RouteScope::Universe));
+                socket
                     .execute_ignoring((CREATE, unreachable), &[Errno::EXIST])
-                    .map_err(Error::io("add the pod CIDR's route"))?,
-                _ => {}
+                    .map_err(Error::io("add the pod CIDR's route"))?;
             }
         }
         Ok(())
@@ -103,33 +115,43 @@ impl HostNetns {
 
     /// Sets the sysctls of a host-side veth.
     pub(super) fn set_veth_sysctls(&self, veth: &HostVeth) -> Result<()> {
-        for name in ["accept_ra", "disable_ipv6"].into_iter().filter(|_| veth.has_family(IpFamily::V6)) {
-            self.ensure_sysctl(&format!("net/ipv6/conf/{}/{name}", veth.interface), "0")?;
+        let interface = &veth.interface;
+        if veth.has_family(IpFamily::V6) {
+            self.ensure_sysctl(&format!("net/ipv6/conf/{interface}/accept_ra"), "0")?;
+            self.ensure_sysctl(&format!("net/ipv6/conf/{interface}/disable_ipv6"), "0")?;
         }
-        let parameter = |name| format!("net/ipv4/conf/{}/{name}", veth.interface);
         // Hairpin traffic (a pod reaching itself through a Service) leaves by the interface it came in on, so
         // an ICMP redirect would be wrong.
-        self.ensure_sysctl(&parameter("send_redirects"), "0")?;
+        self.ensure_sysctl(&format!("net/ipv4/conf/{interface}/send_redirects"), "0")?;
         // Enable `route_localnet`, because a connection to a host port on 127.0.0.1 keeps that source address
         // until it is masqueraded. The nftables rules keep the pod away from the host's loopback.
         if veth.has_host_ports && veth.has_family(IpFamily::V4) {
-            self.ensure_sysctl(&parameter("route_localnet"), "1")
-        } else {
-            Ok(())
+            self.ensure_sysctl(&format!("net/ipv4/conf/{interface}/route_localnet"), "1")?;
         }
+        Ok(())
     }
 }
 
-/// Returns the main routing table's destinations: those with an `unreachable` route, and all others.
-fn destinations(socket: &NetnsSocket) -> std::io::Result<(BTreeSet<IpNet>, BTreeSet<IpNet>)> {
-    let mut unreachable = BTreeSet::new();
-    let mut routed = BTreeSet::new();
-    socket.query(NLM_F_DUMP, Message::GetRoute(RouteMessage::default()), |reply| match reply {
-        Message::NewRoute(route) if route.header.table == RouteHeader::RT_TABLE_MAIN => {
-            let is_unreachable = route.header.kind == RouteType::Unreachable;
-            if is_unreachable { &mut unreachable } else { &mut routed }.extend(destination(&route));
+/// The destinations of the main routing table.
+#[derive(Default)]
+struct Destinations {
+    unreachable: BTreeSet<IpNet>,
+    routed: BTreeSet<IpNet>,
+}
+
+fn destinations(socket: &NetnsSocket) -> std::io::Result<Destinations> {
+    let mut found = Destinations::default();
+    socket.query(NLM_F_DUMP, Message::GetRoute(RouteMessage::default()), |reply| {
+        if let Message::NewRoute(route) = reply
+            && route.header.table == RouteHeader::RT_TABLE_MAIN
+            && let Some(to) = destination(&route)
+        {
+            if route.header.kind == RouteType::Unreachable {
+                found.unreachable.insert(to);
+            } else {
+                found.routed.insert(to);
+            }
         }
-        _ => {}
     })?;
-    Ok((unreachable, routed))
+    Ok(found)
 }

@@ -35,9 +35,11 @@ impl HostNetns {
 
     /// Sets a sysctl only if its value differs, because writing `ip_forward` resets other sysctls.
     pub(super) fn ensure_sysctl(&self, path: &str, value: &str) -> Result<()> {
-        self.with_sysctl(path, |file| match fs::read_to_string(file)?.trim() == value {
-            true => Ok(()),
-            false => fs::write(file, value),
+        self.with_sysctl(path, |file| {
+            if fs::read_to_string(file)?.trim() != value {
+                fs::write(file, value)?;
+            }
+            Ok(())
         })
     }
 
@@ -81,13 +83,16 @@ impl HostNetns {
     /// forwarding is off.
     pub(in crate::network) fn interfaces_accepting_ra(&self) -> Result<Vec<String>> {
         self.with_sysctl("net/ipv6/conf", |dir| {
-            let names = fs::read_dir(dir)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-            let accepts =
-                |name: &String| fs::read(dir.join(name).join("accept_ra")).is_ok_and(|value| value == b"1\n");
-            Ok(names
-                .filter(|name| !["all", "default", "lo"].contains(&name.as_str()))
-                .filter(accepts)
-                .collect())
+            let mut accepting = Vec::new();
+            for name in fs::read_dir(dir)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok()) {
+                // An interface may be gone by the time its file is read.
+                if !matches!(name.as_str(), "all" | "default" | "lo")
+                    && fs::read(dir.join(&name).join("accept_ra")).is_ok_and(|value| value == b"1\n")
+                {
+                    accepting.push(name);
+                }
+            }
+            Ok(accepting)
         })
     }
 

@@ -49,13 +49,13 @@ impl<'a> PodCidrValidator<'a> {
     }
 
     fn rejection_reason(&self, node_ip: IpAddr, range: IpNet) -> Option<&'static str> {
-        let inside = |net: &IpNet| net.contains(&range);
-        let overlaps = |own: &IpNet| own.contains(&range) || range.contains(own);
-        if !self.cluster_cidrs.is_empty() && !self.cluster_cidrs.iter().any(inside) {
+        if !self.cluster_cidrs.is_empty()
+            && !self.cluster_cidrs.iter().any(|cluster| cluster.contains(&range))
+        {
             Some("it is outside the cluster CIDR")
         } else if is_in_cluster_cidr(self.cluster_cidrs, node_ip) {
             Some("the node's IP is inside the cluster CIDR")
-        } else if self.local_cidrs.iter().any(overlaps) {
+        } else if self.local_cidrs.iter().any(|own| own.contains(&range) || range.contains(own)) {
             Some("it overlaps this node's pod CIDR")
         } else if self.node_ips.range(range.network()..=range.broadcast()).next().is_some() {
             Some("it contains a node's IP")

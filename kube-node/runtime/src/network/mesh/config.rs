@@ -32,30 +32,32 @@ pub enum Mode {
     WireGuard,
 }
 
-impl Mode {
-    const ALL: [(Self, &str); 5] = [
-        (Self::Auto, "auto"),
-        (Self::Direct, "direct"),
-        (Self::Vxlan, "vxlan"),
-        (Self::WireGuard, "wireguard"),
-        (Self::None, "none"),
-    ];
-}
-
 impl FromStr for Mode {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let named = Self::ALL.into_iter().find(|(_, name)| *name == text);
-        named.map(|(mode, _)| mode).ok_or_else(|| {
-            Error::Invalid(format!("expected auto, direct, vxlan, wireguard or none, not {text:?}"))
-        })
+        match text {
+            "auto" => Ok(Self::Auto),
+            "direct" => Ok(Self::Direct),
+            "vxlan" => Ok(Self::Vxlan),
+            "wireguard" => Ok(Self::WireGuard),
+            "none" => Ok(Self::None),
+            _ => {
+                Err(Error::Invalid(format!("expected auto, direct, vxlan, wireguard or none, not {text:?}")))
+            }
+        }
     }
 }
 
 impl fmt::Display for Mode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(Self::ALL.into_iter().find(|(mode, _)| mode == self).map_or("", |(_, name)| name))
+        f.write_str(match self {
+            Self::Auto => "auto",
+            Self::Direct => "direct",
+            Self::Vxlan => "vxlan",
+            Self::WireGuard => "wireguard",
+            Self::None => "none",
+        })
     }
 }
 
@@ -141,7 +143,8 @@ impl MeshConfig {
     /// Returns the UDP port of this mode's tunnel.
     pub(super) fn tunnel_port(&self, family: IpFamily) -> u16 {
         match self.mode {
-            Mode::WireGuard => self.wireguard_port + u16::from(family == IpFamily::V6),
+            Mode::WireGuard if family == IpFamily::V6 => self.wireguard_port + 1,
+            Mode::WireGuard => self.wireguard_port,
             _ => self.port,
         }
     }
@@ -149,8 +152,10 @@ impl MeshConfig {
     /// Returns the UDP ports that must be open between nodes for this mode's tunnels.
     #[must_use]
     pub fn tunnel_ports(&self) -> BTreeSet<u16> {
-        let families = self.families().filter(|_| !matches!(self.mode, Mode::Direct | Mode::None));
-        families.map(|family| self.tunnel_port(family)).collect()
+        if matches!(self.mode, Mode::Direct | Mode::None) {
+            return BTreeSet::new();
+        }
+        self.families().map(|family| self.tunnel_port(family)).collect()
     }
 
     /// Returns the IP families that pods may use, always including IPv4.
@@ -165,29 +170,36 @@ impl MeshConfig {
     /// # Errors
     /// Returns [`Error::Invalid`] naming the invalid field.
     pub fn validate(&self) -> Result<()> {
-        let invalid = |text: String| Err(Error::Invalid(text));
-        let letter = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
-        for (field, name) in
-            [("interface", &self.interface), ("wireguard_interface", &self.wireguard_interface)]
-        {
-            if !(1..=15).contains(&name.len()) || !name.bytes().all(letter) {
-                return invalid(format!("{field}: {name:?} is not a valid interface name"));
-            }
-        }
+        check_interface_name("interface", &self.interface)?;
+        check_interface_name("wireguard_interface", &self.wireguard_interface)?;
+
+        // IPv6 uses the next port.
         if !(1..u16::MAX).contains(&self.wireguard_port) {
-            return invalid(format!("wireguard_port: {} is not between 1 and 65534", self.wireguard_port));
+            let port = self.wireguard_port;
+            return Err(Error::Invalid(format!("wireguard_port: {port} is not between 1 and 65534")));
         }
         if self.mode == Mode::WireGuard && self.state_dir.is_none() {
-            return invalid("state_dir: WireGuard needs a directory for its key".to_owned());
+            return Err(Error::Invalid("state_dir: WireGuard needs a directory for its key".to_owned()));
         }
         if self.vni >= 1 << 24 {
-            return invalid(format!("vni: {} is not below 16777216", self.vni));
+            return Err(Error::Invalid(format!("vni: {} is not below 16777216", self.vni)));
         }
         if self.port == 0 || [self.audit, self.retry, self.probe_timeout].contains(&Duration::ZERO) {
-            return invalid("port, audit, retry and probe_timeout must be more than zero".to_owned());
+            return Err(Error::Invalid(
+                "port, audit, retry and probe_timeout must be more than zero".to_owned(),
+            ));
         }
         Ok(())
     }
+}
+
+fn check_interface_name(field: &str, name: &str) -> Result<()> {
+    let has_valid_characters =
+        name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'));
+    if !(1..=15).contains(&name.len()) || !has_valid_characters {
+        return Err(Error::Invalid(format!("{field}: {name:?} is not a valid interface name")));
+    }
+    Ok(())
 }
 
 fn interface_name(name: &str, family: IpFamily) -> String {
@@ -206,7 +218,13 @@ mod tests {
 
     #[test]
     fn mesh_mode_round_trips_through_string() {
-        for (mode, name) in Mode::ALL {
+        for (mode, name) in [
+            (Mode::Auto, "auto"),
+            (Mode::Direct, "direct"),
+            (Mode::Vxlan, "vxlan"),
+            (Mode::WireGuard, "wireguard"),
+            (Mode::None, "none"),
+        ] {
             assert_eq!((name.parse::<Mode>().unwrap(), mode.to_string().as_str()), (mode, name));
         }
         assert!("VXLAN".parse::<Mode>().unwrap_err().to_string().contains("not \"VXLAN\""));

@@ -201,13 +201,18 @@ impl Mesh {
         // Wait for the kubelet's first status. New conditions are prepended, and scripts expect `Ready` to be the last.
         let own = nodes.get(&self.config.node_name).filter(|own| own.peers.iter().any(Option::is_some))?;
         let current = &own.published;
+        let mut public_key = outcomes.iter().find_map(|outcome| outcome.public_key);
         // A failed sync does not withdraw the key, which would end the sessions that still work.
-        let kept_key = current.annotations.public_key.filter(|_| self.config.mode == Mode::WireGuard);
-        let public_key = outcomes.iter().find_map(|outcome| outcome.public_key).or(kept_key);
-        let annotations =
-            NodeAnnotations { mode: self.config.is_probing().then_some(self.config.mode), public_key };
-        current
-            .patch_to(&Published { annotations, condition: Condition::summarize(outcomes) }, Timestamp::now())
+        if public_key.is_none() && self.config.mode == Mode::WireGuard {
+            public_key = current.annotations.public_key;
+        }
+        let mode = if self.config.is_probing() { Some(self.config.mode) } else { None };
+
+        let desired = Published {
+            annotations: NodeAnnotations { mode, public_key },
+            condition: Condition::summarize(outcomes),
+        };
+        current.patch_to(&desired, Timestamp::now())
     }
 
     /// Applies the latest patch. One that fails is sent again by the next sync.
@@ -250,12 +255,12 @@ impl Mesh {
                 .iter()
                 .filter_map(|(name, node)| Some((name.clone(), node.peers[family as usize].clone()?)));
             let synced = self.router.apply_family(family, peers.collect(), last.plan.health.clone()).await;
-            let failed = |error| SyncOutcome {
+            // The last plan keeps the probes going, and with them the health of the paths.
+            let outcome = synced.unwrap_or_else(|error| SyncOutcome {
                 plan: last.plan.clone(),
                 failure: Some(error),
                 ..SyncOutcome::default()
-            };
-            let outcome = synced.unwrap_or_else(failed);
+            });
             log_changes(&outcome.result, &last.result);
             log_problems(&outcome, last);
             *last = outcome;
@@ -269,13 +274,15 @@ impl Mesh {
     }
 }
 
+/// Logs only what has changed, since a problem shows up in every sync for as long as it lasts.
 fn log_problems(outcome: &SyncOutcome, last: &SyncOutcome) {
-    let [failure, last_failure] =
-        [outcome, last].map(|outcome| outcome.failure.as_ref().map(ToString::to_string));
-    if let Some(error) = failure.filter(|error| Some(error) != last_failure.as_ref()) {
-        tracing::warn!(error, "pod route sync failed, retrying");
+    if let Some(error) = &outcome.failure
+        && last.failure.as_ref().is_none_or(|last| last.to_string() != error.to_string())
+    {
+        tracing::warn!(%error, "pod route sync failed, retrying");
     }
-    let logged = BTreeSet::from_iter(&last.plan.unreachable);
+
+    let logged: BTreeSet<_> = last.plan.unreachable.iter().collect();
     for problem in outcome.plan.unreachable.iter().filter(|problem| !logged.contains(problem)) {
         tracing::warn!("pods are unreachable: {problem}");
     }
@@ -291,7 +298,7 @@ fn log_changes(applied: &RouteSyncResult, last: &RouteSyncResult) {
     if applied.refused != last.refused {
         tracing::warn!(ranges = ?applied.refused, "ignoring untrusted pod CIDRs of nodes");
     }
-    if (&applied.foreign, &applied.foreign_ipv6) != (&last.foreign, &last.foreign_ipv6) {
+    if applied.foreign != last.foreign || applied.foreign_ipv6 != last.foreign_ipv6 {
         tracing::warn!(ipv4 = ?applied.foreign, ipv6 = ?applied.foreign_ipv6, "pod CIDRs of other nodes already have routes from another program");
     }
 }

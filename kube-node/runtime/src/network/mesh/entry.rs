@@ -138,21 +138,24 @@ pub(super) fn diff_entries(
     desired: &BTreeSet<ForwardingEntry>,
     present: &BTreeSet<ForwardingEntry>,
 ) -> Vec<ForwardingEntryChange> {
-    let keys = |entries: &BTreeSet<ForwardingEntry>| {
-        entries.iter().map(ForwardingEntry::key).collect::<BTreeSet<_>>()
-    };
-    let desired_keys = keys(desired);
-    let present_keys = keys(present);
-    let removals = present
-        .iter()
-        .rev()
-        .filter(|entry| !desired_keys.contains(&entry.key()))
-        .map(|entry| ForwardingEntryChange::Remove(*entry));
-    let upserts = desired.difference(present).map(|entry| match present_keys.contains(&entry.key()) {
-        true => ForwardingEntryChange::Replace(*entry),
-        false => ForwardingEntryChange::Add(*entry),
-    });
-    removals.chain(upserts).collect()
+    let desired_keys: BTreeSet<_> = desired.iter().map(ForwardingEntry::key).collect();
+    let present_keys: BTreeSet<_> = present.iter().map(ForwardingEntry::key).collect();
+
+    // An entry is removed before those that it depends on, and added after them.
+    let mut changes = Vec::new();
+    for entry in present.iter().rev() {
+        if !desired_keys.contains(&entry.key()) {
+            changes.push(ForwardingEntryChange::Remove(*entry));
+        }
+    }
+    for entry in desired.difference(present) {
+        if present_keys.contains(&entry.key()) {
+            changes.push(ForwardingEntryChange::Replace(*entry));
+        } else {
+            changes.push(ForwardingEntryChange::Add(*entry));
+        }
+    }
+    changes
 }
 
 impl fmt::Display for ForwardingEntryChange {

@@ -30,6 +30,14 @@ enum TunnelLookupResult {
     Foreign,
 }
 
+/// The result of applying one change.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum ChangeOutcome {
+    Applied,
+    /// It was skipped, because a route to the same CIDR exists that the mesh did not create.
+    ForeignRoute,
+}
+
 /// A blocking rtnetlink client for one IP family.
 #[derive(Debug)]
 pub(super) struct RtnetlinkClient {
@@ -67,10 +75,11 @@ impl RtnetlinkClient {
         request.header.family = self.family.netlink();
         let mut found = Vec::new();
         let result = self.socket.query(NLM_F_DUMP, Message::GetAddress(request), |reply| {
-            if let Message::NewAddress(address) = reply {
-                found.extend(
-                    message::address_of(&address).filter(|(address, _)| self.family.matches(*address)),
-                );
+            if let Message::NewAddress(message) = reply
+                && let Some((address, index)) = message::address_of(&message)
+                && self.family.matches(address)
+            {
+                found.push((address, index));
             }
         });
         result.map(|()| found).map_err(Error::io("list this machine's addresses"))
@@ -104,11 +113,10 @@ impl RtnetlinkClient {
 
     /// Returns the index of the tunnel interface called `name`, if there is one.
     pub(super) fn tunnel_index(&self, name: &str) -> Result<Option<u32>> {
-        Ok(if let TunnelLookupResult::Tunnel(index, _) = self.find_tunnel(name)? {
-            Some(index)
-        } else {
-            None
-        })
+        match self.find_tunnel(name)? {
+            TunnelLookupResult::Tunnel(index, _) => Ok(Some(index)),
+            TunnelLookupResult::Missing | TunnelLookupResult::Foreign => Ok(None),
+        }
     }
 
     /// Creates, keeps, replaces or removes a tunnel interface, and returns its index if one is desired.
@@ -177,13 +185,20 @@ impl RtnetlinkClient {
             let result = self.socket.query(NLM_F_DUMP, request, |reply| match reply {
                 // A kernel without IPv6 dumps the routes of other families instead.
                 Message::NewRoute(route) if route.header.address_family == self.family.netlink() => {
-                    let theirs =
-                        message::route_destination(&route).filter(|(to, ours)| !ours && desired.contains(to));
-                    foreign.extend(theirs.map(|(to, _)| to));
-                    found.extend(message::route_entry(&route, tunnel));
+                    if let Some(entry) = message::route_entry(&route, tunnel) {
+                        found.insert(entry);
+                    } else if let Some(to) = message::foreign_destination(&route)
+                        && desired.contains(&to)
+                    {
+                        foreign.insert(to);
+                    }
                 }
                 Message::NewNeighbour(neighbour) => {
-                    found.extend(tunnel.and_then(|tunnel| message::neighbour_entry(&neighbour, tunnel)));
+                    if let Some(tunnel) = tunnel
+                        && let Some(entry) = message::neighbour_entry(&neighbour, tunnel)
+                    {
+                        found.insert(entry);
+                    }
                 }
                 _ => {}
             });
@@ -192,29 +207,35 @@ impl RtnetlinkClient {
         Ok((found, foreign))
     }
 
-    /// Adds, replaces or removes one route, neighbour entry or FDB entry. Returns `true` if it was skipped
-    /// because a route to the same CIDR exists that the mesh did not create.
+    /// Adds, replaces or removes one route, neighbour entry or FDB entry.
     pub(super) fn apply_change(
         &self,
         step: ForwardingEntryChange,
         tunnel: Option<u32>,
         foreign: &BTreeSet<IpNet>,
-    ) -> Result<bool> {
+    ) -> Result<ChangeOutcome> {
         // Skip a CIDR that another component already routes: if the metrics differ, the kernel would accept
         // the mesh's route as well, and prefer it.
         if matches!(step, ForwardingEntryChange::Add(_))
             && step.pod_cidr().is_some_and(|range| foreign.contains(&range))
         {
-            return Ok(true);
+            return Ok(ChangeOutcome::ForeignRoute);
         }
-        let failure = self.socket.execute(vec![message::for_change(step, tunnel.unwrap_or_default())]).err();
-        let errno = failure.as_ref().and_then(Errno::from_io_error);
-        match (step, errno) {
-            (ForwardingEntryChange::Add(entry), Some(Errno::EXIST)) if entry.pod_cidr().is_some() => Ok(true),
+
+        let Err(error) = self.socket.execute(vec![message::for_change(step, tunnel.unwrap_or_default())])
+        else {
+            return Ok(ChangeOutcome::Applied);
+        };
+        match (step, Errno::from_io_error(&error)) {
+            (ForwardingEntryChange::Add(entry), Some(Errno::EXIST)) if entry.pod_cidr().is_some() => {
+                Ok(ChangeOutcome::ForeignRoute)
+            }
             // The route, neighbour entry or FDB entry is already gone, for example because its interface was
             // removed.
-            (ForwardingEntryChange::Remove(_), Some(Errno::SRCH | Errno::NOENT | Errno::NODEV)) => Ok(false),
-            _ => failure.map_or(Ok(false), |error| Err(Error::io(step.to_string())(error))),
+            (ForwardingEntryChange::Remove(_), Some(Errno::SRCH | Errno::NOENT | Errno::NODEV)) => {
+                Ok(ChangeOutcome::Applied)
+            }
+            _ => Err(Error::io(step.to_string())(error)),
         }
     }
 }

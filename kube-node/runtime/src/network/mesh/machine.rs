@@ -91,17 +91,33 @@ impl MeshPeer {
     pub(super) fn from_node(node: &Node, family: IpFamily) -> Option<Self> {
         let spec = node.spec.as_ref()?;
         let status = node.status.as_ref()?;
-        let runtime = status.node_info.as_ref().map_or("", |info| &info.container_runtime_version);
-        let internal = status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
-        let mut internal = internal.filter_map(|address| address.address.parse().ok());
-        let address = internal.find(|address| family.matches(*address) && is_valid_node_ip(*address))?;
-        let ranges = spec.pod_cidrs.iter().flatten();
-        let ranges = ranges.chain(spec.pod_cidr.iter().filter(|_| spec.pod_cidrs.is_none()));
-        let ranges = family.filter_cidrs(&ranges.filter_map(|range| range.parse().ok()).collect::<Vec<_>>());
+        if status
+            .node_info
+            .as_ref()
+            .is_some_and(|info| info.container_runtime_version.starts_with(FAKE_RUNTIME_PREFIX))
+        {
+            return None;
+        }
+
+        let address = status
+            .addresses
+            .iter()
+            .flatten()
+            .filter(|address| address.type_ == "InternalIP")
+            .filter_map(|address| address.address.parse().ok())
+            .find(|address| family.matches(*address) && is_valid_node_ip(*address))?;
+
+        let cidrs = spec.pod_cidrs.as_deref().unwrap_or(spec.pod_cidr.as_slice());
+        let cidrs: Vec<IpNet> = cidrs.iter().filter_map(|cidr| cidr.parse().ok()).collect();
+        let ranges = family.filter_cidrs(&cidrs);
+        if ranges.is_empty() {
+            return None;
+        }
+
         let created = node.metadata.creation_timestamp.as_ref().map(|time| time.0);
         let mut conditions = status.conditions.iter().flatten();
         let is_ready = conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True");
-        (!ranges.is_empty() && !runtime.starts_with(FAKE_RUNTIME_PREFIX)).then_some(Self {
+        Some(Self {
             address,
             ranges,
             created,

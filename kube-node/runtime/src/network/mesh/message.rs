@@ -152,17 +152,21 @@ fn source_of(route: &RouteMessage) -> Option<IpAddr> {
     })
 }
 
-/// Returns a main-table route's destination, and whether it is a mesh route.
-pub(super) fn route_destination(route: &RouteMessage) -> Option<(IpNet, bool)> {
-    let header = &route.header;
-    let to = link::destination(route)?;
-    (header.table == RouteHeader::RT_TABLE_MAIN).then_some((to, header.protocol == MESH_PROTOCOL))
+/// Returns the destination of a route in the main table that the mesh did not create.
+pub(super) fn foreign_destination(route: &RouteMessage) -> Option<IpNet> {
+    if route.header.table != RouteHeader::RT_TABLE_MAIN || route.header.protocol == MESH_PROTOCOL {
+        return None;
+    }
+    link::destination(route)
 }
 
 /// Parses a netlink route message into its pod CIDR, gateway and interface, or returns `None` if the mesh did
 /// not create the route.
 pub(super) fn route_entry(route: &RouteMessage, tunnel: Option<u32>) -> Option<ForwardingEntry> {
-    let to = link::destination(route).filter(|_| route.header.protocol == MESH_PROTOCOL)?;
+    if route.header.protocol != MESH_PROTOCOL {
+        return None;
+    }
+    let to = link::destination(route)?;
     let index = link_of(route)?;
     let link = if Some(index) == tunnel { RouteDevice::Tunnel } else { RouteDevice::Index(index) };
     match (route.header.table, gateway_of(route), link) {
@@ -186,6 +190,10 @@ pub(super) fn dump_neighbours(family: AddressFamily) -> Message {
 /// to the VXLAN interface.
 pub(super) fn neighbour_entry(neighbour: &NeighbourMessage, tunnel: u32) -> Option<ForwardingEntry> {
     let header = &neighbour.header;
+    if header.ifindex != tunnel {
+        return None;
+    }
+
     let mac = neighbour.attributes.iter().find_map(|attribute| match attribute {
         NeighbourAttribute::LinkLayerAddress(bytes) => Some(MacAddress(bytes.as_slice().try_into().ok()?)),
         _ => None,
@@ -197,7 +205,6 @@ pub(super) fn neighbour_entry(neighbour: &NeighbourMessage, tunnel: u32) -> Opti
         _ => None,
     })?;
     match header.family {
-        _ if header.ifindex != tunnel => None,
         Bridge => Some(ForwardingEntry::Fdb { mac, to: address }),
         Inet | Inet6 if header.state == NeighbourState::Permanent => {
             Some(ForwardingEntry::Neighbour { end: address, mac })
@@ -239,12 +246,10 @@ fn vxlan_attributes(tunnel: &VxlanDevice) -> Vec<LinkAttribute> {
 
 /// Builds the messages that assign an interface's address and bring it up.
 pub(super) fn address_and_link_up(index: u32, address: IpAddr) -> Vec<(u16, Message)> {
-    let message = link::address(index, address);
-    let mut link = LinkMessage::default();
-    link.header.index = index;
-    link.header.flags = LinkFlags::Up;
-    link.header.change_mask = LinkFlags::Up;
-    vec![(NLM_F_CREATE | NLM_F_EXCL, Message::NewAddress(message)), (0, Message::SetLink(link))]
+    vec![
+        (NLM_F_CREATE | NLM_F_EXCL, Message::NewAddress(link::address(index, address))),
+        (0, link::set_link_up(index)),
+    ]
 }
 
 /// Builds a link message that identifies an interface by index.
@@ -280,16 +285,23 @@ pub(super) fn parse_tunnel(link: &LinkMessage, address: Option<IpAddr>) -> Optio
         LinkAttribute::LinkInfo(info) => Some(info),
         _ => None,
     })?;
-    let overlay_ip = address.filter(|_| link.header.flags.contains(LinkFlags::Up)).unwrap_or(UNSPECIFIED_IP);
+    let overlay_ip = match address {
+        Some(address) if link.header.flags.contains(LinkFlags::Up) => address,
+        _ => UNSPECIFIED_IP,
+    };
     let mtu = mtu_of(link).unwrap_or_default();
     if info.contains(&LinkInfo::Kind(InfoKind::Wireguard)) {
         return Some(TunnelDevice::WireGuard { overlay_ip, mtu });
     }
+    if !info.contains(&LinkInfo::Kind(InfoKind::Vxlan)) {
+        return None;
+    }
+
+    // The other nodes derive the MAC address from the IP, so an interface with another one gets no packets.
     let has_mac =
         link.attributes.contains(&LinkAttribute::Address(MacAddress::from_ip(overlay_ip).0.to_vec()));
     let overlay_ip = if has_mac { overlay_ip } else { UNSPECIFIED_IP };
-    info.contains(&LinkInfo::Kind(InfoKind::Vxlan))
-        .then(|| TunnelDevice::Vxlan(parse_vxlan(info, overlay_ip, mtu)))
+    Some(TunnelDevice::Vxlan(parse_vxlan(info, overlay_ip, mtu)))
 }
 
 fn parse_vxlan(info: &[LinkInfo], overlay_ip: IpAddr, mtu: u32) -> VxlanDevice {

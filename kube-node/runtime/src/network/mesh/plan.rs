@@ -73,13 +73,16 @@ pub(super) fn plan(
     observed: &Observed,
     mut reachability: impl FnMut(IpAddr) -> NodeIpReachability,
 ) -> DesiredRoutes {
-    let own = peers.get(&config.node_name).filter(|_| config.mode != Mode::None);
-    let Some((own, &own_cidr)) = own.and_then(|own| Some((own, own.ranges.first()?))) else {
+    if config.mode == Mode::None {
         return DesiredRoutes::default();
-    };
+    }
+    let Some(own) = peers.get(&config.node_name) else { return DesiredRoutes::default() };
+    let Some(&own_cidr) = own.ranges.first() else { return DesiredRoutes::default() };
+
     let mut planner = Planner { config, observed, own, own_cidr, plan: DesiredRoutes::default() };
     let mut validator = PodCidrValidator::new(config, own, peers);
     let mut others: Vec<_> = peers.iter().filter(|(name, _)| **name != config.node_name).collect();
+    // The oldest node wins a conflict, so that a new one cannot take over another's CIDR.
     others.sort_by_key(|(_, peer)| peer.created);
     for (name, peer) in others {
         let ranges = validator.accept_cidrs(name, peer, &mut planner.plan.refused);
@@ -159,13 +162,10 @@ impl Planner<'_> {
         // NetworkPolicies know a node by its IP, but the kernel may prefer another address of the interface, such as a
         // temporary one.
         let has_node_ip = self.observed.link.map(RouteDevice::Index) == Some(link);
-        let source = has_node_ip.then_some(self.own.address);
-        self.plan.entries.extend(ranges.iter().map(|to| ForwardingEntry::Route {
-            to: *to,
-            via,
-            link,
-            source,
-        }));
+        let source = if has_node_ip { Some(self.own.address) } else { None };
+        for &to in ranges {
+            self.plan.entries.insert(ForwardingEntry::Route { to, via, link, source });
+        }
     }
 
     /// Adds the entries that reach a node's VXLAN endpoint, and returns its IP.
@@ -175,7 +175,9 @@ impl Planner<'_> {
         let fdb = ForwardingEntry::Fdb { mac, to: node.peer.address };
         self.plan.entries.extend([ForwardingEntry::Neighbour { end, mac }, fdb]);
         // Some kernels refuse an IPv6 gateway that another interface routes, as it does until a direct route is replaced.
-        self.plan.entries.extend(end.is_ipv6().then(|| ForwardingEntry::TunnelRoute { to: end.into() }));
+        if end.is_ipv6() {
+            self.plan.entries.insert(ForwardingEntry::TunnelRoute { to: end.into() });
+        }
         end
     }
 
@@ -201,12 +203,13 @@ impl Planner<'_> {
         }
         let endpoint = Some(SocketAddr::new(node.peer.address, self.config.tunnel_port(self.family())));
         let allowed_ips = node.ranges.iter().copied().collect();
-        let roaming = nat::is_between(self.own, node.peer).then(|| self.roaming(node));
-        let keepalive_seconds = if roaming.is_some() { KEEPALIVE_SECONDS } else { 0 };
+        let mut peer = WireGuardPeer { endpoint, allowed_ips, keepalive_seconds: 0, roaming: None };
+        if nat::is_between(self.own, node.peer) {
+            peer.keepalive_seconds = KEEPALIVE_SECONDS;
+            peer.roaming = Some(self.roaming(node));
+        }
 
-        self.plan
-            .wireguard_peers
-            .insert(key, WireGuardPeer { endpoint, allowed_ips, keepalive_seconds, roaming });
+        self.plan.wireguard_peers.insert(key, peer);
         self.add_probes(node, &[Path::Tunnel]);
     }
 
@@ -319,14 +322,11 @@ impl Planner<'_> {
         if mode == Mode::WireGuard {
             return Some(TunnelDevice::WireGuard { overlay_ip, mtu });
         }
-        let is_used = self.plan.entries.iter().any(|entry| matches!(entry, ForwardingEntry::Fdb { .. }));
-        is_used.then_some(TunnelDevice::Vxlan(VxlanDevice {
-            vni,
-            port,
-            underlay_ip: self.own.address,
-            overlay_ip,
-            mtu,
-        }))
+        // VXLAN opens a port, so the interface exists only while a node is reached through it.
+        if !self.plan.entries.iter().any(|entry| matches!(entry, ForwardingEntry::Fdb { .. })) {
+            return None;
+        }
+        Some(TunnelDevice::Vxlan(VxlanDevice { vni, port, underlay_ip: self.own.address, overlay_ip, mtu }))
     }
 }
 

@@ -23,6 +23,11 @@ use crate::network::netlink::run_in_netns;
 const ECHO_BODY: [u8; 12] = *b"km\0\0kubemesh";
 /// The size of the socket buffers, in bytes. It holds a round to several thousand nodes.
 const BUFFER_SIZE: usize = 4 << 20;
+/// The ICMP and ICMPv6 message types.
+const ECHO_REQUEST_V4: u8 = 8;
+const ECHO_REPLY_V4: u8 = 0;
+const ECHO_REQUEST_V6: u8 = 128;
+const ECHO_REPLY_V6: u8 = 129;
 
 /// A probe of one path to one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +53,9 @@ pub(super) async fn round(config: &MeshConfig, probes: Vec<Probe>, delay: Durati
     // Tunnel probes go first. ARP takes its sender address from the waiting packet, and a network that checks
     // addresses accepts only the node IP.
     let mut by_source = BTreeMap::<_, Vec<_>>::new();
-    probes.iter().for_each(|probe| by_source.entry((probe.path, probe.from)).or_default().push(probe.to));
+    for probe in &probes {
+        by_source.entry((probe.path, probe.from)).or_default().push(probe.to);
+    }
     let pings = by_source.into_iter().map(|((_, from), targets)| ping(config, from, targets));
     let (answered, ()) = tokio::join!(join_all(pings), sleep(config.probe_timeout));
     answered.into_iter().flatten().collect()
@@ -56,13 +63,16 @@ pub(super) async fn round(config: &MeshConfig, probes: Vec<Probe>, delay: Durati
 
 async fn ping(config: &MeshConfig, from: IpAddr, targets: Vec<IpAddr>) -> BTreeSet<IpAddr> {
     let mut answered = BTreeSet::new();
-    let mut buffer = [0; 128];
-    let send = || send_requests(config, from, &targets);
-    let Ok(socket) = send().inspect_err(|error| tracing::debug!(%error, %from, "failed to send probes"))
-    else {
-        return answered;
+    let socket = match send_requests(config, from, &targets) {
+        Ok(socket) => socket,
+        Err(error) => {
+            tracing::debug!(%error, %from, "failed to send probes");
+            return answered;
+        }
     };
-    let targets = BTreeSet::from_iter(targets);
+
+    let targets: BTreeSet<_> = targets.into_iter().collect();
+    let mut buffer = [0; 128];
     let receive = async {
         while let Ok((length, source)) = socket.recv_from(&mut buffer).await {
             if is_reply(from, &buffer[..length]) && targets.contains(&source.ip()) {
@@ -112,8 +122,10 @@ fn open(address: IpAddr) -> io::Result<OwnedFd> {
 
 /// Builds an echo request. For ICMPv6, the kernel overwrites the checksum.
 fn request(from: IpAddr) -> Vec<u8> {
-    let kind = if from.is_ipv4() { 8 } else { 128 };
+    let kind = if from.is_ipv4() { ECHO_REQUEST_V4 } else { ECHO_REQUEST_V6 };
     let mut packet = [&[kind, 0, 0, 0][..], &ECHO_BODY[..]].concat();
+
+    // The Internet checksum of RFC 1071.
     let sum: u32 = packet.chunks(2).map(|word| u32::from(u16::from_be_bytes([word[0], word[1]]))).sum();
     let checksum = !((sum % 0xffff) as u16);
     packet[2..4].copy_from_slice(&checksum.to_be_bytes());
@@ -122,6 +134,6 @@ fn request(from: IpAddr) -> Vec<u8> {
 
 /// Returns whether a packet is the reply to a probe. An IPv4 socket also delivers the IP header.
 fn is_reply(own: IpAddr, packet: &[u8]) -> bool {
-    let reply = if own.is_ipv4() { 0 } else { 129 };
+    let reply = if own.is_ipv4() { ECHO_REPLY_V4 } else { ECHO_REPLY_V6 };
     packet.last_chunk::<16>().is_some_and(|icmp| icmp[0] == reply && icmp.ends_with(&ECHO_BODY))
 }

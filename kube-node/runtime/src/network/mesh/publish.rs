@@ -53,23 +53,37 @@ impl Condition {
     /// verdict yet, as after a restart.
     pub(super) fn summarize(outcomes: &[SyncOutcome]) -> Option<Self> {
         let mut failures: Vec<_> =
-            outcomes.iter().flat_map(|outcome| &outcome.failure).map(ToString::to_string).collect();
+            outcomes.iter().filter_map(|outcome| outcome.failure.as_ref()).map(ToString::to_string).collect();
+        // Both IP families often fail in the same way.
         failures.dedup();
-        let plans = || outcomes.iter().map(|outcome| &outcome.plan);
-        let unreachable: Vec<_> =
-            plans().flat_map(|plan| plan.unreachable.iter().chain(&plan.refused)).cloned().collect();
-        let is_pending = plans().any(|plan| {
+        if !failures.is_empty() {
+            return Some(Self {
+                is_degraded: true,
+                reason: "SyncFailed".to_owned(),
+                message: list(&failures),
+            });
+        }
+
+        let mut unreachable = Vec::new();
+        for SyncOutcome { plan, .. } in outcomes {
+            unreachable.extend_from_slice(&plan.unreachable);
+            unreachable.extend_from_slice(&plan.refused);
+        }
+        if !unreachable.is_empty() {
+            let message = format!("pods are unreachable: {}", list(&unreachable));
+            return Some(Self { is_degraded: true, reason: "PeersUnreachable".to_owned(), message });
+        }
+
+        let is_pending = outcomes.iter().any(|SyncOutcome { plan, .. }| {
             plan.probes.iter().any(|probe| {
                 plan.health.get(&probe.node).is_some_and(|health| health.is_up(probe.path).is_none())
             })
         });
-        let (is_degraded, reason, message) = match (&failures[..], &unreachable[..]) {
-            ([], []) if is_pending => return None,
-            ([], []) => (false, "PeersReachable", "no Ready node is known to be unreachable".to_owned()),
-            ([], _) => (true, "PeersUnreachable", format!("pods are unreachable: {}", list(&unreachable))),
-            _ => (true, "SyncFailed", list(&failures)),
-        };
-        Some(Self { is_degraded, reason: reason.to_owned(), message })
+        if is_pending {
+            return None;
+        }
+        let message = "no Ready node is known to be unreachable".to_owned();
+        Some(Self { is_degraded: false, reason: "PeersReachable".to_owned(), message })
     }
 }
 
@@ -96,9 +110,12 @@ impl Published {
     /// Without a desired condition, the current one stays.
     pub(super) fn patch_to(&self, desired: &Self, now: Timestamp) -> Option<Value> {
         let mut patch = annotations_patch(desired.annotations);
-        let Some(new) = desired.condition.as_ref().filter(|_| desired.condition != self.condition) else {
-            return (self.annotations != desired.annotations).then_some(patch);
+        let new = match &desired.condition {
+            Some(new) if desired.condition != self.condition => new,
+            _ if self.annotations != desired.annotations => return Some(patch),
+            _ => return None,
         };
+
         let status = if new.is_degraded { "True" } else { "False" };
         let now = now.strftime("%FT%TZ").to_string();
         let mut condition = json!({

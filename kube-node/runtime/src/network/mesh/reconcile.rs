@@ -7,7 +7,7 @@ use kube_node_seam::{Error, Result};
 
 use super::entry::{ForwardingEntry, ForwardingEntryChange, TunnelDevice, diff_entries};
 use super::health::HealthByNode;
-use super::kernel::RtnetlinkClient;
+use super::kernel::{ChangeOutcome, RtnetlinkClient};
 use super::machine::{MeshPeer, MeshPeers};
 use super::plan::{DesiredRoutes, NodeIpReachability, Observed, plan};
 use super::rules::{MeshNftTable, rules};
@@ -73,8 +73,9 @@ impl<'a> Reconciler<'a> {
         let vxlan = self.kernel.tunnel_index(&self.config.vxlan_name(self.family))?;
         let ranges = peers.values().flat_map(|peer| &peer.ranges).copied().collect();
         let (entries, foreign) = self.kernel.list_entries(vxlan, &ranges)?;
-        let netfilter = || NetnsSocket::open(self.config.host_netns.as_deref(), NetlinkSubsystem::Netfilter);
-        let filters_direct = peers.len() > 1 && netfilter().is_ok_and(|socket| has_firewalld(&socket));
+        let filters_direct = peers.len() > 1
+            && NetnsSocket::open(self.config.host_netns.as_deref(), NetlinkSubsystem::Netfilter)
+                .is_ok_and(|socket| has_firewalld(&socket));
         Ok(Observed { mtu: mtu.unwrap_or(ETHERNET_MTU), link, filters_direct, health, entries, foreign })
     }
 
@@ -135,15 +136,20 @@ impl<'a> Reconciler<'a> {
         // The entries are listed again because a tunnel that was replaced has taken its own along.
         let (present, foreign) = self.kernel.list_entries(tunnel, &desired)?;
         for step in diff_entries(&plan.entries, &present) {
-            match (self.kernel.apply_change(step, tunnel, &foreign), step) {
-                (Ok(false), ForwardingEntryChange::Remove(_)) => result.removed += 1,
-                (Ok(false), _) => result.added += 1,
-                (Ok(true), _) => match step.pod_cidr() {
+            match self.kernel.apply_change(step, tunnel, &foreign) {
+                Ok(ChangeOutcome::Applied) if matches!(step, ForwardingEntryChange::Remove(_)) => {
+                    result.removed += 1
+                }
+                Ok(ChangeOutcome::Applied) => result.added += 1,
+                Ok(ChangeOutcome::ForeignRoute) => match step.pod_cidr() {
                     Some(IpNet::V4(range)) => result.foreign.push(range),
                     Some(IpNet::V6(range)) => result.foreign_ipv6.push(range),
                     None => {}
                 },
-                (Err(error), _) => _ = failure.get_or_insert(error),
+                // One node's failure must not cut off the others.
+                Err(error) => {
+                    failure.get_or_insert(error);
+                }
             }
         }
         Ok(())

@@ -59,7 +59,10 @@ impl Router {
     pub async fn apply(&self, machines: &BTreeMap<String, MeshNode>) -> Result<RouteSyncResult> {
         let peers = machines.iter().map(|(name, machine)| (name.clone(), machine.into()));
         let outcome = self.apply_family(IpFamily::V4, peers.collect(), HealthByNode::new()).await?;
-        outcome.failure.map_or(Ok(outcome.result), Err)
+        match outcome.failure {
+            Some(error) => Err(error),
+            None => Ok(outcome.result),
+        }
     }
 
     pub(super) async fn apply_family(
@@ -91,15 +94,21 @@ impl Router {
     /// Fails if the kernel rejects a change.
     pub async fn cleanup(&self) -> Result<()> {
         for family in IpFamily::BOTH {
-            let remove = move |config: &MeshConfig, table: &MeshNftTable| {
+            self.run_blocking(family, move |config, table| {
+                // Without nodes, a sync removes every route and tunnel.
                 let outcome =
                     Reconciler::open(config, family, table)?.run(&MeshPeers::new(), HealthByNode::new())?;
-                outcome.failure.map_or(Ok(()), Err)?;
-                table.remove(config, family)
-            };
-            self.run_blocking(family, remove).await?;
+                match outcome.failure {
+                    Some(error) => Err(error),
+                    None => table.remove(config, family),
+                }
+            })
+            .await?;
         }
-        self.config.state_dir.as_deref().map_or(Ok(()), PrivateKey::remove)
+        if let Some(dir) = &self.config.state_dir {
+            PrivateKey::remove(dir)?;
+        }
+        Ok(())
     }
 
     /// Runs a blocking netlink operation on tokio's blocking thread pool.

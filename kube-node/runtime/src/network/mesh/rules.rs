@@ -54,8 +54,8 @@ impl MeshNftTable {
         }
         *applied = None;
         if !desired.rules.is_empty() {
-            let is_used = |hook: &NetfilterHook| desired.rules.iter().any(|(used, _)| used == hook);
-            let hooks: Vec<_> = HOOKS.into_iter().filter(is_used).collect();
+            let hooks: Vec<_> =
+                HOOKS.into_iter().filter(|hook| desired.rules.iter().any(|(used, _)| used == hook)).collect();
             filter::replace(&host, family, TABLE, &hooks, &desired.sets, &desired.rules)?;
         } else if let Err(error) = filter::remove(&host, family, TABLE) {
             // A kernel without nftables has no table to remove.
@@ -79,8 +79,10 @@ fn host_netns(config: &MeshConfig) -> HostNetns {
 /// Builds the desired rules: masquerading of local pod traffic that leaves the cluster (if enabled), and
 /// the guards of the tunnel.
 pub(super) fn rules(config: &MeshConfig, peers: &MeshPeers, plan: &DesiredRoutes) -> DesiredRuleset {
-    let own = peers.get(&config.node_name).filter(|_| config.mode != Mode::None);
-    let Some(own) = own else { return DesiredRuleset::default() };
+    let own = match peers.get(&config.node_name) {
+        Some(own) if config.mode != Mode::None => own,
+        _ => return DesiredRuleset::default(),
+    };
     let family = IpFamily::from_address(own.address);
     let cluster: Vec<IpNet> = match config.cluster_cidrs.as_slice() {
         [] => peers.values().flat_map(|peer| &peer.ranges).copied().collect(),
@@ -121,28 +123,42 @@ pub(super) fn rules(config: &MeshConfig, peers: &MeshPeers, plan: &DesiredRoutes
 /// Drops direct probes and their replies that come through the tunnel, as they do from a node that does not see
 /// this one as on-link. They would pass for a direct route that works in both directions.
 fn direct_probe_guard(tunnel: &str, own: &[IpNet]) -> NftRules {
-    let rule = |pods: &IpNet| {
-        let to_probe_address = nft::destination_in(probe::address(*pods, Path::Direct).into());
-        (NetfilterHook::Input, [nft::input_interface(tunnel), to_probe_address, nft::drop_packet()].concat())
-    };
-    own.first().map(rule).into_iter().collect()
+    let Some(pods) = own.first() else { return NftRules::new() };
+    let to_probe_address = nft::destination_in(probe::address(*pods, Path::Direct).into());
+    vec![(
+        NetfilterHook::Input,
+        [nft::input_interface(tunnel), to_probe_address, nft::drop_packet()].concat(),
+    )]
 }
 
 /// Keeps the packets of remote pods off every interface but the tunnel, whatever the routes say. Also masquerades
 /// packets from node IPs in the tunnel, since the other end accepts only this node's pod CIDRs as sources.
 fn wireguard_rules(tunnel: &str, own: &[IpNet], remote: &[IpNet]) -> NftRules {
-    let guard = |hook, in_tunnel: NftExpressions, address_in: fn(IpNet) -> NftExpressions| {
-        let local = own.iter().map(|pods| [address_in(*pods), nft::accept()].concat());
-        let cleartext = remote.iter().map(|pods| [address_in(*pods), nft::drop_packet()].concat());
-        let rules = [[in_tunnel, nft::accept()].concat()].into_iter().chain(local).chain(cleartext);
-        rules.map(|rule| (hook, rule)).collect::<NftRules>()
-    };
-    let mut rules = guard(NetfilterHook::PreroutingFilter, nft::input_interface(tunnel), nft::source_in);
-    rules.extend(guard(NetfilterHook::PostroutingFilter, nft::output_interface(tunnel), nft::destination_in));
-    let keep_source = own.iter().map(|pods| [nft::source_in(*pods), nft::accept()].concat());
-    let nat = keep_source.chain([nft::masquerade()]);
+    let inbound = cleartext_guard(nft::input_interface(tunnel), nft::source_in, own, remote);
+    let outbound = cleartext_guard(nft::output_interface(tunnel), nft::destination_in, own, remote);
+    let mut rules = NftRules::new();
+    rules.extend(inbound.into_iter().map(|rule| (NetfilterHook::PreroutingFilter, rule)));
+    rules.extend(outbound.into_iter().map(|rule| (NetfilterHook::PostroutingFilter, rule)));
+
+    for pods in own {
+        let keep_source = [nft::output_interface(tunnel), nft::source_in(*pods), nft::accept()].concat();
+        rules.push((NetfilterHook::Postrouting, keep_source));
+    }
+    rules.push((NetfilterHook::Postrouting, [nft::output_interface(tunnel), nft::masquerade()].concat()));
     rules
-        .extend(nat.map(|rule| (NetfilterHook::Postrouting, [nft::output_interface(tunnel), rule].concat())));
+}
+
+/// Drops the packets of one direction whose address is a remote pod's, unless they pass the tunnel.
+fn cleartext_guard(
+    in_tunnel: NftExpressions,
+    address_in: fn(IpNet) -> NftExpressions,
+    own: &[IpNet],
+    remote: &[IpNet],
+) -> Vec<NftExpressions> {
+    let mut rules = vec![[in_tunnel, nft::accept()].concat()];
+    // `remote` may be the whole cluster CIDR, which includes this node's.
+    rules.extend(own.iter().map(|pods| [address_in(*pods), nft::accept()].concat()));
+    rules.extend(remote.iter().map(|pods| [address_in(*pods), nft::drop_packet()].concat()));
     rules
 }
 
@@ -155,21 +171,24 @@ fn vxlan_port_guard(family: IpFamily, port: u16, own: &[IpNet], cluster: &[IpNet
     for hook in [NetfilterHook::Input, NetfilterHook::Forward] {
         rules.extend(nft::to_other_port(UDP, port).map(|other| (hook, [other, nft::accept()].concat())));
     }
-    let from = |hook, pods: &IpNet| (hook, [nft::source_in(*pods), nft::drop_packet()].concat());
+
     // Drop packets from pod IPs before checking the set of node IPs, so that a node that claims a pod's IP
     // cannot give that pod access to the VXLAN port.
-    rules.extend(cluster.iter().chain(own).map(|pods| from(NetfilterHook::Input, pods)));
+    for pods in cluster.iter().chain(own) {
+        rules.push((NetfilterHook::Input, [nft::source_in(*pods), nft::drop_packet()].concat()));
+    }
     rules.push((
         NetfilterHook::Input,
         [nft::source_not_in_set(family, NODE_IP_SET), nft::drop_packet()].concat(),
     ));
+
     // Pods may run their own VXLAN tunnels to each other. A node that has an address inside its pod CIDR is
     // protected by its own input rules.
-    rules.extend(
-        cluster
-            .iter()
-            .map(|pods| (NetfilterHook::Forward, [nft::destination_in(*pods), nft::accept()].concat())),
-    );
-    rules.extend(own.iter().map(|pods| from(NetfilterHook::Forward, pods)));
+    for pods in cluster {
+        rules.push((NetfilterHook::Forward, [nft::destination_in(*pods), nft::accept()].concat()));
+    }
+    for pods in own {
+        rules.push((NetfilterHook::Forward, [nft::source_in(*pods), nft::drop_packet()].concat()));
+    }
     rules
 }

@@ -14,6 +14,19 @@ use crate::network::netlink::NetnsSocket;
 const ANY: u8 = 0;
 const INET: u8 = 1;
 
+// Attribute types (`NFTA_*`). A table's name has the same type in the messages of tables, chains and rules.
+const TABLE_NAME: u16 = 1;
+const TABLE_HANDLE: u16 = 4;
+const CHAIN_NAME: u16 = 3;
+const CHAIN_HOOK: u16 = 4;
+const CHAIN_POLICY: u16 = 5;
+const HOOK_NUMBER: u16 = 1;
+const GENERATION_ID: u16 = 1;
+const DATA_VALUE: u16 = 1;
+
+const POLICY_DROP: u32 = 0;
+const ATTRIBUTE_HEADER_LEN: usize = 4;
+
 /// An nftables base chain that filters IP packets.
 #[derive(Debug)]
 pub(in crate::network) struct BaseChain {
@@ -29,26 +42,28 @@ pub(in crate::network) struct BaseChain {
 pub(in crate::network) fn chains(socket: &NetnsSocket) -> io::Result<Vec<BaseChain>> {
     let mut found = Vec::new();
     let batch = request(NftMessageType::GetChain.header(ANY, flags::DUMP), |_| {});
-    socket.request(batch, |message| found.extend(parse_chain(message)))?;
+    socket.request(batch, |message| {
+        if let Some(chain) = parse_chain(message) {
+            found.push(chain);
+        }
+    })?;
     Ok(found)
 }
 
 fn parse_chain(message: NetlinkMessage<'_>) -> Option<BaseChain> {
     let family = *message.payload().first().filter(|family| [IPV4, IPV6, INET].contains(family))?;
     let attributes = message.attributes();
-    let name = |kind| {
-        Some(String::from_utf8_lossy(find_attribute(attributes, kind)?.1.strip_suffix(&[0])?).into_owned())
-    };
-    let at = number(find_attribute(attributes, 4)?.1, 1)?;
+    let (_, hook) = find_attribute(attributes, CHAIN_HOOK)?;
+    let hook_number = number(hook, HOOK_NUMBER)?;
     let hook = [NetfilterHook::Input, NetfilterHook::Forward, NetfilterHook::Output]
         .into_iter()
-        .find(|hook| hook.base_chain().number == at)?;
+        .find(|hook| hook.base_chain().number == hook_number)?;
     Some(BaseChain {
         family,
-        table: name(1)?,
-        name: name(3)?,
+        table: string(attributes, TABLE_NAME)?,
+        name: string(attributes, CHAIN_NAME)?,
         hook,
-        has_drop_policy: number(attributes, 5)? == 0,
+        has_drop_policy: number(attributes, CHAIN_POLICY)? == POLICY_DROP,
     })
 }
 
@@ -71,8 +86,9 @@ pub(in crate::network) fn table_handle(
 ) -> io::Result<Option<u64>> {
     let header = NftMessageType::GetTable.header(protocol_family(family) as u8, 0);
     let mut handle = None;
-    let found = socket.request(request(header, |out| out.string(1, table)), |message| {
-        let bytes = find_attribute(message.attributes(), 4).and_then(|(_, bytes)| bytes.first_chunk());
+    let found = socket.request(request(header, |out| out.string(TABLE_NAME, table)), |message| {
+        let bytes =
+            find_attribute(message.attributes(), TABLE_HANDLE).and_then(|(_, bytes)| bytes.first_chunk());
         handle = bytes.copied().map(u64::from_be_bytes);
     });
     match found {
@@ -95,8 +111,9 @@ impl TableRules {
 
     /// Returns whether any rule compares against exactly `data`, as `iifname "kube*"` does with `kube`.
     pub(in crate::network) fn compares(&self, data: &[u8]) -> bool {
-        let length = u16::try_from(data.len() + 4).unwrap_or(u16::MAX);
-        let value = [&length.to_ne_bytes()[..], &1_u16.to_ne_bytes(), data].concat();
+        // Searching for the encoded attribute needs no parser for the expressions of other programs.
+        let length = u16::try_from(ATTRIBUTE_HEADER_LEN + data.len()).unwrap_or(u16::MAX);
+        let value = [&length.to_ne_bytes()[..], &DATA_VALUE.to_ne_bytes(), data].concat();
         self.0.windows(value.len()).any(|window| window == value)
     }
 }
@@ -107,7 +124,8 @@ fn for_each_rule(
     table: &str,
     mut on_rule: impl FnMut(&[u8]),
 ) -> io::Result<()> {
-    let batch = request(NftMessageType::GetRule.header(family, flags::DUMP), |out| out.string(1, table));
+    let batch =
+        request(NftMessageType::GetRule.header(family, flags::DUMP), |out| out.string(TABLE_NAME, table));
     socket.request(batch, |message| on_rule(message.attributes()))
 }
 
@@ -115,7 +133,7 @@ fn for_each_rule(
 pub(in crate::network) fn generation(socket: &NetnsSocket) -> io::Result<u32> {
     let batch = request(NftMessageType::GetGeneration.header(ANY, 0), |_| {});
     let mut found = None;
-    socket.request(batch, |message| found = number(message.attributes(), 1))?;
+    socket.request(batch, |message| found = number(message.attributes(), GENERATION_ID))?;
     found.ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
@@ -126,5 +144,11 @@ fn request(header: MessageHeader, fill: impl FnOnce(&mut AttributeWriter<'_>)) -
 }
 
 fn number(attributes: &[u8], kind: u16) -> Option<u32> {
-    find_attribute(attributes, kind)?.1.first_chunk().copied().map(u32::from_be_bytes)
+    let (_, value) = find_attribute(attributes, kind)?;
+    value.first_chunk().copied().map(u32::from_be_bytes)
+}
+
+fn string(attributes: &[u8], kind: u16) -> Option<String> {
+    let (_, value) = find_attribute(attributes, kind)?;
+    Some(String::from_utf8_lossy(value.strip_suffix(b"\0")?).into_owned())
 }

@@ -20,6 +20,14 @@ pub(in crate::network) struct AddressSet {
 /// 28 bytes.
 const MAX_ELEMENTS_PER_MESSAGE: usize = 2048;
 
+// Attribute types (`NFTA_*`).
+const SET_NAME: u16 = 2;
+const SET_KEY_TYPE: u16 = 4;
+const SET_KEY_LEN: u16 = 5;
+const SET_ID: u16 = 10;
+const LIST_ELEMENT: u16 = 1;
+const ELEMENT_KEY: u16 = 1;
+
 impl AddressSet {
     /// Writes the messages that create and fill the set. `id` identifies the set within the transaction.
     pub(in crate::network) fn write(&self, family: IpFamily, id: u32, table: &mut TableMessages<'_>) {
@@ -45,8 +53,8 @@ pub(in crate::network) fn write_set(table: &mut TableMessages<'_>, name: &str, k
         KeyType::Port => (13, 2),
     };
     table.message(NftMessageType::NewSet, flags::CREATE, |out| {
-        out.string(2, name);
-        expr::encode_u32s(out, &[(4, kind), (5, length), (10, id)]);
+        out.string(SET_NAME, name);
+        expr::encode_u32s(out, &[(SET_KEY_TYPE, kind), (SET_KEY_LEN, length), (SET_ID, id)]);
     });
 }
 
@@ -60,7 +68,7 @@ pub(in crate::network) fn write_elements(
     for chunk in keys.chunks(MAX_ELEMENTS_PER_MESSAGE) {
         let elements = encode(|out| {
             for key in chunk {
-                out.nested(1, |element| expr::encode_data(element, 1, key));
+                out.nested(LIST_ELEMENT, |element| expr::encode_data(element, ELEMENT_KEY, key));
             }
         });
         table.elements(operation, set, &elements);

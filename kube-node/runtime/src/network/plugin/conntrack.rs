@@ -69,10 +69,12 @@ impl<'a> HostPortChange<'a> {
     /// Returns whether a flow to an address of this host ends anywhere but at the pod that has its port now.
     fn is_stale(&self, flow: &Flow) -> bool {
         let port = (flow.protocol, flow.destination.port());
-        let is_backend = |(pod, mapping): &(IpAddr, PortMapping)| {
+        if !self.ports.contains(&port) {
+            return false;
+        }
+        !self.current.iter().any(|(pod, mapping)| {
             key(mapping) == port && flow.backend == SocketAddr::new(*pod, mapping.container_port)
-        };
-        self.ports.contains(&port) && !self.current.iter().any(is_backend)
+        })
     }
 }
 

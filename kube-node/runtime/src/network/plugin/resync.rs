@@ -6,8 +6,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use kube_node_seam::Result;
-use kube_shared_base::Outage;
-use kube_shared_base::next_poll;
+use kube_shared_base::{Outage, next_poll};
 
 use super::{RoutedNetworkInner, RoutedNetworkState};
 use crate::network::filter;
@@ -35,9 +34,8 @@ impl RoutedNetworkInner {
         }
         for (family, content) in state.applied.clone() {
             let name = self.config.name.clone();
-            if self.on_host(move |host| filter::count_rules(host, family, &name)).await?
-                != filter::rules(&content).len()
-            {
+            let rule_count = self.on_host(move |host| filter::count_rules(host, family, &name)).await?;
+            if rule_count != filter::rules(&content).len() {
                 tracing::warn!(
                     table = self.config.name,
                     "nftables rules of the pod network were changed, restoring them"

@@ -76,19 +76,25 @@ impl RoutedNetworkInner {
         let mut state = self.state.lock().await;
         let sandbox = &pod.sandbox.0;
         let ranges = state.pod_cidrs.clone();
-        let primary =
-            ranges.first().map(|range| IpFamily::from_address(range.addr())).ok_or(Error::Unavailable {
+        let Some(first) = ranges.first() else {
+            return Err(Error::Unavailable {
                 what: "pod network",
                 reason: "the node has no pod CIDR yet".into(),
-            })?;
+            });
+        };
+        let primary = IpFamily::from_address(first.addr());
+
         if state.leases.addresses_of(sandbox).is_empty() {
             if ranges.iter().any(|range| state.leases.next_free(*range).is_none()) {
                 self.release_stale_leases(&mut state).await?;
             }
-            let allocated = ranges
-                .iter()
-                .try_for_each(|range| state.leases.allocate(*range, sandbox, &pod.port_mappings).map(drop));
-            allocated.or_else(|error| state.leases.release(sandbox).and(Err(error)))?;
+            for range in &ranges {
+                // A pod gets an address in every family, or in none.
+                if let Err(error) = state.leases.allocate(*range, sandbox, &pod.port_mappings) {
+                    state.leases.release(sandbox)?;
+                    return Err(error);
+                }
+            }
         }
         state.adding.insert(sandbox.clone());
         self.sync_nftables(&mut state).await?;

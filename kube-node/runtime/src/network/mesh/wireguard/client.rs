@@ -8,7 +8,7 @@ use kube_netproxy_netlink::message::{Ack, NetlinkBatch, flags};
 use kube_node_seam::{Error, Result};
 
 use super::message::{self, DEVICE_NAME, Device};
-use super::{PrivateKey, PublicKey, WireGuardPeers};
+use super::{PrivateKey, PublicKey, WireGuardPeer, WireGuardPeers};
 use crate::network::netlink::{NetlinkSubsystem, NetnsSocket};
 
 /// The generic netlink family that resolves the names of the others, with its command and attributes.
@@ -58,15 +58,22 @@ impl WireGuardClient {
                 .map_err(Error::io(format!("listen for WireGuard on UDP port {port}")))?;
             device = self.device(name)?;
         }
-        let removed = device.peers.keys().filter(|key| !peers.contains_key(*key)).map(|key| (key, None));
-        let changed = peers.iter().filter_map(|(key, desired)| {
-            desired.update_for(device.peers.get(key)).map(|peer| (key, Some(peer)))
-        });
-        for (key, peer) in removed.chain(changed) {
-            self.set(name, |out| message::write_peer(out, key, peer.as_ref()))
-                .map_err(Error::io(format!("update the WireGuard peer {key}")))?;
+
+        for key in device.peers.keys().filter(|key| !peers.contains_key(*key)) {
+            self.set_peer(name, key, None)?;
+        }
+        for (key, desired) in peers {
+            if let Some(update) = desired.update_for(device.peers.get(key)) {
+                self.set_peer(name, key, Some(&update))?;
+            }
         }
         Ok(device.public_key)
+    }
+
+    /// Adds or updates a peer, or removes it if `peer` is `None`.
+    fn set_peer(&self, name: &str, key: &PublicKey, peer: Option<&WireGuardPeer>) -> Result<()> {
+        self.set(name, |out| message::write_peer(out, key, peer))
+            .map_err(Error::io(format!("update the WireGuard peer {key}")))
     }
 
     fn device(&self, name: &str) -> Result<Device> {

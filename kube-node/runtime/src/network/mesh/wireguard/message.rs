@@ -47,7 +47,10 @@ impl WireGuardPeer {
         let endpoint = self.roaming.as_ref().map_or(self.endpoint, |roaming| roaming.next_endpoint(current));
 
         let desired = Self { endpoint, ..self.clone() };
-        found.is_none_or(|found| !found.satisfies(&desired)).then_some(desired)
+        if found.is_some_and(|found| found.satisfies(&desired)) {
+            return None;
+        }
+        Some(desired)
     }
 
     fn satisfies(&self, desired: &Self) -> bool {
@@ -71,15 +74,25 @@ pub(super) struct Device {
 impl Device {
     /// Adds one message of a dump. The peers, and the allowed IPs of one peer, may span several messages.
     pub(super) fn merge(&mut self, attributes: &[u8]) {
-        self.private_key = array(attributes, DEVICE_PRIVATE_KEY).map(PrivateKey).or(self.private_key.take());
-        self.public_key = array(attributes, DEVICE_PUBLIC_KEY).map(PublicKey).or(self.public_key);
-        self.port = array(attributes, DEVICE_LISTEN_PORT).map_or(self.port, u16::from_ne_bytes);
+        if let Some(key) = array(attributes, DEVICE_PRIVATE_KEY) {
+            self.private_key = Some(PrivateKey(key));
+        }
+        if let Some(key) = array(attributes, DEVICE_PUBLIC_KEY) {
+            self.public_key = Some(PublicKey(key));
+        }
+        if let Some(port) = array(attributes, DEVICE_LISTEN_PORT) {
+            self.port = u16::from_ne_bytes(port);
+        }
+
         for attributes in list_items(value(attributes, DEVICE_PEERS)) {
             let Some(key) = array(attributes, PEER_PUBLIC_KEY) else { continue };
             let peer = self.peers.entry(PublicKey(key)).or_default();
-            peer.endpoint = parse_endpoint(value(attributes, PEER_ENDPOINT)).or(peer.endpoint);
-            peer.keepalive_seconds =
-                array(attributes, PEER_KEEPALIVE).map_or(peer.keepalive_seconds, u16::from_ne_bytes);
+            if let Some(endpoint) = parse_endpoint(value(attributes, PEER_ENDPOINT)) {
+                peer.endpoint = Some(endpoint);
+            }
+            if let Some(seconds) = array(attributes, PEER_KEEPALIVE) {
+                peer.keepalive_seconds = u16::from_ne_bytes(seconds);
+            }
             peer.allowed_ips
                 .extend(list_items(value(attributes, PEER_ALLOWED_IPS)).filter_map(parse_allowed_ip));
         }
@@ -93,20 +106,26 @@ pub(super) fn write_identity(out: &mut AttributeWriter<'_>, key: &PrivateKey, po
 
 /// Writes the attributes that set a peer or, for `None`, remove it.
 pub(super) fn write_peer(out: &mut AttributeWriter<'_>, key: &PublicKey, peer: Option<&WireGuardPeer>) {
-    let flags = if peer.is_some() { FLAG_REPLACE_ALLOWED_IPS } else { FLAG_REMOVE_PEER };
-    let fill = |out: &mut AttributeWriter<'_>| {
-        out.bytes(PEER_PUBLIC_KEY, &key.0);
-        out.bytes(PEER_FLAGS, &flags.to_ne_bytes());
-        let Some(peer) = peer else { return };
-        if let Some(endpoint) = peer.endpoint {
-            out.bytes(PEER_ENDPOINT, &sockaddr(endpoint));
-        }
-        out.bytes(PEER_KEEPALIVE, &peer.keepalive_seconds.to_ne_bytes());
-        out.nested(PEER_ALLOWED_IPS, |list| {
-            peer.allowed_ips.iter().for_each(|range| write_allowed_ip(list, range))
-        });
+    out.nested(DEVICE_PEERS, |list| list.nested(0, |out| write_peer_fields(out, key, peer)));
+}
+
+fn write_peer_fields(out: &mut AttributeWriter<'_>, key: &PublicKey, peer: Option<&WireGuardPeer>) {
+    out.bytes(PEER_PUBLIC_KEY, &key.0);
+    let Some(peer) = peer else {
+        out.bytes(PEER_FLAGS, &FLAG_REMOVE_PEER.to_ne_bytes());
+        return;
     };
-    out.nested(DEVICE_PEERS, |list| list.nested(0, fill));
+
+    out.bytes(PEER_FLAGS, &FLAG_REPLACE_ALLOWED_IPS.to_ne_bytes());
+    if let Some(endpoint) = peer.endpoint {
+        out.bytes(PEER_ENDPOINT, &sockaddr(endpoint));
+    }
+    out.bytes(PEER_KEEPALIVE, &peer.keepalive_seconds.to_ne_bytes());
+    out.nested(PEER_ALLOWED_IPS, |list| {
+        for range in &peer.allowed_ips {
+            write_allowed_ip(list, range);
+        }
+    });
 }
 
 fn write_allowed_ip(list: &mut AttributeWriter<'_>, range: &IpNet) {
