@@ -38,13 +38,33 @@ use crate::{Result, User};
 
 /// An in-memory [`Lookup`] over a fixed set of objects.
 #[derive(Debug, Clone, Default)]
-pub struct MemoryLookup(BTreeMap<[String; 4], Arc<Value>>);
+pub struct MemoryLookup(BTreeMap<ObjectKey, Arc<Value>>);
+
+/// The identity of an object. The order of the fields sorts a list by namespace and then by name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct ObjectKey {
+    group: String,
+    plural: String,
+    namespace: String,
+    name: String,
+}
+
+impl ObjectKey {
+    fn new(group: &str, plural: &str, namespace: &str, name: &str) -> Self {
+        Self {
+            group: group.to_owned(),
+            plural: plural.to_owned(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        }
+    }
+}
 
 impl MemoryLookup {
     /// Adds or replaces an object of this resource.
     #[must_use]
     pub fn with(mut self, group: &str, plural: &str, object: Value) -> Self {
-        let key = [group, plural, meta(&object, "namespace"), meta(&object, "name")].map(str::to_owned);
+        let key = ObjectKey::new(group, plural, meta(&object, "namespace"), meta(&object, "name"));
         self.0.insert(key, Arc::new(object));
         self
     }
@@ -59,12 +79,18 @@ impl Lookup for MemoryLookup {
         namespace: &str,
         name: &str,
     ) -> Result<Option<Arc<Value>>> {
-        Ok(self.0.get(&[group, plural, namespace, name].map(str::to_owned)).cloned())
+        Ok(self.0.get(&ObjectKey::new(group, plural, namespace, name)).cloned())
     }
 
     async fn list(&self, group: &str, plural: &str, namespace: &str) -> Result<Vec<Arc<Value>>> {
-        let is_match = |key: &[String; 4]| key[..2] == [group, plural] && ["", &key[2]].contains(&namespace);
-        Ok(self.0.iter().filter(|(key, _)| is_match(key)).map(|(_, object)| Arc::clone(object)).collect())
+        let mut objects = Vec::new();
+        for (key, object) in &self.0 {
+            let is_in_namespace = namespace.is_empty() || key.namespace == namespace;
+            if key.group == group && key.plural == plural && is_in_namespace {
+                objects.push(Arc::clone(object));
+            }
+        }
+        Ok(objects)
     }
 
     fn suffix(&self) -> String {

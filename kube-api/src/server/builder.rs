@@ -78,16 +78,28 @@ pub struct Builder {
     authorization_config_file: Option<WatchedConfigFile>,
     admission: AdmissionChainBuilder,
     nodes: Option<Arc<dyn NodeConnector>>,
-    apis: Vec<(String, String, InProcessService)>,
+    apis: Vec<InProcessApi>,
+    /// The client certificate for aggregated API servers and peers: a fixed one, or files that may be rotated.
     proxy_client: (Option<Identity>, Option<Arc<crate::serve::IdentityFiles>>),
+    /// The headers in which front proxies name the user.
     headers: RequestHeaders,
+    /// The CAs and front proxies that aggregated API servers are told to trust.
     trust: ClusterAuthenticationInfo,
     audit: Option<(Policy, Arc<dyn AuditSink>)>,
     encryption: Option<Encryption>,
     local_components: InProcessComponentChecks,
     peer_proxy: Option<PeerProxyConfig>,
+    /// The command line that `/flagz` shows.
     flags: Flags,
     identity: IdentitySettings,
+}
+
+/// An API group version that is delegated to a service in this process.
+#[derive(Debug)]
+struct InProcessApi {
+    group: String,
+    version: String,
+    service: InProcessService,
 }
 
 impl Builder {
@@ -117,8 +129,8 @@ impl Builder {
     }
 
     /// Adds an in-process component to `kubectl get componentstatuses`. `check` runs on each request and
-    /// returns `Ok` if the component is healthy, or else the reason. By default the list has the store, and
-    /// the scheduler and controller manager if they use a leader election lease.
+    /// returns `Ok` if the component is healthy, or else the message that its status shows. By default the
+    /// list has the store, and the scheduler and controller manager if they use a leader election lease.
     #[must_use]
     pub fn component(
         mut self,
@@ -278,7 +290,8 @@ impl Builder {
             + 'static,
         S::Future: Send + 'static,
     {
-        self.apis.push((group.into(), version.into(), BoxCloneSyncService::new(service)));
+        let service = BoxCloneSyncService::new(service);
+        self.apis.push(InProcessApi { group: group.into(), version: version.into(), service });
         self
     }
 

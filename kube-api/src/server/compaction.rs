@@ -42,16 +42,23 @@ struct Compactor {
 impl Compactor {
     /// Compacts up to the previous round's revision, so that one interval of history stays readable.
     async fn run_round(&mut self, store: &dyn Store) -> kube_store::Result<()> {
-        let Some(target) = self.previous.replace(store.head().await?) else { return Ok(()) };
+        let head = store.head().await?;
+        let Some(target) = self.previous.replace(head) else { return Ok(()) };
+        let oldest = self.before_previous.replace(target);
 
         // This server has compacted up to `oldest` at most, so if that is gone, another server is compacting.
-        if let Some(oldest) = self.before_previous.replace(target)
+        if let Some(oldest) = oldest
             && is_compacted(store, oldest).await?
         {
+            tracing::debug!(
+                revision = target,
+                "skipping compaction, because another server compacts the store"
+            );
             return Ok(());
         }
 
         match store.compact(target).await {
+            // The history is at least that short already.
             Err(Error::Compacted { .. }) => Ok(()),
             result => result,
         }

@@ -20,20 +20,21 @@ impl ApiServerState {
         subject.subresource.clone_from(&info.subresource);
 
         let context = AdmissionContext::new(recorder.clone(), None);
-        let review = subject.review(Operation::Create, false, &context);
+        let dry_run = false;
+        let review = subject.review(Operation::Create, dry_run, &context);
         self.registry.admission.connect(&*self.registry.reader, &review, &options).await
     }
 }
 
 /// Returns the middle part of the options kind, such as `Exec` for `PodExecOptions`.
 fn options_kind_infix(subresource: &str) -> Option<&'static str> {
-    Some(match subresource {
-        "attach" => "Attach",
-        "exec" => "Exec",
-        "portforward" => "PortForward",
-        "proxy" => "Proxy",
-        _ => return None,
-    })
+    match subresource {
+        "attach" => Some("Attach"),
+        "exec" => Some("Exec"),
+        "portforward" => Some("PortForward"),
+        "proxy" => Some("Proxy"),
+        _ => None,
+    }
 }
 
 /// Builds the object that admission sees, such as a `PodExecOptions`, from the request's URL.

@@ -35,7 +35,11 @@ impl ApiServer {
     ) where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let boxed = |stream: S| Box::new(stream) as Box<dyn EgressStream>;
-        PROXY.get_or_init(|| Box::new(move |host, port| Some(tunnel(host, port)?.map_ok(boxed).boxed())));
+        PROXY.get_or_init(|| {
+            Box::new(move |host, port| {
+                let connecting = tunnel(host, port)?;
+                Some(connecting.map_ok(|stream| Box::new(stream) as Box<dyn EgressStream>).boxed())
+            })
+        });
     }
 }

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use kube_api_http::request::Verb;
+use kube_api_http::request::{RequestInfo, Verb};
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::keys;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -21,19 +21,22 @@ pub(crate) const HEAVY_MIN_BYTES: usize = kube_api_http::body::LARGE_BODY_BYTES;
 
 /// Returns the size of the object that a request decodes: its body, or the largest that a patch may lead to.
 pub(super) fn object_bytes(registry: &Registry, call: &ApiRequest, body: &[u8]) -> usize {
-    let info = &call.info;
-    if info.verb != Verb::Patch {
+    if call.info.verb != Verb::Patch {
         return body.len();
     }
-    let cached = registry.kind(&info.group, &info.version, &info.resource).and_then(|kind| {
-        let key = keys::key(&kind, info.object_namespace(), &info.name);
-        Ok(registry.cache(&kind)?.object_len(&key))
-    });
-    let bytes = cached.unwrap_or(0).max(body.len());
+    let bytes = cached_object_bytes(registry, &call.info).max(body.len());
     size_after_copies(bytes, body, registry.config.max_body_bytes)
 }
 
-/// Each `copy` operation of a JSON patch may double the object, so a tiny patch can be a heavy one.
+/// Returns the size of the requested object in the watch cache, or 0. The handler reports an unknown resource.
+fn cached_object_bytes(registry: &Registry, info: &RequestInfo) -> usize {
+    let Ok(kind) = registry.kind(&info.group, &info.version, &info.resource) else { return 0 };
+    let Ok(cache) = registry.cache(&kind) else { return 0 };
+    cache.object_len(&keys::key(&kind, info.object_namespace(), &info.name))
+}
+
+/// Returns the largest size that `patch` may give an object of `bytes`. Each `copy` operation of a JSON patch may
+/// double the object, so a tiny patch can be a heavy one.
 fn size_after_copies(bytes: usize, patch: &[u8], limit: usize) -> usize {
     // The other patch types are objects.
     if !patch.trim_ascii_start().starts_with(b"[") {
@@ -71,6 +74,8 @@ impl CpuHeavyRequestPool {
     ) -> Result<T> {
         let permit = tokio::time::timeout(timeout, Arc::clone(&self.0).acquire_owned()).await;
         let permit = permit.map_err(|_| timed_out())?.map_err(Error::internal)?;
+
+        // A new task does not inherit the request's latency tracker.
         let work = Box::pin(LatencyTracker::scope(LatencyTracker::current(), work));
         tokio::spawn(poll_on_blocking_threads(work, permit)).await.map_err(Error::internal)?
     }
@@ -81,24 +86,28 @@ async fn poll_on_blocking_threads<T: Send + 'static>(
     mut work: BoxFuture<'static, Result<T>>,
     mut permit: OwnedSemaphorePermit,
 ) -> Result<T> {
-    let permits = Arc::clone(permit.semaphore());
+    let semaphore = Arc::clone(permit.semaphore());
     let woken = Arc::new(WakeSignal(Notify::new()));
     loop {
+        // The future moves to the blocking thread, and comes back with the result of the poll.
         let waker = Waker::from(Arc::clone(&woken));
-        let polled = tokio::task::spawn_blocking(move || {
+        let thread = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            (work.as_mut().poll(&mut Context::from_waker(&waker)), work)
+            let poll = work.as_mut().poll(&mut Context::from_waker(&waker));
+            (poll, work)
         });
-        work = match polled.await.map_err(Error::internal)? {
+        work = match thread.await.map_err(Error::internal)? {
             (Poll::Ready(result), _) => return result,
             (Poll::Pending, work) => work,
         };
 
+        // `Notify` remembers a wakeup that came during the poll.
         woken.0.notified().await;
-        permit = Arc::clone(&permits).acquire_owned().await.map_err(Error::internal)?;
+        permit = Arc::clone(&semaphore).acquire_owned().await.map_err(Error::internal)?;
     }
 }
 
+/// A waker whose wakeups a task can await.
 struct WakeSignal(Notify);
 
 impl Wake for WakeSignal {

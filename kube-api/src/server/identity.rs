@@ -22,19 +22,24 @@ pub(super) struct IdentitySettings {
 }
 
 impl IdentitySettings {
+    /// Starts renewing the server's identity Lease. Returns `None` if the server has none.
     pub(super) fn start_lease(&self, registry: &Arc<Registry>) -> Option<Arc<IdentityLease>> {
         let advertised = SocketAddr::new(registry.config.advertise_address, registry.config.advertise_port);
+        let peer_address = self.peer_address.unwrap_or(advertised);
+
         // The address tells servers apart as the machine's name would, and keeps a seeded run the same on any machine.
         let hostname = self.hostname.clone().unwrap_or_else(|| advertised.ip().to_string());
-        IdentityLease::start(registry, &hostname, &self.peer_address.unwrap_or(advertised).to_string())
+        IdentityLease::start(registry, &hostname, &peer_address.to_string())
     }
 
+    /// Creates the server's tracer, which is disabled unless tracing is configured.
     pub(super) fn tracer(&self, registry: &Registry) -> Result<Tracer> {
         let Some(config) = &self.tracing else { return Ok(Tracer::default()) };
+
         let mut process = Process::new("apiserver", registry.config.clock);
-        process
-            .attributes
-            .extend(self.hostname.as_ref().map(|host| ("service.instance.id", server_id(host))));
+        if let Some(hostname) = &self.hostname {
+            process.attributes.push(("service.instance.id", server_id(hostname)));
+        }
         process.seed = registry.random_below(u64::MAX);
         process.dialer = EgressType::ControlPlane.dialer().cloned().unwrap_or_default();
         Tracer::new(config, process).map_err(|error| Error::bad_request(format!("tracing: {error}")))

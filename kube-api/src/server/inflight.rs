@@ -18,12 +18,35 @@ const LONG_RUNNING_SUBRESOURCES: [&str; 5] = ["attach", "exec", "log", "portforw
 /// The health endpoints, which are exempt so that probes also get a response under load.
 const HEALTH_ENDPOINTS: [&str; 3] = ["healthz", "livez", "readyz"];
 
-/// The concurrency limits for read-only and mutating requests. `None` means unlimited.
+/// The concurrency limits for read-only and mutating requests. A request over its limit is rejected, not queued.
 #[derive(Debug, Clone)]
 pub(super) struct InFlightLimiter {
-    read_only: Option<Arc<Semaphore>>,
-    mutating: Option<Arc<Semaphore>>,
-    limits: [usize; 2],
+    read_only: Limit,
+    mutating: Limit,
+}
+
+/// The limit for one kind of request.
+#[derive(Debug, Clone)]
+struct Limit {
+    max: usize,
+    /// `None` if `max` is 0, which means unlimited.
+    semaphore: Option<Arc<Semaphore>>,
+}
+
+impl Limit {
+    fn new(max: usize) -> Self {
+        if max == 0 {
+            return Self { max, semaphore: None };
+        }
+        let semaphore = Semaphore::new(max.min(Semaphore::MAX_PERMITS));
+        Self { max, semaphore: Some(Arc::new(semaphore)) }
+    }
+
+    /// Returns the number of requests that hold a permit.
+    fn in_flight(&self) -> usize {
+        let Some(semaphore) = &self.semaphore else { return 0 };
+        self.max.saturating_sub(semaphore.available_permits())
+    }
 }
 
 impl Collector for InFlightLimiter {
@@ -31,26 +54,20 @@ impl Collector for InFlightLimiter {
         let name = "apiserver_current_inflight_requests";
         let help = "Requests that are being answered";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        let kinds =
-            ["readOnly", "mutating"].into_iter().zip([&self.read_only, &self.mutating]).zip(self.limits);
-        for ((kind, limiter), size) in kinds {
-            let taken =
-                limiter.as_ref().map_or(0, |limiter| size.saturating_sub(limiter.available_permits()));
-            ConstGauge::new(taken).encode(family.encode_family(&[("request_kind", kind)])?)?;
-        }
+
+        let read_only = ConstGauge::new(self.read_only.in_flight());
+        read_only.encode(family.encode_family(&[("request_kind", "readOnly")])?)?;
+        let mutating = ConstGauge::new(self.mutating.in_flight());
+        mutating.encode(family.encode_family(&[("request_kind", "mutating")])?)?;
         Ok(())
     }
 }
 
 impl InFlightLimiter {
     pub(super) fn new(config: &Config) -> Self {
-        let limiter = |number: usize| {
-            (number > 0).then(|| Arc::new(Semaphore::new(number.min(Semaphore::MAX_PERMITS))))
-        };
         Self {
-            read_only: limiter(config.max_requests_inflight),
-            mutating: limiter(config.max_mutating_requests_inflight),
-            limits: [config.max_requests_inflight, config.max_mutating_requests_inflight],
+            read_only: Limit::new(config.max_requests_inflight),
+            mutating: Limit::new(config.max_mutating_requests_inflight),
         }
     }
 
@@ -64,10 +81,12 @@ impl InFlightLimiter {
         if is_exempt(info) {
             return Ok(None);
         }
-        let limiter = if is_read_only(&info.verb) { &self.read_only } else { &self.mutating };
-        let Some(limiter) = limiter else { return Ok(None) };
-        match Arc::clone(limiter).try_acquire_owned() {
+        let limit = if is_read_only(&info.verb) { &self.read_only } else { &self.mutating };
+        let Some(semaphore) = &limit.semaphore else { return Ok(None) };
+
+        match Arc::clone(semaphore).try_acquire_owned() {
             Ok(permit) => Ok(Some(permit)),
+            // Administrators always get an answer, even from an overloaded server.
             Err(_) if user.is_in("system:masters") => Ok(None),
             Err(_) => Err(Error::TooManyRequests("Too many requests, please try again later.".to_owned())),
         }
@@ -88,8 +107,15 @@ pub(super) fn is_long_running(info: &RequestInfo) -> bool {
 }
 
 fn is_exempt(info: &RequestInfo) -> bool {
-    let root = || info.path.split('/').nth(1).unwrap_or_default();
-    is_long_running(info) || !info.is_resource && HEALTH_ENDPOINTS.contains(&root())
+    is_long_running(info) || is_health_check(info)
+}
+
+fn is_health_check(info: &RequestInfo) -> bool {
+    if info.is_resource {
+        return false;
+    }
+    let first_segment = info.path.split('/').nth(1).unwrap_or_default();
+    HEALTH_ENDPOINTS.contains(&first_segment)
 }
 
 #[cfg(test)]

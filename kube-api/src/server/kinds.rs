@@ -45,21 +45,25 @@ impl ApiServer {
     /// # }
     /// ```
     pub fn add_kinds(&self, kinds: impl IntoIterator<Item = Kind>) {
-        let new = kinds::adapt(Arc::new(Kinds::new(kinds)), self.0.registry.config.feature_gates.behavior());
-        self.0
-            .registry
-            .shared_catalog
-            .update_kinds(|current| Some(Kinds::new(current.iter().cloned().chain(new.iter().cloned()))));
+        let registry = &self.0.registry;
+        let added = kinds::adapt(Arc::new(Kinds::new(kinds)), registry.config.feature_gates.behavior());
+        registry.shared_catalog.update_kinds(|current| {
+            let all = current.iter().cloned().chain(added.iter().cloned());
+            Some(Kinds::new(all))
+        });
     }
 
     /// Stops serving a kind and returns whether it was served. Its watches end. Its objects stay in the store
     /// and reappear if the kind is added again.
     pub fn remove_kind(&self, group: &str, version: &str, plural: &str) -> bool {
-        let is_match =
-            |kind: &Arc<Kind>| kind.group == group && kind.version == version && kind.plural == plural;
         self.0.registry.shared_catalog.update_kinds(|current| {
-            let rest = current.iter().filter(|kind| !is_match(kind)).cloned();
-            current.find(group, version, plural).map(|_| Kinds::new(rest))
+            let removed = current.find(group, version, plural)?;
+            let remaining = current.iter().filter(|kind| {
+                kind.group != removed.group
+                    || kind.version != removed.version
+                    || kind.plural != removed.plural
+            });
+            Some(Kinds::new(remaining.cloned()))
         })
     }
 }

@@ -1,4 +1,11 @@
 //! The API server as an HTTP service.
+//!
+//! [`builder`] starts a server. Each request then passes the filters in [`call`], which route it:
+//!
+//! - [`resource`] serves stored objects. Its handlers in [`read`] and [`mod@write`] parse the options, decode the
+//!   body with [`input`], and leave the rest to [`crate::registry`].
+//! - [`non_resource`] serves discovery, OpenAPI, [`health`] and [`metrics`].
+//! - [`node`] and [`aggregated`] proxy requests to other servers.
 
 mod aggregated;
 mod builder;
@@ -105,12 +112,15 @@ use crate::server::metrics::ApiServerMetrics;
 #[derive(Debug, Clone)]
 pub struct ApiServer(Arc<ApiServerState>);
 
+/// The state that all clones of an [`ApiServer`] and their requests share.
 #[derive(Debug)]
 struct ApiServerState {
     registry: Arc<Registry>,
     authenticator: Authenticator,
     authorizer: Arc<dyn Authorizer>,
+    /// `None` if this server cannot reach kubelets.
     node_connector: Option<Arc<dyn NodeConnector>>,
+    /// The connections that nodes have opened so that this server can reach their kubelets.
     node_tunnels: NodeTunnels,
     in_flight: inflight::InFlightLimiter,
     heavy_pool: heavy::CpuHeavyRequestPool,

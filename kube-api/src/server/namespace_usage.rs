@@ -32,10 +32,12 @@ pub(super) fn largest_namespaces(catalog: &ServedApiCatalog) -> Value {
         }
     }
 
-    let mut namespaces = Vec::from_iter(namespaces);
+    // The sort is stable, so namespaces of equal size stay in the order of their names.
+    let mut namespaces: Vec<_> = namespaces.into_iter().collect();
     namespaces.sort_by_key(|(_, usage)| Reverse(usage.bytes));
-    let largest = namespaces.into_iter().take(MAX_NAMESPACES);
-    largest
+    namespaces
+        .into_iter()
+        .take(MAX_NAMESPACES)
         .map(|(name, usage)| json!({"name": name, "bytes": usage.bytes, "largestResource": usage.largest_resource}))
         .collect()
 }

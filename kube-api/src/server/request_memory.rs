@@ -41,7 +41,8 @@ pub(super) struct RequestMemory {
 impl RequestMemory {
     pub(super) fn new(config: &Config) -> Self {
         let limit = config.memory_bytes / MACHINE_DIVISOR;
-        // As long as a request waits for its seats.
+
+        // A request waits for memory as long as it would for its seats.
         let max_wait = config.request_timeout / 4;
         Self {
             streams: MemoryPool::new("watches and streams", limit, max_wait),
@@ -64,6 +65,7 @@ impl RequestMemory {
         Ok(Some(reservation))
     }
 
+    /// Reserves the memory for receiving a body. An in-process component needs no reservation.
     pub(super) fn reserve_upload(&self, call: &ApiRequest, bytes: usize) -> Result<Option<Reservation>> {
         if is_in_process_component(call) {
             return Ok(None);
@@ -118,6 +120,8 @@ fn has_unlimited_streams(call: &ApiRequest) -> bool {
         || (is_for_cluster && is_component(call))
 }
 
+/// Whether the user is a component of the cluster: a service account in `kube-system`, or else an in-process
+/// component or a `system:` user such as the scheduler.
 fn is_component(call: &ApiRequest) -> bool {
     if is_embedded_user(call) {
         return false;

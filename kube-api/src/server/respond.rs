@@ -15,8 +15,10 @@ use serde_json::Value;
 
 /// The maximum number of `Warning` headers per response.
 const MAX_WARNINGS: usize = 64;
-/// Upstream's warning limits in characters: the total, and the length per warning once the total is exceeded.
-const WARNING_CHAR_LIMITS: (usize, usize) = (4 * 1024, 256);
+/// Upstream's limit on the total length of a response's warnings, in characters.
+const MAX_TOTAL_WARNING_CHARS: usize = 4 * 1024;
+/// The length to which each warning is truncated if together they exceed the limit.
+const TRUNCATED_WARNING_CHARS: usize = 256;
 
 pub(super) const NEWLINE: Bytes = Bytes::from_static(b"\n");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -66,15 +68,21 @@ pub(super) fn no_sniff(mut response: Response<Body>) -> Response<Body> {
 /// Adds `Warning` headers within the size limits. Clients reject a response with oversized headers, even
 /// though the request succeeded.
 pub(super) fn add_warnings(response: &mut Response<Body>, warnings: &[String]) {
-    let (mut remaining, truncated_len) = WARNING_CHAR_LIMITS;
-    let total: usize = warnings.iter().map(|warning| warning.chars().count()).sum();
-    let max_len = if total > remaining { truncated_len } else { remaining };
+    let total_chars: usize = warnings.iter().map(|warning| warning.chars().count()).sum();
+    let max_chars =
+        if total_chars > MAX_TOTAL_WARNING_CHARS { TRUNCATED_WARNING_CHARS } else { MAX_TOTAL_WARNING_CHARS };
+
+    let mut sent_chars = 0;
     for warning in warnings.iter().take(MAX_WARNINGS) {
-        let text: String = warning.chars().filter(|c| !c.is_control()).take(max_len).collect();
-        let Some(rest) = remaining.checked_sub(text.chars().count()) else { return };
-        remaining = rest;
-        let text = text.replace('\\', "\\\\").replace('"', "\\\"");
-        if let Ok(header) = HeaderValue::from_bytes(format!("299 - \"{text}\"").as_bytes()) {
+        let text: String = warning.chars().filter(|c| !c.is_control()).take(max_chars).collect();
+        sent_chars += text.chars().count();
+        if sent_chars > MAX_TOTAL_WARNING_CHARS {
+            return;
+        }
+
+        // The header has the code 299, no agent, and the text as a quoted string (RFC 7234, 5.5).
+        let escaped = text.replace('\\', "\\\\").replace('"', "\\\"");
+        if let Ok(header) = HeaderValue::from_bytes(format!("299 - \"{escaped}\"").as_bytes()) {
             response.headers_mut().append("warning", header);
         }
     }
@@ -86,22 +94,26 @@ pub(super) fn compress(response: Response<Body>, min_bytes: usize) -> Response<B
     if size.upper().is_none() || size.exact().is_some_and(|size| size < min_bytes as u64) {
         return response;
     }
+
     let (mut parts, body) = response.into_parts();
-    let pieces = match body.into_chunks() {
-        Ok(pieces) => pieces,
-        Err(body) => return Response::from_parts(parts, body),
+    let chunks = match body.into_chunks() {
+        Ok(chunks) => chunks,
+        Err(stream) => return Response::from_parts(parts, stream),
     };
     parts.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     parts.headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
-    let encoder = GzEncoder::new(Vec::new(), Compression::new(1));
-    let compressed = GzipChunks { chunks: pieces, rest: Bytes::new(), encoder: Some(encoder) };
+
+    let encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let compressed = GzipChunks { chunks, rest: Bytes::new(), encoder: Some(encoder) };
     Response::from_parts(parts, Body::lazy(compressed, None))
 }
 
 /// An iterator that gzips body chunks.
 struct GzipChunks {
     chunks: BodyChunkIter,
+    /// The part of the current chunk that is not compressed yet.
     rest: Bytes,
+    /// `None` once the last chunk has been returned.
     encoder: Option<GzEncoder<Vec<u8>>>,
 }
 
@@ -109,18 +121,20 @@ impl Iterator for GzipChunks {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
+        // The encoder writes to a `Vec`, so it cannot fail.
         let encoder = self.encoder.as_mut()?;
         while encoder.get_ref().len() < CHUNK_SIZE / 2 {
             if self.rest.is_empty() {
-                let Some(piece) = self.chunks.next() else {
-                    // Writing to a `Vec` cannot fail.
+                let Some(chunk) = self.chunks.next() else {
                     return self.encoder.take()?.finish().ok().map(Bytes::from);
                 };
-                self.rest = piece;
+                self.rest = chunk;
             }
-            let part = self.rest.len().min(CHUNK_SIZE);
-            encoder.write_all(&self.rest[..part]).ok()?;
-            self.rest.advance(part);
+
+            // A large chunk is compressed in parts, which bounds the output that is held at once.
+            let length = self.rest.len().min(CHUNK_SIZE);
+            encoder.write_all(&self.rest[..length]).ok()?;
+            self.rest.advance(length);
         }
         Some(std::mem::take(encoder.get_mut()).into())
     }

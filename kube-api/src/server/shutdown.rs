@@ -24,10 +24,10 @@ impl ShutdownState {
     /// Ends a watch immediately if it starts after shutdown has closed all other watches, so that it cannot
     /// delay shutdown.
     pub(super) fn end_if_shut_down(&self, response: Response<Body>) -> Response<Body> {
-        match self.streams_token.is_cancelled() {
-            true => response.map(|body| body.until_cancelled(self.streams_token())),
-            false => response,
+        if !self.streams_token.is_cancelled() {
+            return response;
         }
+        response.map(|body| body.until_cancelled(self.streams_token()))
     }
 
     /// Returns the token that is cancelled when streaming responses, such as followed logs, must end.
@@ -39,21 +39,25 @@ impl ShutdownState {
 impl ApiServer {
     /// Starts a graceful shutdown. `/readyz` fails and this server leaves the endpoints of the `kubernetes`
     /// Service, so that new traffic goes elsewhere. Its identity Lease is deleted.
-    /// Requests are served as usual for `delay`, and then
-    /// watches and followed logs end. Afterwards the caller should stop listening and let in-flight requests
-    /// finish.
+    ///
+    /// Requests are served as usual for `delay`, and then watches and followed logs end. Afterwards the caller
+    /// should stop listening and let in-flight requests finish.
     pub async fn drain(&self, delay: Duration) {
-        self.0.shutdown.has_begun.store(true, Ordering::Relaxed);
-        let withdrawn = async {
-            if let Some(advertiser) = &self.0.advertiser {
-                advertiser.withdraw(&self.0.registry).await;
+        let server = &self.0;
+        server.shutdown.has_begun.store(true, Ordering::Relaxed);
+
+        let withdraw = async {
+            if let Some(advertiser) = &server.advertiser {
+                advertiser.withdraw(&server.registry).await;
             }
-            if let Some(lease) = &self.0.identity_lease {
-                lease.release(&self.0.registry).await;
+            if let Some(lease) = &server.identity_lease {
+                lease.release(&server.registry).await;
             }
         };
-        tokio::join!(tokio::time::sleep(delay), withdrawn);
-        self.0.shutdown.streams_token.cancel();
-        self.0.registry.catalog().terminate_watches();
+        tokio::join!(tokio::time::sleep(delay), withdraw);
+
+        // Streams may last for hours, so the caller cannot wait for them to finish.
+        server.shutdown.streams_token.cancel();
+        server.registry.catalog().terminate_watches();
     }
 }

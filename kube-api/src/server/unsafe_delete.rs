@@ -43,16 +43,22 @@ impl ApiServerState {
 
 /// Returns an option that cannot be honored without reading the object.
 fn conflicting_option(options: &DeleteOptions, level: Level) -> Option<&'static str> {
-    let conflicts = [
-        ("dryRun", options.dry_run && level < Level::V1_37),
-        ("propagationPolicy", options.propagation.is_some()),
-        ("orphanDependents", options.orphan.is_some()),
-        ("gracePeriodSeconds", options.grace.is_some()),
-        ("preconditions", options.uid.is_some() || options.version.is_some()),
-    ];
-    conflicts.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
+    if options.dry_run && level < Level::V1_37 {
+        Some("dryRun")
+    } else if options.propagation.is_some() {
+        Some("propagationPolicy")
+    } else if options.orphan.is_some() {
+        Some("orphanDependents")
+    } else if options.grace.is_some() {
+        Some("gracePeriodSeconds")
+    } else if options.uid.is_some() || options.version.is_some() {
+        Some("preconditions")
+    } else {
+        None
+    }
 }
 
+/// Returns the error for a request that must not set the option.
 pub(super) fn invalid_option(detail: &str) -> Error {
     Error::Invalid {
         kind: "DeleteOptions".to_owned(),

@@ -23,20 +23,20 @@ const BATCH_BYTES: usize = 256 * 1024;
 /// A smaller batch is not worth setting up a compressor.
 const MIN_COMPRESSED_BYTES: usize = 1024;
 
-pub(super) fn compress(mut response: Response<Body>) -> Response<Body> {
-    response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-    response.headers_mut().append(VARY, HeaderValue::from_static("Accept-Encoding"));
-    response.map(|body| {
-        let events = body.into_data_stream().map(|Ok(event)| event).fuse().boxed();
-        let encoder =
-            WatchEncoder { events, checksum: Crc::new(), prefix: HEADER.to_vec(), is_initial: true };
-        Body::stream(stream::unfold(
-            Some(encoder),
-            |encoder| async move { Some(encoder?.next_chunk().await) },
-        ))
-    })
+/// Gzips the response to a watch.
+pub(super) fn compress(response: Response<Body>) -> Response<Body> {
+    let (mut parts, body) = response.into_parts();
+    parts.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    parts.headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
+
+    // The stream is fused, because it is polled again if it ends during the initial events.
+    let events = body.into_data_stream().map(|Ok(event)| event).fuse().boxed();
+    let encoder = WatchEncoder { events, checksum: Crc::new(), prefix: HEADER.to_vec(), is_initial: true };
+    let chunks = stream::unfold(Some(encoder), |encoder| async move { Some(encoder?.next_chunk().await) });
+    Response::from_parts(parts, Body::stream(chunks))
 }
 
+/// Turns a watch's events into the chunks of one gzip member.
 struct WatchEncoder {
     events: BoxStream<'static, Bytes>,
     checksum: Crc,
@@ -58,18 +58,22 @@ impl WatchEncoder {
             self.checksum.update(&batch);
             return (chunk.into(), Some(self));
         }
+
         let data = if batch.is_empty() { self.events.next().await } else { Some(batch.into()) };
         let Some(data) = data else {
+            // The watch has ended. A gzip member ends with its data's checksum and length.
             chunk.extend(FINAL_BLOCK);
             chunk.extend(self.checksum.sum().to_le_bytes());
             chunk.extend(self.checksum.amount().to_le_bytes());
             return (chunk.into(), None);
         };
+
         self.checksum.update(&data);
         store(&data, &mut chunk);
         (chunk.into(), Some(self))
     }
 
+    /// Collects initial events, without waiting for any. The batch is empty once they are over.
     fn initial_batch(&mut self) -> Vec<u8> {
         let mut batch = Vec::new();
         while self.is_initial && batch.len() < BATCH_BYTES {
@@ -86,14 +90,19 @@ impl WatchEncoder {
 fn deflate(data: &[u8]) -> Option<Vec<u8>> {
     // A flush is complete only if it leaves room in the output. `flate2`'s writer does not ensure that.
     let mut blocks = Vec::with_capacity(data.len());
-    Compress::new(Compression::fast(), false).compress_vec(data, &mut blocks, FlushCompress::Sync).ok()?;
-    (blocks.len() < data.len()).then_some(blocks)
+    let with_zlib_header = false;
+    let mut compressor = Compress::new(Compression::fast(), with_zlib_header);
+
+    // If compression fails, the caller sends the data uncompressed.
+    compressor.compress_vec(data, &mut blocks, FlushCompress::Sync).ok()?;
+    if blocks.len() < data.len() { Some(blocks) } else { None }
 }
 
 /// Appends uncompressed blocks that end with a [`SYNC_BLOCK`].
 fn store(data: &[u8], chunk: &mut Vec<u8>) {
     chunk.reserve(data.len() + 2 * SYNC_BLOCK.len());
     for block in data.chunks(u16::MAX.into()) {
+        // A stored block starts with its type, its length and the length's complement (RFC 1951, 3.2.4).
         let length = u16::try_from(block.len()).unwrap_or(u16::MAX);
         chunk.push(0);
         chunk.extend(length.to_le_bytes());
@@ -115,7 +124,9 @@ mod tests {
     async fn compressed_watch_delivers_each_event_without_waiting_for_more() {
         let (sender, events) = futures::channel::mpsc::unbounded();
         let initial: Vec<Bytes> = (0..30_000).map(|n| format!("{{\"initial\":{n}}}\n").into()).collect();
-        initial.iter().for_each(|event| sender.unbounded_send(event.clone()).unwrap());
+        for event in &initial {
+            sender.unbounded_send(event.clone()).unwrap();
+        }
         let mut chunks = compress(Response::new(Body::stream(events))).into_body().into_data_stream();
         let mut decoder = GzDecoder::new(Vec::new());
         let mut expected = initial.concat();
