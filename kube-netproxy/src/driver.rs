@@ -21,7 +21,7 @@ use crate::health::HealthPorts;
 use crate::limits::LimitReporter;
 use crate::service_watcher::{ServiceWatchScope, ServiceWatcher};
 use crate::status::ProxySyncStatus;
-use crate::trackers::{ChangeTracker, NodeWatcher, ServiceCidrWatcher};
+use crate::trackers::{ChangeTracker, NodeState, NodeWatcher, ServiceCidrWatcher};
 use crate::{Config, Dataplane, Error, Metrics, Protocol, Result, Ruleset, SyncStats};
 
 /// The Service proxy: watches Services and EndpointSlices and keeps a dataplane in sync with them.
@@ -201,11 +201,7 @@ impl Proxy {
                     self.mark_pending();
                 }
                 node_state = node.next() => if let Some(node_state) = node_state {
-                    self.status.send_modify(|status| status.node_eligible = Some(node_state.eligible));
-                    if self.config.zone.is_empty() {
-                        tracker.compiler.set_zone(&node_state.zone);
-                    }
-                    self.node_addresses = node_state.addresses;
+                    self.apply_node_state(node_state, &mut tracker);
                     dirty = true;
                 },
                 cidrs = ranges.next() => {
@@ -227,6 +223,15 @@ impl Proxy {
                 }
             }
         }
+    }
+
+    fn apply_node_state(&mut self, node: NodeState, tracker: &mut ChangeTracker) {
+        self.status.send_modify(|status| status.node_eligible = Some(node.eligible));
+        // A configured zone overrides the Node's label.
+        if self.config.zone.is_empty() {
+            tracker.compiler.set_zone(&node.zone);
+        }
+        self.node_addresses = node.addresses;
     }
 
     fn mark_pending(&self) {

@@ -46,7 +46,8 @@ pub(in crate::named) fn run(dir: &Path) -> ExitCode {
             let (supervisor, listener) = match Supervisor::new(dir, cgroup) {
                 Ok(started) => started,
                 Err(error) => {
-                    hold::fail_step(&error);
+                    // This tells the waiting command. The exit code comes from the returned error.
+                    let _ = hold::fail_step(&error);
                     return Err(error);
                 }
             };
