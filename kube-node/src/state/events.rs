@@ -4,7 +4,7 @@ mod sorter;
 
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{ObjectReference, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use kube::Client;
 use kube_ctrl_informer::events::{self, EventRecord};
 use parking_lot::Mutex;
@@ -37,7 +37,7 @@ impl KubeletEventRecorder {
         shutdown: CancellationToken,
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (recorder, writer) = events::Recorder::new(client, clock);
-        let sorter = Clock::is_paused().then(|| EventSorter::spawn(recorder.clone()));
+        let sorter = if Clock::is_paused() { Some(EventSorter::spawn(recorder.clone())) } else { None };
         (Self { recorder, sorter, host, node_uid: Arc::default() }, writer.run(shutdown))
     }
 
@@ -101,15 +101,14 @@ pub(crate) fn reference(pod: &Pod, container: Option<&str>) -> ObjectReference {
 }
 
 fn container_path(pod: &Pod, container: &str) -> String {
-    let spec = pod.spec.as_ref();
-    let has_init =
-        |spec: &PodSpec| spec.init_containers.iter().flatten().any(|candidate| candidate.name == container);
-    let has_ephemeral = |spec: &PodSpec| {
-        spec.ephemeral_containers.iter().flatten().any(|candidate| candidate.name == container)
+    let list = match &pod.spec {
+        Some(spec) if spec.init_containers.iter().flatten().any(|init| init.name == container) => {
+            "initContainers"
+        }
+        Some(spec) if spec.ephemeral_containers.iter().flatten().any(|debug| debug.name == container) => {
+            "ephemeralContainers"
+        }
+        _ => "containers",
     };
-    match spec {
-        Some(spec) if has_init(spec) => format!("spec.initContainers{{{container}}}"),
-        Some(spec) if has_ephemeral(spec) => format!("spec.ephemeralContainers{{{container}}}"),
-        _ => format!("spec.containers{{{container}}}"),
-    }
+    format!("spec.{list}{{{container}}}")
 }

@@ -169,8 +169,10 @@ impl ReferencedObjectManager {
     pub(crate) async fn services(&self, namespace: &str) -> Vec<Arc<Service>> {
         self.services.synced().await;
         let mut services = self.services.in_namespace(namespace);
-        if namespace != "default" {
-            services.extend(self.services.get(&Key::new("default", "kubernetes")));
+        if namespace != "default"
+            && let Some(api_server) = self.services.get(&Key::new("default", "kubernetes"))
+        {
+            services.push(api_server);
         }
         services
     }
@@ -183,7 +185,9 @@ impl ReferencedObjectManager {
         if let Some(existing) = watched.get(&key).and_then(Weak::upgrade) {
             return existing;
         }
-        watched.retain(|_, w| w.strong_count() > 0);
+
+        // A watch stops with its last subscriber, but leaves its entry behind.
+        watched.retain(|_, watch| watch.strong_count() > 0);
         let changes = Arc::new(match reference {
             ObjectDependency::ConfigMap(name) => self.watch_one::<ConfigMap>(namespace, name),
             ObjectDependency::Secret(name) => self.watch_one::<Secret>(namespace, name),
@@ -208,13 +212,19 @@ impl ObjectWatch {
     /// Starts metadata-only watches, so that malformed object content cannot break them.
     fn spawn(sources: Vec<Source>) -> Self {
         let (sender, version) = watch::channel(0);
-        let follow = move |source: Source| {
-            let objects = Informer::default();
-            let sender = sender.clone();
-            objects.on_change(move |_| sender.send_modify(|version| *version += 1));
-            async move { objects.follow(source.metadata_only(), decode_metadata).await }
-        };
-        let task = futures::future::join_all(sources.into_iter().map(follow));
-        Self { version, _watch: AbortOnDropHandle::new(tokio::spawn(async { drop(task.await) })) }
+        let watches = sources.into_iter().map(|source| count_changes(source, sender.clone()));
+        let watches = futures::future::join_all(watches);
+
+        let task = tokio::spawn(async move {
+            watches.await;
+        });
+        Self { version, _watch: AbortOnDropHandle::new(task) }
     }
+}
+
+/// Increments `version` for each change of the objects of `source`.
+async fn count_changes(source: Source, version: watch::Sender<u64>) {
+    let objects = Informer::default();
+    objects.on_change(move |_| version.send_modify(|version| *version += 1));
+    objects.follow(source.metadata_only(), decode_metadata).await;
 }

@@ -87,13 +87,16 @@ impl PodDataLimiter {
             self.check_room(namespace, total, others)?;
         }
 
-        let new = || PodCharges { namespace: namespace.to_owned(), ..PodCharges::default() };
-        let own = pods.entry(PodUid::from(uid)).or_insert_with(new);
+        let own = pods
+            .entry(PodUid::from(uid))
+            .or_insert_with(|| PodCharges { namespace: namespace.to_owned(), ..PodCharges::default() });
         own.charges.insert(data, bytes);
         own.total = total;
         Ok(())
     }
 
+    /// Checks that a pod may take `total` bytes beside the `others`. What pods take beyond their allowances may
+    /// reach half of the limit in one namespace, and three quarters on the node.
     fn check_room<'a>(
         &self,
         namespace: &str,

@@ -25,7 +25,11 @@ impl PodTable {
     }
 
     pub(crate) fn remove(&self, uid: &str) -> Option<CompressiblePod> {
-        self.pods.write().remove(uid).inspect(|_| self.changed.notify_one())
+        let removed = self.pods.write().remove(uid);
+        if removed.is_some() {
+            self.changed.notify_one();
+        }
+        removed
     }
 
     /// Waits until a pod has been added, updated or removed since the previous call returned. Supports only

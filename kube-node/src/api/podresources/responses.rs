@@ -5,7 +5,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1 as api;
 
 use super::messages::{
-    AllocatableResourcesResponse, CdiDevice, ClaimResource, ContainerDevices as Group, ContainerMemory,
+    AllocatableResourcesResponse, CdiDevice, ClaimResource, ContainerDevices, ContainerMemory,
     ContainerResources, DynamicResource, GetPodResourcesRequest, GetPodResourcesResponse,
     ListPodResourcesResponse, NumaNode, PodResources, Topology,
 };
@@ -48,8 +48,9 @@ impl PodResourcesProviders {
 
     pub(super) fn get(&self, request: &GetPodResourcesRequest) -> Result<GetPodResourcesResponse> {
         let GetPodResourcesRequest { name, namespace } = request;
-        let missing = || Error::Failed(format!("pod {name} in namespace {namespace} not found"));
-        let pod = self.pods.find(namespace, name).ok_or_else(missing)?;
+        let Some(pod) = self.pods.find(namespace, name) else {
+            return Err(Error::Failed(format!("pod {name} in namespace {namespace} not found")));
+        };
         Ok(GetPodResourcesResponse { pod: Some(self.pod_resources(&pod)) })
     }
 
@@ -68,37 +69,48 @@ impl PodResourcesProviders {
         let long_running = containers(pod)
             .into_iter()
             .filter(|c| matches!(c.kind, ContainerKind::Sidecar | ContainerKind::App));
-        let container = |container: api::Container| {
-            let assignment = self.resource_manager.assignment(&reference.uid, &container.name);
-            ContainerResources {
-                cpu_ids: assignment.cpus.into_iter().map(i64::from).collect(),
-                memory: memory_entries(assignment.memory).collect(),
-                devices: self
-                    .devices
-                    .container_devices(&reference.uid, &container.name)
-                    .into_iter()
-                    .flat_map(entries_per_numa_node)
-                    .collect(),
-                claims: self.claims.map_container_claims(pod, &container, claim),
-                name: container.name,
-            }
-        };
         PodResources {
-            containers: long_running.map(|c| container(c.spec)).collect(),
+            containers: long_running
+                .map(|container| self.container_resources(pod, &reference.uid, container.spec))
+                .collect(),
             name: reference.name,
             namespace: reference.namespace,
+        }
+    }
+
+    fn container_resources(
+        &self,
+        pod: &api::Pod,
+        uid: &str,
+        container: api::Container,
+    ) -> ContainerResources {
+        let assignment = self.resource_manager.assignment(uid, &container.name);
+        let devices = self.devices.container_devices(uid, &container.name);
+        ContainerResources {
+            cpu_ids: assignment.cpus.into_iter().map(i64::from).collect(),
+            memory: memory_entries(assignment.memory).collect(),
+            devices: devices.into_iter().flat_map(entries_per_numa_node).collect(),
+            claims: self.claims.map_container_claims(pod, &container, claim),
+            name: container.name,
         }
     }
 }
 
 /// Returns one entry for each NUMA node that the device is attached to, or a single entry if it has no topology.
-fn entries_per_numa_node(device: DeviceWithTopology) -> Vec<Group> {
-    let DeviceWithTopology { resource, id, numa_nodes: nodes } = device;
-    let group = |topology| Group { resource: resource.clone(), ids: vec![id.clone()], topology };
-    match nodes.is_empty() {
-        true => vec![group(None)],
-        false => nodes.into_iter().map(|id| group(Some(Topology { nodes: vec![NumaNode { id }] }))).collect(),
+fn entries_per_numa_node(device: DeviceWithTopology) -> Vec<ContainerDevices> {
+    let DeviceWithTopology { resource, id, numa_nodes } = device;
+    let entry = ContainerDevices { resource, ids: vec![id], topology: None };
+    if numa_nodes.is_empty() {
+        return vec![entry];
     }
+
+    numa_nodes
+        .into_iter()
+        .map(|id| ContainerDevices {
+            topology: Some(Topology { nodes: vec![NumaNode { id }] }),
+            ..entry.clone()
+        })
+        .collect()
 }
 
 fn memory_entries(MemoryBlock { nodes, amounts }: MemoryBlock) -> impl Iterator<Item = ContainerMemory> {
@@ -110,15 +122,11 @@ fn memory_entries(MemoryBlock { nodes, amounts }: MemoryBlock) -> impl Iterator<
 }
 
 fn claim(namespace: &str, name: &str, devices: Vec<DriverDevice<'_>>) -> DynamicResource {
-    let device = |(driver, device): DriverDevice<'_>| ClaimResource {
+    let devices = devices.into_iter().map(|(driver, device)| ClaimResource {
         cdi_devices: device.cdi_devices.iter().map(|name| CdiDevice { name: name.clone() }).collect(),
         driver: driver.to_owned(),
         pool: device.pool_name.clone(),
         device: device.device_name.clone(),
-    };
-    DynamicResource {
-        name: name.to_owned(),
-        namespace: namespace.to_owned(),
-        devices: devices.into_iter().map(device).collect(),
-    }
+    });
+    DynamicResource { name: name.to_owned(), namespace: namespace.to_owned(), devices: devices.collect() }
 }

@@ -29,11 +29,10 @@ async fn handle_request(
             rpc::unary(request, |_: Empty| std::future::ready(Ok(sources.allocatable()))).await
         }
         "/v1.PodResourcesLister/Get" => {
-            let get = |get_request: GetPodResourcesRequest| {
-                let found = sources.get(&get_request);
-                std::future::ready(found.map_err(|error| Status::unknown(error.to_string())))
-            };
-            rpc::unary(request, get).await
+            rpc::unary(request, |message: GetPodResourcesRequest| {
+                std::future::ready(sources.get(&message).map_err(|error| Status::unknown(error.to_string())))
+            })
+            .await
         }
         other => Status::unimplemented(format!("unknown method {other}")).into_http(),
     }

@@ -66,8 +66,13 @@ impl PodRegistry {
         (pods.values().cloned().collect(), self.events.subscribe())
     }
 
+    /// Encodes a pod as a bare `v1.Pod` message.
     fn encode(&self, pod: &Pod) -> Option<Bytes> {
-        let enveloped = (self.encoder)(&serde_json::to_value(pod).ok()?)?;
-        Some(Envelope::decode(enveloped.strip_prefix(b"k8s\0")?).ok()?.raw)
+        let json = serde_json::to_value(pod).ok()?;
+        let encoded = (self.encoder)(&json)?;
+
+        // The encoder writes the API server's format, which wraps the message in a magic number and an envelope.
+        let envelope = Envelope::decode(encoded.strip_prefix(b"k8s\0")?).ok()?;
+        Some(envelope.raw)
     }
 }

@@ -22,31 +22,29 @@ const FIRST_MINOR: u32 = 37;
 /// Serves the API under the kubelet's `root` directory. Calls are refused while the emulated version is known
 /// to be too old. Never returns.
 pub(crate) async fn serve(root: &Path, pods: Arc<PodRegistry>, emulated_minor: watch::Receiver<Option<u32>>) {
-    let handler = move |request| {
-        let is_enabled = emulated_minor.borrow().is_none_or(|minor| minor >= FIRST_MINOR);
-        handle_request(is_enabled.then(|| Arc::clone(&pods)), request)
-    };
-    rpc::serve_at(&root.join("pods-api/pods-api.sock"), handler).await;
+    let socket = root.join("pods-api/pods-api.sock");
+    rpc::serve_at(&socket, move |request| {
+        handle_request(Arc::clone(&pods), *emulated_minor.borrow(), request)
+    })
+    .await;
 }
 
 async fn handle_request(
-    pods: Option<Arc<PodRegistry>>,
+    pods: Arc<PodRegistry>,
+    emulated_minor: Option<u32>,
     request: http::Request<Incoming>,
 ) -> http::Response<Body> {
-    let Some(pods) = pods else {
+    if emulated_minor.is_some_and(|minor| minor < FIRST_MINOR) {
         return Status::failed_precondition(format!("the Pods API needs Kubernetes 1.{FIRST_MINOR}"))
             .into_http();
-    };
+    }
+
     match request.uri().path() {
         "/v1alpha1.Pods/ListPods" => {
             rpc::unary(request, |_: Empty| ready(Ok(ListPodsResponse { pods: pods.list() }))).await
         }
         "/v1alpha1.Pods/GetPod" => {
-            let get = |GetPodRequest { pod_uid }| {
-                let not_found = || Status::not_found(format!("pod with UID {pod_uid} not found"));
-                ready(pods.get(&pod_uid).map(|pod| GetPodResponse { pod }).ok_or_else(not_found))
-            };
-            rpc::unary(request, get).await
+            rpc::unary(request, |message: GetPodRequest| ready(get_pod(&pods, &message.pod_uid))).await
         }
         "/v1alpha1.Pods/WatchPods" => {
             let service = tower::service_fn(move |_: Request<Empty>| {
@@ -67,8 +65,15 @@ pub(super) fn watch_events(pods: &PodRegistry) -> WatchEvents {
     let mut initial: Vec<_> =
         existing.into_iter().map(|pod| Ok(WatchPodsEvent::new(EventType::Added, pod))).collect();
     initial.push(Ok(WatchPodsEvent::new(EventType::InitialSyncComplete, Bytes::new())));
-    let too_slow = |_| Status::resource_exhausted("the watch client is too slow");
-    futures::stream::iter(initial)
-        .chain(BroadcastStream::new(changes).map(move |event| event.map_err(too_slow)))
-        .boxed()
+
+    let changes = BroadcastStream::new(changes)
+        .map(|event| event.map_err(|_lagged| Status::resource_exhausted("the watch client is too slow")));
+    futures::stream::iter(initial).chain(changes).boxed()
+}
+
+fn get_pod(pods: &PodRegistry, uid: &str) -> Result<GetPodResponse, Status> {
+    match pods.get(uid) {
+        Some(pod) => Ok(GetPodResponse { pod }),
+        None => Err(Status::not_found(format!("pod with UID {uid} not found"))),
+    }
 }

@@ -23,10 +23,8 @@ pub(super) fn stdin_once_log_path(
     target: &ContainerPathParams,
     container: &ContainerStatus,
 ) -> Option<PathBuf> {
-    let containers = containers(pod);
-    let spec =
-        containers.iter().find(|container| container.name() == target.container).map(|found| &found.spec);
-    spec.filter(|spec| spec.stdin_once == Some(true)).map(|_| container.log_path.clone())
+    let declared = containers(pod).into_iter().find(|declared| declared.name() == target.container)?;
+    if declared.spec.stdin_once == Some(true) { Some(container.log_path.clone()) } else { None }
 }
 
 /// Attaches to the container's streams. The session succeeds whatever the exit code, which is in the pod

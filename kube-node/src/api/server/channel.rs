@@ -8,12 +8,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
-use super::upgrade::{Subprotocol, UpgradeProtocol};
+use super::upgrade::Subprotocol;
 use crate::{Error, seam::TerminalSize};
 
+pub(super) const STDIN: u8 = 0;
 pub(super) const STDOUT: u8 = 1;
 pub(super) const STDERR: u8 = 2;
-pub(super) const STDIN: u8 = 0;
 pub(super) const STATUS: u8 = 3;
 pub(super) const RESIZE: u8 = 4;
 const CLOSE: u8 = 255;
@@ -31,29 +31,26 @@ pub(super) struct ChannelProtocol {
 
 impl ChannelProtocol {
     const ALL: [Self; 6] = [
-        Self::new("v5.channel.k8s.io", 5, false),
-        Self::new("v4.channel.k8s.io", 4, false),
-        Self::new("v4.base64.channel.k8s.io", 4, true),
-        Self::new("channel.k8s.io", 1, false),
-        Self::new("base64.channel.k8s.io", 1, true),
+        Self { name: "v5.channel.k8s.io", version: 5, is_text: false },
+        Self { name: "v4.channel.k8s.io", version: 4, is_text: false },
+        Self { name: "v4.base64.channel.k8s.io", version: 4, is_text: true },
+        Self { name: "channel.k8s.io", version: 1, is_text: false },
+        Self { name: "base64.channel.k8s.io", version: 1, is_text: true },
         // The unnamed default protocol, for clients that request no subprotocol.
-        Self::new("", 1, false),
+        Self { name: "", version: 1, is_text: false },
     ];
 
     /// The supported subprotocols: all of them over WebSocket, and `v4.channel.k8s.io` over SPDY.
     pub(super) const SUPPORTED: [Subprotocol; 7] = {
-        let mut spoken = [(UpgradeProtocol::Spdy, "v4.channel.k8s.io"); 7];
-        let mut at = 0;
-        while at < Self::ALL.len() {
-            spoken[at] = (UpgradeProtocol::WebSocket, Self::ALL[at].name);
-            at += 1;
+        // The loop overwrites all entries but the last.
+        let mut supported = [Subprotocol::spdy("v4.channel.k8s.io"); 7];
+        let mut index = 0;
+        while index < Self::ALL.len() {
+            supported[index] = Subprotocol::websocket(Self::ALL[index].name);
+            index += 1;
         }
-        spoken
+        supported
     };
-
-    const fn new(name: &'static str, version: u8, is_text: bool) -> Self {
-        Self { name, version, is_text }
-    }
 
     pub(super) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|protocol| protocol.name == name)
@@ -73,7 +70,11 @@ impl ChannelProtocol {
     /// Decodes a client message into its channel number and payload. Returns `None` for a malformed message,
     /// and for a control message such as a ping, whose payload is arbitrary.
     pub(super) fn decode(self, message: Message) -> Option<(u8, Bytes)> {
-        let message = (message.is_binary() || message.is_text()).then(|| message.into_data())?;
+        if !message.is_binary() && !message.is_text() {
+            return None;
+        }
+
+        let message = message.into_data();
         let (channel, data) = message.split_first()?;
         if self.is_text {
             Some((channel.checked_sub(b'0')?, BASE64_STANDARD.decode(data).ok()?.into()))
@@ -126,23 +127,31 @@ pub(super) fn channel_message(channel: u8, data: &[u8]) -> Bytes {
 /// Builds the final status message of a session, if the protocol version sends one for this result.
 pub(super) fn status_message(protocol: ChannelProtocol, result: &Result<i32, Error>) -> Option<Bytes> {
     let status = exit_status_json(result);
-    let message = match status["message"].as_str() {
-        _ if protocol.version >= 4 => status.to_string(),
-        message => message?.to_owned(),
-    };
-    Some(channel_message(STATUS, message.as_bytes()))
+    if protocol.version >= 4 {
+        return Some(channel_message(STATUS, status.to_string().as_bytes()));
+    }
+
+    // Older versions send only the text of a failure.
+    status["message"].as_str().map(|message| channel_message(STATUS, message.as_bytes()))
 }
 
 fn exit_status_json(result: &Result<i32, Error>) -> Value {
     match result {
         Ok(0) => json!({"metadata": {}, "status": "Success"}),
         Ok(code) => json!({
-            "metadata": {}, "status": "Failure", "reason": "NonZeroExitCode",
+            "metadata": {},
+            "status": "Failure",
+            "reason": "NonZeroExitCode",
             "message": format!("command terminated with non-zero exit code: exit status {code}"),
-            "details": {"causes": [{"reason": "ExitCode", "message": code.to_string()}]}}),
+            "details": {"causes": [{"reason": "ExitCode", "message": code.to_string()}]},
+        }),
         Err(error) => json!({
-            "metadata": {}, "status": "Failure", "reason": "InternalError", "code": 500,
-            "message": format!("error executing command in container: {error}")}),
+            "metadata": {},
+            "status": "Failure",
+            "reason": "InternalError",
+            "code": 500,
+            "message": format!("error executing command in container: {error}"),
+        }),
     }
 }
 

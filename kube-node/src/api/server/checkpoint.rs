@@ -38,9 +38,10 @@ pub(super) async fn handle(
 }
 
 fn parse_timeout(parameters: &[(String, String)]) -> Result<Duration> {
-    let given = parameters.iter().rfind(|(name, _)| name == "timeout");
-    let seconds = given.map_or(Ok(0), |(_, value)| value.parse::<u32>());
-    let seconds =
-        seconds.map_err(|_| Error::Invalid("cannot parse value of timeout parameter".to_owned()))?;
+    let Some((_, value)) = parameters.iter().rfind(|(name, _)| name == "timeout") else {
+        return Ok(Duration::ZERO);
+    };
+    let seconds: u32 =
+        value.parse().map_err(|_| Error::Invalid("cannot parse value of timeout parameter".to_owned()))?;
     Ok(Duration::from_secs(seconds.into()))
 }

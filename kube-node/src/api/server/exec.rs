@@ -38,19 +38,26 @@ pub(super) async fn handle(
 ) -> Result<Response<Body>> {
     let container = find::newest(runtime, target).await?;
     let is_attach = request.command.is_empty();
-    let replay_log =
-        pod.filter(|_| is_attach).and_then(|pod| attach::stdin_once_log_path(&pod, target, &container));
-    if container.state != ContainerState::Running
-        && (replay_log.is_none() || container.state != ContainerState::Exited)
-    {
-        return Err(Error::Conflict(format!("container {:?} is not running", target.container)));
-    }
-    let (session, response) = accept(parts, &request)?;
-    let opened = match is_attach {
-        true => attach::open_session(runtime, &container, request, replay_log.is_some()).await,
-        false => runtime.exec(&container.id, request).await,
+    let replay_log = match pod {
+        Some(pod) if is_attach => attach::stdin_once_log_path(&pod, target, &container),
+        _ => None,
     };
-    session.start(opened, replay_log, permit);
+
+    // A client that gets the log replayed may also attach after the container has exited.
+    let allow_exited = replay_log.is_some();
+    match container.state {
+        ContainerState::Running => {}
+        ContainerState::Exited if allow_exited => {}
+        _ => return Err(Error::Conflict(format!("container {:?} is not running", target.container))),
+    }
+
+    let (pending, response) = accept(parts, &request)?;
+    let session = if is_attach {
+        attach::open_session(runtime, &container, request, allow_exited).await
+    } else {
+        runtime.exec(&container.id, request).await
+    };
+    pending.start(session, replay_log, permit);
     Ok(response)
 }
 
@@ -63,9 +70,14 @@ pub(super) struct PendingUpgrade {
 }
 
 pub(super) fn accept(mut parts: Parts, request: &ExecRequest) -> Result<(PendingUpgrade, Response<Body>)> {
-    let ((transport, name), upgrade, response) = upgrade::accept(&mut parts, &ChannelProtocol::SUPPORTED)?;
-    let protocol = ChannelProtocol::from_name(name).ok_or(Error::Unsupported("this subprotocol"))?;
-    let streams = (transport == UpgradeProtocol::Spdy).then(|| spdy::expected_streams(request));
+    let upgrade::Accepted { subprotocol, upgrade, response } =
+        upgrade::accept(&mut parts, &ChannelProtocol::SUPPORTED)?;
+    let protocol =
+        ChannelProtocol::from_name(subprotocol.name).ok_or(Error::Unsupported("this subprotocol"))?;
+    let streams = match subprotocol.transport {
+        UpgradeProtocol::Spdy => Some(spdy::expected_streams(request)),
+        UpgradeProtocol::WebSocket => None,
+    };
     Ok((PendingUpgrade { upgrade, protocol, streams }, response))
 }
 

@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use kube_shared_telemetry::prometheus::TextEncoder;
 use kube_shared_telemetry::zpages::{ZPage, ZPages};
 
-use super::{Body, KubeletServer, json, text};
+use super::{Body, KubeletServer, json, not_found, text};
 
 /// Content that the program around a kubelet adds to the kubelet's API.
 #[derive(Clone, Default)]
@@ -27,9 +27,10 @@ impl std::fmt::Debug for HostPages {
 
 impl HostPages {
     pub(super) fn health(&self) -> Response<Body> {
-        self.health
-            .as_ref()
-            .map_or_else(|| text(StatusCode::NOT_FOUND, "Not Found"), |health| json(&health()))
+        match &self.health {
+            Some(health) => json(&health()),
+            None => not_found(),
+        }
     }
 }
 
@@ -42,10 +43,11 @@ pub fn with_host_pages(server: KubeletServer, host_pages: HostPages) -> KubeletS
 impl KubeletServer {
     pub(super) fn zpage(&self, page: ZPage, headers: &HeaderMap) -> Response<Body> {
         let accept = headers.get(http::header::ACCEPT).and_then(|accept| accept.to_str().ok());
-        let pages = self.host_pages.zpages.as_ref();
-        let rendered =
-            pages.and_then(|pages| pages.render(page, accept.unwrap_or_default(), self.clock.now()));
-        let Some(rendered) = rendered else { return text(StatusCode::NOT_FOUND, "Not Found") };
+        let Some(pages) = &self.host_pages.zpages else { return not_found() };
+        let Some(rendered) = pages.render(page, accept.unwrap_or_default(), self.clock.now()) else {
+            return not_found();
+        };
+
         let mut response = text(StatusCode::from_u16(rendered.code).unwrap_or_default(), &rendered.body);
         for (name, value) in rendered.headers {
             response.headers_mut().insert(name, HeaderValue::from_static(value));

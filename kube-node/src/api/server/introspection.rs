@@ -6,7 +6,10 @@ use serde_json::{Value, json};
 
 use crate::{
     config::{Capacity, Config},
-    seam::{ContainerFilter, ContainerState, PodRef, Runtime, SandboxFilter, SandboxState, SandboxStatus},
+    seam::{
+        ContainerFilter, ContainerState, ContainerStatus, PodRef, Runtime, SandboxFilter, SandboxState,
+        SandboxStatus,
+    },
     state::pod_table::PodTable,
 };
 
@@ -19,12 +22,19 @@ pub(super) fn pods(table: &PodTable) -> Value {
 pub(super) async fn running_pods(runtime: &dyn Runtime) -> crate::Result<Value> {
     let sandboxes = runtime.sandboxes(&SandboxFilter::default()).await?;
     let containers = runtime.containers(&ContainerFilter::default()).await?;
-    let pod = |SandboxStatus { id, pod: PodRef { namespace, name, uid }, .. }: &SandboxStatus| {
-        let running = containers.iter().filter(|c| c.sandbox == *id && c.state == ContainerState::Running);
-        let running: Value = running.map(|c| json!({"name": c.name, "image": c.image})).collect();
-        json!({"metadata": {"namespace": namespace, "name": name, "uid": uid}, "spec": {"containers": running}})
-    };
-    Ok(pod_list(sandboxes.iter().filter(|sandbox| sandbox.state == SandboxState::Ready).map(pod)))
+    let ready = sandboxes.iter().filter(|sandbox| sandbox.state == SandboxState::Ready);
+    Ok(pod_list(ready.map(|sandbox| running_pod(sandbox, &containers))))
+}
+
+fn running_pod(sandbox: &SandboxStatus, containers: &[ContainerStatus]) -> Value {
+    let running: Value = containers
+        .iter()
+        .filter(|container| container.sandbox == sandbox.id && container.state == ContainerState::Running)
+        .map(|container| json!({"name": container.name, "image": container.image}))
+        .collect();
+
+    let PodRef { namespace, name, uid } = &sandbox.pod;
+    json!({"metadata": {"namespace": namespace, "name": name, "uid": uid}, "spec": {"containers": running}})
 }
 
 fn pod_list(pods: impl Iterator<Item = Value>) -> Value {
@@ -33,36 +43,53 @@ fn pod_list(pods: impl Iterator<Item = Value>) -> Value {
 
 /// Returns the effective configuration as a `KubeletConfiguration`.
 pub(super) fn configz(config: &Config) -> Value {
-    let time = |time: Duration| format!("{}s", time.as_secs_f64());
     let mode = if config.webhook_auth { "Webhook" } else { "AlwaysAllow" };
-    let mut page = json!({"kubeletconfig": {
-        "port": config.kubelet_port, "staticPodPath": config.static_pod_path, "podLogsDir": config.log_dir,
+    let mut document = json!({
+        "port": config.kubelet_port,
+        "staticPodPath": config.static_pod_path,
+        "podLogsDir": config.log_dir,
         "authentication": {"anonymous": {"enabled": false}, "webhook": {"enabled": config.webhook_auth}},
-        "authorization": {"mode": mode}, "enableSystemLogHandler": config.system_log_dir.is_some(),
+        "authorization": {"mode": mode},
+        "enableSystemLogHandler": config.system_log_dir.is_some(),
         "enableSystemLogQuery": config.system_log_query,
-        "clusterDNS": config.cluster_dns, "clusterDomain": config.cluster_domain, "resolvConf": config.resolv_conf,
-        "maxPods": config.max_pods, "seccompDefault": config.seccomp_default,
+        "clusterDNS": config.cluster_dns,
+        "clusterDomain": config.cluster_domain,
+        "resolvConf": config.resolv_conf,
+        "maxPods": config.max_pods,
+        "podPidsLimit": config.pod_pids_limit.map_or(-1, i64::from),
+        "seccompDefault": config.seccomp_default,
         "allowedUnsafeSysctls": config.allowed_unsafe_sysctls,
         "containerLogMaxSize": config.container_log_max_size.to_string(),
         "containerLogMaxFiles": config.container_log_max_files,
         "imagePullCredentialsVerificationPolicy": config.image_verification.name(),
         "imageGCHighThresholdPercent": config.image_gc_high_percent,
-        "imageGCLowThresholdPercent": config.image_gc_low_percent, "imageMinimumGCAge": time(config.image_gc_min_age),
+        "imageGCLowThresholdPercent": config.image_gc_low_percent,
         "evictionHard": config.eviction_hard.by_signal(),
-        "evictionPressureTransitionPeriod": time(config.eviction_pressure_transition),
-        "shutdownGracePeriod": time(config.shutdown_grace.total()),
-        "syncFrequency": time(config.relist), "fileCheckFrequency": time(config.file_check),
-        "nodeStatusUpdateFrequency": time(config.status_check), "nodeStatusReportFrequency": time(config.status_report),
         "nodeLeaseDurationSeconds": config.lease_duration.as_secs(),
-    }});
-    page["kubeletconfig"]["imageMaximumGCAge"] = time(config.image_gc_max_age.unwrap_or_default()).into();
-    page["kubeletconfig"]["crashLoopBackOff"] =
-        json!({"maxContainerRestartPeriod": time(config.max_container_restart_period)});
-    page["kubeletconfig"]["cpuCFSQuotaPeriod"] = time(config.cpu_cfs_quota_period).into();
-    page["kubeletconfig"]["podPidsLimit"] = config.pod_pids_limit.map_or(-1, i64::from).into();
-    write_reserved(config, &mut page["kubeletconfig"]);
-    config.resource_policies.write_fields(&mut page["kubeletconfig"]);
-    page
+    });
+    write_durations(config, &mut document);
+    write_reserved(config, &mut document);
+    config.resource_policies.write_fields(&mut document);
+    json!({"kubeletconfig": document})
+}
+
+fn write_durations(config: &Config, document: &mut Value) {
+    document["imageMinimumGCAge"] = go_duration(config.image_gc_min_age);
+    document["imageMaximumGCAge"] = go_duration(config.image_gc_max_age.unwrap_or_default());
+    document["evictionPressureTransitionPeriod"] = go_duration(config.eviction_pressure_transition);
+    document["shutdownGracePeriod"] = go_duration(config.shutdown_grace.total());
+    document["syncFrequency"] = go_duration(config.relist);
+    document["fileCheckFrequency"] = go_duration(config.file_check);
+    document["nodeStatusUpdateFrequency"] = go_duration(config.status_check);
+    document["nodeStatusReportFrequency"] = go_duration(config.status_report);
+    document["cpuCFSQuotaPeriod"] = go_duration(config.cpu_cfs_quota_period);
+    document["crashLoopBackOff"]["maxContainerRestartPeriod"] =
+        go_duration(config.max_container_restart_period);
+}
+
+/// Formats a duration as seconds, in a notation that Go parses.
+fn go_duration(duration: Duration) -> Value {
+    format!("{}s", duration.as_secs_f64()).into()
 }
 
 /// Splits the reserved resources into `kubeReserved` and `systemReserved`.

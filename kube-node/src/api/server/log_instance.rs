@@ -21,20 +21,21 @@ pub(super) fn select_by_pod_status(
     if !containers(pod).iter().any(|container| container.name() == target.container) {
         return Err(find::container_not_found(target));
     }
+
     let status = status_of(pod, &target.container);
-    let belongs_to_pod =
-        |instance: &ContainerStatus| instance.labels.get(names::POD_UID) == pod.metadata.uid.as_ref();
-    let mut instances = instances.into_iter().filter(belongs_to_pod);
+    let mut instances = instances
+        .into_iter()
+        .filter(|instance| instance.labels.get(names::POD_UID) == pod.metadata.uid.as_ref());
     if !previous {
         let started = instances.find(|instance| instance.state != ContainerState::Created);
         return started.ok_or_else(|| Error::Invalid(no_instance_message(target, status)));
     }
-    let last =
-        status.and_then(|status| status.last_state.as_ref()?.terminated.as_ref()?.container_id.as_deref());
-    let last = last.filter(|id| !id.is_empty()).ok_or_else(|| no_previous_error(target))?;
+
+    let Some(last) = status.and_then(last_terminated_id) else { return Err(no_previous_error(target)) };
     let id = last.split_once("://").map_or(last, |(_runtime, id)| id);
-    let gone = || Error::Invalid(format!("unable to retrieve container logs for {last}"));
-    instances.find(|instance| instance.id.0 == id).ok_or_else(gone)
+    instances
+        .find(|instance| instance.id.0 == id)
+        .ok_or_else(|| Error::Invalid(format!("unable to retrieve container logs for {last}")))
 }
 
 /// Selects the instance from the runtime's state alone, when the kubelet's pods are not available.
@@ -43,17 +44,24 @@ pub(super) fn select_by_runtime_state(
     target: &ContainerPathParams,
     previous: bool,
 ) -> Result<ContainerStatus> {
-    if instances.is_empty() {
-        return Err(find::container_not_found(target));
-    }
-    // While a container waits to restart, its last instance serves both the current log and the `previous` log.
     let mut instances = instances.into_iter();
-    let newest = instances.next().filter(|newest| !previous || newest.state == ContainerState::Exited);
-    match (newest, previous) {
-        (Some(newest), false) => Ok(newest),
-        (newest, true) => instances.next().or(newest).ok_or_else(|| no_previous_error(target)),
-        (None, false) => Err(find::container_not_found(target)),
+    let Some(newest) = instances.next() else { return Err(find::container_not_found(target)) };
+    if !previous {
+        return Ok(newest);
     }
+
+    match instances.next() {
+        Some(older) => Ok(older),
+        // While a container waits for its first restart, its only instance also serves the `previous` log.
+        None if newest.state == ContainerState::Exited => Ok(newest),
+        None => Err(no_previous_error(target)),
+    }
+}
+
+/// Returns the ID of the instance in a container's `lastState`, as `RUNTIME://ID`.
+fn last_terminated_id(status: &ApiStatus) -> Option<&str> {
+    let terminated = status.last_state.as_ref()?.terminated.as_ref()?;
+    terminated.container_id.as_deref().filter(|id| !id.is_empty())
 }
 
 fn no_previous_error(target: &ContainerPathParams) -> Error {

@@ -45,15 +45,19 @@ pub(super) async fn handle(
         }
         None => log_instance::select_by_runtime_state(instances, target, query.previous)?,
     };
+
     let exited = wait_for_exit(events, container.id.clone(), container.state != ContainerState::Running);
     let (sender, lines) = mpsc::channel::<Bytes>(QUEUE_CAPACITY);
     let path: PathBuf = container.log_path;
-    if path.as_os_str().is_empty() {
-        tokio::spawn(log::send_lines(runtime.logs(&container.id).await?, query, exited, sender));
+    if path.is_empty() {
+        // Without a log directory, the runtime keeps the log.
+        let log = runtime.logs(&container.id).await?;
+        tokio::spawn(log::send_lines(log, query, exited, sender));
     } else if tokio::fs::metadata(&path).await.is_err() {
         // A simulated runtime writes no file for a container without output.
-        let missing = |_| Error::not_found("log", path.display().to_string());
-        let log = runtime.logs(&container.id).await.map_err(missing)?;
+        let Ok(log) = runtime.logs(&container.id).await else {
+            return Err(Error::not_found("log", path.display().to_string()));
+        };
         tokio::spawn(log::send_lines(log, query, exited, sender));
     } else {
         tokio::spawn(async move {
@@ -63,7 +67,9 @@ pub(super) async fn handle(
             }
         });
     }
+
     let body = StreamBody::new(ReceiverStream::new(lines).map(move |chunk| {
+        // The body owns the permit, so the stream counts against its limit until the response ends.
         let _held = &permit;
         Ok::<_, Infallible>(Frame::data(chunk))
     }));

@@ -200,9 +200,13 @@ impl KubeletServer {
         let stats = Arc::new(
             StatsCollector::new(Arc::clone(&self.runtime), self.clock, measured).with_plugins(plugins),
         );
-        let reviewer =
-            config.webhook_auth.then(|| auth::DelegatingAuth::new(client.clone(), config.node_name.clone()));
+        let reviewer = if config.webhook_auth {
+            Some(auth::DelegatingAuth::new(client.clone(), config.node_name.clone()))
+        } else {
+            None
+        };
         let streams = StreamLimits::new(&config);
+
         Self {
             kubelet: Some(Arc::new(KubeletState { pods, config, metrics, reviewer, local, streams })),
             stats,
@@ -247,7 +251,6 @@ impl KubeletServer {
             Err(error) => return text(StatusCode::TOO_MANY_REQUESTS, &error.to_string()),
         };
 
-        let not_found = || Ok(text(StatusCode::NOT_FOUND, "Not Found"));
         let result = match route {
             KubeletRoute::Health => return text(StatusCode::OK, "ok"),
             KubeletRoute::MachineHealth => return self.host_pages.health(),
@@ -261,28 +264,28 @@ impl KubeletServer {
             }
             KubeletRoute::Stats(page) => self.stats_page(page, &parts.headers).await,
             KubeletRoute::Pods => {
-                kubelet.map_or_else(not_found, |kubelet| Ok(json(&introspection::pods(&kubelet.pods))))
+                let Some(kubelet) = kubelet else { return not_found() };
+                Ok(json(&introspection::pods(&kubelet.pods)))
             }
             KubeletRoute::RunningPods => {
                 introspection::running_pods(&*self.runtime).await.map(|pods| json(&pods))
             }
             KubeletRoute::Configz => {
-                kubelet.map_or_else(not_found, |kubelet| Ok(json(&introspection::configz(&kubelet.config))))
+                let Some(kubelet) = kubelet else { return not_found() };
+                Ok(json(&introspection::configz(&kubelet.config)))
             }
-            KubeletRoute::SystemLogs(path, parameters) => match kubelet {
-                Some(kubelet) => system_logs::handle(&kubelet.config, &path, &parameters).await,
-                None => not_found(),
-            },
-            KubeletRoute::Checkpoint(target, parameters) => match kubelet {
-                Some(kubelet) => {
-                    checkpoint::handle(&self, &kubelet.config.root_dir, &target, &parameters).await
-                }
-                None => not_found(),
-            },
-            KubeletRoute::Volume(name, request) => match kubelet.and_then(|kubelet| kubelet.local.as_ref()) {
-                Some(local) => volumes::handle(local, name, request).await,
-                None => not_found(),
-            },
+            KubeletRoute::SystemLogs(path, parameters) => {
+                let Some(kubelet) = kubelet else { return not_found() };
+                system_logs::handle(&kubelet.config, &path, &parameters).await
+            }
+            KubeletRoute::Checkpoint(target, parameters) => {
+                let Some(kubelet) = kubelet else { return not_found() };
+                checkpoint::handle(&self, &kubelet.config.root_dir, &target, &parameters).await
+            }
+            KubeletRoute::Volume(name, request) => {
+                let Some(KubeletState { local: Some(local), .. }) = kubelet else { return not_found() };
+                volumes::handle(local, name, request).await
+            }
             KubeletRoute::PortForward(target, parameters) => {
                 forward::handle(self.runtime, &target, &parameters, parts, permit).await
             }
@@ -313,6 +316,10 @@ fn error_status_code(error: &Error) -> StatusCode {
         Error::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
+}
+
+fn not_found() -> Response<Body> {
+    text(StatusCode::NOT_FOUND, "Not Found")
 }
 
 fn json(value: &serde_json::Value) -> Response<Body> {

@@ -22,8 +22,9 @@ impl KubeletServer {
                 }
             }
             StatsEndpoint::Cadvisor => {
-                let of_host = || MachineInfo::read(Path::new("/")).capacity;
-                machine_metrics(text, kubelet.config.capacity.unwrap_or_else(of_host));
+                let capacity =
+                    kubelet.config.capacity.unwrap_or_else(|| MachineInfo::read(Path::new("/")).capacity);
+                machine_metrics(text, capacity);
             }
             _ => {}
         }

@@ -128,10 +128,14 @@ impl KubeletRoute {
 /// Validates path segments as object names. They are only compared with labels and never used in a file path,
 /// but invalid names are rejected anyway.
 fn parse_names<const N: usize>(parts: &[&str]) -> Result<[String; N], StatusCode> {
-    let allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'.';
-    let is_name = |part: &&str| !part.is_empty() && part.bytes().all(allowed);
-    let parts = <[&str; N]>::try_from(parts).ok().filter(|parts| parts.iter().all(is_name));
-    parts.map(|parts| parts.map(str::to_owned)).ok_or(StatusCode::NOT_FOUND)
+    match <[&str; N]>::try_from(parts) {
+        Ok(names) if names.into_iter().all(is_name) => Ok(names.map(str::to_owned)),
+        _ => Err(StatusCode::NOT_FOUND),
+    }
+}
+
+fn is_name(segment: &str) -> bool {
+    !segment.is_empty() && segment.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'))
 }
 
 impl ContainerPathParams {
@@ -149,25 +153,24 @@ impl PodPathParams {
 /// Parses the exec query parameters. Accepts both the kubelet's stream names (`input`) and the API server's
 /// (`stdin`).
 fn parse_exec_request(parameters: &[(String, String)]) -> ExecRequest {
-    let has = |names: [&str; 2]| {
-        parameters
-            .iter()
-            .any(|(name, value)| names.contains(&name.as_str()) && matches!(value.as_str(), "1" | "true"))
-    };
-    let tty = has(["tty", "tty"]);
-    ExecRequest {
-        command: parameters
-            .iter()
-            .filter(|(name, _)| name == "command")
-            .map(|(_, value)| value.clone())
-            .collect(),
-        tty,
-        stdin: has(["input", "stdin"]),
-        stdout: has(["output", "stdout"]),
-        // A TTY merges stderr into stdout.
-        stderr: has(["error", "stderr"]) && !tty,
-        timeout: None,
+    let mut request = ExecRequest::default();
+    for (name, value) in parameters {
+        let is_true = matches!(value.as_str(), "1" | "true");
+        match name.as_str() {
+            "command" => request.command.push(value.clone()),
+            "tty" if is_true => request.tty = true,
+            "input" | "stdin" if is_true => request.stdin = true,
+            "output" | "stdout" if is_true => request.stdout = true,
+            "error" | "stderr" if is_true => request.stderr = true,
+            _ => {}
+        }
     }
+
+    // A TTY merges stderr into stdout.
+    if request.tty {
+        request.stderr = false;
+    }
+    request
 }
 
 fn parse_query(query: &str) -> Vec<(String, String)> {

@@ -48,42 +48,58 @@ impl KubeletServer {
         headers: &HeaderMap,
     ) -> Result<Response<Body>> {
         let metrics = self.kubelet.as_ref().map(|kubelet| kubelet.metrics.clone()).unwrap_or_default();
-        let has_protobuf = self.host_pages.zpages.as_ref().is_none_or(|it| it.flags.has_native_histograms());
-        let accept = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).filter(|_| has_protobuf);
-        let render = |write: &dyn Fn(&mut TextEncoder)| {
-            MetricsPage::render(accept.unwrap_or_default(), |text| {
-                write(text);
-                self.node_metrics(text, page);
-            })
-        };
         let MetricsPage { content_type, body } = match page {
             StatsEndpoint::Kubelet => {
                 let summary = self.stats.summary(SummaryScope::All).await?;
                 let containers = self.runtime.containers(&ContainerFilter::default()).await?;
-                render(&|text| {
+                self.render_metrics(page, headers, &|text| {
                     kubelet_metrics(text, &summary, &containers);
                     metrics.render(text);
                 })
             }
-            StatsEndpoint::Probes => render(&|text| metrics.render_probes(text)),
+            StatsEndpoint::Probes => self.render_metrics(page, headers, &|text| metrics.render_probes(text)),
             StatsEndpoint::Cadvisor => {
                 let summary = self.stats.summary(SummaryScope::All).await?;
-                render(&|text| cadvisor_metrics(text, &summary))
+                self.render_metrics(page, headers, &|text| cadvisor_metrics(text, &summary))
             }
             StatsEndpoint::Resource => {
                 let summary = self.stats.summary(SummaryScope::CpuAndMemory).await;
-                let summary =
-                    summary.inspect_err(|error| tracing::warn!(%error, "failed to collect node stats"));
-                render(&|text| resource_metrics(text, summary.as_ref().ok()))
+                if let Err(error) = &summary {
+                    tracing::warn!(%error, "failed to collect node stats; reporting a scrape error");
+                }
+                self.render_metrics(page, headers, &|text| resource_metrics(text, summary.as_ref().ok()))
             }
-            StatsEndpoint::Summary(detail) => {
-                let body = serde_json::to_vec_pretty(&self.stats.summary(detail).await?);
-                let body = body.map_err(|error| Error::Failed(error.to_string()))?;
+            StatsEndpoint::Summary(scope) => {
+                let summary = self.stats.summary(scope).await?;
+                let body =
+                    serde_json::to_vec_pretty(&summary).map_err(|error| Error::Failed(error.to_string()))?;
                 MetricsPage { content_type: "application/json", body }
             }
         };
+
         let mut response = Response::new(Full::from(body).boxed_unsync());
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         Ok(response)
+    }
+
+    /// Renders the metrics that `write` produces, followed by the node's, in a format that the client accepts.
+    fn render_metrics(
+        &self,
+        page: StatsEndpoint,
+        headers: &HeaderMap,
+        write: &dyn Fn(&mut TextEncoder),
+    ) -> MetricsPage {
+        // Protobuf is offered only together with native histograms.
+        let has_protobuf =
+            self.host_pages.zpages.as_ref().is_none_or(|pages| pages.flags.has_native_histograms());
+        let accept = match headers.get(ACCEPT) {
+            Some(accept) if has_protobuf => accept.to_str().unwrap_or_default(),
+            _ => "",
+        };
+
+        MetricsPage::render(accept, |text| {
+            write(text);
+            self.node_metrics(text, page);
+        })
     }
 }

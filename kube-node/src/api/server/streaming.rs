@@ -44,12 +44,15 @@ pub(crate) enum PendingStreamingSession {
 impl PendingStreamingSession {
     /// Returns the approximate memory size of a prepared streaming session in bytes.
     fn size(&self) -> usize {
-        1024 + match self {
+        const FIXED_BYTES: usize = 1024;
+
+        let variable_bytes: usize = match self {
             Self::Exec(_, request) => {
                 request.command.iter().map(|word| size_of::<String>() + word.len()).sum()
             }
             Self::PortForward(.., ports) => size_of_val(ports.as_slice()),
-        }
+        };
+        FIXED_BYTES + variable_bytes
     }
 }
 
@@ -90,7 +93,7 @@ impl StreamingServer {
 
     fn take(&self, path: &str) -> Option<PendingStreamingSession> {
         let (since, session) = self.prepared.lock().remove(path)?;
-        (since.elapsed() < URL_TTL).then_some(session)
+        if since.elapsed() < URL_TTL { Some(session) } else { None }
     }
 
     /// Accepts and serves connections. Never returns.
@@ -99,9 +102,11 @@ impl StreamingServer {
         loop {
             tokio::select! {
                 accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
-                    Ok((stream, _)) => drop(connections.spawn(self.clone().serve_connection(stream))),
+                    Ok((stream, _)) => {
+                        connections.spawn(self.clone().serve_connection(stream));
+                    }
                     Err(error) => {
-                        tracing::warn!(%error, "failed to accept a streaming connection");
+                        tracing::warn!(%error, "failed to accept a streaming connection; retrying in a second");
                         tokio::time::sleep(Duration::from_secs(1)).await;
                     }
                 },
@@ -130,12 +135,13 @@ impl StreamingServer {
         let runtime = &self.runtime;
         match self.take(parts.uri.path()).ok_or_else(|| Error::not_found("session", parts.uri.path()))? {
             PendingStreamingSession::Exec(id, request) => {
-                let (session, response) = exec::accept(parts, &request)?;
-                let opened = match request.command.is_empty() {
-                    true => runtime.attach(&id, request).await.map(attach::ignore_exit_code),
-                    false => runtime.exec(&id, request).await,
+                let (pending, response) = exec::accept(parts, &request)?;
+                let session = if request.command.is_empty() {
+                    runtime.attach(&id, request).await.map(attach::ignore_exit_code)
+                } else {
+                    runtime.exec(&id, request).await
                 };
-                session.start(opened, None, StreamPermit::default());
+                pending.start(session, None, StreamPermit::default());
                 Ok(response)
             }
             PendingStreamingSession::PortForward(sandbox, pod, ports) => forward::start(

@@ -40,10 +40,11 @@ pub(super) async fn handle(
     path: &str,
     parameters: &[(String, String)],
 ) -> Result<Response<Body>> {
-    let Some(root) = &config.system_log_dir else { return Ok(text(StatusCode::NOT_FOUND, "Not Found")) };
+    let Some(root) = &config.system_log_dir else { return Ok(super::not_found()) };
     if !config.system_log_query {
         return serve_path(root, path).await;
     }
+
     let query = LogQuery::parse(parameters)?;
     match query.source() {
         Err(message) => Ok(text(StatusCode::NOT_ACCEPTABLE, &message)),
@@ -95,34 +96,53 @@ fn open_beneath(root: &Path, path: &str) -> io::Result<LogDirEntry> {
         kube_node_host::sys::O_PATH | OFlags::CLOEXEC,
         Mode::empty(),
     )?);
+
+    // The descriptor's path keeps naming the checked file, even if a symlink is swapped in meanwhile.
     let opened = PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd()));
-    let is_inside = opened.read_link()?.starts_with(root.canonicalize()?);
+    if !opened.read_link()?.starts_with(root.canonicalize()?) {
+        return Err(ErrorKind::NotFound.into());
+    }
+
     let metadata = handle.metadata()?;
-    match is_inside {
-        true if metadata.is_file() => File::open(opened).map(LogDirEntry::File),
-        true if metadata.is_dir() => listing(&opened).map(LogDirEntry::Listing),
-        _ => Err(ErrorKind::NotFound.into()),
+    if metadata.is_file() {
+        File::open(opened).map(LogDirEntry::File)
+    } else if metadata.is_dir() {
+        listing(&opened).map(LogDirEntry::Listing)
+    } else {
+        Err(ErrorKind::NotFound.into())
     }
 }
 
+/// Renders a directory as an HTML page of links.
 fn listing(dir: &Path) -> io::Result<String> {
-    let name = |entry: std::fs::DirEntry| {
+    let mut names = Vec::new();
+    for entry in dir.read_dir()?.flatten().take(MAX_LISTING_ENTRIES) {
         let slash = if entry.file_type().is_ok_and(|kind| kind.is_dir()) { "/" } else { "" };
-        format!("{}{slash}", entry.file_name().display())
-    };
-    let mut names: Vec<_> = dir.read_dir()?.flatten().take(MAX_LISTING_ENTRIES).map(name).collect();
+        names.push(format!("{}{slash}", entry.file_name().display()));
+    }
     names.sort();
+
     let mut page = "<!doctype html>\n<pre>\n".to_owned();
     for name in names {
         let link = escaped(&name, |byte| format!("%{byte:02X}"));
-        let _ = writeln!(page, "<a href=\"{link}\">{}</a>", escaped(&name, |byte| format!("&#{byte};")));
+        let label = escaped(&name, |byte| format!("&#{byte};"));
+        // Writing to a `String` cannot fail.
+        let _ = writeln!(page, "<a href=\"{link}\">{label}</a>");
     }
     Ok(page + "</pre>\n")
 }
 
+/// Applies `escape` to each ASCII character that may have a meaning in a URL or in HTML.
 fn escaped(name: &str, escape: fn(u32) -> String) -> String {
-    let is_plain = |c: char| !c.is_ascii() || c.is_ascii_alphanumeric() || "-_./".contains(c);
-    name.chars().map(|c| if is_plain(c) { c.to_string() } else { escape(c.into()) }).collect()
+    let mut escaped = String::new();
+    for c in name.chars() {
+        if !c.is_ascii() || c.is_ascii_alphanumeric() || "-_./".contains(c) {
+            escaped.push(c);
+        } else {
+            escaped.push_str(&escape(c.into()));
+        }
+    }
+    escaped
 }
 
 #[cfg(test)]

@@ -50,8 +50,31 @@ pub(super) enum UpgradeProtocol {
     Spdy,
 }
 
-/// A subprotocol that an endpoint supports: its transport and its name.
-pub(super) type Subprotocol = (UpgradeProtocol, &'static str);
+/// A subprotocol that an endpoint supports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Subprotocol {
+    pub(super) transport: UpgradeProtocol,
+    /// The name that clients offer. It is empty for the default, which clients get if they offer none.
+    pub(super) name: &'static str,
+}
+
+impl Subprotocol {
+    pub(super) const fn websocket(name: &'static str) -> Self {
+        Self { transport: UpgradeProtocol::WebSocket, name }
+    }
+
+    pub(super) const fn spdy(name: &'static str) -> Self {
+        Self { transport: UpgradeProtocol::Spdy, name }
+    }
+}
+
+/// An upgrade request that was accepted.
+pub(super) struct Accepted {
+    pub(super) subprotocol: Subprotocol,
+    /// Resolves to the connection once `response` has been sent.
+    pub(super) upgrade: OnUpgrade,
+    pub(super) response: Response<Body>,
+}
 
 /// Returns whether the request asks for a connection upgrade.
 pub(super) fn is_requested(headers: &HeaderMap) -> bool {
@@ -69,59 +92,68 @@ fn header_tokens<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator
 /// # Errors
 /// [`Error::Invalid`] if the request is not a valid upgrade request or offers no supported subprotocol.
 fn negotiate(method: &Method, headers: &HeaderMap, supported: &[Subprotocol]) -> Result<Subprotocol> {
-    let refused = |reason: String| Err(Error::Invalid(format!("unable to upgrade: {reason}")));
-    let header_is = |name: &HeaderName, value: &str| headers.get(name).is_some_and(|given| given == value);
     if !header_tokens(headers, &CONNECTION).any(|token| token.eq_ignore_ascii_case("upgrade")) {
-        return refused("the connection is not to be upgraded".into());
+        return Err(refusal("the connection is not to be upgraded"));
     }
-    if headers.contains_key(TRANSFER_ENCODING)
-        || (headers.contains_key(CONTENT_LENGTH) && !header_is(&CONTENT_LENGTH, "0"))
-    {
-        return refused("the request has a body".into());
+    let has_length = headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0");
+    if has_length || headers.contains_key(TRANSFER_ENCODING) {
+        return Err(refusal("the request has a body"));
     }
-    let requested: Vec<String> = header_tokens(headers, &UPGRADE).map(str::to_ascii_lowercase).collect();
-    let (transport, names) =
-        match (requested.iter().map(String::as_str).collect::<Vec<_>>().as_slice(), method) {
-            (["websocket"], &Method::GET)
-                if headers.contains_key(SEC_WEBSOCKET_KEY) && header_is(&SEC_WEBSOCKET_VERSION, "13") =>
-            {
-                (UpgradeProtocol::WebSocket, &SEC_WEBSOCKET_PROTOCOL)
-            }
-            (["spdy/3.1"], _)
-                if supported
-                    .iter()
-                    .any(|(candidate_transport, _)| *candidate_transport == UpgradeProtocol::Spdy) =>
-            {
-                (UpgradeProtocol::Spdy, &STREAM_PROTOCOL)
-            }
-            _ => return refused("expected a WebSocket of version 13".into()),
-        };
-    let candidates = || supported.iter().filter(|(candidate_transport, _)| *candidate_transport == transport);
-    let mut offered = header_tokens(headers, names).peekable();
+
+    let supports_spdy = supported.iter().any(|known| known.transport == UpgradeProtocol::Spdy);
+    let requested: Vec<&str> = header_tokens(headers, &UPGRADE).collect();
+    let (transport, offer_header) = match requested.as_slice() {
+        [only] if only.eq_ignore_ascii_case("websocket") && is_websocket_handshake(method, headers) => {
+            (UpgradeProtocol::WebSocket, SEC_WEBSOCKET_PROTOCOL)
+        }
+        [only] if only.eq_ignore_ascii_case("spdy/3.1") && supports_spdy => {
+            (UpgradeProtocol::Spdy, STREAM_PROTOCOL)
+        }
+        _ => return Err(refusal("expected a WebSocket of version 13")),
+    };
+
     // A client that offers no subprotocol gets the unnamed default, if the endpoint has one.
-    let fallback = candidates().find(|(_, known)| known.is_empty()).filter(|_| offered.peek().is_none());
-    let chosen = offered.find_map(|name| candidates().find(|(_, known)| *known == name)).or(fallback);
-    match chosen {
-        Some(chosen) => Ok(*chosen),
-        None => {
-            let known: Vec<&str> =
-                candidates().map(|(_, name)| *name).filter(|name| !name.is_empty()).collect();
-            refused(format!("expected one of the subprotocols {}", known.join(", ")))
+    let mut offered: Vec<&str> = header_tokens(headers, &offer_header).collect();
+    if offered.is_empty() {
+        offered.push("");
+    }
+    for name in offered {
+        if let Some(chosen) =
+            supported.iter().find(|known| known.transport == transport && known.name == name)
+        {
+            return Ok(*chosen);
         }
     }
+
+    let names: Vec<&str> = supported
+        .iter()
+        .filter(|known| known.transport == transport && !known.name.is_empty())
+        .map(|known| known.name)
+        .collect();
+    Err(refusal(&format!("expected one of the subprotocols {}", names.join(", "))))
+}
+
+fn is_websocket_handshake(method: &Method, headers: &HeaderMap) -> bool {
+    *method == Method::GET
+        && headers.contains_key(SEC_WEBSOCKET_KEY)
+        && headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13")
+}
+
+fn refusal(reason: &str) -> Error {
+    Error::Invalid(format!("unable to upgrade: {reason}"))
 }
 
 /// Negotiates one of the `supported` subprotocols and builds the 101 Switching Protocols response.
 ///
 /// # Errors
 /// [`Error::Invalid`] if negotiation fails or the connection cannot be upgraded.
-pub(super) fn accept(
-    parts: &mut Parts,
-    supported: &[Subprotocol],
-) -> Result<(Subprotocol, OnUpgrade, Response<Body>)> {
-    let (transport, name) = negotiate(&parts.method, &parts.headers, supported)?;
-    let upgrade = parts.extensions.remove::<OnUpgrade>();
-    let upgrade = upgrade.ok_or_else(|| Error::Invalid("this connection can't be upgraded".into()))?;
+pub(super) fn accept(parts: &mut Parts, supported: &[Subprotocol]) -> Result<Accepted> {
+    let subprotocol = negotiate(&parts.method, &parts.headers, supported)?;
+    let Some(upgrade) = parts.extensions.remove::<OnUpgrade>() else {
+        return Err(Error::Invalid("this connection can't be upgraded".into()));
+    };
+
+    let Subprotocol { transport, name } = subprotocol;
     let mut response = Response::new(Empty::new().boxed_unsync());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     let headers = response.headers_mut();
@@ -141,7 +173,7 @@ pub(super) fn accept(
             headers.insert(STREAM_PROTOCOL, HeaderValue::from_static(name));
         }
     }
-    Ok(((transport, name), upgrade, response))
+    Ok(Accepted { subprotocol, upgrade, response })
 }
 
 /// Waits for the upgrade to complete and returns the WebSocket.
@@ -184,11 +216,8 @@ pub(super) async fn close(mut socket: UpgradedWebSocket) {
 mod tests {
     use super::*;
 
-    const SUPPORTED: [Subprotocol; 3] = [
-        (UpgradeProtocol::WebSocket, "v5"),
-        (UpgradeProtocol::WebSocket, "v4"),
-        (UpgradeProtocol::Spdy, "ports"),
-    ];
+    const SUPPORTED: [Subprotocol; 3] =
+        [Subprotocol::websocket("v5"), Subprotocol::websocket("v4"), Subprotocol::spdy("ports")];
 
     fn check(request: &str, expected: Result<Subprotocol, &str>) {
         let mut lines = request.lines();
@@ -206,13 +235,10 @@ mod tests {
     fn upgrade_negotiation_validates_all_headers() {
         let socket = "GET\nconnection: keep-alive, Upgrade\nupgrade: WebSocket\nsec-websocket-key: x\nsec-websocket-version: 13";
         let spdy = "POST\nconnection: Upgrade\nupgrade: SPDY/3.1\ncontent-length: 0";
-        check(
-            &format!("{socket}\nsec-websocket-protocol: v9, v4, v5"),
-            Ok((UpgradeProtocol::WebSocket, "v4")),
-        );
+        check(&format!("{socket}\nsec-websocket-protocol: v9, v4, v5"), Ok(Subprotocol::websocket("v4")));
         check(
             &format!("{spdy}\nx-stream-protocol-version: none\nx-stream-protocol-version: ports"),
-            Ok((UpgradeProtocol::Spdy, "ports")),
+            Ok(Subprotocol::spdy("ports")),
         );
         let no_socket = Err("expected a WebSocket of version 13");
         check("GET", Err("the connection is not to be upgraded"));

@@ -32,11 +32,24 @@ impl EventSorter {
 
 async fn record_in_order(mut queue: mpsc::Receiver<Box<EventRecord>>, recorder: Recorder) {
     let mut held = Vec::new();
-    while !held.is_empty() || queue.recv_many(&mut held, QUEUE_CAPACITY).await > 0 {
+    loop {
+        if held.is_empty() {
+            let received = queue.recv_many(&mut held, QUEUE_CAPACITY).await;
+            if received == 0 {
+                return;
+            }
+        }
+
+        // Paused time advances only when all tasks are idle, so the instant's other events have arrived by then.
         sleep(Duration::from_millis(1)).await;
-        held.extend(std::iter::from_fn(|| queue.try_recv().ok()));
+        while let Ok(event) = queue.try_recv() {
+            held.push(event);
+        }
+
         held.sort_by(|a, b| (a.at, &a.about.uid).cmp(&(b.at, &b.about.uid)));
         let past = held.partition_point(|event| event.at < Some(Instant::now()));
-        held.drain(..past).for_each(|event| recorder.record(*event));
+        for event in held.drain(..past) {
+            recorder.record(*event);
+        }
     }
 }

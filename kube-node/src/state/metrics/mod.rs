@@ -38,23 +38,103 @@ pub(crate) enum KubeletMetric {
 const SLOW_BUCKETS: &[f64] = &[0.005, 0.025, 0.1, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0, 900.0];
 const OPERATION_LABEL: &str = "operation_type";
 
-/// A metric's name, label name, help text and, for a histogram, its buckets.
-type MetricDesc = (KubeletMetric, &'static str, &'static str, &'static str, &'static [f64]);
+/// Describes how a [`KubeletMetric`] is exposed.
+struct MetricDesc {
+    metric: KubeletMetric,
+    name: &'static str,
+    label: Option<&'static str>,
+    help: &'static str,
+    /// The bucket bounds of a histogram. A counter has none.
+    buckets: &'static [f64],
+}
 
-#[rustfmt::skip]
 const METRIC_DESCS: [MetricDesc; 11] = [
-    (KubeletMetric::CgroupManager, "kubelet_cgroup_manager_duration_seconds", OPERATION_LABEL, "Time of cgroup operations", DEFAULT_BUCKETS),
-    (KubeletMetric::Evictions, "kubelet_evictions", "eviction_signal", "Pods evicted", &[]),
-    (KubeletMetric::PodStart, "kubelet_pod_start_duration_seconds", "", "Time from first seeing a pod until it runs", SLOW_BUCKETS),
-    (KubeletMetric::PodWorker, "kubelet_pod_worker_duration_seconds", OPERATION_LABEL, "Time of one sync of a pod", DEFAULT_BUCKETS),
-    (KubeletMetric::Relist, "kubelet_pleg_relist_duration_seconds", "", "Time of relisting the runtime", DEFAULT_BUCKETS),
-    (KubeletMetric::RelistInterval, "kubelet_pleg_relist_interval_seconds", "", "Time between two relists", SLOW_BUCKETS),
-    (KubeletMetric::Operations, "kubelet_runtime_operations_total", OPERATION_LABEL, "Runtime operations", &[]),
-    (KubeletMetric::OperationErrors, "kubelet_runtime_operations_errors_total", OPERATION_LABEL, "Runtime operations that failed", &[]),
-    (KubeletMetric::OperationDuration, "kubelet_runtime_operations_duration_seconds", OPERATION_LABEL, "Time of runtime operations", SLOW_BUCKETS),
-    (KubeletMetric::UserNamespaced, "kubelet_started_user_namespaced_pods_total", "", "Pods with a user namespace that were started", &[]),
-    (KubeletMetric::UserNamespacedErrors, "kubelet_started_user_namespaced_pods_errors_total", "", "Errors in starting them", &[]),
+    MetricDesc {
+        metric: KubeletMetric::CgroupManager,
+        name: "kubelet_cgroup_manager_duration_seconds",
+        label: Some(OPERATION_LABEL),
+        help: "Time of cgroup operations",
+        buckets: DEFAULT_BUCKETS,
+    },
+    MetricDesc {
+        metric: KubeletMetric::Evictions,
+        name: "kubelet_evictions",
+        label: Some("eviction_signal"),
+        help: "Pods evicted",
+        buckets: &[],
+    },
+    MetricDesc {
+        metric: KubeletMetric::PodStart,
+        name: "kubelet_pod_start_duration_seconds",
+        label: None,
+        help: "Time from first seeing a pod until it runs",
+        buckets: SLOW_BUCKETS,
+    },
+    MetricDesc {
+        metric: KubeletMetric::PodWorker,
+        name: "kubelet_pod_worker_duration_seconds",
+        label: Some(OPERATION_LABEL),
+        help: "Time of one sync of a pod",
+        buckets: DEFAULT_BUCKETS,
+    },
+    MetricDesc {
+        metric: KubeletMetric::Relist,
+        name: "kubelet_pleg_relist_duration_seconds",
+        label: None,
+        help: "Time of relisting the runtime",
+        buckets: DEFAULT_BUCKETS,
+    },
+    MetricDesc {
+        metric: KubeletMetric::RelistInterval,
+        name: "kubelet_pleg_relist_interval_seconds",
+        label: None,
+        help: "Time between two relists",
+        buckets: SLOW_BUCKETS,
+    },
+    MetricDesc {
+        metric: KubeletMetric::Operations,
+        name: "kubelet_runtime_operations_total",
+        label: Some(OPERATION_LABEL),
+        help: "Runtime operations",
+        buckets: &[],
+    },
+    MetricDesc {
+        metric: KubeletMetric::OperationErrors,
+        name: "kubelet_runtime_operations_errors_total",
+        label: Some(OPERATION_LABEL),
+        help: "Runtime operations that failed",
+        buckets: &[],
+    },
+    MetricDesc {
+        metric: KubeletMetric::OperationDuration,
+        name: "kubelet_runtime_operations_duration_seconds",
+        label: Some(OPERATION_LABEL),
+        help: "Time of runtime operations",
+        buckets: SLOW_BUCKETS,
+    },
+    MetricDesc {
+        metric: KubeletMetric::UserNamespaced,
+        name: "kubelet_started_user_namespaced_pods_total",
+        label: None,
+        help: "Pods with a user namespace that were started",
+        buckets: &[],
+    },
+    MetricDesc {
+        metric: KubeletMetric::UserNamespacedErrors,
+        name: "kubelet_started_user_namespaced_pods_errors_total",
+        label: None,
+        help: "Errors in starting them",
+        buckets: &[],
+    },
 ];
+
+/// The labels by which container exits are counted.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct TerminationLabels {
+    container_type: &'static str,
+    exit_code: i32,
+    reason: &'static str,
+}
 
 #[derive(Debug, Default)]
 struct MetricsState {
@@ -62,35 +142,53 @@ struct MetricsState {
     series: BTreeMap<(KubeletMetric, &'static str), Histogram>,
     probes: probes::ProbeMetrics,
     resource_managers: resource_managers::ResourceManagerMetrics,
-    /// The number of container exits by container type, exit code and reason.
-    terminations: BTreeMap<(&'static str, i32, &'static str), u64>,
+    terminations: BTreeMap<TerminationLabels, u64>,
     last_relist: Option<Instant>,
 }
 
 /// The metrics registry of one kubelet. Clones share the same metrics.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KubeletMetrics(Arc<Mutex<MetricsState>>, VolumeMetrics);
+pub(crate) struct KubeletMetrics {
+    state: Arc<Mutex<MetricsState>>,
+    volumes: VolumeMetrics,
+}
 
 impl MetricsState {
+    /// Returns a series, which is created on first use.
     fn series(&mut self, metric: KubeletMetric, label: &'static str) -> &Histogram {
-        let buckets = || METRIC_DESCS.iter().find(|row| row.0 == metric).map_or(&[][..], |row| row.4);
-        self.series.entry((metric, label)).or_insert_with(|| Histogram::new(buckets()))
+        self.series.entry((metric, label)).or_insert_with(|| {
+            let desc = METRIC_DESCS.iter().find(|desc| desc.metric == metric);
+            Histogram::new(desc.map_or_default(|desc| desc.buckets))
+        })
+    }
+
+    fn render_family(&self, text: &mut TextEncoder, desc: &MetricDesc) {
+        let kind = if desc.buckets.is_empty() { MetricType::Counter } else { MetricType::Histogram };
+        text.family(desc.name, kind, &format!("[ALPHA] {}", desc.help));
+
+        for ((_, value), series) in self.series.iter().filter(|((metric, _), _)| *metric == desc.metric) {
+            let label = desc.label.map(|name| (name, *value));
+            match kind {
+                MetricType::Histogram => text.histogram(label.as_slice(), series),
+                _ => text.sample(label.as_slice(), series.count()),
+            }
+        }
     }
 }
 
 impl KubeletMetrics {
     pub(crate) fn volumes(&self) -> VolumeMetrics {
-        self.1.clone()
+        self.volumes.clone()
     }
 
     /// Records one observation of this duration. `label` is empty for a metric without a label.
     pub(crate) fn observe(&self, metric: KubeletMetric, label: &'static str, duration: Duration) {
-        self.0.lock().series(metric, label).observe_duration(duration);
+        self.state.lock().series(metric, label).observe_duration(duration);
     }
 
     /// Initializes a series to 0, so that its first observation shows up as an increase.
     pub(crate) fn declare(&self, metric: KubeletMetric, label: &'static str) {
-        self.0.lock().series(metric, label);
+        self.state.lock().series(metric, label);
     }
 
     /// Runs a runtime operation, and records its count, duration and errors.
@@ -102,9 +200,11 @@ impl KubeletMetrics {
         let started_at = Instant::now();
         let result = call.await;
         let duration = started_at.elapsed();
-        let mut state = self.0.lock();
+
+        let mut state = self.state.lock();
         state.series(KubeletMetric::Operations, name).observe_duration(duration);
         state.series(KubeletMetric::OperationDuration, name).observe_duration(duration);
+        // The error series is created on success too, so that the first error shows up as an increase.
         let errors = state.series(KubeletMetric::OperationErrors, name);
         if result.is_err() {
             errors.observe_duration(duration);
@@ -114,17 +214,21 @@ impl KubeletMetrics {
 
     /// Records a relist that started at `started_at`, and drops the probe metrics of pods that no longer exist.
     pub(crate) fn record_relist(&self, started_at: Instant, exists: impl Fn(&str) -> bool) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         state.series(KubeletMetric::Relist, "").observe_duration(started_at.elapsed());
-        let before = state.last_relist.replace(started_at);
+
+        let previous = state.last_relist.replace(started_at);
         let intervals = state.series(KubeletMetric::RelistInterval, "");
-        before.into_iter().for_each(|before| intervals.observe_duration(started_at - before));
+        if let Some(previous) = previous {
+            intervals.observe_duration(started_at - previous);
+        }
+
         state.probes.retain(exists);
     }
 
     /// Records the result and duration of one probe attempt.
     pub(crate) fn record_probe(&self, probe: &ProbeLabels, success: bool, duration: Duration) {
-        self.0.lock().probes.record(probe, success, duration);
+        self.state.lock().probes.record(probe, success, duration);
     }
 
     /// Counts the exit of a container.
@@ -134,36 +238,35 @@ impl KubeletMetrics {
         exit_code: i32,
         reason: &'static str,
     ) {
-        *self.0.lock().terminations.entry((container_type, exit_code, reason)).or_default() += 1;
+        let labels = TerminationLabels { container_type, exit_code, reason };
+        *self.state.lock().terminations.entry(labels).or_default() += 1;
     }
 
     /// Renders the body of `/metrics/probes`.
     pub(crate) fn render_probes(&self, text: &mut TextEncoder) {
-        self.0.lock().probes.render(text);
+        self.state.lock().probes.render(text);
     }
 
     /// Renders these metrics for `/metrics`.
     pub(crate) fn render(&self, text: &mut TextEncoder) {
-        let state = self.0.lock();
-        for (metric, name, label, help, buckets) in METRIC_DESCS {
-            let kind = if buckets.is_empty() { MetricType::Counter } else { MetricType::Histogram };
-            text.family(name, kind, &format!("[ALPHA] {help}"));
-            for ((_, value), series) in state.series.iter().filter(|((of, _), _)| *of == metric) {
-                let labels: &[_] = if label.is_empty() { &[] } else { &[(label, *value)] };
-                match kind {
-                    MetricType::Histogram => text.histogram(labels, series),
-                    _ => text.sample(labels, series.count()),
-                }
-            }
+        let state = self.state.lock();
+        for desc in &METRIC_DESCS {
+            state.render_family(text, desc);
         }
+
         text.family("kubelet_terminated_containers_total", MetricType::Counter, "[ALPHA] Container exits");
-        for (&(kind, code, reason), count) in &state.terminations {
-            text.sample(
-                &[("container_type", kind), ("exit_code", &code.to_string()), ("reason", reason)],
-                count,
-            );
+        for (termination, count) in &state.terminations {
+            let exit_code = termination.exit_code.to_string();
+            let labels = [
+                ("container_type", termination.container_type),
+                ("exit_code", exit_code.as_str()),
+                ("reason", termination.reason),
+            ];
+            text.sample(&labels, count);
         }
+
         state.resource_managers.render(text);
+
         // The configuration error metric is always 0, because a kubelet with an invalid configuration does
         // not start.
         let help = "[ALPHA] 1 if the configuration is invalid";

@@ -30,9 +30,17 @@ pub(super) struct ProbeMetrics(BTreeMap<ProbeLabels, ProbeCounters>);
 
 impl ProbeMetrics {
     pub(super) fn record(&mut self, probe: &ProbeLabels, success: bool, duration: Duration) {
-        let new = || ProbeCounters { successful: 0, failed: 0, durations: Histogram::new(DEFAULT_BUCKETS) };
-        let results = self.0.entry(probe.clone()).or_insert_with(new);
-        *if success { &mut results.successful } else { &mut results.failed } += 1;
+        let results = self.0.entry(probe.clone()).or_insert_with(|| ProbeCounters {
+            successful: 0,
+            failed: 0,
+            durations: Histogram::new(DEFAULT_BUCKETS),
+        });
+
+        if success {
+            results.successful += 1;
+        } else {
+            results.failed += 1;
+        }
         results.durations.observe_duration(duration);
     }
 

@@ -62,16 +62,16 @@ impl Default for ResourceManagerMetrics {
 
 impl KubeletMetrics {
     pub(crate) fn count_resource_event(&self, counter: ResourceCounter) {
-        *self.0.lock().resource_managers.counters.entry(counter).or_default() += 1;
+        *self.state.lock().resource_managers.counters.entry(counter).or_default() += 1;
     }
 
     pub(crate) fn observe_topology_admission(&self, duration: Duration) {
         // The histogram takes seconds, and upstream's series is in milliseconds.
-        self.0.lock().resource_managers.admission_millis.observe_duration(duration.saturating_mul(1000));
+        self.state.lock().resource_managers.admission_millis.observe_duration(duration.saturating_mul(1000));
     }
 
     pub(crate) fn set_cpu_pools(&self, pools: CpuPools) {
-        self.0.lock().resource_managers.pools = pools;
+        self.state.lock().resource_managers.pools = pools;
     }
 }
 
@@ -80,6 +80,7 @@ impl ResourceManagerMetrics {
         for (counter, name, help) in COUNTERS {
             text.single(name, Counter, help, self.count(counter));
         }
+
         let admissions = self.admission_millis.count();
         text.single(
             "kubelet_topology_manager_admission_requests_total",

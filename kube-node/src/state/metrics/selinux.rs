@@ -91,11 +91,15 @@ impl SeLinuxMetrics {
     /// Records that a pod may use a volume. `label` is the one that it would be mounted with if all access modes
     /// were.
     pub(crate) fn add_user(&mut self, volume: &SeLinuxVolume, pod_uid: &str, label: &str) {
-        let unused = || VolumeUsers { label: label.to_owned(), pods: BTreeSet::new() };
-        let users = self.volumes.entry(volume.clone()).or_insert_with(unused);
-        if !users.pods.insert(PodUid::from(pod_uid)) {
+        let users = self
+            .volumes
+            .entry(volume.clone())
+            .or_insert_with(|| VolumeUsers { label: label.to_owned(), pods: BTreeSet::new() });
+        let is_new_user = users.pods.insert(PodUid::from(pod_uid));
+        if !is_new_user {
             return;
         }
+
         if users.label != label {
             self.count(SeLinuxMetric::Warning(SeLinuxProblem::VolumeMismatch), volume);
         } else if users.pods.len() == 1 && !label.is_empty() {
@@ -103,8 +107,12 @@ impl SeLinuxMetrics {
         }
     }
 
+    /// Removes a pod from all volumes, and forgets the label of each volume that it was the last to use.
     pub(super) fn remove_user(&mut self, pod_uid: &str) {
-        self.volumes.retain(|_, users| !users.pods.remove(pod_uid) || !users.pods.is_empty());
+        self.volumes.retain(|_, users| {
+            users.pods.remove(pod_uid);
+            !users.pods.is_empty()
+        });
     }
 
     pub(super) fn render(&self, text: &mut TextEncoder) {

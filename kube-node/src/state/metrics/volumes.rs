@@ -24,9 +24,15 @@ pub(crate) struct VolumeMetrics(Arc<Mutex<VolumeMetricsState>>);
 struct VolumeMetricsState {
     /// The volumes by pod UID and name.
     pods: BTreeMap<PodUid, BTreeMap<String, VolumeState>>,
-    /// The durations by operation, plugin and status.
-    operations: BTreeMap<[&'static str; 3], Histogram>,
+    operations: BTreeMap<OperationLabels, Histogram>,
     selinux: SeLinuxMetrics,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct OperationLabels {
+    operation: &'static str,
+    plugin: &'static str,
+    status: &'static str,
 }
 
 #[derive(Debug)]
@@ -45,10 +51,12 @@ impl VolumeMetrics {
     ) -> Result<T, E> {
         let plugin = plugin_name(volume);
         let started = Instant::now();
-        self.0.lock().update(pod_uid, volume, |_| {});
+        // The volume counts as desired while the mount is still running.
+        self.0.lock().track(pod_uid, volume);
         let result = mount.await;
+
         let mut state = self.0.lock();
-        state.update(pod_uid, volume, |volume| volume.is_mounted |= result.is_ok());
+        state.track(pod_uid, volume).is_mounted |= result.is_ok();
         state.observe("volume_mount", plugin, started, &result);
         result
     }
@@ -86,10 +94,11 @@ impl VolumeMetrics {
 }
 
 impl VolumeMetricsState {
-    fn update(&mut self, pod_uid: &str, volume: &Volume, change: impl FnOnce(&mut VolumeState)) {
+    /// Returns the state of a pod's volume, which starts as not mounted.
+    fn track(&mut self, pod_uid: &str, volume: &Volume) -> &mut VolumeState {
         let new = VolumeState { plugin: plugin_name(volume), is_mounted: false };
         let volumes = self.pods.entry(PodUid::from(pod_uid)).or_default();
-        change(volumes.entry(volume.name.clone()).or_insert(new));
+        volumes.entry(volume.name.clone()).or_insert(new)
     }
 
     fn observe<T, E>(
@@ -99,9 +108,9 @@ impl VolumeMetricsState {
         started: Instant,
         result: &Result<T, E>,
     ) {
-        let key = [operation, plugin, if result.is_ok() { SUCCESS } else { FAILURE }];
+        let status = if result.is_ok() { SUCCESS } else { FAILURE };
         self.operations
-            .entry(key)
+            .entry(OperationLabels { operation, plugin, status })
             .or_insert_with(|| Histogram::new(BUCKETS))
             .observe_duration(started.elapsed());
     }
@@ -113,25 +122,37 @@ impl VolumeMetricsState {
             MetricType::Histogram,
             "[ALPHA] Time of volume operations",
         );
-        for ([operation, plugin, status], durations) in &self.operations {
+        for (OperationLabels { operation, plugin, status }, durations) in &self.operations {
             let labels = [("operation_name", *operation), ("volume_plugin", *plugin)];
             text.histogram(&[labels, [("migrated", "false"), ("status", *status)]].concat(), durations);
-            *errors.entry(labels).or_default() += if *status == FAILURE { durations.count() } else { 0 };
+
+            // An operation that has never failed still gets a series, at 0.
+            let failures = errors.entry(labels).or_default();
+            if *status == FAILURE {
+                *failures += durations.count();
+            }
         }
+
         text.family(
             "storage_operation_errors_total",
             MetricType::Counter,
             "[ALPHA] Volume operations that failed",
         );
-        errors.iter().for_each(|(labels, count)| text.sample(labels, count));
+        for (labels, count) in &errors {
+            text.sample(labels, count);
+        }
     }
 
     fn render_volumes(&self, text: &mut TextEncoder) {
         let mut counts = BTreeMap::<_, usize>::new();
         for VolumeState { plugin, is_mounted } in self.pods.values().flat_map(BTreeMap::values) {
             *counts.entry((*plugin, "desired_state_of_world")).or_default() += 1;
-            *counts.entry((*plugin, "actual_state_of_world")).or_default() += usize::from(*is_mounted);
+            let mounted = counts.entry((*plugin, "actual_state_of_world")).or_default();
+            if *is_mounted {
+                *mounted += 1;
+            }
         }
+
         text.family(
             "volume_manager_total_volumes",
             MetricType::Gauge,
@@ -145,18 +166,20 @@ impl VolumeMetricsState {
 
 /// Returns upstream's plugin name. All claims share one name, because a claim's plugin is unknown until it is bound.
 fn plugin_name(volume: &Volume) -> &'static str {
-    let sources = [
-        (volume.config_map.is_some(), "kubernetes.io/configmap"),
-        (volume.csi.is_some(), "kubernetes.io/csi"),
-        (volume.downward_api.is_some(), "kubernetes.io/downward-api"),
-        (volume.empty_dir.is_some(), "kubernetes.io/empty-dir"),
-        (volume.host_path.is_some(), "kubernetes.io/host-path"),
-        (volume.nfs.is_some(), "kubernetes.io/nfs"),
-        (volume.projected.is_some(), "kubernetes.io/projected"),
-        (volume.secret.is_some(), "kubernetes.io/secret"),
-        (volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some(), "persistent-volume-claim"),
-    ];
-    sources.into_iter().find_map(|(is_set, name)| is_set.then_some(name)).unwrap_or("other")
+    match volume {
+        Volume { config_map: Some(_), .. } => "kubernetes.io/configmap",
+        Volume { csi: Some(_), .. } => "kubernetes.io/csi",
+        Volume { downward_api: Some(_), .. } => "kubernetes.io/downward-api",
+        Volume { empty_dir: Some(_), .. } => "kubernetes.io/empty-dir",
+        Volume { host_path: Some(_), .. } => "kubernetes.io/host-path",
+        Volume { nfs: Some(_), .. } => "kubernetes.io/nfs",
+        Volume { projected: Some(_), .. } => "kubernetes.io/projected",
+        Volume { secret: Some(_), .. } => "kubernetes.io/secret",
+        Volume { persistent_volume_claim: Some(_), .. } | Volume { ephemeral: Some(_), .. } => {
+            "persistent-volume-claim"
+        }
+        _ => "other",
+    }
 }
 
 #[cfg(test)]

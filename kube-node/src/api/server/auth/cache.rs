@@ -23,7 +23,7 @@ impl<T: Clone> AuthReviewCache<T> {
     pub(super) fn get(&self, request: &[u8]) -> Option<T> {
         let entries = self.0.lock();
         let (expires_at, result) = entries.get(&<[u8; 32]>::from(Sha256::digest(request)))?;
-        (Instant::now() < *expires_at).then(|| result.clone())
+        if Instant::now() < *expires_at { Some(result.clone()) } else { None }
     }
 
     /// Caches a review result. A full cache evicts the entry that expires first, so short-lived denials are
@@ -48,7 +48,9 @@ mod tests {
     async fn review_cache_expires_entries_and_evicts_denials_first() {
         let cache = AuthReviewCache::default();
         cache.put(b"scraper", true, Duration::from_secs(300));
-        (0..1000_u32).for_each(|n| cache.put(&n.to_be_bytes(), false, Duration::from_secs(30)));
+        for n in 0..1000_u32 {
+            cache.put(&n.to_be_bytes(), false, Duration::from_secs(30));
+        }
         assert_eq!((cache.get(b"scraper"), cache.0.lock().len()), (Some(true), MAX_ENTRIES));
         tokio::time::advance(Duration::from_secs(300)).await;
         assert_eq!(cache.get(b"scraper"), None);

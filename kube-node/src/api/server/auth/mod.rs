@@ -75,19 +75,15 @@ impl DelegatingAuth {
         let review = TokenReview { spec, ..TokenReview::default() };
         let response = Api::all(self.client.clone()).create(&PostParams::default(), &review).await?;
         let status = response.status.unwrap_or_default();
-        Ok(status.user.filter(|_| status.authenticated == Some(true)))
+        if status.authenticated == Some(true) { Ok(status.user) } else { Ok(None) }
     }
 
     /// Returns whether the user may access at least one of the given subresources of this Node.
     pub(super) async fn authorize(&self, user: &UserInfo, access: RequiredNodePermission) -> Result<bool> {
         for subresource in access.subresources {
-            if with_review_timeout(self.review_access(self.access_review_spec(
-                user,
-                access.verb,
-                subresource,
-            )))
-            .await?
-            {
+            let spec = self.access_review_spec(user, access.verb, subresource);
+            let is_allowed = with_review_timeout(self.review_access(spec)).await?;
+            if is_allowed {
                 return Ok(true);
             }
         }
@@ -122,11 +118,14 @@ impl DelegatingAuth {
 }
 
 async fn with_review_timeout<T>(review: impl Future<Output = Result<T>>) -> Result<T> {
-    let timed_out = |_| Error::Unavailable { what: "API server", reason: "the review timed out".to_owned() };
-    tokio::time::timeout(REVIEW_TIMEOUT, review).await.map_err(timed_out)?
+    tokio::time::timeout(REVIEW_TIMEOUT, review)
+        .await
+        .map_err(|_| Error::Unavailable { what: "API server", reason: "the review timed out".to_owned() })?
 }
 
 fn bearer_token(request: &Parts) -> Option<&str> {
-    let (scheme, token) = request.headers.get(AUTHORIZATION)?.to_str().ok()?.trim().split_once(' ')?;
-    Some(token.trim()).filter(|token| scheme.eq_ignore_ascii_case("bearer") && token.len() <= MAX_TOKEN_LEN)
+    let header = request.headers.get(AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, token) = header.trim().split_once(' ')?;
+    let token = token.trim();
+    if scheme.eq_ignore_ascii_case("bearer") && token.len() <= MAX_TOKEN_LEN { Some(token) } else { None }
 }

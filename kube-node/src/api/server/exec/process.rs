@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::{FutureExt, Stream, StreamExt};
+use futures::{Stream, StreamExt};
 use kube_node_seam::{InputStream, OutputStream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
@@ -52,10 +52,14 @@ impl ExecSessionRelay {
         let ExecSession { stdin, stdout, stderr, resize, exit } = session;
         let run = async move {
             let (had_output, result) = forward_output(stdout, stderr, exit, &sender).await;
-            if let Some(log) = replay_log.filter(|_| !had_output && result.is_ok()) {
+            if let Some(log) = replay_log
+                && !had_output
+                && result.is_ok()
+            {
                 attach::replay_log(&log, &sender).await;
             }
             if let Some(status) = channel::status_message(protocol, &result) {
+                // Sending fails only if the client has disconnected.
                 let _ = sender.send(status).await;
             }
         };
@@ -81,8 +85,14 @@ async fn forward_output(
 ) -> (bool, Result<i32>) {
     let had_output = AtomicBool::new(false);
     let exited = CancellationToken::new();
+    let wait_for_exit = async {
+        let result = exit.await;
+        exited.cancel();
+        result
+    };
+
     let (result, (), ()) = tokio::join!(
-        exit.inspect(|_| exited.cancel()),
+        wait_for_exit,
         forward_stream(stdout, STDOUT, sender, &had_output, &exited),
         forward_stream(stderr, STDERR, sender, &had_output, &exited),
     );
@@ -141,11 +151,13 @@ async fn forward_input(
             }
             ExecClientMessage::StdinEof => {
                 if let Some(mut input) = stdin.take() {
+                    // The process may have closed stdin already.
                     let _ = input.shutdown().await;
                 }
             }
             ExecClientMessage::Resize(size) => {
                 if let Some(resize) = &resize {
+                    // A full queue drops the new size, because waiting would hold up stdin.
                     let _ = resize.try_send(size);
                 }
             }
@@ -157,6 +169,8 @@ async fn forward_input(
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
 
     /// Sends `input` and disconnects. Returns what a process has read that starts reading after `delay`, or `None`

@@ -26,24 +26,32 @@ const STREAM_CREATION_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) type ExpectedSpdyStreams = BTreeMap<&'static str, u8>;
 
 pub(super) fn expected_streams(request: &ExecRequest) -> ExpectedSpdyStreams {
-    let all = [
-        ("error", STATUS, true),
-        ("stdin", STDIN, request.stdin),
-        ("stdout", STDOUT, request.stdout),
-        ("stderr", STDERR, request.stderr && !request.tty),
-        ("resize", RESIZE, request.tty),
-    ];
-    all.into_iter()
-        .filter_map(|(name, channel, is_requested)| is_requested.then_some((name, channel)))
-        .collect()
+    let mut expected = BTreeMap::from([("error", STATUS)]);
+    if request.stdin {
+        expected.insert("stdin", STDIN);
+    }
+    if request.stdout {
+        expected.insert("stdout", STDOUT);
+    }
+
+    // A TTY merges stderr into stdout.
+    if request.tty {
+        expected.insert("resize", RESIZE);
+    } else if request.stderr {
+        expected.insert("stderr", STDERR);
+    }
+    expected
 }
 
+/// Relays an exec or attach session until it ends or the client disconnects.
 pub(super) async fn serve(mut session: Session, expected: ExpectedSpdyStreams, process: ExecSessionRelay) {
     let Ok(Some((mut readers, writers))) =
         timeout(STREAM_CREATION_TIMEOUT, accept_streams(&mut session, expected)).await
     else {
+        tracing::debug!("ending a SPDY session, because the client did not open its streams");
         return;
     };
+
     let stdin = chunks(readers.remove(&STDIN))
         .map(ExecClientMessage::Stdin)
         .chain(stream::iter([ExecClientMessage::StdinEof]));
@@ -51,6 +59,9 @@ pub(super) async fn serve(mut session: Session, expected: ExpectedSpdyStreams, p
         channel::parse_terminal_size(&size).map_or(ExecClientMessage::Ignored, ExecClientMessage::Resize)
     });
     drop(readers);
+
+    // The inputs never end, because the relay would take that for a disconnect. Over SPDY, a client has
+    // disconnected when the session stops accepting streams.
     let inputs = stream::select(stdin, sizes).chain(stream::pending()).boxed();
     tokio::select! {
         () = process.relay(inputs, |messages| write(messages, writers)) => {}
@@ -77,8 +88,15 @@ async fn accept_streams(
     Some((readers, writers))
 }
 
+/// Reads a stream until it ends or fails. A stream that was not requested is empty.
 fn chunks(reader: Option<Reader>) -> impl Stream<Item = Bytes> {
-    stream::unfold(reader, |mut reader| async { Some((reader.as_mut()?.next().await.ok()??, reader)) })
+    stream::unfold(reader, |reader| async move {
+        let mut reader = reader?;
+        match reader.next().await {
+            Ok(Some(chunk)) => Some((chunk, Some(reader))),
+            Ok(None) | Err(_) => None,
+        }
+    })
 }
 
 /// Writes each message to its channel's stream. Write errors are ignored, because a client disconnect is

@@ -4,13 +4,13 @@ use std::future::ready;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{SinkExt, StreamExt};
+use futures::{Sink, SinkExt, StreamExt};
 use tokio::sync::{Notify, mpsc};
 use tokio_tungstenite::tungstenite::Message;
 
 use super::process::ExecSessionRelay;
 use crate::api::server::{
-    channel::ExecClientMessage,
+    channel::{ChannelProtocol, ExecClientMessage},
     upgrade::{self, UpgradedWebSocket},
 };
 
@@ -26,16 +26,28 @@ pub(super) async fn serve(mut socket: UpgradedWebSocket, process: ExecSessionRel
 }
 
 async fn exchange(socket: &mut UpgradedWebSocket, process: ExecSessionRelay) {
-    let (mut sink, stream) = socket.split();
+    let (sink, stream) = socket.split();
     let protocol = process.protocol;
     let received = &Notify::new();
-    let incoming = stream.inspect(|_| received.notify_one()).scan((), |(), message| ready(message.ok()));
-    let write = |messages: mpsc::Receiver<Bytes>| async move {
-        if sink.send(Message::Ping(Bytes::new())).await.is_ok() {
-            let _timed_out = tokio::time::timeout(PONG_TIMEOUT, received.notified()).await;
-            tokio::time::sleep(STREAM_SETUP_DELAY).await;
-        }
-        upgrade::send_queued(sink, messages, |message| protocol.encode(message)).await;
-    };
-    process.relay(incoming.map(|message| ExecClientMessage::parse(protocol, message)), write).await;
+
+    // The first read error ends the inputs, as a disconnect does.
+    let inputs = stream.scan((), |(), message| {
+        received.notify_one();
+        ready(message.ok().map(|message| ExecClientMessage::parse(protocol, message)))
+    });
+    process.relay(inputs, |messages| write(sink, messages, protocol, received)).await;
+}
+
+/// Sends the session's output once the client is ready for it. `received` is notified of each client message.
+async fn write(
+    mut sink: impl Sink<Message> + Unpin,
+    messages: mpsc::Receiver<Bytes>,
+    protocol: ChannelProtocol,
+    received: &Notify,
+) {
+    if sink.send(Message::Ping(Bytes::new())).await.is_ok() {
+        let _timed_out = tokio::time::timeout(PONG_TIMEOUT, received.notified()).await;
+        tokio::time::sleep(STREAM_SETUP_DELAY).await;
+    }
+    upgrade::send_queued(sink, messages, |message| protocol.encode(message)).await;
 }

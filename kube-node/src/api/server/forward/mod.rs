@@ -12,6 +12,7 @@ use cri_client::internal::spdy::Session;
 use futures::FutureExt;
 use http::Response;
 use http::request::Parts;
+use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 
 use super::Body;
@@ -28,11 +29,11 @@ use crate::{
 const SPDY_TUNNEL: &str = "SPDY/3.1+portforward.k8s.io";
 
 const SUBPROTOCOLS: [Subprotocol; 5] = [
-    (UpgradeProtocol::WebSocket, SPDY_TUNNEL),
-    (UpgradeProtocol::Spdy, "portforward.k8s.io"),
-    (UpgradeProtocol::WebSocket, "v4.channel.k8s.io"),
-    (UpgradeProtocol::WebSocket, "v4.base64.channel.k8s.io"),
-    (UpgradeProtocol::WebSocket, ""),
+    Subprotocol::websocket(SPDY_TUNNEL),
+    Subprotocol::spdy("portforward.k8s.io"),
+    Subprotocol::websocket("v4.channel.k8s.io"),
+    Subprotocol::websocket("v4.base64.channel.k8s.io"),
+    Subprotocol::websocket(""),
 ];
 
 /// Handles a port-forward request with an upgrade response. A refused connection is reported over the
@@ -44,47 +45,67 @@ pub(super) async fn handle(
     parts: Parts,
     permit: StreamPermit,
 ) -> Result<Response<Body>> {
-    start(
-        PortForwardTarget::find(runtime, pod_path).await?,
-        || websocket::parse_ports(parameters),
-        parts,
-        permit,
-    )
+    let target = PortForwardTarget::find(runtime, pod_path).await?;
+    start(target, || websocket::parse_ports(parameters), parts, permit)
 }
 
-/// Returns the upgrade response, and spawns a task that serves the session.
+/// The way in which a session carries its connections.
+enum Multiplexing {
+    /// SPDY streams, each of which names its port in a header.
+    Spdy,
+    /// SPDY streams inside the messages of a WebSocket.
+    TunneledSpdy,
+    /// Two WebSocket channels for each port of the request.
+    Channels(ChannelProtocol, Vec<u16>),
+}
+
+/// Returns the upgrade response, and spawns a task that serves the session. `ports` is called only for a
+/// subprotocol that takes its ports from the request.
 pub(super) fn start(
     target: PortForwardTarget,
     ports: impl FnOnce() -> Result<Vec<u16>>,
     mut parts: Parts,
     permit: StreamPermit,
 ) -> Result<Response<Body>> {
-    let ((transport, name), upgrade, response) = upgrade::accept(&mut parts, &SUBPROTOCOLS)?;
-    // Over SPDY, each stream carries its port in a header.
-    let channels = match ChannelProtocol::from_name(name).filter(|_| transport == UpgradeProtocol::WebSocket)
-    {
-        Some(protocol) => Some((protocol, websocket::check_port_count(ports()?)?)),
-        None => None,
+    let upgrade::Accepted { subprotocol, upgrade, response } = upgrade::accept(&mut parts, &SUBPROTOCOLS)?;
+    let multiplexing = if subprotocol.transport == UpgradeProtocol::Spdy {
+        Multiplexing::Spdy
+    } else if let Some(protocol) = ChannelProtocol::from_name(subprotocol.name) {
+        Multiplexing::Channels(protocol, websocket::check_port_count(ports()?)?)
+    } else {
+        Multiplexing::TunneledSpdy
     };
+
     tokio::spawn(async move {
-        let served = match channels {
-            Some((protocol, ports)) => upgrade::into_websocket(upgrade)
-                .await
-                .map(|socket| websocket::serve(socket, protocol, target, ports).boxed()),
-            None if name == SPDY_TUNNEL => {
-                upgrade::into_websocket(upgrade).await.map(|socket| tunnel::serve(socket, target).boxed())
-            }
-            None => upgrade
-                .await
-                .map(|connection| spdy::serve(Session::server(TokioIo::new(connection)), target).boxed()),
-        };
-        match served {
-            Ok(serving) => serving.await,
-            Err(error) => tracing::debug!(%error, "port-forward connection failed before it started"),
+        if let Err(error) = serve(upgrade, multiplexing, target).await {
+            tracing::debug!(%error, "port-forward connection failed before it started");
         }
         drop(permit);
     });
     Ok(response)
+}
+
+/// Serves a session until it ends. Fails only if the connection is not upgraded.
+async fn serve(
+    upgrade: OnUpgrade,
+    multiplexing: Multiplexing,
+    target: PortForwardTarget,
+) -> hyper::Result<()> {
+    match multiplexing {
+        Multiplexing::Spdy => {
+            let connection = TokioIo::new(upgrade.await?);
+            spdy::serve(Session::server(connection), target).boxed().await;
+        }
+        Multiplexing::TunneledSpdy => {
+            let socket = upgrade::into_websocket(upgrade).await?;
+            tunnel::serve(socket, target).boxed().await;
+        }
+        Multiplexing::Channels(protocol, ports) => {
+            let socket = upgrade::into_websocket(upgrade).await?;
+            websocket::serve(socket, protocol, target, ports).boxed().await;
+        }
+    }
+    Ok(())
 }
 
 /// The pod sandbox whose ports are forwarded.
@@ -108,8 +129,8 @@ impl PortForwardTarget {
         Ok(Self { runtime, sandbox: newest.id, pod: newest.pod })
     }
 
-    async fn connect(&self, port: u16) -> Result<Box<dyn DuplexStream>, String> {
-        self.runtime.port_forward(&self.sandbox, port).await.map_err(|error| self.error_message(port, &error))
+    async fn connect(&self, port: u16) -> Result<Box<dyn DuplexStream>> {
+        self.runtime.port_forward(&self.sandbox, port).await
     }
 
     /// Formats the error message that the client gets when forwarding to a port fails.

@@ -37,7 +37,14 @@ impl StreamHeaders {
 
 /// Port-forward data or error streams that are waiting for the other stream of their connection, oldest first.
 #[derive(Debug)]
-pub(super) struct UnpairedStreams<S>(VecDeque<(Instant, StreamHeaders, S)>);
+pub(super) struct UnpairedStreams<S>(VecDeque<WaitingStream<S>>);
+
+#[derive(Debug)]
+struct WaitingStream<S> {
+    since: Instant,
+    headers: StreamHeaders,
+    stream: S,
+}
 
 /// The data and error streams of one forwarded connection.
 #[derive(Debug, PartialEq, Eq)]
@@ -55,35 +62,38 @@ impl<S> UnpairedStreams<S> {
     /// Adds a stream that arrived at `now`. If that completes a pair, removes and returns the pair.
     pub(super) fn add(
         &mut self,
-        request: StreamHeaders,
+        headers: StreamHeaders,
         stream: S,
         now: Instant,
     ) -> Option<PortForwardStreamPair<S>> {
-        let is_counterpart = |other: &StreamHeaders| other.id == request.id && other.kind != request.kind;
-        let other =
-            self.0.iter().position(|(_, other, _)| is_counterpart(other)).and_then(|at| self.0.remove(at));
-        match (other, request.kind) {
-            (None, _) => {
-                self.0.push_back((now, request, stream));
-                None
+        let counterpart = self
+            .0
+            .iter()
+            .position(|other| other.headers.id == headers.id && other.headers.kind != headers.kind);
+        let Some(other) = counterpart.and_then(|index| self.0.remove(index)) else {
+            self.0.push_back(WaitingStream { since: now, headers, stream });
+            return None;
+        };
+
+        // The port is that of the data stream, whichever arrived first.
+        Some(match headers.kind {
+            StreamType::Data => {
+                PortForwardStreamPair { port: headers.port, data: stream, errors: other.stream }
             }
-            (Some((_, _, errors)), StreamType::Data) => {
-                Some(PortForwardStreamPair { port: request.port, data: stream, errors })
+            StreamType::Error => {
+                PortForwardStreamPair { port: other.headers.port, data: other.stream, errors: stream }
             }
-            (Some((_, first, data)), StreamType::Error) => {
-                Some(PortForwardStreamPair { port: first.port, data, errors: stream })
-            }
-        }
+        })
     }
 
     /// Returns the arrival time of the oldest unpaired stream.
     pub(super) fn oldest(&self) -> Option<Instant> {
-        self.0.front().map(|(since, ..)| *since)
+        self.0.front().map(|waiting| waiting.since)
     }
 
     /// Removes the oldest unpaired stream.
     pub(super) fn pop_oldest(&mut self) -> Option<(StreamHeaders, S)> {
-        self.0.pop_front().map(|(_, request, stream)| (request, stream))
+        self.0.pop_front().map(|waiting| (waiting.headers, waiting.stream))
     }
 }
 

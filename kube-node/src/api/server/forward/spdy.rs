@@ -36,24 +36,25 @@ pub(super) async fn serve(mut session: Session, target: PortForwardTarget) {
 }
 
 /// Forwards one connection. A failure is written to the error stream before the data stream is closed.
-async fn forward_connection(
-    target: PortForwardTarget,
-    PortForwardStreamPair { port, data, errors }: PortForwardStreamPair<Stream>,
-) {
+async fn forward_connection(target: PortForwardTarget, pair: PortForwardStreamPair<Stream>) {
+    let PortForwardStreamPair { port, data, errors } = pair;
     let (_, errors) = errors.split();
-    let (error, refused) = match target.connect(port).await {
-        Ok(connection) => {
-            let result = data.carry(connection).await;
-            (result.err().map(|error| target.error_message(port, &error)), None)
-        }
-        Err(error) => (Some(error), Some(data.split().1)),
-    };
+
     // Write errors mean that the client has disconnected, and are ignored.
-    if let Some(error) = error {
-        let _gone = errors.write(error).await;
-    }
-    let _gone = errors.finish().await;
-    if let Some(refused) = refused {
-        let _gone = refused.finish().await;
+    match target.connect(port).await {
+        Ok(connection) => {
+            if let Err(error) = data.carry(connection).await {
+                let message = target.error_message(port, &error);
+                let _gone = errors.write(message).await;
+            }
+            let _gone = errors.finish().await;
+        }
+        Err(error) => {
+            let (_, data) = data.split();
+            let message = target.error_message(port, &error);
+            let _gone = errors.write(message).await;
+            let _gone = errors.finish().await;
+            let _gone = data.finish().await;
+        }
     }
 }

@@ -52,7 +52,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Tunnel<S> {
 
 impl<S> Drop for Tunnel<S> {
     fn drop(&mut self) {
-        if let Some((release, socket)) = self.release.take().zip(self.socket.take()) {
+        if let Some(release) = self.release.take()
+            && let Some(socket) = self.socket.take()
+        {
             let _gone = release.send(socket);
         }
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::join_all;
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 
 use super::PortForwardTarget;
@@ -25,12 +25,15 @@ const MAX_PORTS: usize = 128;
 /// Parses the `port` query parameters, each of which may be a comma-separated list.
 pub(super) fn parse_ports(parameters: &[(String, String)]) -> Result<Vec<u16>> {
     let given = parameters.iter().filter(|(name, _)| name == "port").flat_map(|(_, value)| value.split(','));
-    let port = |text: &str| match text.parse::<u16>() {
+    given.map(parse_port).collect()
+}
+
+fn parse_port(text: &str) -> Result<u16> {
+    match text.parse::<u16>() {
         Ok(0) => Err(Error::Invalid(format!("port {text:?} must be > 0"))),
         Ok(port) => Ok(port),
         Err(_) => Err(Error::Invalid(format!("unable to parse {text:?} as a port"))),
-    };
-    given.map(port).collect()
+    }
 }
 
 /// Checks that the number of ports is between 1 and `MAX_PORTS`.
@@ -68,17 +71,22 @@ async fn forward(
         inputs.push(input);
         forwards.push(forward_port(&target, port, channel, from_client, sender.clone()));
     }
+    // The queue closes, and the writer ends, once every port has dropped its sender.
     drop(sender);
+
     let write = upgrade::send_queued(sink, messages, |message| protocol.encode(message));
     let read_client = async {
         while let Some(Ok(message)) = stream.next().await {
             let Some((channel, data)) = protocol.decode(message) else { continue };
-            // Clients send nothing on the error channels.
-            if let Some(input) = inputs.get(usize::from(channel / 2)).filter(|_| channel % 2 == 0) {
+            // Clients send nothing on the error channels, which have the odd numbers.
+            if channel % 2 == 0
+                && let Some(input) = inputs.get(usize::from(channel / 2))
+            {
                 enqueue(input, &data).await;
             }
         }
     };
+
     let mut forwarding = std::pin::pin!(futures::future::join(join_all(forwards), write));
     tokio::select! {
         _ = &mut forwarding => return,
@@ -107,30 +115,45 @@ async fn forward_port(
     from_client: mpsc::Receiver<Bytes>,
     sender: mpsc::Sender<Bytes>,
 ) {
-    for channel in [channel, channel + 1] {
-        // The first message on each channel is the port number.
-        let _gone = sender.send(channel_message(channel, &port.to_le_bytes())).await;
-    }
-    let forwarded = async {
-        let (mut from, pod) = tokio::io::split(target.connect(port).await?);
-        let read_pod = async {
-            let mut buffer = vec![0; CHUNK_SIZE];
-            loop {
-                let read =
-                    from.read(&mut buffer).await.map_err(|error| target.error_message(port, &error))?;
-                let chunk = buffer.get(..read).unwrap_or_default();
-                if chunk.is_empty() || sender.send(channel_message(channel, chunk)).await.is_err() {
-                    return Ok(());
-                }
-            }
-        };
-        tokio::select! {
-            ended = read_pod => ended,
-            () = copy_to_pod(from_client, pod) => Ok(()),
+    // The first message on each channel is the port number. Sending fails only if the client has disconnected.
+    let error_channel = channel + 1;
+    let _gone = sender.send(channel_message(channel, &port.to_le_bytes())).await;
+    let _gone = sender.send(channel_message(error_channel, &port.to_le_bytes())).await;
+
+    let message = match target.connect(port).await {
+        Ok(connection) => {
+            let (from_pod, to_pod) = tokio::io::split(connection);
+            let result = tokio::select! {
+                result = copy_to_client(from_pod, channel, &sender) => result,
+                () = copy_to_pod(from_client, to_pod) => Ok(()),
+            };
+            let Err(error) = result else { return };
+            target.error_message(port, &error)
+        }
+        Err(error) => {
+            // The client's data for this port is discarded, so that it does not hold up the other ports.
+            drop(from_client);
+            target.error_message(port, &error)
         }
     };
-    if let Err(error) = forwarded.await {
-        let _gone = sender.send(channel_message(channel + 1, String::as_bytes(&error))).await;
+    let _gone = sender.send(channel_message(error_channel, message.as_bytes())).await;
+}
+
+/// Sends the pod's data to the client, until either closes its connection.
+async fn copy_to_client(
+    mut pod: impl AsyncRead + Unpin,
+    channel: u8,
+    sender: &mpsc::Sender<Bytes>,
+) -> std::io::Result<()> {
+    let mut buffer = vec![0; CHUNK_SIZE];
+    loop {
+        let length = pod.read(&mut buffer).await?;
+        if length == 0 {
+            return Ok(());
+        }
+        if sender.send(channel_message(channel, &buffer[..length])).await.is_err() {
+            return Ok(());
+        }
     }
 }
 
@@ -139,7 +162,9 @@ async fn copy_to_pod(mut from_client: mpsc::Receiver<Bytes>, mut pod: impl Async
     // Keep going after a write error: a pod that has stopped reading may still send data.
     let mut is_writable = true;
     while let Some(data) = from_client.recv().await {
-        is_writable = is_writable && pod.write_all(&data).await.is_ok() && pod.flush().await.is_ok();
+        if is_writable {
+            is_writable = pod.write_all(&data).await.is_ok() && pod.flush().await.is_ok();
+        }
     }
 }
 

@@ -22,17 +22,21 @@ pub(super) async fn service_logs(
     services: &[String],
     query: &LogQuery,
 ) -> Chunks {
-    let units = timeout(JOURNAL_TIMEOUT, journal_units(journalctl, services))
-        .await
-        .ok()
-        .flatten()
-        .unwrap_or_default();
+    let units = match timeout(JOURNAL_TIMEOUT, journal_units(journalctl, services)).await {
+        Ok(Some(units)) => units,
+        Ok(None) | Err(_) => {
+            tracing::debug!("journalctl is missing or timed out, so only log files are searched");
+            Vec::new()
+        }
+    };
     let others: Vec<&str> =
         services.iter().filter(|service| !units.contains(service)).map(String::as_str).collect();
+
     let mut parts = Vec::new();
     if !units.is_empty() {
-        let unavailable = || one_chunk("\nerror: journal output not available\n".to_owned());
-        parts.push(read_journal(journalctl, &units, query).unwrap_or_else(unavailable));
+        let journal = read_journal(journalctl, &units, query)
+            .unwrap_or_else(|| one_chunk("\nerror: journal output not available\n".to_owned()));
+        parts.push(journal);
     }
     if query.has_filter() && !others.is_empty() {
         parts.push(one_chunk(format!(
@@ -53,9 +57,11 @@ async fn journal_units(journalctl: &Path, services: &[String]) -> Option<Vec<Str
     let mut lines = BufReader::new(child.stdout.take()?).lines();
     let mut units = Vec::new();
     while let Ok(Some(unit)) = lines.next_line().await {
-        let is_named =
-            |service: &&String| unit == **service || unit.strip_suffix(".service") == Some(service.as_str());
-        units.extend(services.iter().filter(is_named).cloned());
+        for service in services {
+            if unit == *service || unit.strip_suffix(".service") == Some(service.as_str()) {
+                units.push(service.clone());
+            }
+        }
     }
     Some(units)
 }

@@ -60,7 +60,7 @@ impl LogQuery {
         Ok(Self { files, services, filter })
     }
 
-    /// Returns the selected logs, or why the query is not acceptable.
+    /// Returns the selected logs, or a validation message, which is the body of the 406 response.
     pub(super) fn source(&self) -> Result<LogSource<'_>, String> {
         self.filter.validate()?;
         let invalid = |detail: &str| Err(format!("query: Invalid value: {detail}"));
@@ -101,20 +101,31 @@ impl LogQuery {
 }
 
 impl JournalFilter {
+    /// Checks the filter's values. The error is the validation message for the client.
     fn validate(&self) -> Result<(), String> {
-        if self.since.zip(self.until).is_some_and(|(since, until)| since > until) {
+        if let (Some(since), Some(until)) = (self.since, self.until)
+            && since > until
+        {
             return Err("untilTime: Invalid value: must be after `sinceTime`".to_owned());
         }
-        if let Some(boot) = self.boot.filter(|boot| *boot > 0) {
+        if let Some(boot) = self.boot
+            && boot > 0
+        {
             return Err(format!("boot: Invalid value: {boot}: must be less than 1"));
         }
-        if let Some(lines) = self.tail_lines.filter(|lines| !(0..=MAX_TAIL_LINES).contains(lines)) {
+        if let Some(lines) = self.tail_lines
+            && !(0..=MAX_TAIL_LINES).contains(&lines)
+        {
             return Err(format!(
                 "tailLines: Invalid value: {lines}: must be between 0 and {MAX_TAIL_LINES}, inclusive"
             ));
         }
-        let Some(pattern) = &self.pattern else { return Ok(()) };
-        Regex::new(pattern).map(drop).map_err(|error| format!("pattern: Invalid value: {pattern:?}: {error}"))
+        if let Some(pattern) = &self.pattern
+            && let Err(error) = Regex::new(pattern)
+        {
+            return Err(format!("pattern: Invalid value: {pattern:?}: {error}"));
+        }
+        Ok(())
     }
 }
 
